@@ -294,3 +294,75 @@ test('values come back from each format with their partition, expiry and subject
   for (const format of formats) expect([...(await exported(format))], format).toMatchObject([{ owner: 'jo' }])
   expect([...(await exported('visits'))]).toMatchObject([{ by: 'jo' }])
 })
+
+test('an export fails if the client cannot open a record, but not for an erased one', async () => {
+  const passphrase = await file('passphrase', env.CIPHERLOG_PASSPHRASE)
+  const asJob = ['--dir', join(folder, 'job')]
+  await done(
+    'clients',
+    'add',
+    'job',
+    '--grant',
+    'orders:append',
+    '--out',
+    asJob[1]!,
+    '--new-passphrase-file',
+    passphrase,
+  )
+  for (const read of ['public', 'granted']) {
+    const namespace = `visits-${read}`
+    await done('namespaces', 'create', namespace, '--machine', 'log', '--read', read)
+    for (const who of ['ada', 'cy', 'bob']) await done('append', namespace, `{"by":"${who}"}`, '--subject', who)
+  }
+  await done('erase', '--subject', 'bob', '--yes')
+  for (const [read, format] of [
+    ['public', 'csv'],
+    ['granted', 'csv'],
+    ['granted', 'json'],
+  ]) {
+    const path = join(folder, `${read}.${format}`)
+    const words = ['export', `visits-${read}`, '--out', path]
+    const { code, out, err } = await cipherlog([...words, ...asJob, '--json'])
+    expect([code, out + err]).toEqual([1, expect.stringContaining('ERR_EXPORT_INCOMPLETE')])
+    expect((await readdir(folder)).filter((name) => name.startsWith(`${read}.${format}`))).toEqual([])
+    const skipped = await done(...words, ...asJob, '--skip-unreadable')
+    expect(skipped).toMatchObject({ records: 0, unreadable: read === 'public' ? 2 : 3 })
+    await rm(path)
+    expect(await done(...words)).toMatchObject({ records: 2, unreadable: 0, erased: 1 })
+  }
+
+  const exported = async (...options: string[]) =>
+    JSON.parse((await cipherlog(['export', 'visits-public', '--format', 'json', ...options])).out) as Record<
+      string,
+      string
+    >[]
+  const [ada, cy] = await exported()
+  expect(await exported('--since', cy!['cipherlog.time']!)).toEqual([cy])
+  expect(await exported('--until', cy!['cipherlog.time']!)).toEqual([ada])
+  expect(await exported('--until', ada!['cipherlog.position']!)).toEqual([ada])
+  expect(await cipherlog(['export', 'customers', '--since', '2h'])).toMatchObject({ code: 2 })
+})
+
+test('the receipt of a rejected write says so, with or without its bundle', async () => {
+  const log = await connectAs(await readProfile(cluster), env.CIPHERLOG_PASSPHRASE)
+  const { position } = await log.kv('customers').put('di', 1)
+  await log.kv('customers').put('di', 2)
+  await expect(log.kv('customers').delete('di', { ifPosition: position })).rejects.toThrow()
+  const [entry] = (await log.read({ backwards: true, limit: 1 })).entries
+  const { bytes, bundle } = await entry!.receipt()
+  await log.close()
+  const verify = ['receipt', 'verify', await file('rejected.receipt', bytes)]
+  const named = ['--bundle', await file('rejected.bundle', bundle), '--command', String(entry!.command)]
+  for (const words of [verify, [...verify, ...named]]) {
+    expect((await cipherlog(words)).out).toMatch(/did not match its condition[^]*\nvalid, but .* rejected\n$/)
+    expect(await done(...words)).toMatchObject({ applied: false })
+  }
+})
+
+test('a program that adds a reader with a grant for all namespaces is warned that it gets all keys', async () => {
+  const add = (...grant: string[]) => done('clients', 'add', '--secret', '--read', '--grant', 'customers', ...grant)
+  expect(await add()).not.toHaveProperty('warnings')
+  expect(await add('--grant', '*:erase')).toMatchObject({
+    warnings: [expect.stringContaining('keys of ALL namespaces')],
+  })
+})

@@ -21,7 +21,7 @@ import { transactionId } from '@cipherlog/format/transaction'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import { keyEventInWords, nameIn, type Labels } from './key-event-words.ts'
 import { isShown, type IndexedLeaf, type RowFilter, type RowKind } from './record-index.ts'
-import { verdictTexts } from '../commands/verdict-texts.ts'
+import { verdictTexts } from '@cipherlog/format/verdict-texts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** The parts of a leaf that are read. Bodies are sealed, so there is nothing to see in them. */

@@ -15,7 +15,7 @@ import {
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { openPolicyChain, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
-import { verdictTexts } from '../commands/verdict-texts.ts'
+import { verdictTexts } from '@cipherlog/format/verdict-texts'
 import { countOfText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
 import { trustIn } from './trust-in.ts'

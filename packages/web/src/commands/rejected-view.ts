@@ -5,7 +5,7 @@ import { clientName } from '../shell/client-name.ts'
 import { countOfText, timeText } from '../shell/text.ts'
 import { type ClusterWatch } from '../watch/cluster-watch.ts'
 import { type ShownBundle, type ShownCommand } from '../watch/log-ends.ts'
-import { verdictTexts } from './verdict-texts.ts'
+import { verdictTexts } from '@cipherlog/format/verdict-texts'
 
 interface RejectedCommand extends ShownCommand {
   /** `origin#leaf.command`. */

@@ -1,7 +1,7 @@
 /** `cipherlog receipt verify`: verifies offline that a leaf is in the log. */
 import { join } from 'node:path'
 import { CipherlogError, DecodeError } from '@cipherlog/core'
-import { verdictName } from '@cipherlog/format'
+import { verdictName, verdicts as verdictNumbers } from '@cipherlog/format'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
@@ -40,6 +40,7 @@ export function addReceipt(program: CliCommand): void {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
       }
       const { verifyReceipt } = await import('@cipherlog/registry')
+      const { verdictTexts } = await import('@cipherlog/format/verdict-texts')
       const input = {
         receipt: await readBytes(file),
         trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),
@@ -47,13 +48,30 @@ export function addReceipt(program: CliCommand): void {
         ...(options.command === undefined ? {} : { command: options.command }),
       }
       const verified = namingFiles(file, options.bundle, () => verifyReceipt(input))
-      const { position, leafRecord, checkpoint, verdict, head } = verified
+      const { position, leafRecord, checkpoint, verdict, head, lostInRestore } = verified
       const logTime = new Date(leafRecord.logTime).toISOString()
       const verdicts = (leafRecord.verdicts ?? []).map(verdictName)
+      // The name of a verdict alone, such as `changed`, can read like a success.
+      const inWords = (each: number): string =>
+        each === verdictNumbers.applied ? 'applied' : `rejected (${verdictName(each)})`
+      const concerned = verdict === undefined ? (leafRecord.verdicts ?? []) : [verdict]
+      const rejected = concerned.filter((each) => each !== verdictNumbers.applied)
+      const caveats = [
+        ...(rejected.length === 0
+          ? []
+          : [
+              concerned.length === 1
+                ? 'the command was rejected'
+                : `${rejected.length} of ${concerned.length} commands were rejected`,
+            ]),
+        ...(lostInRestore === true ? ['a restore has removed this leaf from the log'] : []),
+      ]
       const value = {
         position,
         logTime,
         verdicts,
+        applied: rejected.length === 0,
+        ...(lostInRestore === undefined ? {} : { lostInRestore }),
         ...(verdict === undefined ? {} : { verdict: verdictName(verdict) }),
         ...(head === undefined ? {} : { namespace: head.namespace, operation: head.op }),
         checkpoint: { origin: checkpoint.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
@@ -61,10 +79,11 @@ export function addReceipt(program: CliCommand): void {
       const text = [
         `position  ${position}`,
         `log time  ${logTime}`,
-        `verdicts  ${verdicts.join(', ') || 'none'}`,
-        ...(head === undefined ? [] : [`command   ${head.op} in ${head.namespace}: ${verdictName(verdict!)}`]),
+        `verdicts  ${leafRecord.verdicts?.map(inWords).join(', ') || 'none'}`,
+        ...(head === undefined ? [] : [`command   ${head.op} in ${head.namespace}: ${inWords(verdict!)}`]),
+        ...[...new Set(rejected)].map((each) => `reason    ${verdictTexts(each)[0]}.`),
         `tree      ${checkpoint.size} leaves, cosigned ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,
-        'valid',
+        caveats.length === 0 ? 'valid' : `valid, but ${caveats.join(', and ')}`,
       ]
       output.result(value, text.join('\n'))
     })

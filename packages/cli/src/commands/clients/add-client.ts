@@ -103,6 +103,14 @@ export function addAddClient(clients: Command, io: Io): void {
       const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
       const { reads: _, ...registered } = registration
+      if (
+        reads &&
+        options.grant.some(({ namespaces, operations }) => namespaces === '*' && !operations.includes('read'))
+      ) {
+        context.output.warn(
+          '--read applies to every grant, so the grant for * has given this client the keys of ALL namespaces. If you did not intend that, revoke the client. Add it again without that grant, and then give it the grant with `cipherlog clients grant`.',
+        )
+      }
       context.output.result({ ...added, ...registered }, describe(added, registration))
       explain(context, added, registration)
     })

@@ -2,10 +2,10 @@
 import { createWriteStream } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
-import type { Cipherlog, CounterReading, Kv } from '@cipherlog/client'
+import type { Cipherlog, CounterReading, Kv, WatchOptions } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
-import { longPosition, shortPosition } from '../../arguments/positions.ts'
+import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -19,11 +19,15 @@ import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/sou
 import { forTerminal } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
+import { rangeOf, withLongPositions } from './watch.ts'
 
 interface ExportOptions extends PartitionOptions {
   readonly format?: SourceFormat
   readonly out?: string
   readonly after?: string
+  readonly since?: string
+  readonly until?: string
+  readonly skipUnreadable?: boolean
   readonly cell?: readonly string[]
   readonly cells?: string
   readonly decimals?: number
@@ -34,6 +38,8 @@ interface Found {
   records: number
   /** Records that this keyring cannot open. */
   unreadable: number
+  /** Records of a log that were erased, or dropped by its retention. Undefined for other namespaces. */
+  erased?: number | undefined
   /** Position of the last record of a log. */
   last: string | undefined
 }
@@ -54,6 +60,9 @@ export function addExport(program: CliCommand): void {
     )
     .option('--out <file>', 'write to this new file; default: standard output')
     .option('--after <position>', 'log: only records after this position, where an earlier export ended')
+    .option('--since <time>', 'log: start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--until <time>', 'log: stop before this time, or after this position')
+    .option('--skip-unreadable', 'leave out records that this client cannot open, instead of failing')
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
@@ -65,15 +74,18 @@ export function addExport(program: CliCommand): void {
       const found = await withReadOnlyLog(context, async (log) => {
         const read = await rowsOf(log, namespace, options, signal)
         const found: Found = { records: 0, unreadable: 0, last: undefined }
-        await writeTexts(context, out, textsOf(format, read, found, signal))
+        await writeTexts(context, out, textsOf(format, complete(read, options, signal), found))
         return found
       })
-      const { records, last, unreadable } = found
+      const { records, last, unreadable, erased } = found
       if (out !== undefined) {
-        context.output.result({ file: out, records, unreadable, last }, `${records} records written to ${out}`)
+        context.output.result({ file: out, records, unreadable, erased, last }, `${records} records written to ${out}`)
       }
       if (unreadable > 0) {
         context.output.note(`${unreadable} records are left out, because this client cannot open them.`)
+      }
+      if (erased !== undefined && erased > 0) {
+        context.output.note(`${erased} records are left out, because they are erased or past their retention.`)
       }
       if (last !== undefined)
         context.output.note(
@@ -85,7 +97,7 @@ export function addExport(program: CliCommand): void {
 async function rowsOf(
   log: Cipherlog,
   namespace: string,
-  { after, cell = [], cells, decimals = 0, ...options }: ExportOptions,
+  { after, since, until, cell = [], cells, decimals = 0, ...options }: ExportOptions,
   signal: AbortSignal,
 ): Promise<ReadRows> {
   const definition = await log.view.find(({ registry }) => registry.namespace(namespace))
@@ -93,20 +105,45 @@ async function rowsOf(
   if (machine !== 'counter' && [...cell, cells, decimals || undefined].some((option) => option !== undefined))
     throw new UsageError('--cell, --cells and --decimals are for counters.')
   if (machine !== 'kv' && options.partition !== undefined) throw new UsageError('--partition is for a kv.')
+  if ((machine === 'counter' || machine === 'kv') && (after ?? since ?? until) !== undefined)
+    throw new UsageError(`--after, --since and --until are for logs. A ${machine} is exported as it is now.`)
+  if (after !== undefined && since !== undefined) throw new UsageError('Choose one of --after and --since.')
   if (machine === 'counter') {
-    if (after !== undefined) throw new UsageError('--after is for logs. A counter has sums.')
     if (cell.length === 0 && cells === undefined) return (found) => allSums(log, namespace, decimals, found)
     const names = new Set([...cell, ...(cells === undefined ? [] : await linesOf(cells))])
     return (found) => sums(log, namespace, [...names], decimals, found)
   }
   if (machine === 'kv') {
-    if (after !== undefined) throw new UsageError('--after is for logs. Values are exported together.')
     return (found) => values(kvOf(log, namespace, options), options.partition === undefined, found)
   }
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
-  const start = await longPosition(log, after)
-  return (found, until) => records(log, namespace, { after: start, until, signal }, found)
+  const range = await withLongPositions(log, rangeOf({ after, since, until }))
+  return (found, last) => records(log, namespace, { ...range, until: last ?? range.until, signal }, found)
+}
+
+/** Makes a pass fail at its end unless it has yielded every record that is not erased. */
+function complete(read: ReadRows, { skipUnreadable }: ExportOptions, signal: AbortSignal): ReadRows {
+  return async function* (found, until) {
+    yield* read(found, until)
+    // An iteration that was stopped ends as if there were no more.
+    if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
+    const { records, unreadable } = found
+    if (unreadable === 0 || skipUnreadable === true) return
+    throw new CipherlogError(
+      'ERR_EXPORT_INCOMPLETE',
+      `The export is not complete: this client cannot open ${unreadable} of ${records + unreadable} records. Use a client that has their keys and the grant read, or leave them out with --skip-unreadable.`,
+      { details: { records, unreadable } },
+    )
+  }
+}
+
+/** Whether the client has the grant `read`, as far as it knows the log. */
+function mayRead({ view, identity }: Cipherlog, namespace: string): boolean {
+  return (
+    identity !== undefined &&
+    view.current.registry.grantFor(identity.client, namespace, 'read', Date.now()) !== undefined
+  )
 }
 
 async function linesOf(file: string): Promise<string[]> {
@@ -118,19 +155,29 @@ async function linesOf(file: string): Promise<string[]> {
 async function* records(
   log: Cipherlog,
   namespace: string,
-  range: { readonly after: string | undefined; readonly until: string | undefined; readonly signal: AbortSignal },
+  range: WatchOptions,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
+  const hadGrant = mayRead(log, namespace)
+  let withheld = 0
+  found.erased = 0
   for await (const entry of log.watch({ ...range, namespace, caughtUp: true })) {
-    if (entry.caughtUp === true) return
+    if (entry.caughtUp === true) break
     const { verdictName, op, position, logTime, value, problem, subjectId } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
-    if (problem !== undefined) found.unreadable++
+    if (problem === 'ERR_ERASED') found.erased++
+    else if (problem === 'ERR_POLICY_READ') withheld++
+    else if (problem !== undefined) found.unreadable++
     if (value === undefined) continue
     found.records++
     found.last = position
     yield exportedFields({ position, time: new Date(logTime).toISOString(), subjectId }, value)
   }
+  if (withheld === 0) return
+  // Replicas do not say why they withhold a record. From a client with the grant, they withhold only erased ones.
+  await log.view.refresh()
+  if (hadGrant && mayRead(log, namespace)) found.erased += withheld
+  else found.unreadable += withheld
 }
 
 /** The export of one partition does not name it, so that an import can put its values anywhere. */
@@ -184,17 +231,7 @@ async function* sums(
   }
 }
 
-async function* textsOf(
-  format: SourceFormat,
-  read: ReadRows,
-  found: Found,
-  signal: AbortSignal,
-): AsyncGenerator<string> {
-  const rows = async function* (found: Found, until?: string): AsyncGenerator<ExportedFields> {
-    yield* read(found, until)
-    // An iteration that was stopped ends as if there were no more.
-    if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
-  }
+async function* textsOf(format: SourceFormat, rows: ReadRows, found: Found): AsyncGenerator<string> {
   if (format === 'csv') {
     yield* csvOf(rows, found)
     return
@@ -212,12 +249,18 @@ async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
   const columns = new Set<string>()
   const first: Found = { records: 0, unreadable: 0, last: undefined }
   for await (const row of rows(first)) for (const name of Object.keys(row)) columns.add(name)
-  if (columns.size === 0) return
+  if (columns.size > 0) yield* tableOf(columns, rows(found, first.last))
+  // The second pass ends at the last record, so it may not meet all that are left out.
+  found.unreadable = Math.max(found.unreadable, first.unreadable)
+  found.erased = first.erased === undefined ? undefined : Math.max(found.erased ?? 0, first.erased)
+}
+
+async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<ExportedFields>): AsyncGenerator<string> {
   // An import recognises the table by its first column, and objects list fields that are named by numbers first.
   const names = [...columns].toSorted((a, b) => Number(isAdded(b)) - Number(isAdded(a)))
   // Excel takes a file without a byte order mark for Windows-1252.
   yield `\ufeff${names.map(csvCell).join()}\r\n`
-  for await (const row of rows(found, first.last)) {
+  for await (const row of rows) {
     if (Object.keys(row).some((name) => !columns.has(name))) {
       throw new CipherlogError(
         'ERR_CANCELED',

@@ -11,9 +11,9 @@ import { withReadOnlyLog } from '../../session.ts'
 
 interface RangeOptions {
   readonly from?: number
-  readonly after?: string
-  readonly since?: string
-  readonly until?: string
+  readonly after?: string | undefined
+  readonly since?: string | undefined
+  readonly until?: string | undefined
   readonly namespace?: string
 }
 
@@ -86,7 +86,7 @@ function withRange(command: CliCommand): CliCommand {
     .option('--namespace <name>', 'only this namespace')
 }
 
-function rangeOf({ from, after, since, until, namespace }: RangeOptions) {
+export function rangeOf({ from, after, since, until, namespace }: RangeOptions) {
   if ([from, after, since].filter((start) => start !== undefined).length > 1) {
     throw new UsageError('Choose one of --from, --after and --since.')
   }
@@ -100,7 +100,7 @@ function rangeOf({ from, after, since, until, namespace }: RangeOptions) {
   }
 }
 
-async function withLongPositions(log: Cipherlog, range: ReturnType<typeof rangeOf>): Promise<typeof range> {
+export async function withLongPositions(log: Cipherlog, range: ReturnType<typeof rangeOf>): Promise<typeof range> {
   const until = typeof range.until === 'string' ? await longPosition(log, range.until) : range.until
   return { ...range, after: await longPosition(log, range.after), until }
 }

@@ -1,5 +1,5 @@
 /** Why a command was rejected, and what to do about it (docs/ERRORS.md "Verdicts"). */
-import { verdictName, type verdicts } from '@cipherlog/format'
+import { verdictName, type verdicts } from './numbers.ts'
 
 type Texts = readonly [why: string, what: string]
 
