@@ -3,7 +3,7 @@
  *
  * Invariant: the sender of a call with a deadline sends nothing after that call has ended.
  */
-import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, pollUntil, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { entryKinds, roles, type KeyOperation } from '@cipherlog/format'
 import {
   buildKeyEvent,
@@ -35,6 +35,7 @@ import { EventDraft } from './signing-requests.ts'
 const draftMs = 7 * 86_400_000
 /** The maximum number of attempts if other operators take the event's number first. */
 const attemptsMax = 3
+const publishing = { msMax: 5000, pollMs: 50 }
 
 /** The signed bytes of an operator's log entry, and its kind. */
 interface SignedEntry {
@@ -158,13 +159,16 @@ export class EventSender {
     for (let attempt = 1; ; attempt++) {
       const made = typeof operation === 'function' ? await operation() : operation
       const signed = signKeyEvent(await this.build(made), signers, role)
+      const { view, clock } = this.log
+      const { number } = view.current.registry.head
       try {
         return await this.propose(signed, options)
       } catch (error) {
         const code = errorCode(error)
         const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
         if (!overtaken || attempt >= attemptsMax) throw error
-        await this.log.view.refresh()
+        // The event that came first is applied a moment before it is published.
+        await pollUntil(clock, publishing, async () => (await view.refresh()).registry.head.number > number)
       }
     }
   }
