@@ -92,13 +92,13 @@ export const custody = {
   /** The manual's procedure: rewrap, retire, make a new backup, and destroy. */
   destroyKey: operation('alone', 2, { namespace: ofValues, killedAfter }, async (scene, step) => {
     const { cluster, kept, safe } = scene
-    const { keyEpoch, members, joined } = await activeVersion(scene, step.namespace)
+    const { keyEpoch, version } = await activeVersion(scene, step.namespace)
     const { keyset } = await rewrap(scene, step.namespace)
     await cluster.command('keys', 'retire', step.namespace, String(keyEpoch))
     await backUp(scene)
     const destroy = () => cluster.run(step, 'keys', 'destroy', step.namespace, String(keyEpoch), '--yes')
     // The log has the secret of a shared version, sealed to each reader.
-    if (members.length > 1 || joined !== undefined) return assert.rejects(destroy(), /ERR_REGISTRY_KEY_STATE/)
+    if (version.shares !== undefined) return assert.rejects(destroy(), /ERR_REGISTRY_KEY_STATE/)
     const before = await secretsOf(scene, keyset)
     await destroy()
     const after = await secretsOf(scene, keyset)

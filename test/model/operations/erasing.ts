@@ -35,12 +35,12 @@ export const erasing = {
     await Promise.all([erased, traffic()])
   }),
 
-  /** The oldest value of a namespace is overwritten by mistake. Hours later, its history is needed. */
+  /** The oldest value of a namespace is overwritten by mistake. A day later, its history is needed. */
   mistake: operation('alone', 4, { namespace: oneOf('sorted', 'sorted', 'people') }, async (scene, { namespace }) => {
     const [oldest] = scene.model.values(namespace).toSorted((a, b) => a.hour - b.hour)
     if (oldest === undefined) return skipped
     await writes.put.run(scene, { ...targetOf(oldest), by: 'veteran' } as never)
-    await cluster.wait.run(scene, { hours: 2 })
+    await cluster.wait.run(scene, { hours: 24 })
     await checkHistory(scene, await scene.handle('veteran'), oldest)
   }),
 
@@ -68,7 +68,12 @@ export async function checkErased(scene: Scene): Promise<void> {
   const { erasures } = scene.kept
   if (erasures.length === 0) return
   const log = await scene.handle('admin')
-  await log.untilErased(erasures, { timeoutMs: erasedMsMax })
+  await log.untilErased(erasures, { timeoutMs: erasedMsMax }).catch(async (cause: unknown) => {
+    const waiting = (await log.erasureStatus(erasures)).replicas.filter(({ isDone }) => !isDone)
+    throw new Error(`The erasure waits for ${waiting.map(({ replica, step }) => `${replica} (${step})`).join(', ')}.`, {
+      cause,
+    })
+  })
   assert.ok((await log.erasureStatus(erasures)).isDone, 'the status of an erasure that has ended')
   searchErased(scene, join(scene.cluster.directory, 'nodes'))
 }
