@@ -87,6 +87,10 @@ export class MixedCluster {
     return this.#cluster.log
   }
 
+  get directory(): string {
+    return this.#cluster.directory
+  }
+
   /** Runs a command of the present version. */
   command<T>(...words: string[]): Promise<T> {
     return cipherlog<T>(words, { directory: this.#cluster.directory, passphrase })
