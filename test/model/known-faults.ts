@@ -155,6 +155,35 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     nodes: 3,
     steps: [put('admin', 'people'), { op: 'restart', node: 1 }, put('admin', 'prices')],
   },
+  'an erasure does not end for a program that has not called a node since its replacement': {
+    nodes: 3,
+    steps: [
+      put('admin', 'people', ofAda),
+      eraseSubject,
+      { op: 'untilErased' },
+      { op: 'replaceNode', node: 0, times: 1, fails: 2 },
+    ],
+  },
+  'a running program cannot write after a revoked key was rotated': onOneNode(
+    put('veteran', 'people'),
+    { op: 'revokeKey', namespace: 'people', meanwhile: 'read' },
+    put('veteran', 'people'),
+  ),
+  'a second signing request destroys the secret of the first': onOneNode(
+    { op: 'request', namespace: 'people', times: 2, submits: 1 },
+    put('fresh', 'people'),
+  ),
+  'a restore undoes a revocation': onOneNode({ op: 'invite' }, { op: 'backup' }, { op: 'revoke' }, { op: 'restore' }),
+  'a replaced value goes before its time': onOneNode(
+    put('admin', 'sorted'),
+    { op: 'wait', hours: 9 * 24 },
+    { op: 'mistake', namespace: 'sorted' },
+  ),
+  'an update writes an erased record back after a new name key': onOneNode(
+    put('admin', 'people', ofAda),
+    { op: 'rotateNames' },
+    { op: 'raceErasure', value: 0, erases: 'subject' },
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

@@ -126,8 +126,10 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
     log.replicas.addresses.map(async (address) => {
       const ask = async (): Promise<void> => {
         const connection = log.replicas.connection(address)
+        // In this order, because the connection has the key of a replaced node until it is used again.
+        const answer = await erasuresOf(connection)
         const member = await memberAt(connection, log.view.signers)
-        if (member !== undefined) answers.set(member, await erasuresOf(connection))
+        if (member !== undefined) answers.set(member, answer)
       }
       try {
         await withDeadline(clock, { timeoutMs: answerMsMax }, ask)
