@@ -88,7 +88,7 @@ export const cluster = {
   idle: operation('alone', 1, {}, ({ cluster }) => sleep(cluster.host.isVirtual ? 75_000 : 5000)),
 
   /** All machines sleep: past the shorter expiry, or past the longer one and the life of idempotency keys. */
-  wait: operation('alone', 3, { hours: oneOf<number>(2, 2, 9 * 24) }, async (scene, { hours }) => {
+  wait: operation('alone', 3, { hours: oneOf(2, 2, 9 * 24) }, async (scene, { hours }) => {
     const { cluster, model } = scene
     if (!cluster.host.isVirtual) await cluster.stop()
     cluster.host.jump(hours * hourMs)

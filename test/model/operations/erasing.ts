@@ -7,7 +7,7 @@ import { type Done } from '@cipherlog/client'
 import { targetOf, type Target } from '../model.ts'
 import { type Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
-import { cluster } from './cluster.ts'
+import { cluster, groupsOn } from './cluster.ts'
 import { hourMs, kvOf, oneOf, operation, skipped, target } from './operation.ts'
 import { checkHistory } from './reads.ts'
 import { writes } from './writes.ts'
@@ -35,12 +35,14 @@ export const erasing = {
     await Promise.all([erased, traffic()])
   }),
 
-  /** The oldest value of a namespace is overwritten by mistake. A day later, its history is needed. */
+  /** The oldest value of a namespace is overwritten by mistake. Its history must then still have it. */
   mistake: operation('alone', 4, { namespace: oneOf('sorted', 'sorted', 'people') }, async (scene, { namespace }) => {
     const [oldest] = scene.model.values(namespace).toSorted((a, b) => a.hour - b.hour)
     if (oldest === undefined) return skipped
     await writes.put.run(scene, { ...targetOf(oldest), by: 'veteran' } as never)
-    await cluster.wait.run(scene, { hours: 24 })
+    // Replicas drop nothing from a log as short as this one until it has ended.
+    if ((await groupsOn(scene)) === skipped) await cluster.split.run(scene, { at: namespace, group: 0 })
+    await sleep(10_000)
     await checkHistory(scene, await scene.handle('veteran'), oldest)
   }),
 
