@@ -92,11 +92,11 @@ export function refusalsOf(nodes: readonly Pick<WatchedNode, 'metrics'>[]): Map<
   for (const { metrics } of nodes) {
     for (const [labels, count] of metrics.get('cipherlog_proposals_refused_total') ?? []) {
       const code = labelOf(labels, 'code')
+      // A group refuses an attestation of its own leader that is not new. That is routine, and concerns no client.
+      if (code === 'ERR_GROUP_WORD') continue
       if (code !== undefined && count > 0) counts.set(code, (counts.get(code) ?? 0) + count)
     }
   }
-  // A group refuses an attestation of its own leader that is not new. That is routine, and concerns no client.
-  counts.delete('ERR_GROUP_WORD')
   return counts
 }
 

@@ -286,9 +286,8 @@ export function isSealedToToken(file: Uint8Array): boolean {
 
 function loadDriver(callMsMax: number | undefined): Pkcs11 {
   try {
-    const require = createRequire(import.meta.url)
-    if (callMsMax !== undefined) return timedDriver(require.resolve('pkcs11js'), callMsMax)
-    const { PKCS11 } = require('pkcs11js') as { readonly PKCS11: new () => Pkcs11 }
+    if (callMsMax !== undefined) return timedDriver(createRequire(import.meta.url).resolve('pkcs11js'), callMsMax)
+    const { PKCS11 } = createRequire(import.meta.url)('pkcs11js') as { readonly PKCS11: new () => Pkcs11 }
     return new PKCS11()
   } catch (cause) {
     const message = 'Tokens need the package pkcs11js: run `npm install pkcs11js` where Cipherlog is installed.'
