@@ -73,10 +73,12 @@ export async function* followLog(
           : connection.watch(query, signal)
       for await (const leaf of leaves) {
         const isInOrder = namespace === undefined ? leaf.leaf === next : leaf.leaf >= next
-        if (!isInOrder || leaf.leaf >= (treeSize ?? Infinity)) {
+        if (!isInOrder) {
           throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
         }
         replicas.events.answered(address)
+        // The node from which a group was restored still has the leaves that the group had not published.
+        if (leaf.leaf >= (treeSize ?? Infinity)) return undefined
         if (leaf.record.length === 0) {
           receivedAt = clock.monotonic()
           next = leaf.leaf
