@@ -174,16 +174,16 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     put('fresh', 'people'),
   ),
   'a restore undoes a revocation': onOneNode({ op: 'invite' }, { op: 'backup' }, { op: 'revoke' }, { op: 'restore' }),
-  'a replaced value goes before its time': onOneNode(
-    put('admin', 'sorted'),
-    { op: 'wait', hours: 9 * 24 },
-    { op: 'mistake', namespace: 'sorted' },
-  ),
+  'a replaced value goes before its time': onOneNode(put('admin', 'sorted'), { op: 'mistake', namespace: 'sorted' }),
   'an update writes an erased record back after a new name key': onOneNode(
     put('admin', 'people', ofAda),
     { op: 'rotateNames' },
     { op: 'raceErasure', value: 0, erases: 'subject' },
   ),
+  'the log cannot be read after a group was restored from a node with unpublished leaves': {
+    nodes: 3,
+    steps: [put('admin', 'people', ofAda), { op: 'restoreGroup', group: 0, from: 'node', erases: 'ada' }],
+  },
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

@@ -39,7 +39,7 @@ export interface PlayOptions {
 /** A step that takes longer counts as hanging. */
 const stepMsMax = 12 * 60_000
 /** Operations during which the clock jumps by more than that. */
-const clockJumps = new Set(['wait', 'openPoll'])
+const clockJumps = new Set(['wait', 'openPoll', 'mistake'])
 
 /** A read or a final check that fails changes nothing, so the run continues after it. */
 export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Played> {

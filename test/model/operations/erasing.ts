@@ -35,10 +35,12 @@ export const erasing = {
     await Promise.all([erased, traffic()])
   }),
 
-  /** The oldest value of a namespace is overwritten by mistake. Its history must then still have it. */
+  /** A value that has stood for nine days is overwritten by mistake. Its history must then still have it. */
   mistake: operation('alone', 4, { namespace: oneOf('sorted', 'sorted', 'people') }, async (scene, { namespace }) => {
-    const [oldest] = scene.model.values(namespace).toSorted((a, b) => a.hour - b.hour)
+    const lasting = scene.model.values(namespace).filter(({ expiresAt }) => expiresAt === undefined)
+    const [oldest] = lasting.toSorted((a, b) => a.hour - b.hour)
     if (oldest === undefined) return skipped
+    if (scene.model.hour < oldest.hour + 216) await cluster.wait.run(scene, { hours: 216 })
     await writes.put.run(scene, { ...targetOf(oldest), by: 'veteran' } as never)
     // Replicas drop nothing from a log as short as this one until it has ended.
     if ((await groupsOn(scene)) === skipped) await cluster.split.run(scene, { at: namespace, group: 0 })
