@@ -184,6 +184,16 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     nodes: 3,
     steps: [put('admin', 'people', ofAda), { op: 'restoreGroup', group: 0, from: 'node', erases: 'ada' }],
   },
+  'a group cannot be restored while another one is lost too': {
+    nodes: 3,
+    steps: [
+      put('admin', 'people'),
+      { op: 'groupsOn' },
+      ...[0, 1].map((node) => ({ op: 'move', group: 0, node })),
+      split('prices'),
+      { op: 'restoreGroup', group: 0, from: 'backup' },
+    ],
+  },
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

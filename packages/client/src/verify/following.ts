@@ -4,7 +4,7 @@
  */
 import { errorCode, sleep, toHex, type TimedClock } from '@cipherlog/core'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
-import { type LogView } from './log-view.ts'
+import { type LogId, type LogView } from './log-view.ts'
 import { type OpenLog } from './logs.ts'
 import { newestBatchRecord } from './stored-command.ts'
 
@@ -36,12 +36,14 @@ export async function* groupsSynced(
   const end = clock.monotonic() + timeoutMs
   const known = new Set<string>()
   const awaited = new Map<string, Promise<FollowingGroup & { readonly hasEnded: boolean }>>()
-  const wait = async (log: OpenLog, group: string) => {
+  const wait = async (entry: LogId, group: string) => {
     const limits = { timeoutMs: Math.max(1, end - clock.monotonic()), signal }
     try {
       return {
         group,
-        ...(await withDeadline(clock, limits, (left) => untilSynced(log, number, clock, left!.signal))),
+        ...(await withDeadline(clock, limits, async (left) =>
+          untilSynced(await view.logs.of(entry), number, clock, left!.signal),
+        )),
       }
     } catch (error) {
       if (errorCode(error) === undefined || signal?.aborted === true) throw error
@@ -49,8 +51,8 @@ export async function* groupsSynced(
     }
   }
   for (;;) {
-    for (const serving of await view.logs.newestOf(namespace)) {
-      const group = toHex(serving.view.group)
+    for (const serving of await view.logs.groupsOf(namespace)) {
+      const group = toHex(serving.group)
       if (!known.has(group)) awaited.set(group, wait(serving, group))
       known.add(group)
     }

@@ -134,15 +134,19 @@ export class Logs {
   /** The logs that have the newest commands of a namespace, or of all namespaces. */
   async newestOf(namespace?: string): Promise<OpenLog[]> {
     if (!this.areMany) return [this.root]
+    return Promise.all((await this.groupsOf(namespace)).map((entry) => this.#open(entry)))
+  }
+
+  /** As {@link Logs.newestOf} in a cluster with many logs. No group is asked, so one that is down is listed too. */
+  async groupsOf(namespace?: string): Promise<GroupEntry[]> {
     const { entries } = await this.#freshDirectory()
     const begin = routingKeyOf(namespace ?? '')
     const end = namespace === undefined ? undefined : concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
-    const serving = entries.filter(
+    return entries.filter(
       ({ successors, from, to }) =>
         successors === undefined &&
         (end === undefined || (compareBytes(from, end) < 0 && (to === undefined || compareBytes(begin, to) < 0))),
     )
-    return Promise.all(serving.map((entry) => this.#open(entry)))
   }
 
   /** The groups that serve data, from a newly fetched directory. A cluster with one log has none, and no replica is asked. */
