@@ -66,7 +66,7 @@ export class Scene {
     keyrings: new Map<string, Keyring>(),
     /** The backups that a restore can use, the oldest first. */
     backups: [] as KeptBackup[],
-    /** A copy of the backup from which the present generation began. */
+    /** The folder of backups, once the present generation began from one of them. */
     restoredFrom: undefined as string | undefined,
     /** Signing requests that were written and not submitted. */
     requests: [] as { readonly file: string; readonly isOfNames: boolean }[],

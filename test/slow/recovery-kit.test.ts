@@ -1,5 +1,5 @@
 /** Recovery kits, warnings and passphrases, as people meet them with the `cipherlog` command. */
-import { copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { copyFile, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -157,10 +157,13 @@ test('with a threshold of two, a restore takes the kits of two operators, and on
   await as('both', 'up', '--detach')
   await as('both', 'keys', 'rotate', 'notes')
   expect(await as('both', 'get', 'notes', 'a')).toBe('1')
+  expect((await asked('both', 'kit', 'create', file('both.kit'))).err).toMatch(/has the keys of 2 operators/)
 })
 
 test('a kit also serves a backup that is older than itself', async () => {
   await as('early', 'kit', 'recover', file('olga.kit'), '--kit-passphrase-file', file('olga.txt'))
+  await mkdir(join(file('early'), 'restoring-killed'))
+  expect((await asked('early', 'up', '--detach')).err).toMatch(/restore .* has not finished/)
   await as('early', 'restore', file('first'), '-n', '1')
   await as('early', 'up', '--detach')
   expect(await as('early', 'get', 'notes', 'a')).toBe('1')

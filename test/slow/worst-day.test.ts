@@ -76,6 +76,7 @@ test('a kit and a backup bring back all data, and a revoked client stays out', a
   }
   await before.shell(check!)
   await before.cipherlog('backup', join(safe, 'backups'), '--keep', '14')
+  await before.cipherlog('erase', '--export', join(safe, 'erasures.txt'))
   await before.cipherlog('clients', 'revoke', 'former', '--reason', 'left', '--yes')
   await before.cipherlog('erase', '--export', join(safe, 'erasures.txt'))
 
@@ -111,6 +112,7 @@ test('a kit and a backup bring back all data, and a revoked client stays out', a
   await after.shell(afterwards!.replace('CLIENT', client!))
   await after.cipherlog('put', 'orders', 'operated', '14')
   await after.cipherlog('kit', 'check', join(safe, 'new.kit'))
+  await after.cipherlog('cluster', 'add', '--backup', join(safe, 'backups'))
   const tested = JSON.parse(await after.cipherlog('backup', 'test', join(safe, 'backups'), '--json')) as object
   expect(tested).toMatchObject({ missingKeys: [], kitFindings: [] })
   await readAll()

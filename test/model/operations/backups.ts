@@ -1,7 +1,7 @@
 /** Backups and restores. A restore loses later writes, but brings back no erased value and no revoked right unannounced. */
 import assert from 'node:assert/strict'
-import { cpSync, existsSync, readdirSync, realpathSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { type KeptBackup, type Scene } from '../scene.ts'
 import { type Interruption } from '../world/cluster.ts'
 import { erasing } from './erasing.ts'
@@ -56,9 +56,7 @@ export async function restore(
   if (survives !== 'nodes') loseAllNodes(scene)
   const options = ['--nodes', String(cluster.shape.nodes), ...(survives === 'list' ? ['--erasures', list] : [])]
   const { text } = await cluster.run(step, 'restore', backup.path, ...options)
-  // The manual says to keep this backup for new replicas.
-  kept.restoredFrom = join(scene.folder, `restored-${scene.next()}`)
-  cpSync(backup.path, kept.restoredFrom, { recursive: true })
+  kept.restoredFrom = dirname(backup.path)
   model.restore(backup.model)
   // The next generation may use the positions of a generation that was given up.
   if (backup.history.restores < history.restores) kept.readers.clear()

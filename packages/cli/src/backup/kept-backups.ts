@@ -8,6 +8,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
+import type { GroupStart } from '@cipherlog/format'
 import { UsageError } from '../exit-codes.ts'
 import { requireAbsent } from '../files.ts'
 import { manifestName, readManifest, syncDirectory } from './backup-folder.ts'
@@ -30,6 +31,16 @@ export async function backupAt(path: string): Promise<string> {
 
 const isBackup = (folder: string): boolean =>
   existsSync(join(folder, 'genesis.cbor')) || existsSync(join(folder, manifestName))
+
+/** Resolves a folder of backups to the one from which a generation began. Any other path stays as it is. */
+export async function restoredAmong(path: string, { generation, end }: GroupStart): Promise<string> {
+  if (!existsSync(path) || isBackup(path)) return path
+  for (const backup of await backupsIn(path)) {
+    const root = (await readManifest(backup))?.logs.find(({ folder }) => folder === 'trail')
+    if (root?.size === end.treeSize && Number(root.origin.split('/').at(-1)) < generation) return backup
+  }
+  return path
+}
 
 /** The newer backups beside this one, the newest first. */
 export async function newerThan(backup: string): Promise<string[]> {

@@ -61,6 +61,9 @@ export function nodeFiles(clusterDirectory: string, number: number): NodeFiles {
 export const hostDirectory = (clusterDirectory: string, number: number): string =>
   join(clusterDirectory, 'hosts', String(number))
 
+/** Whether an entry of a cluster directory is the scratch folder of a restore. */
+export const isRestoreScratch = (name: string): boolean => /^restoring-\w{6}$/.test(name)
+
 /** The nodes of a cluster directory by number; none if all were moved to other hosts. */
 export async function listNodes(clusterDirectory: string): Promise<NodeFiles[]> {
   const names = (await unlessMissing(readdir(join(clusterDirectory, 'nodes')))) ?? []

@@ -1,5 +1,6 @@
 /** `cipherlog kit`: creates and checks a recovery kit, and makes a cluster directory from kits. */
 import { join } from 'node:path'
+import type { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
 import type { KitGap } from '@cipherlog/client/recovery-kit'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -14,6 +15,7 @@ import { readPassphrase } from '../terminal/passphrase.ts'
 interface KitOptions {
   readonly kitPassphraseFile?: string
   readonly identity?: string
+  readonly force?: boolean
 }
 
 const passphraseHelp = 'read the passphrase of the kit from this file; default: $CIPHERLOG_KIT_PASSPHRASE, or a prompt'
@@ -36,6 +38,7 @@ export function addKit(program: CliCommand): void {
     .argument('<file>', 'the file of the kit')
     .option('--identity <file>', 'include the age identity that decrypts your backups')
     .option('--kit-passphrase-file <file>', passphraseHelp)
+    .option('--force', 'write the kit even if it would hold the keys of several operators')
     .addHelpText('after', aboutCreating)
     .handle(create)
   kit
@@ -61,7 +64,8 @@ function kitPassphrase(context: Context, kit: string, file: string | undefined, 
   )
 }
 
-async function create(context: Context, file: string, { identity, kitPassphraseFile }: KitOptions): Promise<void> {
+async function create(context: Context, file: string, options: KitOptions): Promise<void> {
+  const { identity, kitPassphraseFile, force = false } = options
   const profile = await readProfile(context.directory)
   const { readKit, requireCluster, writeKit } = await import('./kit-file.ts')
   const { Keyring } = await import('@cipherlog/client')
@@ -76,6 +80,7 @@ async function create(context: Context, file: string, { identity, kitPassphraseF
   const { client, gaps, threshold } = await withOperator(context, async (operator, log) => {
     const { cluster, trustPolicy, view } = log
     if (earlier !== undefined) requireCluster(earlier, file, cluster)
+    if (!force) await requireOneVote(log)
     const save = (keyring: Uint8Array): Promise<void> => {
       const isInToken = keys.operators(cluster).some(({ secretKey }) => isExternalKey(secretKey))
       const token = profile.token ?? context.env['CIPHERLOG_TOKEN'] ?? earlier?.token
@@ -101,6 +106,17 @@ async function create(context: Context, file: string, { identity, kitPassphraseF
   context.output.note('Make a new backup now. After a restore from an older one, the kit reads but cannot rotate keys.')
   if (threshold > 1) context.output.note(`${threshold} operators must sign a restore, so as many need a kit.`)
   report(context, { file, client, gaps }, `Wrote the recovery kit ${file}.`)
+}
+
+/** After a recovery from several kits, one keyring has the keys of several operators. */
+async function requireOneVote({ keyring, cluster, view }: Cipherlog): Promise<void> {
+  const { signersOf } = await import('@cipherlog/registry')
+  const { operators } = view.current.registry
+  const votes = signersOf(operators, keyring.operators(cluster)).length
+  if (operators.threshold === 1 || votes < 2) return
+  throw new UsageError(
+    `This keyring has the keys of ${votes} operators, and the kit would give all their votes to one person. Replace the operators with \`cipherlog operators change\` first, or add --force.`,
+  )
 }
 
 async function identitiesIn(file: string): Promise<string[]> {
@@ -175,5 +191,7 @@ async function recover(
   output.note(
     `If the nodes are lost too, run \`cipherlog restore BACKUP${decrypt}\`. Then follow "After a recovery" in docs/operating/recovery-kit.md.`,
   )
-  if (kits.length > 1) output.note('This keyring holds the keys of several operators. Replace those keys afterwards.')
+  if (kits.length > 1 && made.operatorKeys > 1) {
+    output.note('This keyring holds the keys of several operators. Replace those keys afterwards.')
+  }
 }

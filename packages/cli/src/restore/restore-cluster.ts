@@ -35,6 +35,7 @@ import {
 } from '@cipherlog/server'
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
+import { restoredAmong } from '../backup/kept-backups.ts'
 import {
   findFiles,
   folderSource,
@@ -53,7 +54,14 @@ import { lostEvents } from './revocations/lost-events.ts'
 import { planRevocations } from './revocations/plan.ts'
 import { hasWork, repeatOnNodes, skipRevocations, type Outcome } from './revocations/repeat.ts'
 import { fitting, formatErasures, roomBeside } from './erasure-list.ts'
-import { clusterFiles, hostDirectory, listNodes, nodeFiles, type NodeFiles } from '../cluster/layout.ts'
+import {
+  clusterFiles,
+  hostDirectory,
+  isRestoreScratch,
+  listNodes,
+  nodeFiles,
+  type NodeFiles,
+} from '../cluster/layout.ts'
 import { apiUrl, peersAddress, writeEndpoints, writeHostFolder, writeNodeFiles } from '../cluster/node-files.ts'
 import type { Profile } from '@cipherlog/client/profile'
 import { readTrustPolicy, unlessMissing } from '../files.ts'
@@ -97,7 +105,7 @@ export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' |
 export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorSigner[]): readonly OperatorSigner[] {
   const signers = signersOf(operators, keys)
   if (signers.length >= operators.threshold) return signers
-  const message = `${operators.threshold} of those who were operators at the time of the backup must sign, and this keyring has the keys of ${signers.length}. If operators have changed since, restore a newer backup, or use the keyring from that time.`
+  const message = `${operators.threshold} of those who were operators at the time of the backup must sign, and this keyring has the keys of ${signers.length}. Bring their keys together with \`cipherlog kit recover A.kit B.kit\`. If operators have changed since, restore a newer backup, or use the keyring from that time.`
   throw new CipherlogError('ERR_KEY_MISSING', message)
 }
 
@@ -109,7 +117,7 @@ export function operatorsOfBackup(operators: KeyQuorum, keys: readonly OperatorS
 export async function restoreCluster(profile: Profile, options: RestoreOptions): Promise<Restored> {
   // A restore that was killed may have left its nodes running.
   for (const name of await readdir(profile.directory)) {
-    if (!/^restoring-\w{6}$/.test(name)) continue
+    if (!isRestoreScratch(name)) continue
     for (const node of await listNodes(join(profile.directory, name))) await stopRunning(node)
     await rm(join(profile.directory, name), { recursive: true })
   }
@@ -245,7 +253,7 @@ export async function writeJoinerData(
 ): Promise<FoundFile[]> {
   const { cluster } = start.start
   // The backup may be valid and still be another one. The group start identifies the right one.
-  const name = await openedBackupAt(options.backup)
+  const name = await openedBackupAt(await restoredAmong(options.backup, start.start))
   const backup = await openBackup(name)
   const { state, policyChain, machines } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
   const old = await Ledger.open(state, ledgerOptions(machines))

@@ -452,7 +452,7 @@ function checkNothingLost({ head, origin }: TrustedState, { start, signed }: Ope
   if (head.treeSize > end.treeSize || head.number > registryHead.number) {
     throw new PolicyError(
       'ERR_POLICY_RESTORED',
-      `The cluster was restored from a backup of ${end.treeSize} leaves, this client has verified ${head.treeSize}: what came after is lost. Keep both checkpoints; to continue, set the generation of the trust policy to ${generation}.`,
+      `The cluster was restored from a backup of ${end.treeSize} leaves, this client has verified ${head.treeSize}: what came after is lost. Keep both checkpoints; to accept the loss, move this client's memory file away, or set the generation of the trust policy to ${generation}.`,
       { details },
     )
   }

@@ -1,10 +1,18 @@
 /** `cipherlog up | down`: starts and stops the local nodes of a cluster, each in its own process. */
+import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { clusterFiles, listNodes, nodeFiles, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
+import {
+  clusterFiles,
+  isRestoreScratch,
+  listNodes,
+  nodeFiles,
+  nodeNumbered,
+  type NodeFiles,
+} from '../../cluster/layout.ts'
 import { logTail, type NodeProcess } from '../../cluster/processes/node-process.ts'
 import { runningPid, stopRunning } from '../../cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
@@ -92,6 +100,14 @@ function init(context: Context, { nodes, basePort }: UpOptions): Promise<Profile
 
 async function nodesOf({ directory }: Context, { nodes: wanted }: UpOptions): Promise<NodeFiles[]> {
   const nodes = await listNodes(directory)
+  // A restore puts its nodes in place last, and then removes its scratch folder.
+  const hasData = await Promise.all(nodes.map(({ dataDirectory }) => exists(dataDirectory)))
+  if (!(hasData.length > 0 && hasData.every(Boolean)) && (await readdir(directory)).some(isRestoreScratch)) {
+    throw new CipherlogError(
+      'ERR_DIRECTORY',
+      `A restore into ${shown(directory)} has not finished; run \`cipherlog restore\` again.`,
+    )
+  }
   if (wanted !== undefined && wanted !== nodes.length) {
     const message = `The cluster in ${shown(directory)} has ${nodes.length} nodes, not ${wanted}; leave out -n, or name another folder with --dir.`
     throw new CipherlogError('ERR_DIRECTORY', message)

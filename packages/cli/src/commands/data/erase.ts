@@ -4,13 +4,20 @@ import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
-import { formatChanges, formatErasures, blindedOf, joinChanges, parseErasures } from '../../restore/erasure-list.ts'
+import {
+  formatChanges,
+  formatErasures,
+  blindedOf,
+  joinChanges,
+  parseChanges,
+  parseErasures,
+} from '../../restore/erasure-list.ts'
 import { listNodes } from '../../cluster/layout.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
-import { readText, writeNew } from '../../files.ts'
+import { exists, readText, replaceContent } from '../../files.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withLog, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
@@ -129,8 +136,10 @@ async function exportErasures({ directory, output }: Context, file: string, from
   const found = await Promise.all(folders.map((folder) => changesInSource(folder, () => 0)))
   const known = found.filter((each) => each !== undefined)
   if (known.length === 0) throw new UsageError(`There is no trail that can be read in ${folders.join(', ')}.`)
-  const changes = joinChanges(known)
-  await writeNew(file, formatChanges({ ...changes, events: changes.events.filter(mattersToRestore) }))
+  // An earlier list may know erasures that these nodes do not. Any other file is refused.
+  const earlier = (await exists(file)) ? [parseChanges(await readText(file))] : []
+  const changes = joinChanges([...known, ...earlier])
+  await replaceContent(file, formatChanges({ ...changes, events: changes.events.filter(mattersToRestore) }))
   const count = formatErasures(changes.erasures).split('\n').length - 1
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
   output.note('The list also has the revocations until now, which a restore repeats.')

@@ -133,8 +133,10 @@ export async function checkRecoveryKit(kit: Keyring, registry: Registry): Promis
   const gaps: KitGap[] = []
   const outOfDate = (kind: KitGap['kind'], message: string) => gaps.push({ kind, isOutOfDate: true, message })
   const client = registry.client(kit.identity(cluster)?.client ?? new Uint8Array(16))
-  if (client === undefined || !isKit(client)) {
+  if (client === undefined || client.revoked !== undefined) {
     outOfDate('client', 'the log does not list this kit, or has revoked it, so new key versions do not include it')
+  } else if (!isKit(client)) {
+    outOfDate('client', "the kit's client is now an ordinary client, so the file is a copy of keys that are in use")
   }
   const signers = kit
     .operators(cluster)
