@@ -194,6 +194,13 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       { op: 'restoreGroup', group: 0, from: 'backup' },
     ],
   },
+  'a new replica waits forever for the checkpoint of an old backup point': {
+    nodes: 3,
+    steps: [
+      ...[{ op: 'groupsOn' }, { op: 'backup' }, put('admin', 'people'), { op: 'rotateNames' }, { op: 'restart' }],
+      { op: 'replaceNode', node: 0, times: 1, fails: 1 },
+    ],
+  },
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

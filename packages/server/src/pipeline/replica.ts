@@ -154,6 +154,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       clusterName: ledger.registry.genesis.name,
       self: { peerId: keys.peerId, logKey: keys.log, cosignerKey: keys.cosigner },
       setsFor: (size) => ledger.signers.setsFor(size),
+      changesCosigners: (size) => ledger.signers.sets.some(({ transitionSize }) => transitionSize === size),
       transitionNote: (size) => this.#publication.transitionNote(size),
       signedHead: options.signedHead,
       isRenewed: role.renewsCheckpoints,

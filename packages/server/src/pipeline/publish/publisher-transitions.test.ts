@@ -60,6 +60,26 @@ describe('Publisher, transition of cosigner sets', () => {
     expect(again.signedSizes.at(-1)).toBe(12)
   })
 
+  it('passes backup points whose checkpoints nobody has any more, but never a change of cosigners', async () => {
+    const pinned = (size: number) => ({ size, transition: true })
+    const bench = new Bench('r1', { sets })
+    const ticks = async (count: number): Promise<void> => {
+      for (let i = 0; i < count; i++) bench.publisher.tick()
+      await bench.publisher.idle()
+    }
+    await bench.close(pinned(2), pinned(3), 4, pinned(7), 9)
+    await ticks(50)
+    expect(bench.signedSizes.at(-1)).toBe(2)
+    await bench.hear('r4', 9)
+    await ticks(50)
+    await ticks(50)
+    expect(bench.signedSizes.at(-1)).toBe(7)
+    expect(bench.published).toEqual([])
+    await bench.hear('r2', 7)
+    await bench.hear('r4', 7)
+    expect(bench.sizes).toEqual([7, 9])
+  })
+
   it('keeps an unpublished transition size however many batches follow', async () => {
     const bench = new Bench('r1', { sets })
     bench.publisher.closed({ size: 7, rootHash: rootOf(7), transition: true })

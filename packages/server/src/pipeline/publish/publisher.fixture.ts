@@ -65,6 +65,7 @@ export class Bench {
       ...names,
       self: { peerId: keys.peerId, logKey: options.logKey ?? keys.log, cosignerKey: keys.cosigner },
       setsFor: (size) => this.setsFor(size),
+      changesCosigners: (size) => this.setsFor(size).length > 1,
       transitionNote: (size) => this.transitions.get(size),
       signedHead: this.signedHead,
       isRenewed: options.isRenewed ?? true,

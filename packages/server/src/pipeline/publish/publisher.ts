@@ -8,7 +8,7 @@
  *   were signed last, nothing is signed.
  * - A size is published only after it is in the database, so that a crash never truncates the files of a checkpoint.
  * - No larger size is signed or published before a transition size is published. After a crash of all replicas it can
- *   therefore still be signed.
+ *   therefore still be signed. A backup point counts as a transition size until a peer has passed it and nobody has its checkpoint.
  * - A replica stops if its own root differs from one that a quorum signed.
  */
 import {
@@ -68,6 +68,8 @@ export interface ClosedTree {
 export interface PublisherOptions extends CosigningNames {
   readonly self: { readonly peerId: Uint8Array; readonly logKey: Uint8Array; readonly cosignerKey: Uint8Array }
   readonly setsFor: (size: number) => readonly CosignerSet[]
+  /** Whether a transition size changes the cosigners. Otherwise it is a backup point. */
+  readonly changesCosigners: (size: number) => boolean
   /** Published checkpoint of a transition size. */
   readonly transitionNote: (size: number) => string | undefined
   readonly signedHead: SignedHead
@@ -94,6 +96,7 @@ export interface PublisherStart {
 }
 
 interface Own extends ClosedTree {
+  transition: boolean
   /** Time of the next batch record, in milliseconds since the Unix epoch. Undefined for the newest batch. */
   supersededAt: number | undefined
 }
@@ -134,6 +137,8 @@ const noteLinesMax = 12
 const refreshMs = 20_000
 /** Time after which an unchanged size is published with the signatures that came after its quorum. */
 const completeMs = 5_000
+/** Number of ticks for which the checkpoint of a backup point is asked for, once a peer has signed a larger size. */
+const backupPointTicksMax = 6
 
 export class Publisher {
   readonly #options: PublisherOptions
@@ -154,6 +159,10 @@ export class Publisher {
   #working: Promise<void> | undefined
   /** Whether signatures have come since the last tick. */
   #hasNews = false
+  /** The largest size that a peer has signed. */
+  #peerSize = 0
+  /** The backup point whose checkpoint is missing, and the ticks since a peer has passed it. */
+  #missed = { size: 0, ticks: 0 }
   #halted = false
 
   constructor(options: PublisherOptions) {
@@ -271,6 +280,7 @@ export class Publisher {
     }
     const other = this.#signatures.add(cosignature, (each) => this.#isPinned(each), clock.now() / 1000)
     this.#hasNews = true
+    this.#peerSize = Math.max(this.#peerSize, size)
     if (other !== undefined) {
       const notes = [noteOf(this.#options, other.lines), noteOf(this.#options, lines)]
       this.#signatures.accuse(peer, size, notes)
@@ -340,6 +350,7 @@ export class Publisher {
       this.#signing.isPaused = false
       this.#work()
     }
+    this.#passLostBackupPoints()
     const wanted = this.#transitionDue()?.size ?? this.#closedSize
     if (wanted > this.#published.size) {
       this.repeat()
@@ -359,6 +370,22 @@ export class Publisher {
     if (clock.monotonic() - this.#signing.signedAt < refreshMs) return
     if (this.#options.signedHead.read()?.size !== newest.size) return
     this.#sign(newest)
+    this.#work()
+  }
+
+  /**
+   * Replicas keep the checkpoint of a backup point only in memory, and only of the newest one. A replica that applies such a
+   * point later, because it has joined or was down, would otherwise wait forever, and sign nothing after it.
+   */
+  #passLostBackupPoints(): void {
+    const { changesCosigners } = this.#options
+    const size = this.#transitionDue()?.size
+    if (size === undefined || size >= this.#peerSize || changesCosigners(size)) return
+    if (this.#missed.size !== size) this.#missed = { size, ticks: 0 }
+    if (++this.#missed.ticks < backupPointTicksMax) return
+    const points = [...this.#own.values()].filter((own) => this.#isPinned(own.size) && !changesCosigners(own.size))
+    // The newest one gets its own turn, because a backup may be waiting for it.
+    for (const own of points.length > 1 ? points.slice(0, -1) : points) own.transition = false
     this.#work()
   }
 
