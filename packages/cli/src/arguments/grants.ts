@@ -69,13 +69,17 @@ export async function requireOperations(grants: readonly Grant[], { view }: Pick
 
 /** Checked before a command asks for a passphrase. */
 export async function checkGrants(context: Context, grants: readonly Grant[]): Promise<void> {
-  if (grants.every((grant) => isBuiltIn(grant) && !grant.operations.includes('delete'))) return
+  if (!grants.every(isBuiltIn)) await withGuest(context, (log) => requireOperations(grants, log))
+}
+
+/** Warns of grants with which a client can reset a rule. */
+export async function warnOfResets(context: Context, grants: readonly Grant[]): Promise<void> {
+  if (!grants.some(({ operations }) => operations.includes('delete'))) return
   await withGuest(context, async (log) => {
-    await requireOperations(grants, log)
     const names = await resettableBy(grants, log.view.current.registry.namespaces())
     if (names.length === 0) return
-    context.output.note(
-      `Warning: this grant includes delete in ${names.join(', ')}. A deletion needs no proof, and lets a name begin anew under its rule. To prevent that, grant only ${names[0]}:put,read.`,
+    context.output.warn(
+      `This grant includes delete in ${names.join(', ')}. A deletion needs no proof, and lets a name begin anew under its rule. To prevent that, grant only ${names[0]}:put,read.`,
     )
   })
 }

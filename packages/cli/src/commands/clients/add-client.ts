@@ -16,7 +16,7 @@ import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, requireAbsent, writeNew } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
-import { checkGrants, collectGrants, everything, isForPolls } from '../../arguments/grants.ts'
+import { checkGrants, collectGrants, everything, isForPolls, warnOfResets } from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { withOperator } from '../../session.ts'
 import { shown } from '../cluster/init.ts'
@@ -102,6 +102,7 @@ export function addAddClient(clients: Command, io: Io): void {
       await checkGrants(context, grants)
       const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
+      await warnOfResets(context, grants)
       const { reads: _, ...registered } = registration
       if (
         reads &&

@@ -2,7 +2,7 @@
 import { toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import type { CliCommand } from '../../context.ts'
-import { checkGrants, collectGrants, formatGrant } from '../../arguments/grants.ts'
+import { checkGrants, collectGrants, formatGrant, warnOfResets } from '../../arguments/grants.ts'
 import { withGuest, withLog, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addAddClient } from './add-client.ts'
@@ -25,6 +25,7 @@ export function addClients(program: CliCommand): void {
     .handle(async (context, name: string, { grant: grants }: { grant: Grant[] }) => {
       const client = await clientNamed(context, name)
       await checkGrants(context, grants)
+      await warnOfResets(context, grants)
       const event = await withOperator(context, (operator) => operator.setGrants(client, grants))
       context.output.result(
         { client, grants, ...event },

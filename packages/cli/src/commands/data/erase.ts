@@ -4,14 +4,6 @@ import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
-import {
-  formatChanges,
-  formatErasures,
-  blindedOf,
-  joinChanges,
-  parseChanges,
-  parseErasures,
-} from '../../restore/erasure-list.ts'
 import { listNodes } from '../../cluster/layout.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
@@ -72,6 +64,7 @@ export function addErase(program: CliCommand): void {
         })
         return
       }
+      const { blindedOf, parseErasures } = await import('../../restore/erasure-list.ts')
       const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
       context.output.note(outOfReach)
       const one = subject === undefined ? `${name} in ${namespace}` : `everything about ${subject}`
@@ -129,6 +122,7 @@ function withoutReading(error: unknown): true | undefined {
 /** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
   const { changesInSource } = await import('../../restore/changes-since.ts')
+  const { formatChanges, formatErasures, joinChanges, parseChanges } = await import('../../restore/erasure-list.ts')
   const { mattersToRestore } = await import('../../restore/revocations/lost-events.ts')
   const folders = from === undefined ? (await listNodes(directory)).map((node) => node.dataDirectory) : [resolve(from)]
   if (folders.length === 0)
