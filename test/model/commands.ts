@@ -12,17 +12,17 @@ const reasons: Readonly<Record<string, string>> = {
     clients change-key, keys create, keys rekey, trustees contribute, trustees register, polls create, polls vote, polls open`,
   'It serves the SDK to other programs, and keeps no state of its own (integration/agent.test.ts, faults/bridge.test.ts).':
     'agent, bridge in, bridge out',
-  'The model creates its clusters with the same function, and starts their nodes itself (integration/quickstart.test.ts).':
+  'The model creates its clusters with the same function, and starts their nodes itself (slow/operations.test.ts).':
     'init, up, down',
   'It needs a Kubernetes cluster, and uses the code of cluster add, replace and remove (faults/helm.test.ts).':
     'kubernetes init, kubernetes approve, kubernetes shrink',
-  'It steers automatic placement, which has a simulator of its own (driver/simulator.test.ts, group-nodes.test.ts).':
+  'It steers automatic placement, which has a simulator of its own (driver/simulation.test.ts, group-nodes.test.ts).':
     'cluster groups limits, cluster nodes zone, cluster nodes retire, cluster nodes promote, cluster nodes demote',
   'It uploads real proving keys; the model registers a circuit with a trapdoor by the same event (slow/stock.test.ts).':
     'circuits register, ceremony register',
   'It changes who may sign events, which no read of an application shows (operators.test.ts).':
     'operators key, operators change, operators recover, operators refuse',
-  'It changes only how the file of a keyring is encrypted (keyring-file.test.ts).': 'keys change-passphrase',
+  'It changes only how the file of a keyring is encrypted (shared-keyring.test.ts).': 'keys change-passphrase',
   'It gives a reader the keys of one keyset, as the invitation of the guest does for all (granted-reads.test.ts).':
     'keys share',
   'A witness only cosigns, outside of the cluster (witness.test.ts).': 'witness init, witness run, witness ask',

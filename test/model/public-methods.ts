@@ -25,8 +25,9 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   'It changes who may sign events, which no read of an application shows (operators.test.ts).': [
     ...['Operator.setOperators', 'Operator.recoverOperators', 'Operator.refuseOperators'],
   ],
-  'It changes the nodes of the root log, which the simulator does under faults (simulation.test.ts, group-nodes.test.ts).':
-    [...['Operator.cosignerSet', 'Operator.addNode', 'Operator.setZone', 'Operator.retireNode']],
+  'It lists nodes for automatic placement, which has a simulator of its own (group-nodes.test.ts).': [
+    ...['Operator.addNode', 'Operator.setZone', 'Operator.retireNode'],
+  ],
   'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
     'Operator.quarantine',
   ],
