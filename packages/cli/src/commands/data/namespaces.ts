@@ -290,6 +290,9 @@ async function requireRule(
   rule: Pick<NamespaceDefinition, 'circuit' | 'parameter'>,
 ): Promise<void> {
   const { checkRuleOfNamespace } = await import('@cipherlog/registry')
+  // Another operator may have registered the circuit a moment ago.
+  if (rule.circuit !== undefined)
+    await view.find(({ registry }) => registry.circuits.find(({ id }) => id === rule.circuit))
   checkRuleOfNamespace(view.current.registry, { machine: 'kv', ...rule })
 }
 
