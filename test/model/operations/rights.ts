@@ -88,7 +88,11 @@ export async function checkRights(scene: Scene): Promise<void> {
 async function checkShutOut(scene: Scene, former: Cipherlog, refusal: RegExp): Promise<void> {
   const people = former.kv('people')
   const outcome = await people.put('bob', 'from a former client').then(() => 'applied', codeOf)
-  assert.match(outcome ?? '', refusal, 'a former client writes')
+  if (outcome === 'ERR_KEY_MISSING') {
+    // A client that lacks the newest name key fails before its grant is checked.
+    const grant = former.view.current.registry.grantFor(former.identity!.client, 'people', 'put', Date.now())
+    assert.equal(grant, undefined, 'a former client has its grant')
+  } else assert.match(outcome ?? '', refusal, 'a former client writes')
   const secret = { by: 'admin', namespace: 'people', name: 'bob' } as const
   await writes.put.run(scene, secret)
   // A client that has kept the old name key may find another value, so the newest entry is read by its position too.
