@@ -201,6 +201,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       { op: 'replaceNode', node: 0, times: 1, fails: 1 },
     ],
   },
+  'no backup passes its check once the node onto which a group was restored has been replaced': {
+    nodes: 3,
+    steps: [put('admin', 'people'), ...[0, 1].map(() => ({ op: 'restoreGroup', group: 0, from: 'backup' }))],
+  },
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

@@ -5,6 +5,7 @@
 import { decode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import {
   successorStart,
+  type CosignerMember,
   type CosignerSet,
   type GroupEntry,
   type KeyOperation,
@@ -82,10 +83,18 @@ export function restoredSuccessor(registry: Registry, group: Uint8Array): Succes
     if (operation.type === 'listErasures' && equalBytes(operation.group, group)) listed.push(operation.erasures)
     if (operation.type !== 'restoreGroup') continue
     if (equalBytes(decode(successorStart, operation.start).group, group)) {
-      return successorBy(operation, registry, listed)
+      // Its first members may have been replaced since.
+      const members = operation.members.flatMap((peer) => everListed(peer, registry) ?? [])
+      return { ...successorBy(operation, registry, listed), members: { members, quorum: majorityOf(members.length) } }
     }
   }
   return undefined
+}
+
+function everListed(peer: Uint8Array, registry: Registry): CosignerMember | undefined {
+  const cosigners = registry.cosignerSets.flatMap(({ set }) => set.members)
+  const listed = [...registry.nodes().map(({ member }) => member), ...cosigners]
+  return nodeNamed(peer, registry) ?? listed.findLast(({ peerId }) => equalBytes(peerId, peer))
 }
 
 function membersOf(peers: readonly Uint8Array[], registry: Registry): CosignerSet {
