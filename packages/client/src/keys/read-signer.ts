@@ -8,6 +8,7 @@ import { CipherlogError, encode, PolicyError, sleep, type TimedClock } from '@ci
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { readPolicies, readRequest, type ReadRequest } from '@cipherlog/format'
+import { logEnded } from '../model/errors.ts'
 import { type SignRead } from '../transport/connection.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { type RegistryView } from '../verify/registry-view.ts'
@@ -81,9 +82,12 @@ export class ReadSigner {
       try {
         return await (isSigned ? this.#askSigned(asked, ask) : ask(undefined))
       } catch (error) {
-        // A group learns of a new namespace a moment after the root log has published it.
         if (lacksNamespace(error) && this.policyOf(namespace) !== undefined) {
-          throw new BehindError(`The replica does not know the namespace ${namespace} yet.`, { namespace })
+          const message = `The replica does not know the namespace ${namespace} yet.`
+          // A group learns of a namespace a moment after the root log, and one that has ended never does. So the caller
+          // must look its log up again.
+          if (this.#options.view.logs.areMany) throw new CipherlogError(logEnded, message, { cause: error })
+          throw new BehindError(message, { namespace })
         }
         if (isSigned || !isRefused(error, 'unsigned') || !(await this.isRegistered())) throw error
         isSigned = true
