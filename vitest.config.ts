@@ -27,7 +27,6 @@ const promises = Object.values({
   'recovery kits': 'slow/recovery-kit',
   'replaced nodes': 'slow/replaced-groups',
   'revocations in a restore': 'slow/restored-revocations',
-  install: 'slow/package',
   'rolling upgrade': 'slow/released-upgrade',
   'released data and programs': 'slow/released-checks',
   'released groups': 'slow/released-groups',
@@ -101,6 +100,8 @@ export default defineConfig({
         },
       },
       { test: { name: 'promises', include: promises, env: { CIPHERLOG_LONG_TESTS: '1' }, maxWorkers: 2, ...patient } },
+      // It packs this checkout, and meanwhile no other test could import `cipherlog`.
+      { test: { name: 'install', include: ['test/slow/package.test.ts'], sequence: { groupOrder: 3 }, ...patient } },
       {
         test: {
           name: 'faults',
