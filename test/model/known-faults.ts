@@ -205,6 +205,11 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     nodes: 3,
     steps: [put('admin', 'people'), ...[0, 1].map(() => ({ op: 'restoreGroup', group: 0, from: 'backup' }))],
   },
+  'a new node never gets a history that has an erased body': onOneNode(
+    put('admin', 'people', ofAda),
+    put('admin', 'sorted'),
+    ...[{ op: 'traffic' }, eraseSubject, { op: 'untilErased' }, { op: 'addNode', fails: 0 }],
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

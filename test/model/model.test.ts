@@ -97,6 +97,7 @@ const operatorsTour: readonly Step[] = [
   { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },
   { op: 'timeOut', ...ada, late: 'answer', settles: 'lookUp' },
   { op: 'raceErasure', value: 0, erases: 'name' },
+  { op: 'traffic' },
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },

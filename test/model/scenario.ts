@@ -18,13 +18,23 @@ export interface Scenario extends Shape {
 /** The rules of the releases that have groups. */
 const releasedRules = [3, 4]
 /** These cost far more than the others, so fewer runs have them. */
-const costly = ['measure', 'idle', 'invite', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup']
+const costly = ['measure', 'idle', 'traffic', 'invite', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup']
 
 /** Half of the runs use only the operations of one subject and a few others, because some faults need five steps in one order. */
 const subjects: Readonly<Record<string, readonly string[]>> = {
   custody: ['request', 'submit', 'rotate', 'rotateDue', 'revokeKey', 'destroyKey', 'olderKeyring', 'backup', 'restore'],
   rights: ['invite', 'revoke', 'writer', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
-  nodes: ['split', 'move', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup', 'restart'],
+  nodes: [
+    'split',
+    'move',
+    'addNode',
+    'replaceNode',
+    'removeNode',
+    'restoreGroup',
+    'restart',
+    'traffic',
+    'eraseSubject',
+  ],
   time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 

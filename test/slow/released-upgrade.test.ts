@@ -83,6 +83,7 @@ test.each(releases.slice(2))(
       await cluster.change(each)
       await log.transaction((tx) => pair.forEach((kv) => tx.put(kv, 'step', step)))
       for (const kv of pair) expect((await kv.get('step', { confirmed: true }))?.value).toBe(step)
+      await eraseAndWriteAgain(log)
       if (each !== second) continue
       await expect(raise()).rejects.toThrow('ERR_RULES_UNSUPPORTED')
       // `doctor` may end with 1 for another finding, such as a late backup.

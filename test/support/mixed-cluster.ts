@@ -107,7 +107,7 @@ export class MixedCluster {
 
   /** Upgrades a node or downgrades it while the others take writes, and then makes it the leader. */
   async change(node: number): Promise<void> {
-    await this.#cluster.stop(node)
+    await this.#stop(node)
     await this.#load.progress(5)
     this.#switch(node)
     await this.#cluster.start(node)
@@ -133,6 +133,13 @@ export class MixedCluster {
     await expect.poll(async () => (await statusOf(this.#cluster, node))?.trailFrom, { timeout: 90_000 }).toBe(0)
     await this.#lead(node)
     await this.#load.progress(5)
+  }
+
+  /** A released node can ignore SIGTERM while it fetches a trail, and the guide to upgrades says to kill it then. */
+  async #stop(node: number): Promise<void> {
+    const kill = (): void => this.#cluster.signal(node, 'SIGKILL')
+    const timer = this.#upgraded.has(node) ? undefined : setTimeout(kill, 30_000)
+    await this.#cluster.stop(node).finally(() => clearTimeout(timer))
   }
 
   #switch(node: number): void {

@@ -84,6 +84,15 @@ export const cluster = {
     await cluster.start()
   }),
 
+  /**
+   * Other work fills a pack of the trail. Everything before it then leaves the edge of the next snapshot, so a new replica has
+   * to fetch it.
+   */
+  traffic: operation('alone', 3, {}, async (scene) => {
+    const notes = (await scene.handle('admin')).kv('notes')
+    for (let leaves = 0; leaves < 256; leaves++) await notes.put('busy', leaves)
+  }),
+
   /** Longer than a client trusts its registry, and than the replicas of ended groups stay. */
   idle: operation('alone', 1, {}, ({ cluster }) => sleep(cluster.host.isVirtual ? 75_000 : 5000)),
 

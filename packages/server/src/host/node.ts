@@ -151,8 +151,9 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     const copiers = [trailArchiver(context, groups, onFatal), mirroringOf(context, groups)].flatMap(
       (each) => each ?? [],
     )
-    for (const copier of copiers) opened.defer(() => copier.stop())
     opened.defer(startTicks(context, data.stores, groups, peers, copiers))
+    // They stop before the ticks, because a copier can wait behind a fetch from a silent peer, which only ticks end.
+    for (const copier of copiers) opened.defer(() => copier.stop())
     await pipeline.start()
     opened.add(witnessMember(context, member, onFatal))
     const { http, api } = await serveClients(context, pipeline, expiries, opened)

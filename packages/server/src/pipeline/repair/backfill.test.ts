@@ -18,6 +18,14 @@ let folder: string
 beforeAll(async () => (folder = await mkdtemp(join(tmpdir(), 'cipherlog-older-'))))
 afterAll(() => rm(folder, { recursive: true }))
 
+it('a fetch that turns to the next peer after a stop fails instead of waiting', async () => {
+  const exchange = new TrailExchange({ group: group0, trail: () => undefined, send: () => true, logger: silentLogger })
+  const fetchFrom = (peer: string) => exchange.source(peer).file('tile/entries/000')
+  const fetched = fetchFrom('first').catch(() => fetchFrom('second'))
+  exchange.stop()
+  await expect(fetched).rejects.toThrow('Replica second did not send')
+})
+
 describe('the trail of a generation before a restore', () => {
   it('comes back from the first peer that has it, and stays', async () => {
     const disk = createReplicaDisk()

@@ -43,6 +43,7 @@ export class TrailExchange {
   readonly #options: TrailExchangeOptions
   readonly #waiting = new Set<Waiting>()
   #reading = 0
+  #stopped = false
 
   constructor(options: TrailExchangeOptions) {
     this.#options = options
@@ -73,7 +74,7 @@ export class TrailExchange {
   #ask(to: string, path: string, offset: number, bytes: number): Promise<{ size: number; bytes: Uint8Array }> {
     const { group, send } = this.#options
     return new Promise((resolve, reject) => {
-      if (!send(to, { type: 'trailRequest', group, path, offset, bytes }, [])) {
+      if (this.#stopped || !send(to, { type: 'trailRequest', group, path, offset, bytes }, [])) {
         reject(silent(to))
         return
       }
@@ -89,7 +90,9 @@ export class TrailExchange {
     }
   }
 
+  /** Fails all requests, also later ones: no answer or tick would end them, and a trail closes only after its fetches. */
   stop(): void {
+    this.#stopped = true
     for (const waiting of this.#waiting) waiting.reject(silent(waiting.from))
     this.#waiting.clear()
   }

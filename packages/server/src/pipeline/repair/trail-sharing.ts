@@ -29,8 +29,12 @@ export class TrailSharing {
     this.exchange = new TrailExchange({
       group: applied().ledger.group,
       trail: (generation) => (generation === undefined ? applied().trail : olderTrails?.get(generation)),
-      // A peer may have dropped bodies whose retention has expired.
-      erased: (leaf, bundle, body) => droppedIn(applied().ledger, leaf, bundle, body),
+      // An erased body is left out whether the peer has overwritten it or not. The peer may also have dropped expired ones.
+      erased: (leaf, bundle, body) => {
+        const { ledger } = applied()
+        const gone = new Set([...ledger.erasures.of(leaf, bundle), ...droppedIn(ledger, leaf, bundle, body)])
+        return [...gone].sort((a, b) => a - b)
+      },
       send,
       logger,
     })
