@@ -21,28 +21,33 @@ export class ConnectionEvents {
   readonly #notify: (event: ConnectionEvent) => void
   /** Endpoints whose last call got no answer. */
   readonly #lost = new Set<string>()
+  /** Endpoints that showed a key which is not listed, as after the replacement of a node. */
+  readonly #unlisted = new Set<string>()
+  readonly #onExhausted: (() => void) | undefined
   #isConnected = false
   #leader: string | undefined
 
-  constructor(onEvent: ((event: ConnectionEvent) => void) | undefined) {
+  /** @param onExhausted - called after each failure that leaves no endpoint which can serve. */
+  constructor(onEvent: ((event: ConnectionEvent) => void) | undefined, onExhausted?: () => void) {
+    this.#onExhausted = onExhausted
     // The callback is deferred, so that an error in it cannot fail a call of the SDK.
     this.#notify = (event) => onEvent && queueMicrotask(() => onEvent(event))
   }
 
   answered(endpoint: string): void {
     this.#lost.delete(endpoint)
+    this.#unlisted.delete(endpoint)
     if (!this.#isConnected) this.#notify({ kind: 'connected', endpoint })
     this.#isConnected = true
   }
 
   /** @param endpoints - all known endpoints. */
   failed(endpoint: string, error: unknown, endpoints: readonly string[]): void {
-    if (!(error instanceof CipherlogError)) return
-    if (!noAnswer.has(error.code)) {
-      if (error.code !== 'ERR_CLOSED' && error.code !== 'ERR_POLICY_ENDPOINT') this.answered(endpoint)
-      return
-    }
-    this.#lost.add(endpoint)
+    if (!(error instanceof CipherlogError) || error.code === 'ERR_CLOSED') return
+    if (error.code === 'ERR_POLICY_ENDPOINT') this.#unlisted.add(endpoint)
+    else if (noAnswer.has(error.code)) this.#lost.add(endpoint)
+    else return this.answered(endpoint)
+    if (endpoints.every((each) => this.#lost.has(each) || this.#unlisted.has(each))) this.#onExhausted?.()
     if (!this.#isConnected || !endpoints.every((each) => this.#lost.has(each))) return
     this.#isConnected = false
     this.#notify({ kind: 'disconnected', error })

@@ -47,6 +47,21 @@ describe('read()', () => {
     expect(await ask(replicasOf(), [error])).toEqual([first, second])
   })
 
+  test('finds a log that has left its known nodes, if one was replaced and the first look-up is stale', async () => {
+    const lookUps = [[first], [third]]
+    const replicas: Replicas = new Replicas({
+      ...{ endpoints: [first, second], dial: testLog.dial, clock: new JumpingClock(), random: systemRandom },
+      readMsMax: 10_000,
+      onExhausted: () => replicas.learn(lookUps.shift() ?? []),
+    })
+    const errors = {
+      [first]: new CipherlogError('ERR_UNAVAILABLE', 'x'),
+      [second]: new PolicyError('ERR_POLICY_ENDPOINT', 'x'),
+    }
+    const read = replicas.read((_, at) => (at in errors ? Promise.reject(errors[at]) : Promise.resolve(at)))
+    expect(await read).toBe(third)
+  })
+
   test('follows the hint of a replica that does not lead, to one it was not told of too', async () => {
     testLog.leader = 2
     const leaderId = testLog.ledger.registry.cosignerSets[0]!.set.members[2]!.peerId

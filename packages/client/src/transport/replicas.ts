@@ -56,6 +56,8 @@ export interface ReplicasOptions {
   /** Time for which a read tries one replica after another, in milliseconds. */
   readonly readMsMax: number
   readonly onConnection?: ((event: ConnectionEvent) => void) | undefined
+  /** Called whenever all known addresses have failed, so that the owner can look for others. */
+  readonly onExhausted?: () => void
 }
 
 /** The replica answers correctly but lags. Wait, or ask another one. */
@@ -96,7 +98,7 @@ export class Replicas {
 
   constructor(options: ReplicasOptions) {
     this.#options = options
-    this.events = new ConnectionEvents(options.onConnection)
+    this.events = new ConnectionEvents(options.onConnection, options.onExhausted)
     this.#addresses = [...new Set(options.endpoints.map(checkedAddress))]
     if (this.#addresses.length === 0) throw new TypeError('name at least one endpoint, such as https://127.0.0.1:7001')
   }

@@ -371,7 +371,7 @@ export class Logs {
     const replicas = new Replicas({
       ...{ endpoints, dial: dialGroup(ofRoot, entry.group), clock, random, readMsMax },
       // The group may have moved. If the root log does not answer either, the waiting calls report their own errors.
-      onConnection: ({ kind }) => void (kind === 'disconnected' && this.renew().catch(() => undefined)),
+      onExhausted: () => void this.renew().catch(() => undefined),
     })
     this.#replicasOfGroups.set(entry, replicas)
     const view: GroupView = new GroupView({
