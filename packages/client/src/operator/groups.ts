@@ -5,6 +5,7 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { type GroupEntry, type KeyOperation, type PlacementLimits } from '@cipherlog/format'
+import { type Registry } from '@cipherlog/registry'
 import { withDeadline } from '../model/deadline.ts'
 import { type Cipherlog } from '../cipherlog.ts'
 import { noResult } from '../model/errors.ts'
@@ -51,22 +52,25 @@ export interface GroupInfo {
 /** Throws as {@link Operator.enableGroups}. */
 export async function enableGroups(operator: Operator, log: Cipherlog, options: GroupsOptions): Promise<AppliedEvent> {
   const { registry } = await log.view.refresh()
-  const { members } = registry.cosignerSets.at(-1)!.set
   if (registry.groups === undefined) await requireSupport(log)
+  return operator.submit(() => Promise.resolve(groupsOperation(log.view.current.registry, options)))
+}
+
+function groupsOperation(registry: Registry, options: GroupsOptions): KeyOperation {
+  const { members } = registry.cosignerSets.at(-1)!.set
   const {
     membersMin = Math.min(3, members.length),
     zonesMin = 1,
     registryAgeMsMax = 60_000,
     ...present
   } = registry.groups ?? {}
-  const operation: KeyOperation = {
+  return {
     ...present,
     type: 'groups',
     membersMin: options.membersMin ?? membersMin,
     zonesMin: options.zonesMin ?? zonesMin,
     registryAgeMsMax: options.registryAgeMsMax ?? registryAgeMsMax,
   }
-  return operator.submit(operation)
 }
 
 /** Throws as {@link Operator.setPlacement}. */
@@ -79,8 +83,10 @@ export async function setPlacement(
   if (registry.groups === undefined) {
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', 'The cluster has one log; enable groups first.')
   }
-  const { placement, ...settings } = registry.groups
-  return operator.submit({ type: 'groups', ...settings, placement: { ...placement, ...limits } })
+  return operator.submit(() => {
+    const { placement, ...settings } = view.current.registry.groups!
+    return Promise.resolve({ type: 'groups', ...settings, placement: { ...placement, ...limits } })
+  })
 }
 
 /**

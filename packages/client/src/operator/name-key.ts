@@ -1,6 +1,7 @@
 /** Replaces the name key, so that former clients cannot recognise names that are written from now on. */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { readerKeyId } from '@cipherlog/crypto/seal'
+import { type KeyOperation } from '@cipherlog/format'
 import { nameKeySharesMax } from '@cipherlog/format/name-key'
 import { type ClientEntry, type Registry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
@@ -23,8 +24,26 @@ export interface ReplacedNameKey {
 
 /** {@link Operator.replaceNameKey} describes it. */
 export async function replaceNameKey(operator: Pick<Operator, 'submit'>, log: Cipherlog): Promise<ReplacedNameKey> {
-  const { cluster, keyring, random, view, identity } = log
-  const { registry } = await view.refresh()
+  const { keyring, view, identity } = log
+  await view.refresh()
+  let made!: Replacement
+  // Called again if another event came first, because it may have taken the version or revoked a client.
+  const event = await operator.submit(async () => (made = await nextNameKey(log)))
+  await keyring.save()
+  const sealed = new Set(made.shares.map(({ reader }) => toHex(reader)))
+  const withoutKey = view.current.registry.clients().filter((client) => {
+    const kemKey = kemKeyOf(client)
+    const isOwn = identity !== undefined && equalBytes(client.id, identity.client)
+    return client.revoked === undefined && !isOwn && !(kemKey && sealed.has(toHex(readerKeyId(kemKey))))
+  })
+  return { version: made.version, event, withoutKey: withoutKey.map(({ id }) => id) }
+}
+
+type Replacement = Extract<KeyOperation, { type: 'replaceNameKey' }>
+
+async function nextNameKey(log: Cipherlog): Promise<Replacement> {
+  const { cluster, keyring, random, view } = log
+  const { registry } = view.current
   // The keyring may have later keys whose events a restore has lost. Counting from those would make the names under the
   // first key unreachable.
   const first = keyring.nameKeys(cluster).find(({ later }) => later !== true)
@@ -39,16 +58,9 @@ export async function replaceNameKey(operator: Pick<Operator, 'submit'>, log: Ci
   for (const kemKey of [...kemKeys.values()].slice(0, nameKeySharesMax)) {
     shares.push(await sealNameKey(nameKey, kemKey, random))
   }
-  const { version } = nameKey
-  const event = await operator.submit({ type: 'replaceNameKey', version, check: checkOfNameKey(nameKey), shares })
-  await keyring.save()
-  const sealed = new Set(shares.map(({ reader }) => toHex(reader)))
-  const withoutKey = registry.clients().filter((client) => {
-    const kemKey = kemKeyOf(client)
-    const isOwn = identity !== undefined && equalBytes(client.id, identity.client)
-    return client.revoked === undefined && !isOwn && !(kemKey && sealed.has(toHex(readerKeyId(kemKey))))
-  })
-  return { version, event, withoutKey: withoutKey.map(({ id }) => id) }
+  // The event will follow the newest proven one, so nothing else would notice that it was overtaken.
+  if ((await view.fresh()).registry.head.number !== registry.head.number) return nextNameKey(log)
+  return { type: 'replaceNameKey', version: nameKey.version, check: checkOfNameKey(nameKey), shares }
 }
 
 const kemKeyOf = ({ reader, kemKey }: ClientEntry): Uint8Array | undefined => reader?.kemKey ?? kemKey

@@ -1,5 +1,6 @@
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test, vi } from 'vitest'
 import { errorCode, systemRandom } from '@cipherlog/core'
+import { readerKeyId } from '@cipherlog/crypto/seal'
 import { suites, type Grant } from '@cipherlog/format'
 import { Keyring } from '../keys/keyring.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
@@ -208,4 +209,41 @@ test('under rules 2 a colleague reads until the next rotation, and after it with
   await writer.view.refresh()
   await writer.kv('orders').put('newest', 3)
   expect(await alice.kv('orders').get('newest'), 'under rules 3').toMatchObject({ value: 3 })
+})
+
+describe('an event that comes first', () => {
+  /** An operator whose next event is overtaken by `first`, right after it has looked at the registry. */
+  async function overtaken(world: TestWorld, first: () => Promise<unknown>): Promise<Operator> {
+    const log = await world.connect()
+    vi.spyOn(log.view, 'refresh').mockImplementationOnce(() => first().then(() => log.view.current))
+    return new Operator(log, { signers: [world.testLog.genesis.operator] })
+  }
+
+  test('does not make a new name key fail, or reach a client that it has revoked', async () => {
+    const world = await testWorld(await testGenesis({ circuits }))
+    const { client, keyring } = await join(world, [reads])
+    const operator = await overtaken(world, async () => {
+      await world.operator.replaceNameKey()
+      await world.operator.revokeClient(client, 'left')
+    })
+    const { version } = await operator.replaceNameKey()
+    const { cluster, nameKeys } = (await (await world.connect()).view.refresh()).registry
+    const former = readerKeyId((await memberOf(keyring, cluster, systemRandom)).kemKey)
+    const [before, after] = nameKeys.map(({ shares }) => shares.map(({ reader }) => reader))
+    expect(version).toBe(3)
+    expect(before).toContainEqual(former)
+    expect(after).not.toContainEqual(former)
+  })
+
+  test('keeps a grant away that it has removed, when a second invitation adds another', async () => {
+    const world = await testWorld(await testGenesis({ circuits }))
+    const [puts, appends] = [
+      { namespaces: 'orders', operations: ['put'] },
+      { namespaces: 'audit', operations: ['append'] },
+    ]
+    const { client, keyring } = await join(world, [puts])
+    const operator = await overtaken(world, () => world.operator.setGrants(client, []))
+    await join({ ...world, operator }, [appends], keyring)
+    expect((await (await world.connect()).view.refresh()).registry.client(client)!.grants).toEqual([appends])
+  })
 })

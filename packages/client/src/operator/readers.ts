@@ -133,7 +133,7 @@ export async function invite(
   // A client that only writes gets new name keys, too.
   const { kemKey } = reader
   const names = !registry.readersChange ? {} : reads ? { reader } : { kemKey }
-  const granted = isHere ? joinGrants(known.grants, grants) : [...grants]
+  let granted = isHere ? joinGrants(known.grants, grants) : [...grants]
   let event: AppliedEvent | undefined
   if (!isHere) {
     const labelled = label === undefined ? {} : { label }
@@ -145,7 +145,11 @@ export async function invite(
   } else {
     const isNew = known.reader === undefined && (names.reader !== undefined || (names.kemKey && !known.kemKey) === true)
     if (granted.length > known.grants.length || isNew) {
-      event = await operator.submit({ type: 'setGrants', client, grants: granted, ...(isNew ? names : {}) })
+      // An event that comes first may take a grant away, which this one must not give back.
+      event = await operator.submit(() => {
+        granted = joinGrants(view.current.registry.client(client)!.grants, grants)
+        return Promise.resolve({ type: 'setGrants', client, grants: granted, ...(isNew ? names : {}) })
+      })
     }
   }
   const keysets: InvitationContent['keysets'] = []
