@@ -3,6 +3,7 @@
 interface Entry<K, V> {
   readonly key: K
   readonly value: V
+  readonly weight: number
   older: Entry<K, V> | undefined
   newer: Entry<K, V> | undefined
 }
@@ -17,6 +18,8 @@ export class BoundedCache<K, V> {
   readonly #entries = new Map<K, Entry<K, V>>()
   #oldest: Entry<K, V> | undefined
   #newest: Entry<K, V> | undefined
+  #weight = 0
+  #hasOverflowed = false
   readonly entriesMax: number
 
   constructor(entriesMax: number) {
@@ -25,6 +28,11 @@ export class BoundedCache<K, V> {
 
   get size(): number {
     return this.#entries.size
+  }
+
+  /** Whether an entry was ever removed for lack of room. */
+  get hasOverflowed(): boolean {
+    return this.#hasOverflowed
   }
 
   get(key: K): V | undefined {
@@ -36,15 +44,24 @@ export class BoundedCache<K, V> {
     return entry?.value
   }
 
-  set(key: K, value: V): void {
-    const removed = this.#entries.get(key) ?? (this.#entries.size >= this.entriesMax ? this.#oldest : undefined)
-    if (removed !== undefined) {
-      this.#unlink(removed)
-      this.#entries.delete(removed.key)
+  /** @param weight - the entry counts as this many, so that the limit can be one of bytes. The newest entry always stays. */
+  set(key: K, value: V, weight = 1): void {
+    const replaced = this.#entries.get(key)
+    if (replaced !== undefined) this.#remove(replaced)
+    while (this.#oldest !== undefined && this.#weight + weight > this.entriesMax) {
+      this.#remove(this.#oldest)
+      this.#hasOverflowed = true
     }
-    const entry = { key, value, older: undefined, newer: undefined }
+    const entry = { key, value, weight, older: undefined, newer: undefined }
     this.#entries.set(key, entry)
     this.#append(entry)
+    this.#weight += weight
+  }
+
+  #remove(entry: Entry<K, V>): void {
+    this.#unlink(entry)
+    this.#entries.delete(entry.key)
+    this.#weight -= entry.weight
   }
 
   #unlink({ older, newer }: Entry<K, V>): void {

@@ -16,6 +16,7 @@ import { type NodeGroups } from '../pipeline/groups/node-groups.ts'
 import { NodePipeline } from '../pipeline/node.ts'
 import { NodeLoad } from '../pipeline/placement/node-load.ts'
 import { type admit } from '../pipeline/propose/admission.ts'
+import { ValueCache } from '../pipeline/read/value-cache.ts'
 import { type Replica } from '../pipeline/replica.ts'
 import { apiIdentities } from './api/api-identities.ts'
 import { CeremonyFiles } from './api/ceremony-files.ts'
@@ -140,6 +141,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       network,
       admit: options.admit ?? diskSpace.admit,
       version: nodeVersion,
+      valueCache: new ValueCache(),
       onFatal,
     }
     const pipeline = (running = await openPipeline(context, source, { disk, data }, opened))

@@ -305,6 +305,7 @@ export class GroupMember implements GroupEndpoint {
         replicator: this.replicator,
         verifier: options.verifier,
         admit: this.#rootSync?.admit ?? options.admit,
+        valueCache: options.valueCache,
         crossCheck: options.crossCheck,
         broadcast: (message) => {
           for (const peer of this.#members.cosigners(ledger.signers)) sendCosigning(peer, message)

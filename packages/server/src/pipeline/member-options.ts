@@ -35,6 +35,7 @@ type ReplicaSettings = Pick<
   | 'verifier'
   | 'observer'
   | 'crossCheck'
+  | 'valueCache'
   | 'admit'
   | 'idleMarkMs'
   | 'pendingProposalsMax'

@@ -92,6 +92,7 @@ export interface ReplicaOptions extends ReplicaView, ProposerSettings {
   readonly olderTrails?: TrailsByGeneration | undefined
   /** The ledgers of all logs on this node. */
   readonly ledgersOfNode?: ReadsOptions['ledgersOfNode']
+  readonly valueCache?: ReadsOptions['valueCache']
   /** Records the entry at which this replica has stopped. Default: in memory only. */
   readonly applyMarker?: ApplyMarker
   /**
@@ -237,6 +238,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       policyChain: () => this.#publication.policyChain(),
       olderTrails: options.olderTrails ?? new Map(),
       ledgersOfNode: options.ledgersOfNode,
+      valueCache: options.valueCache,
       caughtUp: () => this.caughtUp(),
       wantMark: () => this.#marks.want(),
     }

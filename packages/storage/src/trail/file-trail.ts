@@ -23,6 +23,7 @@ import { ArchivedLeaves } from './archived-leaves.ts'
 import { diskSource, fillTile, keepTile, type TileBackfill } from './backfill.ts'
 import { bundleOfLeaf, verdictsOfLeaf } from './check-leaf.ts'
 import { eraseInPack, reclaimSpace, rangesOf, type BodyRange } from './erase-bodies.ts'
+import { OpenPacks } from './open-packs.ts'
 import { Packs, packSlots, searchPack } from './pack.ts'
 import { type RecoveredTrail, recoverTrail, tileOf } from './recover-trail.ts'
 import { firstTile, hashBytes, hashRow, type TileRow, type TileRowFormat } from './tile-row.ts'
@@ -111,6 +112,7 @@ class FileTrail implements TrailStore {
   readonly #files: TrailFiles
   readonly #tiles: Tiles
   readonly #packs: { readonly bundle: Packs; readonly body: Packs }
+  readonly #openPacks: OpenPacks
   readonly #archived: ArchivedLeaves | undefined
   /** Leaves from `#writtenSize` on, which are not in the packs yet. */
   #buffer: TrailLeaf[] = []
@@ -145,6 +147,9 @@ class FileTrail implements TrailStore {
     }
     const leafFiles = { tiles: this.#tiles, ...this.#packs }
     this.#archived = disk instanceof ArchivedDisk ? new ArchivedLeaves(disk, leafFiles) : undefined
+    this.#openPacks = new OpenPacks(disk)
+    // A simulated crash closes no trail, so open files would keep its disk in memory.
+    if (!(disk instanceof ArchivedDisk)) this.#openPacks.suspend()
     this.#partials = partials
     this.#notes = notes
   }
@@ -333,12 +338,15 @@ class FileTrail implements TrailStore {
     const filling = this.#filling.then(async () => {
       this.#checkOpen()
       if (this.#failure !== undefined) throw this.#failure
+      this.#openPacks.suspend()
       try {
         await work()
       } catch (cause) {
         if (cause instanceof CipherlogError || cause instanceof RangeError) throw cause
         this.#failure ??= new StorageFailedError('the trail', cause)
         throw this.#failure
+      } finally {
+        this.#openPacks.resume()
       }
     })
     this.#filling = filling.catch(() => {
@@ -467,6 +475,15 @@ class FileTrail implements TrailStore {
     return this.#readPart(index, this.#packs.body)
   }
 
+  async readRange(kind: 'bundle' | 'body', index: number, start: number, length: number): Promise<Uint8Array> {
+    this.#checkLeaf(index)
+    if (index >= this.#writtenSize || this.isArchived(index)) {
+      return (await this.#readPart(index, this.#packs[kind])).slice(start, start + length)
+    }
+    const path = (kind === 'body' ? bodyPath : bundlePath)(Math.floor(index / packSlots))
+    return this.#openPacks.read(path, index % packSlots, start, length)
+  }
+
   async searchSigned(pack: number, wanted: Uint8Array): Promise<number[]> {
     const first = pack * packSlots
     this.#checkLeaf(first)
@@ -562,6 +579,7 @@ class FileTrail implements TrailStore {
   async close(): Promise<void> {
     await this.#working
     this.#closed = true
+    this.#openPacks.suspend()
     if (this.#disk instanceof ArchivedDisk) this.#disk.close()
     await this.#filling
   }

@@ -7,15 +7,20 @@ import { parseTile } from './recover-trail.ts'
 import { hashBytes, hashRow, TileRow } from './tile-row.ts'
 import { type TileHash } from './trail-store.ts'
 
-/** Parsed tiles of leaf records that stay in memory, for callers that read leaf by leaf. */
-const parsedTilesMax = 8
+/** Parsed tiles of leaf records, by their size in memory. All trails share the limit, because a node may have hundreds. */
+const parsedTiles = new BoundedCache<string, Uint8Array[]>(16 * 1024 * 1024)
+/** The memory that the view of one record takes. */
+const viewBytes = 100
+let trailCount = 0
 
 export class Tiles {
   readonly #disk: Disk
   readonly entries: TileRow
   /** By level. */
   readonly hashes: TileRow[]
-  readonly #parsed = new BoundedCache<number, Uint8Array[]>(parsedTilesMax)
+  readonly #number = trailCount++
+  /** Concurrent readers of a tile share one read. */
+  readonly #parsing = new Map<number, Promise<Uint8Array[]>>()
 
   constructor(disk: Disk, entries: TileRow, hashes: TileRow[]) {
     this.#disk = disk
@@ -61,13 +66,19 @@ export class Tiles {
   }
 
   /** The records of a full tile. They stay parsed for the next reads. */
-  async #entriesOf(index: number): Promise<Uint8Array[]> {
-    let entries = this.#parsed.get(index)
-    if (entries === undefined) {
-      entries = itemsOf(this.entries, index, await this.#fullTile(this.entries, index))
-      this.#parsed.set(index, entries)
-    }
-    return entries
+  #entriesOf(index: number): Uint8Array[] | Promise<Uint8Array[]> {
+    const name = `${this.#number}/${index}`
+    const known = parsedTiles.get(name) ?? this.#parsing.get(index)
+    if (known !== undefined) return known
+    const parsing = this.#fullTile(this.entries, index)
+      .then((bytes) => {
+        const entries = itemsOf(this.entries, index, bytes)
+        parsedTiles.set(name, entries, bytes.length + entries.length * viewBytes)
+        return entries
+      })
+      .finally(() => this.#parsing.delete(index))
+    this.#parsing.set(index, parsing)
+    return parsing
   }
 }
 

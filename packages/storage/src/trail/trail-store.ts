@@ -147,6 +147,11 @@ export interface TrailStore {
   readSigned(index: number): Promise<Uint8Array>
   readBody(index: number): Promise<Uint8Array>
   /**
+   * Up to `length` of the signed bytes or the bodies of a leaf, in new memory. It is faster than the two methods above,
+   * but does not report a damaged pack, so the caller must check a digest.
+   */
+  readRange(kind: 'bundle' | 'body', index: number, start: number, length: number): Promise<Uint8Array>
+  /**
    * Leaves whose signed bytes hold `wanted`, in order, among the 256 leaves from `256 * pack` on that are there.
    * @param wanted - at least one byte.
    */

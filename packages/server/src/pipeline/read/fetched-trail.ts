@@ -45,6 +45,7 @@ export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): Re
     readEntry: (index) => here(index, () => trail().readEntry(index)),
     readSigned: (index) => here(index, () => trail().readSigned(index)),
     readBody: (index) => here(index, () => trail().readBody(index)),
+    readRange: (kind, index, start, length) => here(index, () => trail().readRange(kind, index, start, length)),
     searchSigned: (pack, wanted) => here(pack * tileWidthMax, () => trail().searchSigned(pack, wanted)),
     async file(path) {
       const file = await trail().file(path)

@@ -6,13 +6,22 @@
  * A search ends after a short time. Its answer says where the next request continues.
  */
 import { type CommandPosition, type KeyHistory, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
-import { decode, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
-import { commandBundle, leafRecord, readCalls, signedCommandBundle, storedValue, verdicts } from '@cipherlog/format'
+import { decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
+import {
+  commandBundle,
+  leafRecord,
+  readCalls,
+  signedCommandBundle,
+  storedValue,
+  verdicts,
+  type CommandBundle,
+} from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { type HistoryRequest } from '../../node-api.ts'
 import { type EndedLogs } from './ended-logs.ts'
 import { type ReadPermission } from './read-permission.ts'
-import { knownLeaf, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
+import { type ValueCache, type ValueLeaf } from './value-cache.ts'
+import { knownLeaf, type ValueLeaves } from './value-leaves.ts'
 import { keyPattern, packLeaves } from '../erase/erased-leaves.ts'
 import { type LockWaits } from '../transactions/lock-waits.ts'
 
@@ -26,6 +35,7 @@ export interface HistoryReadsOptions {
   readonly locks: LockWaits
   readonly semaphore: Semaphore
   readonly leaves: ValueLeaves
+  readonly cache: ValueCache
 }
 
 export class HistoryReads {
@@ -71,7 +81,7 @@ export class HistoryReads {
     known: ReadonlySet<number>,
     withErased: boolean,
   ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPosition }> {
-    const { ledger, leaves, semaphore } = this.#options
+    const { ledger, leaves, cache, semaphore } = this.#options
     const wanted = keyPattern(key)
     let next: CommandPosition | undefined = this.#start(namespace, key, before)
     while (next !== undefined) {
@@ -88,22 +98,39 @@ export class HistoryReads {
       for (const index of hits.reverse()) {
         if (index > last) continue
         const end = index === next.leaf ? next.command : Infinity
-        const leaf = await leaves.read(tree, index)
+        const leaf = await cache.readLeaf(tree.trail, index)
         let proven: ProvenLeaf | undefined
-        for (const { command, isErased } of commandsOf(ledger, leaf, namespace, key)) {
-          if (command >= end || (isErased && !withErased)) continue
+        const bundle = decode(commandBundle, decode(signedCommandBundle, await cache.readSigned(leaf))[0])
+        const erased = ledger.erasures.of(index, bundle)
+        for (const command of commandsOf(leaf, bundle, namespace, key)) {
+          if (command >= end) continue
+          const ciphertext = erased.includes(command) ? undefined : await this.#valueOf(leaf, bundle, command)
+          if (ciphertext === undefined && !withErased) continue
           proven ??=
             generation === ledger.generation && known.has(index)
               ? knownLeaf(generation, index)
               : await leaves.prove(tree, leaf)
           next = { generation, leaf: index, command }
-          const ciphertext = isErased ? new Uint8Array(0) : leaves.ciphertext(leaf, command)
-          yield { command: { leaf: proven, command, ciphertext }, next }
+          yield { command: { leaf: proven, command, ciphertext: ciphertext ?? emptyBytes }, next }
         }
       }
       next = { generation, leaf: pack * packLeaves, command: 0 }
       yield { next }
     }
+  }
+
+  /** Undefined if retention has dropped the value. */
+  async #valueOf(leaf: ValueLeaf, bundle: CommandBundle, command: number): Promise<Uint8Array | undefined> {
+    const { ledger, leaves, cache, semaphore } = this.#options
+    const { trail, index, layout } = leaf
+    const ciphertext = await cache.readValue(leaf, command)
+    if (ciphertext !== undefined) return ciphertext
+    if (ledger.retention.mayLack(index, bundle, command)) {
+      const length = layout.lengthOf(command)
+      const stored = await semaphore.take(() => trail.readRange('body', index, layout.startOf(command), length))
+      if (stored.length === length && stored.every((byte) => byte === 0)) return undefined
+    }
+    return leaves.readAgain(leaf, command)
   }
 
   /** The key has no command after its newest value, so the search begins there. */
@@ -132,18 +159,9 @@ export class HistoryReads {
   }
 }
 
-/** The applied commands of a leaf that wrote the key, the last first. A value that retention has dropped counts as erased. */
-function commandsOf(
-  ledger: Pick<Ledger, 'erasures' | 'retention'>,
-  leaf: ValueLeaf,
-  namespace: string,
-  key: Uint8Array,
-): { readonly command: number; readonly isErased: boolean }[] {
-  const { index, record, signed } = leaf
+/** The applied commands of a leaf that wrote the key, the last first. */
+function commandsOf({ record }: ValueLeaf, { heads }: CommandBundle, namespace: string, key: Uint8Array): number[] {
   const { verdicts: results = [] } = decode(leafRecord, record)
-  const bundle = decode(commandBundle, decode(signedCommandBundle, signed)[0])
-  const { heads } = bundle
-  const erased = ledger.erasures.of(index, bundle)
   const isWanted = (command: number): boolean => {
     const head = heads[command]!
     return (
@@ -154,10 +172,5 @@ function commandsOf(
       head.ciphertext !== undefined
     )
   }
-  const isErased = (command: number): boolean =>
-    erased.includes(command) || (leaf.isGone(command) && ledger.retention.mayLack(index, bundle, command))
-  return [...heads.keys()]
-    .filter(isWanted)
-    .reverse()
-    .map((command) => ({ command, isErased: isErased(command) }))
+  return [...heads.keys()].filter(isWanted).reverse()
 }

@@ -7,7 +7,7 @@
  * - A cell and its proof are of the same batch record.
  * - Contents of a namespace that is not public go only to readers that {@link ReadPermission} admits.
  *
- * This replica wrote all bytes that are decoded here, so a {@link DecodeError} means that its disk is damaged.
+ * This replica wrote all bytes that are decoded here, so a `DecodeError` means that its disk is damaged.
  */
 import {
   type ListedEnvelopes,
@@ -25,7 +25,6 @@ import {
   CipherlogError,
   concatBytes,
   decode,
-  DecodeError,
   emptyBytes,
   encode,
   equalBytes,
@@ -51,7 +50,7 @@ import {
 } from '@cipherlog/format'
 import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, zeroedInLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
+import { bodiesOfLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
 import { type EnvelopesRequest, type CellQuery, type ValueQuery, type WatchQuery } from '../../node-api.ts'
 import { listEnvelopes } from './envelope-reads.ts'
 import { EndedLogs, type EndedLog, type TrailsByGeneration } from './ended-logs.ts'
@@ -69,8 +68,8 @@ import {
   proveLeaf,
   readLeaf,
   unlessArchived,
-  unlessErased,
 } from './trail-leaves.ts'
+import { ValueCache } from './value-cache.ts'
 import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
@@ -103,6 +102,8 @@ export interface ReadsOptions {
   readonly olderTrails: TrailsByGeneration
   /** The ledgers of all logs on this node. */
   readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined
+  /** The cache of this node. Default: one for this log alone. */
+  readonly valueCache?: ValueCache | undefined
   /** Resolves once every entry that was acknowledged before the call is applied here. @throws NotLeaderError, … */
   readonly caughtUp: () => Promise<void>
   /** Closes a batch soon, if this replica leads. */
@@ -125,6 +126,8 @@ export class Reads {
   readonly #ended: EndedLogs
   readonly #permission: ReadPermission
   readonly #locks: LockWaits
+  readonly #cache: ValueCache
+  readonly #leaves: ValueLeaves
   /** Reads many values at once. */
   readonly many: ValueReads
   /** Reads the older values of a key. */
@@ -139,9 +142,10 @@ export class Reads {
     this.#permission = new ReadPermission({ ledger, self, clock, caughtUp })
     this.#locks = new LockWaits({ ledger, clock, leaves: options.leaves, stopped: options.stopped })
     const [ended, permission, semaphore, locks] = [this.#ended, this.#permission, this.#semaphore, this.#locks]
-    const leaves = new ValueLeaves({ ledger, trail, publisher, note, ended, semaphore })
-    this.many = new ValueReads({ ledger, clock, permission, locks, leaves })
-    this.older = new HistoryReads({ ledger, clock, ended, permission, locks, semaphore, leaves })
+    const cache = (this.#cache = options.valueCache ?? new ValueCache())
+    const leaves = (this.#leaves = new ValueLeaves({ ledger, trail, publisher, note, ended, semaphore, cache }))
+    this.many = new ValueReads({ ledger, clock, permission, locks, leaves, cache })
+    this.older = new HistoryReads({ ledger, clock, ended, permission, locks, semaphore, leaves, cache })
   }
 
   /** Generations before a restore whose logs can be read here, oldest first. */
@@ -312,20 +316,28 @@ export class Reads {
       return { appliedLeafCount, value: await this.#writtenBefore(generation, position) }
     }
     const covered = leaf < publisher.publishedSize && publisher.publishedSize <= trail.size
-    const value = await this.#semaphore.take(async () => {
-      const value = await written(ledger, trail, position)
-      return { ...value, tlogProof: covered ? await tlogProofIn(this.#published(), leaf, value.record) : '' }
-    })
-    return { appliedLeafCount, value }
+    const value = await this.#readValue(trail, position)
+    const tlogProof = covered
+      ? await this.#semaphore.take(() => tlogProofIn(this.#published(), leaf, value.record))
+      : ''
+    return { appliedLeafCount, value: { ...value, tlogProof } }
+  }
+
+  /** A value, with the proof that its writer signed it. */
+  async #readValue(
+    trail: TrailStore,
+    { leaf, command, removed }: ValuePosition,
+  ): Promise<Omit<StoredValue, 'tlogProof'>> {
+    const read = await this.#cache.readLeaf(trail, leaf)
+    const ciphertext = removed === true ? emptyBytes : await this.#leaves.ciphertext(read, command)
+    return { leaf, command, ciphertext, record: read.record, signed: await this.#cache.readSigned(read) }
   }
 
   /** A value from a generation before a restore, proven by the checkpoint from which the next generation begins. */
   async #writtenBefore(generation: number, position: ValuePosition): Promise<StoredValue> {
     const ended = this.#ended.of(generation)
-    return this.#semaphore.take(async () => {
-      const value = await written(this.#options.ledger, ended.trail, position)
-      return { ...value, tlogProof: await tlogProofIn(ended, position.leaf, value.record) }
-    })
+    const value = await this.#readValue(ended.trail, position)
+    return { ...value, tlogProof: await this.#semaphore.take(() => tlogProofIn(ended, position.leaf, value.record)) }
   }
 
   /** The cell as of the first batch record that covers every entry applied when the read was confirmed. */
@@ -557,26 +569,6 @@ type PublishedTree = Omit<EndedLog, 'generation'>
 /** The sorted union of two lists. */
 function joined(a: readonly number[], b: readonly number[]): readonly number[] {
   return b.length === 0 ? a : [...new Set([...a, ...b])].sort((x, y) => x - y)
-}
-
-/** A value, with the proof that its writer signed it. */
-async function written(
-  ledger: Ledger,
-  trail: TrailStore,
-  { leaf, command, removed }: ValuePosition,
-): Promise<Omit<StoredValue, 'tlogProof'>> {
-  const { record, signed, bundle } = await readLeaf(trail, leaf)
-  if (removed === true) return { leaf, command, ciphertext: emptyBytes, record, signed }
-  const body = await trail.readBody(leaf)
-  const ciphertext =
-    bundle &&
-    unlessErased(ledger, { leaf, command, bundle, isZeroed: () => zeroedInLeaf(bundle, body).includes(command) }, () =>
-      unlessArchived(trail, leaf, () => bodiesOfLeaf(bundle, body, command)[command]?.ciphertext),
-    )
-  if (ciphertext === undefined) {
-    throw new DecodeError('ERR_DECODE_BODY', `Leaf ${leaf} holds no value in command ${command}.`)
-  }
-  return { leaf, command, ciphertext, record, signed }
 }
 
 /** The group of a leaf record or a batch record. */

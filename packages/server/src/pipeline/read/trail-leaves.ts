@@ -5,7 +5,7 @@
  * All functions throw a {@link TrailDamagedError} or a `DecodeError` for damage.
  */
 import { CipherlogError, DecodeError, equalBytes, VerificationError } from '@cipherlog/core'
-import { type CommandBundle, type GroupEntry } from '@cipherlog/format'
+import { bundleBytesMax, leafKinds, type CommandBundle, type GroupEntry } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { InclusionProofs } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion, type Checkpoint } from '@cipherlog/merkle/verify'
@@ -19,11 +19,33 @@ export interface TrailLeaf {
   readonly bundle: CommandBundle | undefined
 }
 
+/** More than a bundle takes with its signature. */
+const signedBytesMax = bundleBytesMax + 1024
+
 export async function readLeaf(trail: TrailStore, index: number): Promise<TrailLeaf> {
   const record = await trail.readEntry(index)
-  const signed = await trail.readSigned(index)
-  return { record, signed, bundle: bundleOfLeaf({ entry: record, signed }) }
+  const checked = (signed: Uint8Array) => ({ record, signed, bundle: bundleOfLeaf({ entry: record, signed }) })
+  try {
+    if (isBundle(record)) return checked(await trail.readRange('bundle', index, 0, signedBytesMax))
+  } catch (error) {
+    // The read below opens the pack again, and names the damage if there is any.
+    if (!(error instanceof DecodeError)) throw error
+  }
+  return checked(await trail.readSigned(index))
 }
+
+/** Every record begins with a small map whose first value is the kind of its leaf. */
+export const isBundle = (record: Uint8Array): boolean => record[2] === leafKinds.commandBundle
+
+/** A number for each trail, by which the caches of a node tell its logs apart. */
+export function numberOf(trail: TrailStore): number {
+  let number = trailNumbers.get(trail)
+  if (number === undefined) trailNumbers.set(trail, (number = trailCount++))
+  return number
+}
+
+const trailNumbers = new WeakMap<TrailStore, number>()
+let trailCount = 0
 
 interface LedgersOfNode {
   /** The ledger of the log that answers. */

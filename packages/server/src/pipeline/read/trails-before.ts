@@ -33,6 +33,7 @@ export function trailBefore(
     readEntry: (index) => log.wholeTrail.readEntry(index),
     readSigned: (index) => log.wholeTrail.readSigned(index),
     readBody: (index) => log.wholeTrail.readBody(index),
+    readRange: (kind, index, start, length) => log.wholeTrail.readRange(kind, index, start, length),
     searchSigned: (pack, wanted) => log.wholeTrail.searchSigned(pack, wanted),
     file: (path) => log.wholeTrail.file(path),
     erase: (bodies) => log.wholeTrail.erase(bodies),

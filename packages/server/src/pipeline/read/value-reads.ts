@@ -16,7 +16,8 @@ import { readCalls, storedValue, type StoredValue as ValuePosition } from '@ciph
 import { type Ledger } from '@cipherlog/machine'
 import { type CellsRequest, type ListRequest, type ValuesRequest } from '../../node-api.ts'
 import { type ReadPermission } from './read-permission.ts'
-import { knownLeaf, type ProvingTree, type ValueLeaf, type ValueLeaves } from './value-leaves.ts'
+import { type ValueCache, type ValueLeaf } from './value-cache.ts'
+import { knownLeaf, type ProvingTree, type ValueLeaves } from './value-leaves.ts'
 import { steadyNow } from '../steady-clock.ts'
 import { type LockWaits } from '../transactions/lock-waits.ts'
 
@@ -25,6 +26,7 @@ export interface ValueReadsOptions {
   readonly permission: ReadPermission
   readonly locks: LockWaits
   readonly leaves: ValueLeaves
+  readonly cache: ValueCache
   readonly clock: Clock
 }
 
@@ -35,6 +37,22 @@ export interface KeyPosition {
 
 /** The number of values whose leaves are read ahead. Files are slow, so they are read concurrently. */
 const aheadMax = 16
+
+/** The commands of one leaf in an answer. */
+interface AnsweredLeaf {
+  readonly tree: ProvingTree
+  readonly leaf: ValueLeaf
+  /** Undefined until the leaf is proven, unless the client has it. */
+  sent: ProvenLeaf | undefined
+  /** The commands whose ciphertexts are not in memory. */
+  readonly unread: AnsweredCommand[]
+}
+
+interface AnsweredCommand {
+  readonly of: AnsweredLeaf
+  readonly command: number
+  ciphertext: Uint8Array | undefined
+}
 
 export class ValueReads {
   readonly #options: ValueReadsOptions
@@ -119,15 +137,18 @@ export class ValueReads {
     bytesMax: number,
     known: readonly number[] = [],
   ): Promise<(ProvenCommand | undefined)[]> {
-    const { ledger, leaves } = this.#options
-    const trees = new Map<number, ProvingTree>()
-    const proven = new Map<ValueLeaf, ProvenLeaf>()
-    const commands: (ProvenCommand | undefined)[] = []
-    const treeOf = ({ generation = 0 }: ValuePosition): ProvingTree => {
+    const { ledger, leaves, cache } = this.#options
+    const trees = new Map<number, ProvingTree & { readonly answered: Map<number, AnsweredLeaf> }>()
+    const treeOf = ({ generation = 0 }: ValuePosition) => {
       let tree = trees.get(generation)
-      if (tree === undefined) trees.set(generation, (tree = leaves.tree(generation)))
+      if (tree === undefined) {
+        const { trail, published } = leaves.tree(generation)
+        trees.set(generation, (tree = { trail, generation, published, answered: new Map() }))
+      }
       return tree
     }
+    const commands: (AnsweredCommand | undefined)[] = []
+    const incomplete = new Set<AnsweredLeaf>()
     let [bytes, ahead] = [0, 0]
     for (let i = 0; i < positions.length; i++) {
       const position = positions[i]
@@ -135,30 +156,53 @@ export class ValueReads {
         commands.push(undefined)
         continue
       }
-      const { generation = 0, command } = position
+      const { command, removed = false } = position
       const tree = treeOf(position)
-      let leaf = leaves.cached(tree, position.leaf)
-      if (leaf === undefined) {
-        const reading = leaves.read(tree, position.leaf)
-        for (ahead = Math.max(ahead, i + 1); ahead < i + aheadMax && ahead < positions.length; ahead++) {
-          const next = positions[ahead]
-          // An error of this prefetch is raised again when the leaf's turn comes.
-          if (next !== undefined) leaves.read(treeOf(next), next.leaf).catch(() => undefined)
+      let of = tree.answered.get(position.leaf)
+      if (of === undefined) {
+        let leaf = cache.cachedLeaf(tree.trail, position.leaf)
+        if (leaf === undefined) {
+          for (ahead = Math.max(ahead, i); ahead < i + aheadMax && ahead < positions.length; ahead++) {
+            const next = positions[ahead]
+            // An error of this prefetch is raised again when the leaf's turn comes.
+            if (next !== undefined) cache.readLeaf(treeOf(next).trail, next.leaf).catch(() => undefined)
+          }
+          leaf = await cache.readLeaf(tree.trail, position.leaf)
         }
-        leaf = await reading
+        // A search of the list for each leaf costs less than building a set of it for each request.
+        const isKnown = tree.generation === ledger.generation && known.includes(position.leaf)
+        if (!isKnown) bytes += leaf.record.length + leaf.layout.signedBytes
+        of = { tree, leaf, sent: isKnown ? knownLeaf(tree.generation, position.leaf) : undefined, unread: [] }
+        tree.answered.set(position.leaf, of)
       }
-      const ciphertext = position.removed === true ? emptyBytes : leaves.ciphertext(leaf, command)
-      let sent = proven.get(leaf)
-      // A search of the list for each leaf costs less than building a set of it for each request.
-      const isNew = sent === undefined && !(generation === ledger.generation && known.includes(position.leaf))
-      bytes += ciphertext.length + (isNew ? leaf.record.length + leaf.signed.length : 0)
+      if (!removed) bytes += of.leaf.layout.lengthOf(command)
       if (bytes > bytesMax && commands.length > 0) break
-      if (sent === undefined) {
-        sent = isNew ? await leaves.prove(tree, leaf) : knownLeaf(generation, position.leaf)
-        proven.set(leaf, sent)
-      }
-      commands.push({ leaf: sent, command, ciphertext })
+      const answered = { of, command, ciphertext: removed ? emptyBytes : cache.cachedValue(of.leaf, command) }
+      if (answered.ciphertext === undefined) of.unread.push(answered)
+      if (answered.ciphertext === undefined || of.sent === undefined) incomplete.add(of)
+      commands.push(answered)
     }
-    return commands
+    if (incomplete.size > 0) await this.#complete(incomplete)
+    return commands.map((each) => each && { leaf: each.of.sent!, command: each.command, ciphertext: each.ciphertext! })
+  }
+
+  /** Proves the leaves and reads their values. Only a few run at once, so that a large page does not hold up other readers. */
+  async #complete(incomplete: ReadonlySet<AnsweredLeaf>): Promise<void> {
+    const { leaves, cache } = this.#options
+    const waiting = incomplete.values()
+    const work = async (): Promise<void> => {
+      for (const answered of waiting) {
+        const { tree, leaf, unread } = answered
+        answered.sent ??= await leaves.prove(tree, leaf)
+        if (unread.length === 0) continue
+        const values = await cache.readValues(
+          leaf,
+          unread.map(({ command }) => command),
+        )
+        for (const each of unread)
+          each.ciphertext = values.get(each.command) ?? (await leaves.readAgain(leaf, each.command))
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(aheadMax, incomplete.size) }, work))
   }
 }

@@ -1,0 +1,171 @@
+/**
+ * Reads values from the trails of a node, and keeps the most recently used in memory. All logs share its limits.
+ *
+ * Values that were written together are often read together, so all bodies of a leaf are read while the cache has room.
+ * Once it has overflowed, that would only displace other values, and each read takes just the bytes that it needs.
+ *
+ * Invariant: a ciphertext that is returned has the digest in its head, and signed bytes have that in the leaf record.
+ */
+import { BoundedCache, decode, equalBytes, Semaphore } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { commandsPerBundleMax, leafRecord } from '@cipherlog/format'
+import { type TrailStore } from '@cipherlog/storage'
+import { LeafLayout } from './leaf-layout.ts'
+import { numberOf, readLeaf } from './trail-leaves.ts'
+
+const bytesMaxDefault = 192 * 1024 * 1024
+/** The memory that the objects of an entry take. */
+const [leafOverheadBytes, partOverheadBytes] = [600, 300]
+/** Larger bodies are not kept, because sending them costs more than reading them. */
+const partBytesMax = 1024 * 1024
+/** One more system call costs about as much as copying this many bytes. */
+const callBytes = 16 * 1024
+/** Enough to keep the threads for files busy. A longer queue would delay the write-ahead log, which shares them. */
+const diskReadsMax = 16
+/** A read from an archive takes a whole leaf, which may have 9 MiB. */
+const archiveReadsMax = 4
+/** The parts of a leaf are numbered: first its ciphertexts, and then these two. */
+const [signedPart, bodiesPart] = [commandsPerBundleMax, commandsPerBundleMax + 1]
+
+export interface ValueLeaf {
+  readonly trail: TrailStore
+  readonly index: number
+  readonly record: Uint8Array
+  readonly layout: LeafLayout
+  /** The key of the leaf's first part in the cache. */
+  readonly firstPart: number
+  /** While all bodies are cached: 1 for each command whose ciphertext in them has been checked. */
+  checked: Uint8Array | undefined
+}
+
+export interface ValueCacheOptions {
+  /** A third is for layouts, and the rest for values and signed bundles. */
+  readonly bytesMax?: number
+}
+
+export class ValueCache {
+  readonly #leaves: BoundedCache<string, ValueLeaf>
+  readonly #parts: BoundedCache<number, Uint8Array>
+  readonly #loading = new Map<string, Promise<ValueLeaf>>()
+  readonly #diskReads = new Semaphore(diskReadsMax)
+  readonly #archiveReads = new Semaphore(archiveReadsMax)
+  #leafCount = 0
+
+  constructor({ bytesMax = bytesMaxDefault }: ValueCacheOptions = {}) {
+    this.#leaves = new BoundedCache(bytesMax / 3)
+    this.#parts = new BoundedCache((bytesMax * 2) / 3)
+  }
+
+  /** Undefined if the leaf has to be read. */
+  cachedLeaf(trail: TrailStore, index: number): ValueLeaf | undefined {
+    return this.#leaves.get(nameOf(trail, index))
+  }
+
+  async readLeaf(trail: TrailStore, index: number): Promise<ValueLeaf> {
+    const name = nameOf(trail, index)
+    const known = this.#leaves.get(name) ?? this.#loading.get(name)
+    if (known !== undefined) return known
+    const loading = this.#readsOf(trail, index).take(() => this.#load(trail, index))
+    this.#loading.set(name, loading)
+    try {
+      const leaf = await loading
+      this.#leaves.set(name, leaf, leafOverheadBytes + leaf.record.length + leaf.layout.bytes.length)
+      return leaf
+    } finally {
+      this.#loading.delete(name)
+    }
+  }
+
+  async #load(trail: TrailStore, index: number): Promise<ValueLeaf> {
+    const firstPart = this.#leafCount++ * (bodiesPart + 1)
+    const read = await readLeaf(trail, index)
+    const layout = LeafLayout.of(read)
+    this.#keep(firstPart + signedPart, read.signed)
+    // The record is copied, because a view would keep its whole tile in memory.
+    const leaf = { trail, index, record: read.record.slice(), layout, firstPart, checked: undefined }
+    const hasSmallValues = layout.bodyBytes <= Math.min(partBytesMax, layout.commands * callBytes)
+    if (hasSmallValues && !this.#parts.hasOverflowed) await this.#readBodies(leaf)
+    return leaf
+  }
+
+  async readSigned({ trail, index, record, layout, firstPart }: ValueLeaf): Promise<Uint8Array> {
+    return (
+      this.#parts.get(firstPart + signedPart) ??
+      this.#readsOf(trail, index).take(async () => {
+        const read = await trail.readRange('bundle', index, 0, layout.signedBytes)
+        const isIntact = equalBytes(sha256(read), decode(leafRecord, record).digest)
+        return this.#keep(firstPart + signedPart, isIntact ? read : (await readLeaf(trail, index)).signed)
+      })
+    )
+  }
+
+  /** Undefined if the ciphertext has to be read. */
+  cachedValue(leaf: ValueLeaf, command: number): Uint8Array | undefined {
+    const { layout, firstPart, checked } = leaf
+    const bodies = checked && this.#parts.get(firstPart + bodiesPart)
+    if (checked === undefined || bodies === undefined) {
+      leaf.checked = undefined
+      return this.#parts.get(firstPart + command)
+    }
+    const ciphertext = bodies.subarray(layout.startOf(command), layout.endOf(command))
+    if (checked[command] !== 1 && !layout.matches(command, ciphertext)) return undefined
+    checked[command] = 1
+    return ciphertext
+  }
+
+  /** Undefined if the trail has other bytes. */
+  async readValue(leaf: ValueLeaf, command: number): Promise<Uint8Array | undefined> {
+    return this.cachedValue(leaf, command) ?? (await this.readValues(leaf, [command])).get(command)
+  }
+
+  /**
+   * Reads ciphertexts of a leaf, neighbours in one call.
+   * @returns them by command. A command is missing if the trail has other bytes, which are erased or damaged.
+   */
+  readValues(leaf: ValueLeaf, commands: readonly number[]): Promise<Map<number, Uint8Array>> {
+    const { trail, index, layout, firstPart } = leaf
+    return this.#readsOf(trail, index).take(async () => {
+      const values = new Map<number, Uint8Array>()
+      const whole = trail.isArchived?.(index) === true ? await this.#readBodies(leaf) : undefined
+      for (const run of runsOf(layout, commands)) {
+        const start = whole === undefined ? layout.startOf(run[0]!) : 0
+        const bytes = whole ?? (await trail.readRange('body', index, start, layout.endOf(run.at(-1)!) - start))
+        for (const command of run) {
+          const isAll = bytes.length === layout.lengthOf(command)
+          const value = isAll ? bytes : bytes.slice(layout.startOf(command) - start, layout.endOf(command) - start)
+          if (layout.matches(command, value)) values.set(command, this.#keep(firstPart + command, value))
+        }
+      }
+      return values
+    })
+  }
+
+  async #readBodies(leaf: ValueLeaf): Promise<Uint8Array> {
+    const bodies = await leaf.trail.readRange('body', leaf.index, 0, leaf.layout.bodyBytes)
+    leaf.checked = new Uint8Array(leaf.layout.commands)
+    return this.#keep(leaf.firstPart + bodiesPart, bodies)
+  }
+
+  #keep(part: number, bytes: Uint8Array): Uint8Array {
+    if (bytes.length <= partBytesMax) this.#parts.set(part, bytes, partOverheadBytes + bytes.length)
+    return bytes
+  }
+
+  /** An archive or a peer that does not answer must not hold up the reads from this disk. */
+  #readsOf(trail: TrailStore, index: number): Semaphore {
+    return index < trail.trailFrom || trail.isArchived?.(index) === true ? this.#archiveReads : this.#diskReads
+  }
+}
+
+const nameOf = (trail: TrailStore, index: number): string => `${numberOf(trail)}/${index}`
+
+/** Sorts commands, and groups those whose ciphertexts are close enough for one read. */
+function runsOf(layout: LeafLayout, commands: readonly number[]): number[][] {
+  const runs: number[][] = []
+  for (const command of commands.toSorted((a, b) => a - b)) {
+    const run = runs.at(-1)
+    if (run !== undefined && layout.startOf(command) - layout.endOf(run.at(-1)!) <= callBytes) run.push(command)
+    else runs.push([command])
+  }
+  return runs
+}
