@@ -119,6 +119,7 @@ const examples: readonly (readonly [PeerHeader, Uint8Array?])[] = [
   [{ type: 'leadershipWish', group, to: digest.subarray(0, 16) }],
   [{ type: 'checkpointAnswer', checkpoint: { group, checkpoint: 'a\n300\n', consistency: [digest] } }],
   [{ type: 'snapshotWish', group }],
+  [{ type: 'markRequest', group }],
   [{ type: 'erasedBodies', by: group, erasure: 0, generation: 0, bodies: [{ leaf: 7, commands: [0, 255] }] }],
   [{ type: 'bodiesGone', by: group, erasure: 40, generation: 3, leaf: 7 }],
   [{ type: 'groupQuestion', group }],

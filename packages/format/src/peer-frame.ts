@@ -435,6 +435,8 @@ export const peerHeader = choice('peer-header', {
     56,
     record('bodies-gone', { by: [1, groupId], erasure: [2, count], generation: [3, count], leaf: [4, count] }),
   ],
+  /** Asks the receiver, which leads the group, to close a batch, because a client of the sender waits for a checkpoint. */
+  markRequest: [57, record('mark-request', { group: [1, groupId] })],
 })
 export type PeerHeader = TypeOf<typeof peerHeader>
 

@@ -311,6 +311,7 @@ export class GroupMember implements GroupEndpoint {
           for (const peer of this.#members.cosigners(ledger.signers)) sendCosigning(peer, message)
         },
         send: (to, message) => sendCosigning(toHex(to), message),
+        requestMark: (leader) => options.send(leader, { type: 'markRequest', group: ledger.group }, []),
         batchIntervalMs: ledger.registry.genesis.limits.batchIntervalMs,
         idleMarkMs: options.idleMarkMs,
         pendingProposalsMax: options.pendingProposalsMax,
@@ -541,6 +542,9 @@ export class GroupMember implements GroupEndpoint {
       case 'snapshotQuery':
       case 'chunkRequest':
         this.ownSnapshots.receive(from, header)
+        return
+      case 'markRequest':
+        this.#replica.markRequested()
         return
       case 'snapshotWish':
         // The sender has already checked that the snapshot is worth its cost.

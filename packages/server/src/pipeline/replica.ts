@@ -37,7 +37,7 @@ import { readinessOf, type Problem } from '../problem.ts'
 import { type Replicator } from '../replicator.ts'
 import { type ApplyMarker } from './apply/apply-guard.ts'
 import { ApplyLoop, type AppliedEntry } from './apply/apply-loop.ts'
-import { Marks } from './propose/marks.ts'
+import { Marks, type MarksOptions } from './propose/marks.ts'
 import { Persistence } from './apply/persistence.ts'
 import { Proposer, type ProposerObserver, type ProposerOptions } from './propose/proposer.ts'
 import { Publication, type Resumed } from './publish/publication.ts'
@@ -88,6 +88,7 @@ export interface ReplicaOptions extends ReplicaView, ProposerSettings {
   readonly onFatal: (error: unknown) => void
   readonly batchIntervalMs: number
   readonly idleMarkMs: number
+  readonly requestMark?: MarksOptions['requestMark']
   /** The trails of this log's predecessors. */
   readonly olderTrails?: TrailsByGeneration | undefined
   /** The ledgers of all logs on this node. */
@@ -185,6 +186,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       batchIntervalMs: options.batchIntervalMs,
       idleMarkMs: options.idleMarkMs,
       ofNode: role.marks,
+      requestMark: options.requestMark,
       hasNewLeaves: () => ledger.treeSize > this.#markedSize,
       hasFullBatch: () => ledger.treeSize - ledger.openLeaves > this.#markedSize,
     })
@@ -370,6 +372,10 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     const { signers, backupPoint } = this.#options.ledger
     const sizes = [backupPoint?.size ?? 0, ...signers.sets.map(({ transitionSize }) => transitionSize ?? 0)]
     return this.#publisher.published(Math.max(...sizes.filter((size) => size <= treeSize)), waitMs)
+  }
+
+  markRequested(): void {
+    this.#marks.requested()
   }
 
   peerConnected(): void {

@@ -44,6 +44,33 @@ describe('Marks', () => {
     expect(reasons()).toHaveLength(2)
   })
 
+  it('on a follower, asks the leader once in each interval, and passes no request on', async () => {
+    const follower = new MemoryReplicator({ log, id: 'other', now: () => createdAt })
+    const status = { ...follower.status(), leaderId: 'me' }
+    follower.status = () => status
+    const requestMark = vi.fn(() => marks.requested())
+    const following = new Marks({
+      replicator: follower,
+      clock: systemClock,
+      batchIntervalMs: 80,
+      idleMarkMs: 1000,
+      hasNewLeaves: () => true,
+      requestMark,
+    })
+    following.requested()
+    await vi.advanceTimersByTimeAsync(10)
+    expect(requestMark).not.toHaveBeenCalled()
+    for (let i = 0; i < 7; i++) {
+      following.want()
+      await vi.advanceTimersByTimeAsync(10)
+    }
+    expect(requestMark.mock.calls).toEqual([['me']])
+    await vi.advanceTimersByTimeAsync(500)
+    expect(requestMark).toHaveBeenCalledTimes(2)
+    expect(reasons()).toEqual([markReasons.receipt, markReasons.receipt])
+    following.stop()
+  })
+
   it('closes new leaves every idle interval, and writes nothing without them', async () => {
     await vi.advanceTimersByTimeAsync(999)
     expect(reasons()).toEqual([])

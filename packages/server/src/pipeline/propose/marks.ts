@@ -1,7 +1,7 @@
 /**
  * Marks: entries with which the leader closes a batch. If a caller waits for a receipt, a mark follows soon, at most
  * every `batchIntervalMs`. Otherwise one follows every `idleMarkMs` if there are new leaves. A mark has no content that
- * replicas must check: only its position counts.
+ * replicas must check: only its position counts. A follower whose caller waits asks the leader for a mark, at the same pace.
  *
  * A checkpoint costs each replica signatures and synced writes, however few leaves it has. So a batch that closes
  * because it is full waits for the next mark, and the groups on a node share the idle interval. Those that other nodes
@@ -28,6 +28,8 @@ export interface MarksOptions {
   readonly hasFullBatch?: () => boolean
   /** Default: this log does not wait for other logs. */
   readonly ofNode?: MarksOfNode | undefined
+  /** Sends a request to the leader. If it is lost, or the leader is too old to know it, the idle mark follows. */
+  readonly requestMark?: ((leaderId: string) => void) | undefined
 }
 
 export class Marks {
@@ -35,6 +37,7 @@ export class Marks {
   readonly #ofNode: MarksOfNode
   /** The idle intervals that this log has waited since its last mark. */
   #waited = 0
+  /** When this replica last proposed or requested a mark. */
   #lastMark = -Infinity
   #wanted = false
   #inFlight = false
@@ -65,6 +68,11 @@ export class Marks {
     this.#schedule()
   }
 
+  /** A follower asks for a mark. The request is never passed on, so that it cannot circle during an election. */
+  requested(): void {
+    if (this.#options.replicator.leadingSince() !== undefined) this.want()
+  }
+
   stop(): void {
     this.#endIdle()
     this.#cancelWanted?.()
@@ -86,8 +94,17 @@ export class Marks {
     const wait = Math.max(0, this.#lastMark + batchIntervalMs - clock.monotonic())
     this.#cancelWanted = clock.after(wait, () => {
       this.#cancelWanted = undefined
-      this.#propose(markReasons.receipt)
+      if (this.#options.replicator.leadingSince() === undefined) this.#request()
+      else this.#propose(markReasons.receipt)
     })
+  }
+
+  #request(): void {
+    const { replicator, clock, requestMark } = this.#options
+    const { role, leaderId } = replicator.status()
+    if (role === 'leader' || leaderId === undefined || !this.hasNewLeaves) return
+    this.#lastMark = clock.monotonic()
+    requestMark?.(leaderId)
   }
 
   #propose(reason: (typeof markReasons)[keyof typeof markReasons]): void {
