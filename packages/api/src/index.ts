@@ -127,6 +127,8 @@ export {
   type ListedValues,
   type ListQuery,
   type CellsQuery,
+  type EnvelopeBytes,
+  type EnvelopesByIdQuery,
   type EnvelopesQuery,
   type ListedEnvelope,
   type ListedEnvelopes,

@@ -112,6 +112,11 @@ export interface ConnectOptions {
   readonly proposeMsMax?: number | undefined
   /** How long a read is retried on one replica after another, in milliseconds. Default: 15,000. */
   readonly readMsMax?: number | undefined
+  /**
+   * The memory for verified bundles of each log, in bytes. A value whose bundle is not cached comes with that whole bundle.
+   * Default: 32 MiB, which holds the bundles of about 180,000 values.
+   */
+  readonly bundleCacheBytesMax?: number | undefined
   /** The timeout for connecting, in milliseconds. It does not apply to later calls. */
   readonly timeoutMs?: number | undefined
   /** Cancels connecting. */
@@ -237,7 +242,14 @@ export class Cipherlog {
     const session =
       identity === undefined ? undefined : { replicas, view, clock, random, deadlineMs: proposeMsMax, identity }
     const envelopes = new Envelopes({ cluster, keyring, replicas, view, random })
-    this.#reader = new Reader({ cluster, keyring, view, replicas, envelopes })
+    this.#reader = new Reader({
+      cluster,
+      keyring,
+      view,
+      replicas,
+      envelopes,
+      bundleCacheBytesMax: options.bundleCacheBytesMax,
+    })
     const done = {
       view,
       replicas,
@@ -279,11 +291,12 @@ export class Cipherlog {
     this.#log = { view, replicas, reader, trustPolicy, clock }
     this.#consumers = new Consumers(this.#log)
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
-    if (options.onKeyDue !== undefined) {
-      const due = new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
-      view.onProven = () => due.check()
-      due.check()
+    const due = options.onKeyDue && new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)
+    view.onProven = () => {
+      envelopes.dropDestroyed()
+      due?.check()
     }
+    due?.check()
   }
 
   /**
@@ -738,5 +751,7 @@ function checkConnectOptions(options: Partial<ConnectOptions> = {}): void {
     // Not `ms <= 0`: NaN is to be refused too.
     if (ms !== undefined && !(ms > 0)) throw new RangeError(`${name} must be a number of milliseconds above 0`)
   }
+  if (!((options.bundleCacheBytesMax ?? 0) >= 0))
+    throw new RangeError('bundleCacheBytesMax must be a number of bytes, 0 or above')
   if (identity !== undefined) checkedIdentity(identity)
 }

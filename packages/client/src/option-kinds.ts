@@ -60,6 +60,7 @@ const connecting = kindsOf<Omit<OpenOptions, 'passphrase' | 'passphraseFile'>>({
   registryMaxAgeMs: number,
   proposeMsMax: number,
   readMsMax: number,
+  bundleCacheBytesMax: number,
   tls: object,
   onConnection: callback,
   onKeyDue: callback,

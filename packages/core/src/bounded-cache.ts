@@ -64,6 +64,18 @@ export class BoundedCache<K, V> {
     this.#weight -= entry.weight
   }
 
+  delete(key: K): void {
+    const entry = this.#entries.get(key)
+    if (entry === undefined) return
+    this.#unlink(entry)
+    this.#entries.delete(key)
+  }
+
+  /** Visits every entry, and removes those that match. */
+  deleteWhere(matches: (value: V, key: K) => boolean): void {
+    for (const { key, value } of this.#entries.values()) if (matches(value, key)) this.delete(key)
+  }
+
   #unlink({ older, newer }: Entry<K, V>): void {
     if (older === undefined) this.#oldest = newer
     else older.newer = newer

@@ -20,6 +20,7 @@ export const readCalls = {
   history: 8,
   cells: 9,
   envelopes: 10,
+  envelopesById: 11,
 } as const
 
 /** How far the client's time may be from the replica's, either way, milliseconds. */
@@ -55,6 +56,8 @@ export const readRequest = record(
     /** Number of values that a list or history may have. */
     max: [14, uint(256, 1)],
     command: [15, uint(256)],
+    /** Ids of several key envelopes. */
+    envelopes: [16, array(bytes(32), 256, 1)],
   },
 )
 export type ReadRequest = TypeOf<typeof readRequest>

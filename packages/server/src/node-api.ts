@@ -11,6 +11,8 @@ import {
   type ClientSessions,
   type CommandPosition,
   type ConfirmQuery,
+  type EnvelopeBytes,
+  type EnvelopesByIdQuery,
   type EnvelopesQuery,
   type FoundValues,
   type HistoryQuery,
@@ -186,6 +188,7 @@ export interface ListRequest extends ListQuery, ManyValues {}
 export interface HistoryRequest extends HistoryQuery, ManyValues {}
 export type ConfirmRequest = ConfirmQuery & FromReader
 export interface CellsRequest extends CellsQuery, FromReader {}
+export interface EnvelopesByIdRequest extends EnvelopesByIdQuery, FromReader {}
 export interface EnvelopesRequest extends EnvelopesQuery, FromReader {}
 
 export interface Readiness {
@@ -280,6 +283,8 @@ export interface NodeApi {
   cells(query: CellsRequest): Promise<ListedCells>
   /** The key envelopes of a namespace's keyset. @throws as `value` */
   envelopes(query: EnvelopesRequest): Promise<ListedEnvelopes>
+  /** Those of the requested envelopes that can be read and fit into one answer. @throws as `value` */
+  envelopesById?(query: EnvelopesByIdRequest): Promise<EnvelopeBytes[]>
   /** The progress of this replica in removing erased records from its disk. */
   erasures(): ErasuresAnswer
   /** @throws CipherlogError `ERR_NOT_FOUND`; PolicyError `ERR_POLICY_READ` */

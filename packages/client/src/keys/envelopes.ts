@@ -9,27 +9,32 @@
  */
 import {
   BoundedCache,
-  decode,
+  emptyBytes,
   encode,
   equalBytes,
   errorCode,
   PolicyError,
+  Semaphore,
+  sleep,
   toHex,
   utf8,
   VerificationError,
   type Random,
 } from '@cipherlog/core'
-import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { labels } from '@cipherlog/crypto/hash'
 import { commitContentKey, generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import {
   keyEnvelope,
   wrapInfo,
   wraps as wrapsCodec,
+  type CommandHead,
   type KeyEnvelope,
   type NamespaceDefinition,
   type Wrap,
 } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
 import { keyMissing } from '../model/errors.ts'
+import { EnvelopeFetcher, envelopeIdOf } from './envelope-fetcher.ts'
 import { secretOfVersion } from './key-shares.ts'
 import { type Keyring } from './keyring.ts'
 import { type ActiveVersion } from '../verify/namespaces.ts'
@@ -39,12 +44,12 @@ import { type Replicas } from '../transport/replicas.ts'
 import { envelopeCommand } from './seal-command.ts'
 import { type SealedCommand } from '../write/session.ts'
 
-/** 64 wraps of 1.2 KB. */
-const wrapsBytesMax = 131_072
-/** The maximum number of opened envelopes in memory: 32 bytes each and an id. */
-const openedMax = 4096
-/** Subjects whose content keys stay in memory. Another one gets a new envelope when it is written again. */
-const subjectsMax = 1024
+/** The maximum number of opened envelopes in memory. */
+const openedMax = 65_536
+/** Content keys for sealing that stay in memory. A subject whose key has left gets a new envelope when it is written again. */
+const sealingMax = 65_536
+/** Envelopes that are opened in one turn of the event loop. Without native ML-KEM, each takes about 6 ms. */
+const unwrapsPerTurnMax = 32
 
 /** A content key to seal under. */
 export interface ContentKey {
@@ -67,6 +72,11 @@ export interface ContentKey {
 /** The content key of an envelope, and the blinded subject that the envelope names. */
 export type OpenedEnvelope = Pick<ContentKey, 'key' | 'subject'>
 
+interface CachedKey extends OpenedEnvelope {
+  /** The keyset and the epoch of the wrap that held the key. */
+  readonly version: string
+}
+
 /** A blinded subject, and the log that serves the write. */
 interface SubjectInLog {
   readonly subject: Uint8Array
@@ -83,12 +93,17 @@ export interface EnvelopesOptions {
 
 export class Envelopes {
   readonly #options: EnvelopesOptions
-  /** Content keys for sealing, by keyset and epoch. */
-  readonly #current = new Map<string, Promise<ContentKey>>()
-  /** Content keys of subjects, least recently used first. */
-  readonly #ofSubjects = new Map<string, Promise<ContentKey>>()
-  /** Content keys by hex of the envelope id. The oldest is removed first. */
-  readonly #opened = new Map<string, Promise<OpenedEnvelope>>()
+  /** Content keys for sealing, by keyset and epoch, and by subject and log if they have a subject. */
+  readonly #sealing = new BoundedCache<string, Promise<ContentKey>>(sealingMax)
+  /** Content keys by hex of the envelope id. */
+  readonly #opened = new BoundedCache<string, CachedKey>(openedMax)
+  /** The envelopes that are being opened. Failures are not kept, because a key may be added to the keyring. */
+  readonly #opening = new Map<string, Promise<CachedKey>>()
+  readonly #fetchers = new WeakMap<Replicas, EnvelopeFetcher>()
+  /** One envelope is unwrapped at a time, so that only the first of a page has to find the secret of its version. */
+  readonly #unwrapping = new Semaphore(1)
+  #unwrapCount = 0
+  #destroyedCount = 0
   /** The subjects of envelopes that were not opened, by hex of the envelope id. */
   readonly #subjects = new BoundedCache<string, Pick<OpenedEnvelope, 'subject'>>(openedMax)
   /** Key ids of the keyring's own X-Wing secrets, by the secret. */
@@ -110,24 +125,15 @@ export class Envelopes {
     of?: SubjectInLog,
   ): Promise<ContentKey> {
     const subject = of?.subject
-    const keys = this.#keysOf(subject)
     const cacheKey = cacheKeyOf(active.keyset, active.keyEpoch, of)
-    let current = keys.get(cacheKey)
+    let current = this.#sealing.get(cacheKey)
     if (current === undefined) {
       const known = subject === undefined ? this.#fromKeyring(client, active) : undefined
       current = known === undefined ? this.#create(client, namespace, active, of) : Promise.resolve(known)
-      keys.set(cacheKey, current)
-      current.catch(() => keys.delete(cacheKey))
-      if (keys === this.#ofSubjects && keys.size > subjectsMax) keys.delete(keys.keys().next().value!)
-    } else if (subject !== undefined) {
-      keys.delete(cacheKey)
-      keys.set(cacheKey, current)
+      this.#sealing.set(cacheKey, current)
+      current.catch(() => this.#sealing.delete(cacheKey))
     }
     return current
-  }
-
-  #keysOf(subject: Uint8Array | undefined): Map<string, Promise<ContentKey>> {
-    return subject === undefined ? this.#current : this.#ofSubjects
   }
 
   /**
@@ -136,7 +142,7 @@ export class Envelopes {
    */
   applied(keyset: Uint8Array, keyEpoch: number, { envelope, key, subject }: ContentKey): void {
     if (subject !== undefined) {
-      this.#keep(toHex(envelope), Promise.resolve({ key, subject }))
+      this.#opened.set(toHex(envelope), { key, subject, version: cacheKeyOf(keyset, keyEpoch) })
       return
     }
     const { keyring, cluster } = this.#options
@@ -150,7 +156,8 @@ export class Envelopes {
     { envelope, subject, log }: Pick<ContentKey, 'envelope' | 'subject' | 'log'>,
   ): Promise<void> {
     this.#options.keyring.removeContentKey(this.#options.cluster, envelope)
-    const keys = this.#keysOf(subject)
+    this.#opened.delete(toHex(envelope))
+    const keys = this.#sealing
     const cacheKey = cacheKeyOf(keyset, keyEpoch, { subject, log })
     const current = keys.get(cacheKey)
     const known = await current?.catch(() => undefined)
@@ -170,44 +177,112 @@ export class Envelopes {
     return (await this.openWithSubject(id, replicas)).key
   }
 
-  /** As {@link Envelopes.open}, with the subject that the envelope names. */
-  openWithSubject(id: Uint8Array, replicas: Replicas): Promise<OpenedEnvelope> {
+  /**
+   * As {@link Envelopes.open}, with the subject that the envelope names.
+   * @param namespace - that of the command. Envelopes of one namespace can share a request.
+   */
+  openWithSubject(id: Uint8Array, replicas: Replicas, namespace?: string): Promise<OpenedEnvelope> {
+    const known = this.known(id)
+    if (known !== undefined) return Promise.resolve(known)
+    const name = toHex(id)
+    let opening = this.#opening.get(name)
+    if (opening === undefined) {
+      opening = this.#fetchAndOpen(id, replicas, namespace).finally(() => this.#opening.delete(name))
+      this.#opening.set(name, opening)
+    }
+    return opening
+  }
+
+  /** The content key of an envelope, if it needs no request. */
+  known(id: Uint8Array): OpenedEnvelope | undefined {
     const { keyring, cluster } = this.#options
     const own = keyring.contentKey(cluster, id)
     // The keyring never holds the content key of a subject.
-    if (own !== undefined) return Promise.resolve({ key: own, subject: undefined })
-    const name = toHex(id)
-    let opened = this.#opened.get(name)
-    if (opened === undefined) {
-      opened = replicas
-        .read(async (connection) => checkedEnvelope(id, await connection.envelope(id)))
-        .then(async ({ envelope, wraps }) => ({
-          key: await this.#unwrap(id, envelope, wraps),
-          subject: envelope.subject,
-        }))
-      this.#keep(name, opened)
-      // Failures are not kept, because a key may be added to the keyring.
-      opened.catch(() => this.#opened.delete(name))
+    return own === undefined ? this.#opened.get(toHex(id)) : { key: own, subject: undefined }
+  }
+
+  /** Begins to open the envelopes of commands that the caller will open one after the other. Errors appear only then. */
+  prefetch(heads: Iterable<Pick<CommandHead, 'namespace' | 'envelope'>>, replicas: Replicas): void {
+    let last = emptyBytes
+    for (const { namespace, envelope } of heads) {
+      if (envelope === undefined || equalBytes(envelope, last)) continue
+      last = envelope
+      this.openWithSubject(envelope, replicas, namespace).catch(() => undefined)
     }
-    return opened
+  }
+
+  /** The number of envelopes that this handle has fetched and opened. */
+  get unwrapCount(): number {
+    return this.#unwrapCount
+  }
+
+  async #fetchAndOpen(id: Uint8Array, replicas: Replicas, namespace: string | undefined): Promise<CachedKey> {
+    const { envelope, wraps } = await this.#fetcherOf(replicas).fetch(id, namespace)
+    return this.#unwrapping.take(async () => {
+      const opened = await this.#unwrap(id, envelope, wraps)
+      this.#opened.set(toHex(id), opened)
+      if (++this.#unwrapCount % unwrapsPerTurnMax === 0) await sleep(replicas.clock, 0)
+      return opened
+    })
+  }
+
+  #fetcherOf(replicas: Replicas): EnvelopeFetcher {
+    let fetcher = this.#fetchers.get(replicas)
+    if (fetcher === undefined) this.#fetchers.set(replicas, (fetcher = new EnvelopeFetcher(replicas)))
+    return fetcher
   }
 
   /** The blinded subject that an envelope names. It needs no key. @throws CipherlogError `ERR_ERASED`. */
-  async subjectOf(id: Uint8Array, replicas: Replicas): Promise<Uint8Array | undefined> {
-    const { keyring, cluster } = this.#options
-    if (keyring.contentKey(cluster, id) !== undefined) return undefined
+  async subjectOf(id: Uint8Array, replicas: Replicas, namespace: string): Promise<Uint8Array | undefined> {
     const name = toHex(id)
-    const known = this.#subjects.get(name) ?? (await this.#opened.get(name)?.catch(() => undefined))
+    const known = this.known(id) ?? this.#subjects.get(name)
     if (known !== undefined) return known.subject
-    const { envelope } = await replicas.read(async (connection) => checkedEnvelope(id, await connection.envelope(id)))
-    this.#subjects.set(name, { subject: envelope.subject })
-    return envelope.subject
+    const subject = (await this.#fetcherOf(replicas).fetch(id, namespace)).envelope.subject?.slice()
+    this.#subjects.set(name, { subject })
+    return subject
   }
 
-  /** @param name - the envelope's id in hex. */
-  #keep(name: string, contentKey: Promise<OpenedEnvelope>): void {
-    this.#opened.set(name, contentKey)
-    if (this.#opened.size > openedMax) this.#opened.delete(this.#opened.keys().next().value!)
+  /** Drops the content keys of a blinded subject that was erased. */
+  dropSubject(erased: Uint8Array): void {
+    const part = `/${toHex(erased)}/`
+    this.#drop(
+      ({ subject }) => subject !== undefined && equalBytes(subject, erased),
+      (cacheKey) => cacheKey.includes(part),
+    )
+  }
+
+  /** Drops the content keys that came from key versions which the proven registry shows as destroyed. */
+  dropDestroyed(): void {
+    const destroyed = new Set<string>()
+    for (const { id, versions } of this.#options.view.current.registry.keysets()) {
+      for (const { keyEpoch, end } of versions.values())
+        if (end === keyEnds.destroyed) destroyed.add(cacheKeyOf(id, keyEpoch))
+    }
+    if (destroyed.size === this.#destroyedCount) return
+    this.#destroyedCount = destroyed.size
+    this.#drop(
+      ({ version }) => destroyed.has(version),
+      (cacheKey) => destroyed.has(cacheKey.split('/', 2).join('/')),
+    )
+  }
+
+  #drop(isOpened: (key: CachedKey) => boolean, isForSealing: (cacheKey: string) => boolean): void {
+    for (const [name, opening] of this.#opening) {
+      // The caller of the opening gets its error.
+      opening.then(
+        (opened) => isOpened(opened) && this.#opened.delete(name),
+        () => undefined,
+      )
+    }
+    this.#opened.deleteWhere(isOpened)
+    this.#sealing.deleteWhere((current, cacheKey) => {
+      if (!isForSealing(cacheKey)) return false
+      current.then(
+        (key) => (key.isForgotten = true),
+        () => undefined,
+      )
+      return true
+    })
   }
 
   /** A keyring entry does not name its client, but the envelope's id is the hash of a fixed part that does. */
@@ -216,7 +291,9 @@ export class Envelopes {
     const found = keyring
       .of('contentKey', cluster)
       .filter((entry) => entry.keyEpoch === keyEpoch && equalBytes(entry.keyset, keyset))
-      .find(({ key, envelope }) => equalBytes(idOf(fixedPart(cluster, client, keyset, keyEpoch, key)), envelope))
+      .find(({ key, envelope }) =>
+        equalBytes(envelopeIdOf(fixedPart(cluster, client, keyset, keyEpoch, key)), envelope),
+      )
     if (found === undefined) return undefined
     return { envelope: found.envelope, key: found.key, subject: undefined, takeCommand: () => undefined }
   }
@@ -231,7 +308,7 @@ export class Envelopes {
     const commandNamespace = await envelopeNamespace(client, namespace, view)
     const key = random.bytes(32)
     const fixed = fixedPart(cluster, client, keyset, keyEpoch, key, subject)
-    const id = idOf(fixed)
+    const id = envelopeIdOf(fixed)
     const list: Wrap[] = []
     const { memberKeys = [], publicKey: shared } = version
     for (const publicKey of shared === undefined ? memberKeys.map((member) => member.key) : [shared]) {
@@ -261,7 +338,7 @@ export class Envelopes {
     }
   }
 
-  async #unwrap(id: Uint8Array, envelope: KeyEnvelope, wraps: readonly Wrap[]): Promise<Uint8Array> {
+  async #unwrap(id: Uint8Array, envelope: KeyEnvelope, wraps: readonly Wrap[]): Promise<CachedKey> {
     const { cluster } = this.#options
     const { client, keyset, keyEpoch, commit, subject } = envelope
     for (const wrap of wraps) {
@@ -280,7 +357,7 @@ export class Envelopes {
           { details: { envelope: id, client } },
         )
       }
-      return contentKey
+      return { key: contentKey, subject: subject?.slice(), version: cacheKeyOf(keyset, wrap.wrapEpoch) }
     }
     throw keyMissing(`a key of keyset ${toHex(keyset)} that the envelope is wrapped to`, {
       keyset,
@@ -333,10 +410,6 @@ function fixedPart(
   return encode(keyEnvelope, { cluster, client, keyset, keyEpoch, subject, commit })
 }
 
-function idOf(fixed: Uint8Array): Uint8Array {
-  return labelledHash(labels.envelopeId, fixed)
-}
-
 /** The HPKE `info` of a wrap. */
 export function wrapInfoOf(id: Uint8Array, wrapEpoch: number, readerKey: Uint8Array): Uint8Array {
   return encode(wrapInfo, [utf8(labels.envelopeInfo), id, wrapEpoch, readerKey])
@@ -346,19 +419,6 @@ function cacheKeyOf(keyset: Uint8Array, keyEpoch: number, of?: Pick<ContentKey, 
   const ofAll = `${toHex(keyset)}/${keyEpoch}`
   // No two logs of a cluster have the same generation.
   return of?.subject === undefined ? ofAll : `${ofAll}/${toHex(of.subject)}/${of.log?.view.generation}`
-}
-
-/**
- * Checks that a replica returned the requested envelope: the id is its hash. Wraps are verified when they are opened.
- */
-function checkedEnvelope(
-  id: Uint8Array,
-  { fixed, wraps }: { readonly fixed: Uint8Array; readonly wraps: Uint8Array },
-): { readonly envelope: KeyEnvelope; readonly wraps: readonly Wrap[] } {
-  if (!equalBytes(idOf(fixed), id)) {
-    throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica returned the wrong envelope; ask another one.')
-  }
-  return { envelope: decode(keyEnvelope, fixed, 1024), wraps: decode(wrapsCodec, wraps, wrapsBytesMax) }
 }
 
 /** The namespace itself, or another one of its keyset in which the client may write envelopes. */

@@ -257,6 +257,8 @@ export async function* search(
   do {
     const query = { ...asked, before }
     const page = await whole.at(query.namespace, query.key, (reader) => readPage(reader, query, until))
+    const heads = page.found.flatMap(({ put }) => (put.ciphertext.length > 0 ? put.head : []))
+    page.found[0]?.reader.prefetchEnvelopes(heads)
     yield* page.found
     before = page.next
   } while (before !== undefined)

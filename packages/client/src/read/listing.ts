@@ -161,6 +161,9 @@ async function* listUnder(
     const page: Page = await reading
     await context.view.catchUp()
     const { reader, puts } = page
+    reader.prefetchEnvelopes(
+      puts.map(({ head }) => head).filter(({ key }) => end === undefined || compareBytes(key!, end) < 0),
+    )
     const next =
       end !== undefined && page.next !== undefined && compareBytes(page.next, end) >= 0 ? undefined : page.next
     // The next page is prefetched while this one is opened, unless this one may be enough.

@@ -34,6 +34,7 @@ export interface ReaderOptions {
   readonly view: LogView
   readonly replicas: Replicas
   readonly envelopes: Envelopes
+  readonly bundleCacheBytesMax?: number | undefined
 }
 
 /** The context of reads that return many values. */
@@ -120,7 +121,7 @@ export class Reader {
     this.#options = options
     const { view } = options
     this.names = new Names(options)
-    this.verifier = new LeafVerifier(view)
+    this.verifier = new LeafVerifier(view, options.bundleCacheBytesMax)
     this.#batches = new ValueBatches(this.verifier, options.replicas.clock, view !== view.logs.root.view)
     this.#confirmed = new ConfirmedKeys(this.context)
   }
@@ -147,11 +148,20 @@ export class Reader {
     if (log.view === this.#options.view) return this
     let reader = this.#others.get(log)
     if (reader === undefined) {
-      const { cluster, keyring, envelopes } = this.#options
-      reader = new Reader({ cluster, keyring, envelopes, view: log.view, replicas: log.replicas })
+      const { cluster, keyring, envelopes, bundleCacheBytesMax } = this.#options
+      reader = new Reader({ cluster, keyring, envelopes, bundleCacheBytesMax, view: log.view, replicas: log.replicas })
       this.#others.set(log, reader)
     }
     return reader
+  }
+
+  get envelopes(): Envelopes {
+    return this.#options.envelopes
+  }
+
+  /** Fetches the envelopes of commands of this log together, before they are opened one after the other. */
+  prefetchEnvelopes(heads: readonly CommandHead[]): void {
+    if (heads.length > 1) this.envelopes.prefetch(heads, this.#options.replicas)
   }
 
   /** For reads of many values. */
@@ -358,7 +368,7 @@ export class Reader {
     const { envelopes, view } = this.#options
     return view.logs.reading(
       () => routingKeyOf(head.namespace, head.key),
-      (log) => envelopes.subjectOf(head.envelope!, log.replicas),
+      (log) => envelopes.subjectOf(head.envelope!, log.replicas, head.namespace),
     )
   }
 
@@ -366,12 +376,12 @@ export class Reader {
   async #openEnvelope({ namespace, key }: CommandHead, id: Uint8Array): Promise<OpenedEnvelope> {
     const { envelopes, replicas, view } = this.#options
     try {
-      return await envelopes.openWithSubject(id, replicas)
+      return await envelopes.openWithSubject(id, replicas, namespace)
     } catch (error) {
       if (errorCode(error) !== logEnded) throw error
       return view.logs.reading(
         () => routingKeyOf(namespace, key),
-        (log) => envelopes.openWithSubject(id, log.replicas),
+        (log) => envelopes.openWithSubject(id, log.replicas, namespace),
       )
     }
   }

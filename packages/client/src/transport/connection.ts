@@ -138,6 +138,8 @@ export interface Connection {
   cells?(query: api.CellsQuery, sign?: SignRead): Promise<api.ListedCells>
   /** A page of the key envelopes of a namespace's keyset. Optional, like `values`. */
   envelopes?(query: api.EnvelopesQuery, sign?: SignRead): Promise<api.ListedEnvelopes>
+  /** Those of the requested envelopes that can be read and fit into one answer. Optional, like `values`. */
+  envelopesById?(query: api.EnvelopesByIdQuery, sign?: SignRead): Promise<api.EnvelopeBytes[]>
   /** The replica's progress in removing erased records from its disk. Optional, like `values`. */
   erasures?(): Promise<ReplicaErasures>
   envelope(id: Uint8Array, sign?: SignRead): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }>

@@ -255,6 +255,13 @@ export abstract class RpcConnection implements Connection {
     }
   }
 
+  async envelopesById(query: api.EnvelopesByIdQuery, sign?: SignRead): Promise<api.EnvelopeBytes[]> {
+    const reader = await this.#signed(sign)
+    const { envelopes } = await this.call((options) => this.client.getEnvelopes({ ...query, ...reader }, options))
+    if (envelopes.length > query.ids.length) throw malformed('returns more envelopes than were requested')
+    return envelopes.map(({ fixed, wraps }) => ({ fixed: copyOf(fixed), wraps: copyOf(wraps) }))
+  }
+
   async erasures(): Promise<ReplicaErasures> {
     const answer = await this.call((options) => this.client.getErasures({}, options))
     return {

@@ -85,6 +85,13 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
         return ask({ call: readCalls.envelopes, ...query }, namespace, (sign) => connection.envelopes!(query, sign))
       },
     }),
+    ...(connection.envelopesById && {
+      envelopesById(query) {
+        const { namespace, ids } = query
+        const asked = { call: readCalls.envelopesById, namespace, envelopes: ids }
+        return ask(asked, namespace, (sign) => connection.envelopesById!(query, sign))
+      },
+    }),
     ...(connection.list && {
       list(query) {
         const { namespace, prefix, after, max, linearizable } = query

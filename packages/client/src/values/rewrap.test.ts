@@ -70,6 +70,26 @@ test('a key version of values is destroyed once they are rewrapped, and they sti
   expect((await (await connect(keyring)).kv('orders').get('old'))?.value).toBe(1)
 })
 
+test('a handle drops the content keys of a version once it has proven that the version is destroyed', async () => {
+  const { keyset, keyring, testLog } = world
+  const [log, reader] = [await connect(keyring), await connect(keyring)]
+  const operator = new Operator(log, { signers: [testLog.genesis.operator] })
+  const fetchesOfGet = async () => {
+    await reader.view.refresh()
+    testLog.calls.length = 0
+    expect((await reader.kv('orders').get('old'))?.value).toBe(1)
+    return testLog.calls.filter(({ method }) => method === 'envelope').length
+  }
+  await log.kv('orders').put('old', 1, { subject: 'ada' })
+  expect(await fetchesOfGet()).toBe(1)
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  await log.rewrap(keyset)
+  expect(await fetchesOfGet()).toBe(0)
+  await operator.retireKeyVersion(keyset, 1)
+  await operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
+  expect([await fetchesOfGet(), await fetchesOfGet()]).toEqual([1, 0])
+})
+
 longTest(
   'the only reader of a keyset rewraps it at once, in all groups, and later calls find nothing to do',
   async () => {

@@ -62,6 +62,8 @@ export interface RewrapOptions extends CallOptions {
   readonly onProgress?: ((soFar: Rewrapped) => void) | undefined
 }
 
+type ContentKeys = Pick<Envelopes, 'open'> & Partial<Pick<Envelopes, 'prefetch'>>
+
 /** The inputs that all envelopes of a keyset share. */
 interface Task {
   readonly registry: Registry
@@ -81,7 +83,7 @@ export function rewrapKeyset(
   log: Cipherlog,
   keyset: Uint8Array,
   options: RewrapOptions = {},
-  envelopes: Pick<Envelopes, 'open'> = new Envelopes(log),
+  envelopes: ContentKeys = new Envelopes(log),
 ): Promise<Rewrapped> {
   const { view, clock, random, proposeMsMax: deadlineMs, identity } = log
   if (identity === undefined) throw identityMissing()
@@ -207,7 +209,7 @@ function taskOf({ keyring }: Cipherlog, registry: Registry, keyset: Uint8Array, 
 
 interface PageContext {
   readonly by: Cipherlog
-  readonly envelopes: Pick<Envelopes, 'open'>
+  readonly envelopes: ContentKeys
 }
 
 /** Some envelopes of one log. */
@@ -228,6 +230,12 @@ class Page {
     const commands: SealedCommand[] = []
     /** For each command: whether applying it completes its envelope. */
     const isLast: boolean[] = []
+    const { namespace, keyEpoch } = this.#task
+    const due = envelopes.filter(({ wraps, offered }) => offered === undefined && oldestEpochOf(wraps) !== keyEpoch)
+    this.#context.envelopes.prefetch?.(
+      due.map(({ fixed }) => ({ namespace, envelope: labelledHash(labels.envelopeId, fixed) })),
+      this.#log.replicas,
+    )
     for (const listed of envelopes) {
       const made = await this.#next(listed)
       commands.push(...made)

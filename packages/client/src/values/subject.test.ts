@@ -49,6 +49,19 @@ describe.each([3, 4, 5])('under rules %i', (rulesVersion) => {
   })
 })
 
+test.each(['erased it', 'read its erasure'])('a handle drops the key of a subject when it has %s', async (how) => {
+  const { testLog, shop, dpo } = await started(4)
+  await shop.kv('orders').put('1', 'old', { subject })
+  // The replica keeps serving the ciphertext.
+  let kept: object | undefined
+  testLog.intercept = async ({ method }, answer) =>
+    method === 'value' ? { ...(kept ??= (await answer()) as object), appliedLeafCount: testLog.size } : answer()
+  expect(await dpo.kv('orders').get('1')).toMatchObject({ value: 'old' })
+  await (how === 'erased it' ? dpo : shop).eraseSubject(subject)
+  if (how === 'read its erasure') await dpo.read({ backwards: true, limit: 1 })
+  expect(await dpo.kv('orders').get('1')).toBeUndefined()
+})
+
 test('a value whose subject is erased while it is read counts as absent, unless the name has a newer one', async () => {
   const { testLog, shop, dpo, connect } = await started(4)
   /** Reads with a new handle, which has to fetch the envelope. */

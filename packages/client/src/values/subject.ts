@@ -150,6 +150,7 @@ export async function eraseBlindedSubjects(
       missing = (await view.logs.newestOf()).filter((log) => !erased.has(toHex(log.view.group)))
     }
     if (!holdsAtOnce) await untilBatchesEnd(done, { signal: limits?.signal })
+    for (const each of blinded) writer.envelopes.dropSubject(each)
     return done
   })
 }

@@ -20,12 +20,12 @@ import { openBundle, proofIn, verifyRecord } from './stored-command.ts'
 
 /** Time to wait until a leaf is published. */
 const publishedMsMax = 5_000
-/** The limit on the heads in all cached leaves. One command takes about 180 bytes. */
-const keptBytesMax = 32 * 1024 * 1024
+/** The default limit on the heads in all cached leaves. One command takes about 180 bytes. */
+const keptBytesMaxDefault = 32 * 1024 * 1024
 /** A leaf with this many commands is likely to be needed again for another key. */
 const sharedCommandsMin = 4
-/** The number of such leaves that a request lists for a key whose leaf is unknown. Each takes about three bytes. */
-const sharedLeavesMax = 1024
+/** The number of such leaves that a request lists for a key whose leaf is unknown. Each takes about three bytes. It grows with the cache. */
+const sharedLeavesMaxDefault = 1024
 
 /** A leaf with a bundle. */
 export interface VerifiedLeaf {
@@ -59,11 +59,18 @@ export class LeafVerifier {
   /** Cached leaves of this log by number, least recently used first. */
   readonly #kept = new Map<number, VerifiedLeaf>()
   #keptBytes = 0
+  readonly #keptBytesMax: number
+  readonly #sharedLeavesMax: number
   readonly #ofNamespace = new Map<string, LeavesOfNamespace>()
   /** The last checkpoint that was opened. Under load it comes with many answers. */
   #last: { readonly note: string; readonly opened: Promise<VerifiedCheckpoint> } | undefined
 
-  constructor(view: LogView) {
+  constructor(view: LogView, keptBytesMax = keptBytesMaxDefault) {
+    this.#keptBytesMax = keptBytesMax
+    this.#sharedLeavesMax = Math.min(
+      knownLeavesMax,
+      sharedLeavesMaxDefault * Math.max(1, keptBytesMax / keptBytesMaxDefault),
+    )
     this.#view = view
   }
 
@@ -132,7 +139,7 @@ export class LeafVerifier {
     if (stored === undefined) return undefined
     const heads = new BundleHeads(decode(signedCommandBundle, signed)[0])
     const verified = { record: stored.record, heads, client: stored.bundle.client.slice(), checkpoint }
-    if (isSameLog(log, this.#view) && leaf.leaf <= 0xffff_ffff)
+    if (isSameLog(log, this.#view) && leaf.leaf <= 0xffff_ffff && heads.bytes <= this.#keptBytesMax)
       this.#note(namespace, leaf.leaf, this.#keep(leaf.leaf, verified))
     return verified
   }
@@ -152,7 +159,7 @@ export class LeafVerifier {
     this.#kept.set(leaf, verified)
     this.#keptBytes += verified.heads.bytes
     for (const [oldest, { heads }] of this.#kept) {
-      if (this.#keptBytes <= keptBytesMax) break
+      if (this.#keptBytes <= this.#keptBytesMax) break
       this.#kept.delete(oldest)
       this.#keptBytes -= heads.bytes
       for (const own of this.#ofNamespace.values()) {
@@ -175,7 +182,7 @@ export class LeafVerifier {
     own.all.add(leaf)
     if (kept.record.verdicts!.length < sharedCommandsMin) return
     own.shared.set(leaf, kept)
-    if (own.shared.size > sharedLeavesMax) own.shared.delete(own.shared.keys().next().value!)
+    if (own.shared.size > this.#sharedLeavesMax) own.shared.delete(own.shared.keys().next().value!)
     own.listed = undefined
   }
 

@@ -26,7 +26,7 @@ import { BehindError } from '../transport/replicas.ts'
 import { type LogId, type LogView } from './log-view.ts'
 
 /** A signed bundle: 1 MiB, a signature, and CBOR around them. */
-const signedBundleBytesMax = 1_048_576 + 128
+export const signedBundleBytesMax = 1_048_576 + 128
 
 export interface StoredBundle {
   readonly record: LeafRecord

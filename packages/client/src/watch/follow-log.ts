@@ -9,6 +9,7 @@ import { type LogView } from '../verify/log-view.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
 import { entriesOf, type WatchEntry } from './log-entry.ts'
 import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
+import { withEnvelopesAhead } from './read-ahead.ts'
 
 /**
  * Appears once among the entries, when every command that was acknowledged before the call to `watch` has been yielded.
@@ -67,10 +68,11 @@ export async function* followLog(
         continue
       }
       const query = { fromLeaf: next, namespace, generation, knownSize }
-      const leaves =
+      const leaves = withEnvelopesAhead(context, namespace, signal, (left) =>
         treeSize === undefined && (tellsEnd || partEnd !== undefined)
-          ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, signal)
-          : connection.watch(query, signal)
+          ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, left)
+          : connection.watch(query, left),
+      )
       for await (const leaf of leaves) {
         const isInOrder = namespace === undefined ? leaf.leaf === next : leaf.leaf >= next
         if (!isInOrder) {

@@ -4,8 +4,9 @@
  * and the order, and can omit commands. An entry's `receipt` proves its position and verdict.
  */
 import { type WatchedLeaf } from '@cipherlog/api'
-import { CipherlogError, errorCode, toHex, VerificationError, type TimedClock } from '@cipherlog/core'
+import { CipherlogError, decode, errorCode, toHex, VerificationError, type TimedClock } from '@cipherlog/core'
 import {
+  commandArguments,
   readPolicies,
   splitBodies,
   verdictName,
@@ -115,12 +116,22 @@ export async function entriesOf(
   const bodies = bodiesOf(heads, leaf.body)
   const withheld = new Set(leaf.withheld)
   const { registry } = view.current
+  context.reader.prefetchEnvelopes(headsToOpen(stored, leaf, namespace))
   const entries: WatchEntry[] = []
   for (const [command, head] of heads.entries()) {
     if (head.op === 'envelope' || (namespace !== undefined && head.namespace !== namespace)) continue
     const definition = registry.namespace(head.namespace)
     if (isCheck(head.op, definition, registry.rulesVersion) || isClaim(head.op, definition, registry.rulesVersion))
       continue
+    if (
+      head.op === 'erase' &&
+      definition !== undefined &&
+      definition.application === undefined &&
+      stored.record.verdicts![command] === verdicts.applied
+    ) {
+      const subject = head.args && decode(commandArguments, head.args).subject
+      if (subject !== undefined) context.reader.envelopes.dropSubject(subject)
+    }
     const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
     const entry = await entryOf(context, leaf, stored, command, ciphertext)
     entries.push(context.withStored ? Object.assign(entry, { stored: { head, bodies: bodies?.[command] } }) : entry)
@@ -133,6 +144,21 @@ export async function entriesOf(
     )
   }
   return entries
+}
+
+/** The commands of a leaf whose values a reader of the namespace opens. */
+export function headsToOpen(
+  { record, bundle }: StoredBundle,
+  { withheld }: WatchedLeaf,
+  namespace: string | undefined,
+): CommandHead[] {
+  return bundle.heads.filter(
+    (head, command) =>
+      head.ciphertext !== undefined &&
+      (namespace === undefined || head.namespace === namespace) &&
+      record.verdicts?.[command] === verdicts.applied &&
+      withheld?.includes(command) !== true,
+  )
 }
 
 /** Undefined if the replica returns no bodies, or not all of them. */

@@ -10,6 +10,7 @@ import { joinPositions, learnLogs } from './cursor.ts'
 import { presentLeaves } from './follow-log.ts'
 import { contextsFor, entriesOf, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
+import { withEnvelopesAhead } from './read-ahead.ts'
 import { type LogPage, type LogRange } from './read-log.ts'
 import { requireNamespace } from './watch.ts'
 
@@ -142,7 +143,8 @@ async function newestOf(
   const { generation, namespace, fromLeaf, lastLeaf } = query
   const entries: WatchEntry[] = []
   let before = fromLeaf + 1
-  for await (const leaf of presentLeaves(connection, query, signal)) {
+  const leaves = withEnvelopesAhead(context, namespace, signal, (left) => presentLeaves(connection, query, left))
+  for await (const leaf of leaves) {
     // A range of one leaf has no direction, and the next leaf's number comes last.
     if (leaf.record.length === 0) break
     if (leaf.leaf >= before || leaf.leaf < lastLeaf) {

@@ -282,6 +282,10 @@ export class Writer {
     return true
   }
 
+  get envelopes(): Envelopes {
+    return this.#options.envelopes
+  }
+
   /** Whether the content key of an earlier write can seal this one. */
   #fits({ isForgotten, log }: ContentKey, { namespace, key }: WriteTarget): boolean {
     return isForgotten !== true && (log === undefined || log === this.view.logs.at(() => routingKeyOf(namespace, key)))

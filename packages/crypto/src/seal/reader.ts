@@ -9,7 +9,7 @@ import { XWing } from '@hpke/hybridkem-x-wing'
 import { expand, extract } from '@noble/hashes/hkdf.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import { type Random } from '@cipherlog/core'
-import { aesGcmOpen, aesGcmSeal } from '#symmetric'
+import { aesGcmOpen, aesGcmSeal, xwingDecapsulate } from '#symmetric'
 import { labelledHash, labels } from '../hash/index.ts'
 import { openFailed } from './open-failed.ts'
 
@@ -44,7 +44,18 @@ class AesGcm extends Aes256Gcm {
   }
 }
 
-const kem = new XWing()
+/** The caller's array for each key object of the library. */
+const seeds = new WeakMap<object, Uint8Array>()
+
+/** The library expands the seed for each call and computes in JavaScript, so the runtime decapsulates where it can. */
+class Kem extends XWing {
+  override decap(params: Parameters<XWing['decap']>[0]): Promise<ArrayBuffer> {
+    const secret = xwingDecapsulate(seeds.get(params.recipientKey)!, viewOf(params.enc))
+    return secret === undefined ? super.decap(params) : Promise.resolve(copyOf(secret).buffer)
+  }
+}
+
+const kem = new Kem()
 const suite = new CipherSuite({ kem, kdf: new Hkdf(), aead: new AesGcm() })
 
 /** Randomness of one encapsulation: `eseed` of the X-Wing draft. */
@@ -110,6 +121,7 @@ export async function openFromSender(input: {
   if (input.secretKey.length !== readerSecretKeyBytes)
     throw new RangeError(`an X-Wing secret key is ${readerSecretKeyBytes} bytes, not ${input.secretKey.length}`)
   const recipientKey = await kem.deserializePrivateKey(copyOf(input.secretKey))
+  seeds.set(recipientKey, input.secretKey)
   let plaintext
   try {
     plaintext = await suite.open(

@@ -25,3 +25,5 @@ export const scrypt: typeof node.scrypt = (passphrase, salt, logN, r, p) =>
   scryptAsync(passphrase, salt, { N: 2 ** logN, r, p, dkLen: 32, maxmem: 2 * 128 * 2 ** logN * r })
 
 export const native: typeof node.native = undefined
+
+export const xwingDecapsulate: typeof node.xwingDecapsulate = () => undefined

@@ -30,6 +30,7 @@ export function memberApi(
     cell: (query) => member.replica.cell(query),
     cells: (query) => member.replica.cells(query),
     envelopes: (query) => member.replica.envelopes(query),
+    envelopesById: (query) => member.replica.envelopesById(query),
     erasures: () => member.erasures(),
     envelope: (id, reader) => member.replica.envelope(id, reader),
     session: (client, number, ended) => member.replica.session(client, number, ended),

@@ -517,6 +517,8 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly cell: NodeApi['cell'] = (query) => this.#guarded(() => this.#reads.cell(query))
   readonly cells: NodeApi['cells'] = (query) => this.#guarded(() => this.#reads.many.cells(query))
   readonly envelopes: NodeApi['envelopes'] = (query) => this.#guarded(() => this.#reads.envelopes(query))
+  readonly envelopesById: NonNullable<NodeApi['envelopesById']> = (query) =>
+    this.#guarded(() => this.#reads.envelopesById(query))
   readonly envelope: NodeApi['envelope'] = (id, reader) => this.#guarded(() => this.#reads.envelope(id, reader))
   readonly findCommand: NodeApi['findCommand'] = (query) => this.#guarded(() => this.#reads.findCommand(query))
   readonly trailFile: NodeApi['trailFile'] = (path) => this.#guarded(() => this.#reads.trailFile(path))

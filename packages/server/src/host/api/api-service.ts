@@ -85,6 +85,7 @@ export function createApiService(options: ApiServiceOptions): ServiceImpl<typeof
     listCells: unary('ListCells', reads.listCells),
     getErasures: unary('GetErasures', (_request, node) => reads.getErasures(node)),
     getEnvelope: unary('GetEnvelope', reads.getEnvelope),
+    getEnvelopes: unary('GetEnvelopes', reads.getEnvelopes),
     listEnvelopes: unary('ListEnvelopes', reads.listEnvelopes),
     getSession: unary('GetSession', reads.getSession),
     findCommand: unary('FindCommand', reads.findCommand),

@@ -141,6 +141,9 @@ describe('API server', () => {
     const { client } = await start()
     const codes = await Promise.all([
       codeOf(client.getEnvelope({ id: new Uint8Array(31) })),
+      ...[[], [new Uint8Array(31)], Array.from({ length: 257 }, () => new Uint8Array(32))].map((ids) =>
+        codeOf(client.getEnvelopes({ namespace: 'n', ids })),
+      ),
       codeOf(client.getSession({ client: new Uint8Array(17) })),
       codeOf(client.getSession({ client: new Uint8Array(16), session: 2n ** 53n })),
       codeOf(client.findCommand({ client: new Uint8Array(16), namespace: 'n', idempotencyKey: new Uint8Array(31) })),

@@ -243,6 +243,18 @@ export async function getEnvelope(
   return await node.envelope(id, readerOf(reader))
 }
 
+export async function getEnvelopes(
+  { namespace, ids, reader }: RequestOf<'getEnvelopes'>,
+  node: NodeApi,
+): Promise<ResponseOf<'getEnvelopes'>> {
+  checkNamespace(namespace)
+  if (ids.length < 1 || ids.length > valuesMax) throw badRequest('ids', `must have 1 to ${valuesMax} ids`)
+  for (const id of ids) checkBytes('ids', id, 32, 32)
+  if (node.envelopesById === undefined)
+    throw new CipherlogError('ERR_UNIMPLEMENTED', 'This node serves one envelope at a time; call GetEnvelope.')
+  return { envelopes: await node.envelopesById({ namespace, ids, reader: readerOf(reader) }) }
+}
+
 export async function listEnvelopes(
   { namespace, after, max, linearizable, reader }: RequestOf<'listEnvelopes'>,
   node: NodeApi,

@@ -10,6 +10,7 @@
  * This replica wrote all bytes that are decoded here, so a `DecodeError` means that its disk is damaged.
  */
 import {
+  type EnvelopeBytes,
   type ListedEnvelopes,
   type CommandPosition,
   type KeyQuery,
@@ -51,8 +52,14 @@ import {
 import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
 import { bodiesOfLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
-import { type EnvelopesRequest, type CellQuery, type ValueQuery, type WatchQuery } from '../../node-api.ts'
-import { listEnvelopes } from './envelope-reads.ts'
+import {
+  type EnvelopesByIdRequest,
+  type EnvelopesRequest,
+  type CellQuery,
+  type ValueQuery,
+  type WatchQuery,
+} from '../../node-api.ts'
+import { envelopesById, listEnvelopes } from './envelope-reads.ts'
 import { EndedLogs, type EndedLog, type TrailsByGeneration } from './ended-logs.ts'
 import { type Publisher } from '../publish/publisher.ts'
 import { groupReceiptOf } from './group-receipt.ts'
@@ -384,6 +391,10 @@ export class Reads {
 
   envelopes(query: EnvelopesRequest): Promise<ListedEnvelopes> {
     return listEnvelopes({ ledger: this.#options.ledger, permission: this.#permission }, query)
+  }
+
+  envelopesById(query: EnvelopesByIdRequest): Promise<EnvelopeBytes[]> {
+    return envelopesById({ ledger: this.#options.ledger, permission: this.#permission }, query)
   }
 
   async envelope(

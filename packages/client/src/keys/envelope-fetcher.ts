@@ -1,0 +1,101 @@
+/**
+ * Fetches key envelopes from one log. Those that are needed at the same time share a request.
+ *
+ * Invariant: an envelope that a shared answer lacks is requested alone. Only that request says why it cannot be read, so one
+ * erased or damaged envelope never fails the others, and replicas of earlier releases still serve all of them.
+ */
+import { type EnvelopeBytes } from '@cipherlog/api'
+import { CipherlogError, decode, DecodeError, equalBytes, Semaphore, toHex, VerificationError } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
+import { faultOf, type Replicas } from '../transport/replicas.ts'
+import { SharedRequests } from '../transport/shared-requests.ts'
+
+/** 64 wraps of 1.2 KB. */
+const wrapsBytesMax = 131_072
+/** Shared requests in flight for one namespace. With two, client and replica work at the same time. */
+const sharedAtOnceMax = 2
+/** Single requests in flight. With hundreds, a replica would look frozen. */
+const singleAtOnceMax = 16
+
+/** The envelope matches its id. The wraps are verified when they are opened. */
+export interface FetchedEnvelope {
+  readonly envelope: KeyEnvelope
+  readonly wraps: readonly Wrap[]
+}
+
+/** By the id in hex. */
+type Fetched = Map<string, FetchedEnvelope>
+
+export class EnvelopeFetcher {
+  readonly #replicas: Replicas
+  readonly #ofNamespace = new Map<string, SharedRequests<Uint8Array, Fetched>>()
+  readonly #singles = new Semaphore(singleAtOnceMax)
+
+  constructor(replicas: Replicas) {
+    this.#replicas = replicas
+  }
+
+  /**
+   * @param namespace - a namespace of the envelope's keyset. Without it, the envelope is requested alone.
+   * @throws CipherlogError `ERR_ERASED`, `ERR_NOT_FOUND`; VerificationError `ERR_VERIFY_ENVELOPE`.
+   */
+  async fetch(id: Uint8Array, namespace: string | undefined): Promise<FetchedEnvelope> {
+    if (namespace === undefined) return this.#fetchOne(id)
+    let requests = this.#ofNamespace.get(namespace)
+    if (requests === undefined) {
+      requests = new SharedRequests(sharedAtOnceMax, (ids) => this.#fetchMany(namespace, ids))
+      this.#ofNamespace.set(namespace, requests)
+    }
+    return (await requests.add(id)).get(toHex(id)) ?? this.#fetchOne(id)
+  }
+
+  #fetchOne(id: Uint8Array): Promise<FetchedEnvelope> {
+    return this.#singles.take(() =>
+      this.#replicas.read(async (connection) => {
+        const answer = await connection.envelope(id)
+        if (equalBytes(envelopeIdOf(answer.fixed), id)) return decodeEnvelope(answer)
+        throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica returned the wrong envelope; ask another one.')
+      }),
+    )
+  }
+
+  async #fetchMany(namespace: string, ids: Uint8Array[]): Promise<Fetched> {
+    const fetched: Fetched = new Map()
+    if (ids.length === 1) return fetched.set(toHex(ids[0]!), await this.#fetchOne(ids[0]!))
+    // An answer may end early because of its size.
+    for (let rest = ids, before = Infinity; rest.length > 1 && rest.length < before;) {
+      for (const answer of await this.#request(namespace, rest)) {
+        try {
+          fetched.set(toHex(envelopeIdOf(answer.fixed)), decodeEnvelope(answer))
+        } catch (error) {
+          if (!(error instanceof DecodeError)) throw error
+        }
+      }
+      before = rest.length
+      rest = rest.filter((id) => !fetched.has(toHex(id)))
+    }
+    return fetched
+  }
+
+  #request(namespace: string, ids: Uint8Array[]): Promise<EnvelopeBytes[]> {
+    return this.#replicas.read(async (connection) => {
+      try {
+        return (await connection.envelopesById?.({ namespace, ids })) ?? []
+      } catch (error) {
+        const isRefusal =
+          error instanceof CipherlogError && (error.code === 'ERR_UNIMPLEMENTED' || faultOf(error) !== 'transient')
+        if (isRefusal) return []
+        throw error
+      }
+    })
+  }
+}
+
+export function envelopeIdOf(fixed: Uint8Array): Uint8Array {
+  return labelledHash(labels.envelopeId, fixed)
+}
+
+function decodeEnvelope({ fixed, wraps }: EnvelopeBytes): FetchedEnvelope {
+  return { envelope: decode(keyEnvelope, fixed, 1024), wraps: decode(wrapsCodec, wraps, wrapsBytesMax) }
+}
