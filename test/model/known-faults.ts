@@ -210,6 +210,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     put('admin', 'sorted'),
     ...[{ op: 'traffic' }, eraseSubject, { op: 'untilErased' }, { op: 'addNode', fails: 0 }],
   ),
+  'after the restore of a wrong backup, the right one loses a value that followed an erasure': onOneNode(
+    ...[put('admin', 'people', ofAda), { op: 'backup' }, eraseSubject, put('admin', 'people', ofAda), { op: 'backup' }],
+    ...[{ op: 'restore', older: 1, survives: 'nothing' }, { op: 'restore' }],
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

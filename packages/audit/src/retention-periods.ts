@@ -1,6 +1,6 @@
 /**
  * Decides from log times whether retention allowed a replica to drop a body. The retention of a namespace changes, so
- * the body may be gone if its time was over under any period while that was in force.
+ * the body may be gone if its time was over under any period while that was active.
  */
 import { type BatchRecord, type KeyOperation } from '@cipherlog/format'
 import { retentionFromEndSince } from '@cipherlog/registry'

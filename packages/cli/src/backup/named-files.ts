@@ -23,7 +23,7 @@ export interface NamedFile {
   readonly kind: 'ceremonies' | 'machines'
   /** In hex. */
   readonly hash: string
-  /** What needs it, such as `the circuit limit`. */
+  /** The user of the file, such as `the circuit limit`. */
   readonly user: string
 }
 

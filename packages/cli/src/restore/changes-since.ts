@@ -17,6 +17,9 @@ import { hasGroups } from '../backup/mark-backup.ts'
 /** Returns the number of leaves that a backup has of a log. Later leaves were written after the backup. */
 export type EndOf = (origin: string) => number
 
+export const isAfterBackup = ({ position }: Erasure, endOf: EndOf): boolean =>
+  position === undefined || position.leaf >= endOf(position.origin)
+
 /** The changes that were found on the local nodes. */
 export interface ChangesOnNodes extends Changes {
   /** False: there is no node here whose trail can be read. */
@@ -98,9 +101,7 @@ export async function changesInLogs(clusterDirectory: string, endOf: EndOf): Pro
 export async function changesInSource(source: string, endOf: EndOf): Promise<Changes | undefined> {
   if (!(await stat(source)).isDirectory()) {
     const { erasures, ...others } = parseChanges(await readText(source))
-    const isLater = ({ position }: Erasure): boolean =>
-      position === undefined || position.leaf >= endOf(position.origin)
-    return { ...others, erasures: erasures.filter(isLater) }
+    return { ...others, erasures: erasures.filter((each) => isAfterBackup(each, endOf)) }
   }
   const folder = existsSync(join(source, 'trail')) ? source : join(source, 'data')
   const root = await changesIn(join(folder, 'trail'), endOf)

@@ -26,7 +26,7 @@ export interface ListedEvent {
   readonly position: NonNullable<Erasure['position']>
 }
 
-/** What a search of logs has found. */
+/** The result of a search of logs. */
 export interface Changes {
   readonly erasures: readonly Erasure[]
   readonly events: readonly ListedEvent[]

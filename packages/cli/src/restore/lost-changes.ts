@@ -4,6 +4,7 @@ import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../exit-codes.ts'
 import { changesInSource, changesOnNodes, type EndOf } from './changes-since.ts'
 import { generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { withoutApplied } from './repeated-erasures.ts'
 
 export interface SearchOptions {
   /** Exported lists, and folders of newer backups or nodes, that know later erasures and revocations. */
@@ -20,7 +21,7 @@ export interface SearchOptions {
 export interface LostChanges extends Pick<Changes, 'erasures' | 'events'> {
   /** The newest generation of the root log that any source has. */
   readonly generation: number
-  /** What may have come back although it was taken away after `searchedUntil`. */
+  /** The kinds of changes that may be undone if they came after `searchedUntil`. */
   readonly mayHaveReturned: readonly ('revocations' | 'erasures')[]
   /** The log time at which the backup ends, or the newest source. */
   readonly searchedUntil: number
@@ -61,7 +62,7 @@ export async function lostChanges(
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
   const canErase = registry.rulesVersion >= erasuresSince
   return {
-    erasures: canErase ? erasures : [],
+    erasures: canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : [],
     events,
     generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
     mayHaveReturned: [

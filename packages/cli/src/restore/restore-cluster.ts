@@ -50,6 +50,7 @@ import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
 import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
+import { recordRepeated } from './repeated-erasures.ts'
 import { lostEvents } from './revocations/lost-events.ts'
 import { planRevocations } from './revocations/plan.ts'
 import { hasWork, repeatOnNodes, skipRevocations, type Outcome } from './revocations/repeat.ts'
@@ -184,6 +185,8 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
   await deleteOutOfRange(ledger, state)
   const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
   if (erasures !== undefined) await writeFile(erasures, formatErasures(rest))
+  // Nobody knows whether the operator repeats the rest, so a later restore has to repeat all.
+  await recordRepeated(profile.directory, ledger.generation, rest.length > 0 ? [] : lost.erasures)
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
   const staged = await stageNodes(profile, keys, scratch)
   const modules = await modulesOf(backup, registry.cluster)

@@ -43,7 +43,7 @@ export interface TestedBackup {
     readonly keyEpochs: readonly number[]
     readonly message: string
   }[]
-  /** What the recovery kits that the backup lists do not bring back. */
+  /** The keys that the backup's recovery kits do not bring back. */
   readonly kitFindings: readonly Finding[]
 }
 

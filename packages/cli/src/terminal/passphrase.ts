@@ -11,7 +11,7 @@ export interface PassphraseSource extends Pick<Streams, 'stdin' | 'stderr'> {
   /** Name of the option for the file, and of the environment variable. */
   readonly option: string
   readonly variable: string
-  /** What needs the passphrase; default: `The keyring`. */
+  /** The name of the file that needs the passphrase; default: `The keyring`. */
   readonly what?: string
   readonly env: Readonly<Record<string, string | undefined>>
 }

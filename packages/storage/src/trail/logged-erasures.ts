@@ -30,7 +30,7 @@ export interface LoggedErasures extends ListedErasures {
   readonly leaf: number
 }
 
-/** What a trail holds from a leaf on. Times are log times in milliseconds. */
+/** The changes in a trail from a leaf on. Times are log times in milliseconds. */
 export interface LoggedChanges {
   readonly erasures: (LoggedErasures & { readonly logTime: number })[]
   /** Those that were applied. */

@@ -46,7 +46,7 @@ export interface GroupSession {
   readonly progress: Progress
 }
 
-/** What keeps the cluster from doing without a node. */
+/** The obstacles to running the cluster without a node. */
 export function obstaclesToLoss(survey: Survey, peerId: string): Obstacle[] {
   return survey.groups.flatMap(({ group, members, hasOrder }): Obstacle[] => {
     const others = members.filter((member) => member !== peerId && answers(survey, member))
@@ -83,7 +83,7 @@ export async function requireGroupsWithout(session: GroupSession, peerId: string
   )
 }
 
-/** What keeps a group from carrying out a move, and from serving after it. */
+/** The obstacles to a group's move, and to serving after it. */
 export function obstaclesToMove(survey: Survey, { group, comes, goes }: Move): Obstacle[] {
   const members = survey.groups.find((each) => each.group === group)?.members
   // The root log refuses an order that names an unknown group or node, and says why.

@@ -97,7 +97,7 @@ export function addRestore(program: CliCommand): void {
     })
 }
 
-/** What the operator must know before the cluster starts. */
+/** Warnings that the operator must read before the cluster starts. */
 function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil, filesLacking }: Restored): string[] {
   const what = mayHaveReturned.map((kind) =>
     kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys',

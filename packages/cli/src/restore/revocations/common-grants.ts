@@ -6,7 +6,7 @@ import { covers } from '@cipherlog/registry'
 const limits = ['proofsPerMinute', 'bytesPerMinute', 'notAfter'] as const
 const idOf = (grant: Grant): string => toHex(encode(grantCodec, grant))
 
-/** What both lists allow. Undefined if that is all of `held`. */
+/** The rights that both lists allow. Undefined if that is all of `held`. */
 export function narrowedGrants(held: readonly Grant[], later: readonly Grant[]): Grant[] | undefined {
   const common = held.flatMap((grant) => {
     const parts = later.flatMap((other) => intersectionOf(grant, other) ?? [])

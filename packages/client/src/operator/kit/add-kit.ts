@@ -127,7 +127,7 @@ function hasRoom(kit: Keyring, cluster: Uint8Array, { suite, readers }: KeysetEn
   return readers.size < readersMax[suite] || localReaders([kit], cluster, [...readers.values()]).length > 0
 }
 
-/** What one kit does not bring back of a cluster. It tries the kit's keys, and does not rely on what the log says of them. */
+/** The keys of a cluster that one kit does not bring back. It tries the kit's keys, and does not rely on what the log says of them. */
 export async function checkRecoveryKit(kit: Keyring, registry: Registry): Promise<KitGap[]> {
   const { cluster } = registry
   const gaps: KitGap[] = []

@@ -132,7 +132,7 @@ export async function lostVersions(
   return lost
 }
 
-/** What these kits together do not bring back, according to the log. */
+/** The keys that these kits together do not bring back, according to the log. */
 export function gapsOfKits(registry: Registry, kits: readonly KitEntry[]): KitGap[] {
   const gaps = registry.keysets().flatMap((keyset) => {
     const uncovered = kits.map((kit) => uncoveredVersions(keyset, kit))
