@@ -51,6 +51,7 @@ import { History } from './statistics/history.ts'
 import { NamespaceCounts } from './statistics/namespace-counts.ts'
 import { trailsOfNode } from './statistics/trails-of-node.ts'
 import { trailArchiver } from './data/trail-archiver.ts'
+import { openTrailIndexer } from './data/trail-indexer.ts'
 import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
 import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
@@ -131,6 +132,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     findings.observe(metrics.registry)
     const data = await openData(context, disk, keysUsed, opened)
     const { evaluator, verifier } = await startWorkers(config, opened)
+    const indexer = opened.add(openTrailIndexer(context, () => trailsOfNode(running!.groups).values()))
     const network = createNetwork(context)
     // As late as possible: the replica may sign while its member opens, and votes as soon as peers reach it.
     await keysUsed.set()
@@ -141,7 +143,8 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       network,
       admit: options.admit ?? diskSpace.admit,
       version: nodeVersion,
-      valueCache: new ValueCache(),
+      trailIndex: indexer.index,
+      valueCache: new ValueCache({ index: indexer.index }),
       onFatal,
     }
     const pipeline = (running = await openPipeline(context, source, { disk, data }, opened))
@@ -153,7 +156,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     const copiers = [trailArchiver(context, groups, onFatal), mirroringOf(context, groups)].flatMap(
       (each) => each ?? [],
     )
-    opened.defer(startTicks(context, data.stores, groups, peers, copiers))
+    opened.defer(startTicks(context, data.stores, groups, peers, [...copiers, indexer]))
     // They stop before the ticks, because a copier can wait behind a fetch from a silent peer, which only ticks end.
     for (const copier of copiers) opened.defer(() => copier.stop())
     await pipeline.start()
@@ -352,7 +355,7 @@ function startTicks(
   { wal, readOnly }: NodeData['stores'],
   groups: NodeGroups,
   peers: ConnectedPeers,
-  copiers: readonly { tick(): void }[],
+  tasks: readonly { tick(): void }[],
 ): () => Promise<void> {
   const { config, metrics, findings, diskSpace, history } = context
   const { root: member } = groups
@@ -363,7 +366,7 @@ function startTicks(
     diskSpace.tick()
     findings.tick()
     history.tick()
-    for (const copier of copiers) copier.tick()
+    for (const task of tasks) task.tick()
     scrubbing?.tick().catch((error: unknown) => member.fail(error))
     metrics.damagedEntries.set(wal.holes(group0).length)
     metrics.commitIndex.set(member.replicator.status().commitIndex)

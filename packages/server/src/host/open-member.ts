@@ -20,7 +20,7 @@ const groupQuiesceTicks = 50
 /** The inputs that all members of a node have in common. */
 export interface MemberSource extends Pick<
   GroupMemberOptions,
-  'signedGenesis' | 'ledgerOptions' | 'verifier' | 'admit' | 'version' | 'onFatal' | 'valueCache'
+  'signedGenesis' | 'ledgerOptions' | 'verifier' | 'admit' | 'version' | 'onFatal' | 'valueCache' | 'trailIndex'
 > {
   /** Not started yet. A member may already sign and send while it opens, and those frames are dropped. */
   readonly network: PeerTransport
@@ -38,7 +38,7 @@ export interface MemberLog {
 
 export function memberOptions(
   context: NodeContext,
-  { signedGenesis, ledgerOptions, verifier, admit, version, onFatal, network, valueCache }: MemberSource,
+  { signedGenesis, ledgerOptions, verifier, admit, version, onFatal, network, valueCache, trailIndex }: MemberSource,
   { data, raft, metrics = context.metrics, member }: MemberLog,
 ): GroupMemberOptions {
   const { keys, selfId, config, clock, logger } = context
@@ -53,6 +53,7 @@ export function memberOptions(
     version,
     onFatal,
     valueCache,
+    trailIndex,
     stores: data.stores,
     applyMarker: data.applyMarker,
     keys,

@@ -230,6 +230,7 @@ export class GroupMember implements GroupEndpoint {
   #createEraser(): Eraser {
     const { stores, logger } = this.#options
     return new Eraser({
+      index: this.#options.trailIndex,
       applied: () => this.#applied,
       olderTrails: () => this.olderTrails,
       publishedSize: () => this.#replica.status().publishedSize,
@@ -306,6 +307,7 @@ export class GroupMember implements GroupEndpoint {
         verifier: options.verifier,
         admit: this.#rootSync?.admit ?? options.admit,
         valueCache: options.valueCache,
+        trailIndex: options.trailIndex,
         crossCheck: options.crossCheck,
         broadcast: (message) => {
           for (const peer of this.#members.cosigners(ledger.signers)) sendCosigning(peer, message)

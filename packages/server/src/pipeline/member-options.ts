@@ -36,6 +36,7 @@ type ReplicaSettings = Pick<
   | 'observer'
   | 'crossCheck'
   | 'valueCache'
+  | 'trailIndex'
   | 'admit'
   | 'idleMarkMs'
   | 'pendingProposalsMax'

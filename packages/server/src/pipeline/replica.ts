@@ -94,6 +94,7 @@ export interface ReplicaOptions extends ReplicaView, ProposerSettings {
   /** The ledgers of all logs on this node. */
   readonly ledgersOfNode?: ReadsOptions['ledgersOfNode']
   readonly valueCache?: ReadsOptions['valueCache']
+  readonly trailIndex?: ReadsOptions['trailIndex']
   /** Records the entry at which this replica has stopped. Default: in memory only. */
   readonly applyMarker?: ApplyMarker
   /**
@@ -221,6 +222,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       },
       backpressure: () => this.#persistence.backpressure(),
       onApplied: (entry) => {
+        if (entry.heads !== undefined) options.trailIndex?.leaves.applied(entry.digest, entry.heads)
         observer.applied(entry)
         observer.stage('verified', entry.verifyMs)
       },
@@ -240,6 +242,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       policyChain: () => this.#publication.policyChain(),
       olderTrails: options.olderTrails ?? new Map(),
       ledgersOfNode: options.ledgersOfNode,
+      trailIndex: options.trailIndex,
       valueCache: options.valueCache,
       caughtUp: () => this.caughtUp(),
       wantMark: () => this.#marks.want(),

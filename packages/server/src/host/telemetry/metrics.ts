@@ -100,6 +100,8 @@ export function createMetrics(options: { readonly process: boolean }) {
     snapshotReceivedBytes: counter('snapshot_received_bytes_total', 'Bytes of snapshots fetched from peers.'),
     snapshotsDiscarded: counter('snapshots_discarded_total', 'Snapshots, or parts, that were wrong.', ['problem']),
     trailFrom: gauge('trail_from', 'First leaf whose trail files are here.'),
+    indexBacklog: gauge('index_backlog_leaves', 'Leaves in full packs that the trail index does not cover yet.'),
+    indexFailures: counter('index_failures_total', 'Times that the trail index was damaged or could not be written.'),
     archiveFailures: counter('archive_failures_total', 'Moves, reads and removals in the archive that have failed.'),
     mirrorFailures: counter('mirror_failures_total', 'Updates of the mirror of the trail that have failed.'),
     groupHasLeader: ofGroup('has_leader', '1 if this replica knows a leader of the group.'),

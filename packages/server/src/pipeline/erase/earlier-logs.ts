@@ -12,6 +12,7 @@ import { type PeerHeader } from '@cipherlog/format/peer-frame'
 import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
 import { type GroupMember } from '../group-member.ts'
 import { readLeaf } from '../read/trail-leaves.ts'
+import { packLeaves } from './erased-leaves.ts'
 
 /** The number of packs that are named to a node at a time. */
 const packsAtOnce = 64
@@ -163,7 +164,8 @@ export class EarlierLogs {
     if (trail !== undefined) {
       // Parts of the trail that are still missing may arrive with these bodies.
       if (trail.trailFrom > 0 || bodies.some((each) => each.leaf >= trail.size)) return
-      const name = `${toHex(by)} ${generation} ${leaf}`
+      // Members of different releases list the leaves of a pack in different orders.
+      const name = `${toHex(by)} ${generation} ${Math.floor(leaf / packLeaves)}`
       const order = this.#orders.get(name) ?? { named: new Map(), isBusy: false }
       this.#orders.set(name, order)
       order.named.set(from, bodies)

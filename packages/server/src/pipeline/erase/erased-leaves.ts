@@ -1,93 +1,80 @@
-/**
- * Finds the leaves whose bodies a log has erased, in the trails of that log and of its predecessors. Erased keys and
- * envelopes appear verbatim in signed bundles, so a search for their bytes skips nearly all leaves.
- */
-import { CborWriter, decode } from '@cipherlog/core'
+/** Finds the leaves whose bodies a log has erased, in the trails of that log and of its predecessors, through the trail index. */
+import { decode } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
 import { eraseOperation, erasedAtStart, type Ledger } from '@cipherlog/machine'
 import { type ErasedBodies, type TrailStore } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
+import { envelopeTerm, keyTerm } from '../trail-index/terms.ts'
+import { type TrailSearch } from '../trail-index/trail-search.ts'
 
-/** Leaves that the trail searches at once. */
+/** The leaves of a pack, whose bodies are overwritten at once. */
 export const packLeaves = 256
-/** With more patterns than this, reading all heads of a pack is faster than searching for each. */
-const patternsMax = 16
-
-/** Fields of a command head. */
-const fields = { op: 2, key: 3, envelope: 7 } as const
 
 type LedgerOfErasures = Pick<Ledger, 'erasures'>
 
-/** The byte patterns in the heads of the commands that are affected by the erasures in a range of leaves. */
-export async function patternsOf(
+/**
+ * Searches from a leaf to the end of its pack, or to `end` if that comes first.
+ * @returns the matches, and the leaf at which the search continues. That may be many packs later.
+ */
+export async function searchPack(
+  search: Pick<TrailSearch, 'gapAt'>,
+  trail: TrailStore,
+  { from, end }: { readonly from: number; readonly end: number },
+): Promise<{ readonly leaves: number[]; readonly next: number }> {
+  const to = Math.min(end, (Math.floor(from / packLeaves) + 1) * packLeaves)
+  const leaves: number[] = []
+  let leaf = from
+  while (leaf < to) {
+    const gap = await search.gapAt(trail, leaf, 1)
+    if (gap === 0) leaves.push(leaf)
+    leaf += Math.max(1, gap)
+  }
+  return { leaves, next: Math.min(leaf, end) }
+}
+
+/** The terms of the commands that are affected by the erasures in these leaves. */
+export async function termsErasedBy(
   ledger: LedgerOfErasures,
   trail: TrailStore,
-  { from, to }: { readonly from: number; readonly to: number },
-): Promise<Uint8Array[]> {
-  const patterns: Uint8Array[] = []
-  const wanted = field(fields.op, (writer) => writer.text(eraseOperation))
-  for (let pack = Math.floor(from / packLeaves); pack * packLeaves < to; pack++) {
-    for (const leaf of await trail.searchSigned(pack, wanted)) {
-      if (leaf < from || leaf >= to) continue
-      const { record, bundle } = await readLeaf(trail, leaf)
-      if (bundle === undefined) continue
-      const { verdicts: decided = [] } = decode(leafRecord, record)
-      for (const [command, head] of bundle.heads.entries()) {
-        if (head.op !== eraseOperation || decided[command] !== verdicts.applied) continue
-        if (head.key !== undefined) patterns.push(keyPattern(head.key))
-        for await (const id of ledger.erasures.envelopesErasedBy(head)) patterns.push(envelopePattern(id))
-      }
+  leaves: readonly number[],
+): Promise<number[]> {
+  const terms: number[] = []
+  for (const leaf of leaves) {
+    const { record, bundle } = await readLeaf(trail, leaf)
+    if (bundle === undefined) continue
+    const { verdicts: decided = [] } = decode(leafRecord, record)
+    for (const [command, head] of bundle.heads.entries()) {
+      if (head.op !== eraseOperation || decided[command] !== verdicts.applied) continue
+      if (head.key !== undefined) terms.push(keyTerm(head.key))
+      for await (const id of ledger.erasures.envelopesErasedBy(head)) terms.push(envelopeTerm(id))
     }
   }
-  return patterns
+  return terms
 }
 
-/** The byte patterns in the heads of the commands that the log has erased with its first leaf. */
-export async function patternsAtStart(
+/** The terms of the commands that the log has erased with its first leaf. */
+export async function termsErasedAtStart(
   state: Parameters<typeof erasedAtStart>[0],
   ledger: Pick<Ledger, 'generation'>,
-): Promise<Uint8Array[]> {
-  const patterns: Uint8Array[] = []
+): Promise<number[]> {
+  const terms: number[] = []
   for await (const erased of erasedAtStart(state, ledger)) {
-    patterns.push('key' in erased ? keyPattern(erased.key) : envelopePattern(erased.envelope))
+    terms.push('key' in erased ? keyTerm(erased.key) : envelopeTerm(erased.envelope))
   }
-  return patterns
+  return terms
 }
 
-/** A key as it is encoded in a command head. Without the field number and length, short keys would match too often. */
-export const keyPattern = (key: Uint8Array): Uint8Array => field(fields.key, (writer) => writer.bytes(key))
-const envelopePattern = (id: Uint8Array): Uint8Array => field(fields.envelope, (writer) => writer.bytes(id))
-
-function field(number: number, value: (writer: CborWriter) => void): Uint8Array {
-  const writer = new CborWriter()
-  writer.uint(number)
-  value(writer)
-  return writer.finish()
-}
-
-/** The erased bodies in one pack. @param end - leaves from this index on are left out. */
-export async function erasedInPack(
+/** The erased bodies in these leaves. */
+export async function erasedBodiesIn(
   ledger: LedgerOfErasures,
   trail: TrailStore,
-  pack: number,
-  { patterns, end }: { readonly patterns: readonly Uint8Array[]; readonly end: number },
+  leaves: readonly number[],
 ): Promise<ErasedBodies[]> {
   const found: ErasedBodies[] = []
-  for (const leaf of await candidates(trail, pack, patterns)) {
-    if (leaf >= end) continue
+  for (const leaf of leaves) {
     const { bundle } = await readLeaf(trail, leaf)
     const commands = bundle === undefined ? [] : ledger.erasures.of(leaf, bundle)
     if (commands.length > 0) found.push({ leaf, commands })
   }
   return found
-}
-
-async function candidates(trail: TrailStore, pack: number, patterns: readonly Uint8Array[]): Promise<Iterable<number>> {
-  const first = pack * packLeaves
-  if (patterns.length > patternsMax) {
-    return Array.from({ length: Math.min(packLeaves, trail.size - first) }, (_, at) => first + at)
-  }
-  const leaves = new Set<number>()
-  for (const pattern of patterns) for (const leaf of await trail.searchSigned(pack, pattern)) leaves.add(leaf)
-  return leaves
 }

@@ -26,8 +26,9 @@ import {
 } from '@cipherlog/storage'
 import { type TrailsByGeneration } from '../read/ended-logs.ts'
 import { transientCodes, type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
-import { patternsAtStart } from './erased-leaves.ts'
+import { termsErasedAtStart } from './erased-leaves.ts'
 import { OverwritePass } from './overwrite-pass.ts'
+import { TrailIndex } from '../trail-index/trail-index.ts'
 import { type Marker } from '../marker.ts'
 
 /** Ticks until a step that has to wait is tried again. */
@@ -57,6 +58,8 @@ export interface EraserOptions {
     readonly state: Pick<StateStore, 'purge' | 'iterate' | 'get'>
   }
   readonly olderTrails: () => TrailsByGeneration
+  /** Default: an index without records, whose searches read every leaf. */
+  readonly index?: TrailIndex | undefined
   readonly publishedSize: () => number
   readonly snapshots: Pick<SnapshotStore, 'list' | 'remove' | 'pairs'>
   /** Asks every replica to take a snapshot. */
@@ -232,7 +235,8 @@ export class Eraser {
     const own = { generation: ledger.generation, trail, end: upTo.leaf + 1, erasuresFrom: isFirst ? 0 : done.leaf }
     const trails = [own, ...older]
     if (this.#pass?.isFor(trails) !== true) {
-      this.#pass = new OverwritePass(upTo, trails, isFirst ? await patternsAtStart(state, ledger) : [])
+      const terms = isFirst ? await termsErasedAtStart(state, ledger) : []
+      this.#pass = new OverwritePass(upTo, trails, terms, this.#options.index ?? new TrailIndex())
     }
     const pass = this.#pass
     do this.#leaves = pass.leaves

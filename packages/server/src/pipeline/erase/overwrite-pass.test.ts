@@ -9,19 +9,17 @@ const upTo = { leaf: 700, command: 0 }
 test('a pass searches each pack once for erasures and once for bodies, although every second search fails', async () => {
   const searched: string[] = []
   let calls = 0
-  const trailNamed = (name: string) =>
-    ({
-      searchSigned(pack: number) {
-        if (calls++ % 2 === 0) return Promise.reject(new Error('the archive is away'))
-        searched.push(`${name}${pack}`)
-        return Promise.resolve<number[]>([])
-      },
-    }) as Partial<TrailStore> as TrailStore
+  const trailNamed = (name: string) => ({ checkpoint: () => name }) as TrailStore
+  const gapAt = (trail: TrailStore, leaf: number) => {
+    if (calls++ % 2 === 0) return Promise.reject(new Error('the archive is away'))
+    searched.push(`${trail.checkpoint()}${Math.floor(leaf / 256)}`)
+    return Promise.resolve(256 - (leaf % 256))
+  }
   const trails: SearchedTrail[] = [
     { generation: 1, trail: trailNamed('own'), end: 701, erasuresFrom: 300 },
     { generation: 0, trail: trailNamed('older'), end: 257, erasuresFrom: 0 },
   ]
-  const pass = new OverwritePass(upTo, trails, [Uint8Array.of(1)])
+  const pass = new OverwritePass(upTo, trails, [1], { search: () => ({ gapAt }) })
   while (await pass.step(ledger, trails).catch(() => calls < 100)) continue
   expect(searched.join(' ')).toBe('own1 own2 older0 older1 own0 own1 own2 older0 older1')
   expect(pass.leaves).toEqual([958, 958])

@@ -6,7 +6,15 @@ import { type StoredErasure } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
 import { type TrailStore } from '@cipherlog/storage'
 import { type ErasedPack } from './earlier-logs.ts'
-import { erasedInPack, packLeaves, patternsOf } from './erased-leaves.ts'
+import { erasedBodiesIn, searchPack, termsErasedBy } from './erased-leaves.ts'
+import { erasureTerm } from '../trail-index/terms.ts'
+import { type TrailSearch } from '../trail-index/trail-search.ts'
+
+type Search = Pick<TrailSearch, 'gapAt'>
+
+interface Index {
+  search(terms: readonly number[]): Search
+}
 
 export interface SearchedTrail {
   readonly generation: number
@@ -23,15 +31,21 @@ export class OverwritePass {
   readonly earlier: ErasedPack[] = []
   /** The log's own trail comes first. */
   readonly #trails: readonly SearchedTrail[]
-  readonly #patterns: Uint8Array[]
+  readonly #index: Index
+  readonly #terms: number[]
+  readonly #erasures: Search
+  /** Begins when all erasures, and so all terms, are known. */
+  #bodies: Search | undefined
   /** For each trail, the next leaf to search for erasures, and the next to search for their bodies. */
   readonly #next: { erasures: number; bodies: number }[]
 
-  /** @param patterns - the byte patterns of records that are erased without a command in the trails. */
-  constructor(upTo: StoredErasure, trails: readonly SearchedTrail[], patterns: Uint8Array[]) {
+  /** @param terms - the terms of records that are erased without a command in the trails. */
+  constructor(upTo: StoredErasure, trails: readonly SearchedTrail[], terms: number[], index: Index) {
     this.upTo = upTo
     this.#trails = trails
-    this.#patterns = patterns
+    this.#index = index
+    this.#terms = terms
+    this.#erasures = index.search([erasureTerm])
     this.#next = trails.map(({ erasuresFrom }) => ({ erasures: erasuresFrom, bodies: 0 }))
   }
 
@@ -56,20 +70,22 @@ export class OverwritePass {
     for (const [at, { trail, end }] of trails.entries()) {
       const next = this.#next[at]!
       if (next.erasures >= end) continue
-      const to = Math.min(end, (Math.floor(next.erasures / packLeaves) + 1) * packLeaves)
-      for (const pattern of await patternsOf(ledger, trail, { from: next.erasures, to })) this.#patterns.push(pattern)
-      next.erasures = to
+      const found = await searchPack(this.#erasures, trail, { from: next.erasures, end })
+      for (const term of await termsErasedBy(ledger, trail, found.leaves)) this.#terms.push(term)
+      next.erasures = found.next
       return true
     }
     for (const [at, { generation, trail, end }] of trails.entries()) {
       const next = this.#next[at]!
       if (next.bodies >= end) continue
-      const bodies = await erasedInPack(ledger, trail, next.bodies / packLeaves, { patterns: this.#patterns, end })
+      this.#bodies ??= this.#index.search(this.#terms)
+      const found = await searchPack(this.#bodies, trail, { from: next.bodies, end })
+      const bodies = await erasedBodiesIn(ledger, trail, found.leaves)
       if (bodies.length > 0) {
         await trail.erase(bodies)
         if (at > 0) this.earlier.push({ generation, bodies })
       }
-      next.bodies = Math.min(end, next.bodies + packLeaves)
+      next.bodies = found.next
       return true
     }
     return false

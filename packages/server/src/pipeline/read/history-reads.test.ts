@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
+import { MemoryRecords } from '../trail-index/trail.fixture.ts'
 
 const keyOf = (name: string): Uint8Array => opaque(`key ${name}`, 33)
 
@@ -16,7 +17,8 @@ const written: (readonly [leaf: number, command: number, value: string])[] = []
 beforeAll(async () => {
   const cluster = await TestCluster.build(['r1'])
   const rarely = { idleMarkMs: 60_000, batchIntervalMs: 60_000 }
-  bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), rarely)
+  const trailIndex = new MemoryRecords().openIndex()
+  bench = await startAlone(cluster, { entries: [], term: 0 }, createReplicaDisk(), { ...rarely, trailIndex })
   const writer = new Writer(cluster)
   for (const event of [...cluster.setup, writer.open(), writer.bundle(writer.envelope())]) {
     await bench.replica.propose({ ...event, receipt: false })
@@ -32,6 +34,7 @@ beforeAll(async () => {
   }
   const { treeSize } = bench.replica.status()
   await until(() => bench.replica.status().publishedSize >= treeSize, 'all is published')
+  await trailIndex.build(bench.trail)
 })
 afterAll(() => bench.stop())
 

@@ -1,12 +1,11 @@
 /**
  * Finds the commands that wrote or deleted one key, the newest first. The state has only the position of the newest
- * value, so older ones are searched for in the signed bundles of the trail, where the key appears verbatim. So no index
- * has to be kept.
+ * value, so older ones are found through the trail index.
  *
  * A search ends after a short time. Its answer says where the next request continues.
  */
 import { type CommandPosition, type KeyHistory, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
-import { decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
+import { CipherlogError, decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
 import {
   commandBundle,
   leafRecord,
@@ -22,7 +21,8 @@ import { type EndedLogs } from './ended-logs.ts'
 import { type ReadPermission } from './read-permission.ts'
 import { type ValueCache, type ValueLeaf } from './value-cache.ts'
 import { knownLeaf, type ValueLeaves } from './value-leaves.ts'
-import { keyPattern, packLeaves } from '../erase/erased-leaves.ts'
+import { keyTerm } from '../trail-index/terms.ts'
+import { type TrailIndex } from '../trail-index/trail-index.ts'
 import { type LockWaits } from '../transactions/lock-waits.ts'
 
 const searchMsMax = 200
@@ -36,6 +36,7 @@ export interface HistoryReadsOptions {
   readonly semaphore: Semaphore
   readonly leaves: ValueLeaves
   readonly cache: ValueCache
+  readonly index: TrailIndex
 }
 
 export class HistoryReads {
@@ -73,7 +74,7 @@ export class HistoryReads {
   }
 
   /**
-   * Yields the commands from the newest to the oldest. After each command and each pack it yields the position before
+   * Yields the commands from the newest to the oldest. After each command and each step it yields the position before
    * which the search continues.
    */
   async *#search(
@@ -82,21 +83,19 @@ export class HistoryReads {
     withErased: boolean,
   ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPosition }> {
     const { ledger, leaves, cache, semaphore } = this.#options
-    const wanted = keyPattern(key)
+    const search = this.#options.index.search([keyTerm(key)])
     let next: CommandPosition | undefined = this.#start(namespace, key, before)
     while (next !== undefined) {
       const { generation } = next
       const tree = leaves.tree(generation)
       // The last leaf that may hold a command before this position.
-      const last = next.command === 0 ? next.leaf - 1 : next.leaf
-      if (last < 0) {
+      const index: number = next.command === 0 ? next.leaf - 1 : next.leaf
+      if (index < 0) {
         next = this.#endOfOlder(generation)
         continue
       }
-      const pack = Math.floor(last / packLeaves)
-      const hits = await semaphore.take(() => tree.trail.searchSigned(pack, wanted))
-      for (const index of hits.reverse()) {
-        if (index > last) continue
+      const gap = await semaphore.take(() => search.gapAt(tree.trail, index, -1))
+      if (gap === 0) {
         const end = index === next.leaf ? next.command : Infinity
         const leaf = await cache.readLeaf(tree.trail, index)
         let proven: ProvenLeaf | undefined
@@ -114,7 +113,7 @@ export class HistoryReads {
           yield { command: { leaf: proven, command, ciphertext: ciphertext ?? emptyBytes }, next }
         }
       }
-      next = { generation, leaf: pack * packLeaves, command: 0 }
+      next = { generation, leaf: index + 1 - Math.max(1, gap), command: 0 }
       yield { next }
     }
   }
@@ -146,10 +145,12 @@ export class HistoryReads {
     return isLater ? { generation: written, leaf: newest.leaf, command: newest.command + 1 } : start
   }
 
-  /** Number of leaves. A log from before a restore ends with the checkpoint from which its successor begins. */
+  /** Number of leaves. The checkpoint of the root log can be later, because that log continues after it has handed its data over. */
   #sizeOf(generation: number): number {
-    const { ledger, ended, leaves } = this.#options
-    return generation === ledger.generation ? leaves.tree(generation).trail.size : ended.of(generation).checkpoint.size
+    const { size } = this.#options.leaves.tree(generation).trail
+    if (size > 0) return size
+    const message = `This replica has not reached the end of generation ${generation} yet; ask another one.`
+    throw new CipherlogError('ERR_TRAIL_NOT_HERE', message, { details: { generation } })
   }
 
   /** The end of the log before a restore, if this replica has kept one. */

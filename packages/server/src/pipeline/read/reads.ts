@@ -81,6 +81,8 @@ import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
 import { checkpointIn } from '../publish/notes.ts'
+import { namespaceTerm } from '../trail-index/terms.ts'
+import { TrailIndex } from '../trail-index/trail-index.ts'
 import { LockWaits } from '../transactions/lock-waits.ts'
 
 /** Concurrent reads of the trail, over all clients. Node has as many threads for files. Each read may take 9 MiB. */
@@ -111,6 +113,8 @@ export interface ReadsOptions {
   readonly ledgersOfNode?: (() => readonly Ledger[]) | undefined
   /** The cache of this node. Default: one for this log alone. */
   readonly valueCache?: ValueCache | undefined
+  /** The index of this node. Default: one without records, whose searches read every leaf. */
+  readonly trailIndex?: TrailIndex | undefined
   /** Resolves once every entry that was acknowledged before the call is applied here. @throws NotLeaderError, … */
   readonly caughtUp: () => Promise<void>
   /** Closes a batch soon, if this replica leads. */
@@ -133,6 +137,7 @@ export class Reads {
   readonly #ended: EndedLogs
   readonly #permission: ReadPermission
   readonly #locks: LockWaits
+  readonly #index: TrailIndex
   readonly #cache: ValueCache
   readonly #leaves: ValueLeaves
   /** Reads many values at once. */
@@ -149,10 +154,11 @@ export class Reads {
     this.#permission = new ReadPermission({ ledger, self, clock, caughtUp })
     this.#locks = new LockWaits({ ledger, clock, leaves: options.leaves, stopped: options.stopped })
     const [ended, permission, semaphore, locks] = [this.#ended, this.#permission, this.#semaphore, this.#locks]
+    const index = (this.#index = options.trailIndex ?? new TrailIndex())
     const cache = (this.#cache = options.valueCache ?? new ValueCache())
     const leaves = (this.#leaves = new ValueLeaves({ ledger, trail, publisher, note, ended, semaphore, cache }))
     this.many = new ValueReads({ ledger, clock, permission, locks, leaves, cache })
-    this.older = new HistoryReads({ ledger, clock, ended, permission, locks, semaphore, leaves, cache })
+    this.older = new HistoryReads({ ledger, clock, ended, permission, locks, semaphore, leaves, cache, index })
   }
 
   /** Generations before a restore whose logs can be read here, oldest first. */
@@ -432,6 +438,7 @@ export class Reads {
       return
     }
     await this.#requireSize(trail, Math.max(fromLeaf, knownSize))
+    const gapAt = this.#gapsOf(trail, namespace)
     for (let leaf = fromLeaf; !signal.aborted && !stopped();) {
       if (ended === undefined && leaf >= (endOf(ledger) ?? Infinity)) throw groupEnded()
       if (leaf >= trail.size) {
@@ -439,6 +446,9 @@ export class Reads {
         await leaves.wait(watchMsMax, signal)
         continue
       }
+      const gap = Math.min((await gapAt?.(leaf, 1)) ?? 0, ended === undefined ? Infinity : trail.size - 1 - leaf)
+      leaf += gap
+      if (gap > 0) continue
       const at = leaf++
       const asked = ended !== undefined && leaf === trail.size ? undefined : namespace
       const watched = await this.#semaphore.take(() =>
@@ -475,14 +485,27 @@ export class Reads {
     const [first, end, step] = isBackwards
       ? [Math.min(fromLeaf, size - 1), lastLeaf - 1, -1]
       : [fromLeaf, Math.min(lastLeaf + 1, size), 1]
+    const gapAt = this.#gapsOf(trail, namespace)
     for (let leaf = first; leaf * step < end * step; leaf += step) {
       if (signal.aborted) return
       if (stopped()) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; continue with another one.')
+      const gap = (await gapAt?.(leaf, isBackwards ? -1 : 1)) ?? 0
+      if (gap > 0) {
+        leaf += step * (gap - 1)
+        continue
+      }
       const watched = await this.#semaphore.take(() => this.#watched(trail, leaf, { namespace, singleBodies, asker }))
       if (watched !== undefined) yield watched
     }
     if (isCutShort) throw groupEnded()
     if (!isBackwards) yield { leaf: Math.max(fromLeaf, end), record: emptyBytes, signed: emptyBytes, body: emptyBytes }
+  }
+
+  /** Returns a function that counts the leaves which the reader of a namespace can skip. */
+  #gapsOf(trail: TrailStore, namespace: string | undefined) {
+    if (namespace === undefined) return undefined
+    const search = this.#index.search([namespaceTerm(namespace)])
+    return (leaf: number, step: 1 | -1) => this.#semaphore.take(() => search.gapAt(trail, leaf, step))
   }
 
   /**

@@ -10,6 +10,7 @@ import { BoundedCache, decode, equalBytes, Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { commandsPerBundleMax, leafRecord } from '@cipherlog/format'
 import { type TrailStore } from '@cipherlog/storage'
+import { type TrailIndex } from '../trail-index/trail-index.ts'
 import { LeafLayout } from './leaf-layout.ts'
 import { numberOf, readLeaf } from './trail-leaves.ts'
 
@@ -24,6 +25,8 @@ const callBytes = 16 * 1024
 const diskReadsMax = 16
 /** A read from an archive takes a whole leaf, which may have 9 MiB. */
 const archiveReadsMax = 4
+/** A bundle with fewer commands is decoded about as fast as its stored layout is found. */
+const storedCommandsMin = 16
 /** The parts of a leaf are numbered: first its ciphertexts, and then these two. */
 const [signedPart, bodiesPart] = [commandsPerBundleMax, commandsPerBundleMax + 1]
 
@@ -41,6 +44,8 @@ export interface ValueLeaf {
 export interface ValueCacheOptions {
   /** A third is for layouts, and the rest for values and signed bundles. */
   readonly bytesMax?: number
+  /** Stores the layouts of large bundles once they no longer fit into memory. */
+  readonly index?: TrailIndex
 }
 
 export class ValueCache {
@@ -49,9 +54,11 @@ export class ValueCache {
   readonly #loading = new Map<string, Promise<ValueLeaf>>()
   readonly #diskReads = new Semaphore(diskReadsMax)
   readonly #archiveReads = new Semaphore(archiveReadsMax)
+  readonly #index: TrailIndex | undefined
   #leafCount = 0
 
-  constructor({ bytesMax = bytesMaxDefault }: ValueCacheOptions = {}) {
+  constructor({ bytesMax = bytesMaxDefault, index }: ValueCacheOptions = {}) {
+    this.#index = index
     this.#leaves = new BoundedCache(bytesMax / 3)
     this.#parts = new BoundedCache((bytesMax * 2) / 3)
   }
@@ -78,11 +85,19 @@ export class ValueCache {
 
   async #load(trail: TrailStore, index: number): Promise<ValueLeaf> {
     const firstPart = this.#leafCount++ * (bodiesPart + 1)
-    const read = await readLeaf(trail, index)
-    const layout = LeafLayout.of(read)
-    this.#keep(firstPart + signedPart, read.signed)
     // The record is copied, because a view would keep its whole tile in memory.
-    const leaf = { trail, index, record: read.record.slice(), layout, firstPart, checked: undefined }
+    const record = (await trail.readEntry(index)).slice()
+    const isStored =
+      this.#leaves.hasOverflowed && (decode(leafRecord, record).verdicts?.length ?? 0) >= storedCommandsMin
+    const stored = isStored ? await this.#index?.readLayout(record) : undefined
+    let layout = stored && new LeafLayout(stored)
+    if (layout === undefined) {
+      const read = await readLeaf(trail, index)
+      layout = LeafLayout.of(read)
+      this.#keep(firstPart + signedPart, read.signed)
+      if (isStored) await this.#index?.writeLayout(record, layout.bytes)
+    }
+    const leaf = { trail, index, record, layout, firstPart, checked: undefined }
     const hasSmallValues = layout.bodyBytes <= Math.min(partBytesMax, layout.commands * callBytes)
     if (hasSmallValues && !this.#parts.hasOverflowed) await this.#readBodies(leaf)
     return leaf

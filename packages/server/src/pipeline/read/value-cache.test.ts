@@ -1,0 +1,59 @@
+import { openMemoryTrail } from '@cipherlog/storage'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { countingDisk, fill, MemoryRecords } from '../trail-index/trail.fixture.ts'
+import { ValueCache } from './value-cache.ts'
+
+const valueOf = (leaf: number, command: number): Uint8Array => new Uint8Array(1000 + command).fill(1 + leaf + command)
+const leaves = Array.from({ length: 20 }, (_, leaf) =>
+  Array.from({ length: 100 }, (_, command) => ({ namespace: 'a', key: `${command}`, value: valueOf(leaf, command) })),
+)
+/** A disk in memory keeps no pack open, so each read includes the table. */
+const tableBytes = 2048
+
+async function scene(bytesMax: number) {
+  const disk = countingDisk()
+  const trail = await fill(await openMemoryTrail(0, disk), leaves)
+  const cache = new ValueCache({ bytesMax, index: new MemoryRecords().openIndex() })
+  const costOf = async (leaf: number, command: number): Promise<number> => {
+    disk.bytesRead = 0
+    expect(await cache.readValue(await cache.readLeaf(trail, leaf), command)).toEqual(valueOf(leaf, command))
+    return disk.bytesRead
+  }
+  for (const leaf of [...leaves.keys(), ...leaves.keys()]) await costOf(leaf, 0)
+  return { trail, cache, costOf }
+}
+
+test('while the cache has room, the first read of a leaf brings all its values', async () => {
+  expect(await (await scene(10_000_000)).costOf(3, 50)).toBe(0)
+})
+
+test.each([
+  ['values', 600_000],
+  ['values or layouts', 30_000],
+])('without room for all %s, a get reads only its value, and only once', async (_what, bytesMax) => {
+  const { costOf } = await scene(bytesMax)
+  expect([await costOf(10, 50), await costOf(10, 50)]).toEqual([tableBytes + 1050, 0])
+})
+
+test('any commands of a leaf give their own values, except one that is overwritten', async () => {
+  const { trail, cache } = await scene(1)
+  await trail.erase([{ leaf: 2, commands: [7] }])
+  await fc.assert(
+    fc.asyncProperty(fc.array(fc.nat(99)), async (commands) => {
+      const leaf = await cache.readLeaf(trail, 2)
+      const expected = commands
+        .filter((command) => command !== 7)
+        .map((command) => [command, valueOf(2, command)] as const)
+      expect(await cache.readValues(leaf, [7, ...commands])).toEqual(new Map(expected))
+      expect(await cache.readSigned(leaf)).toEqual(await trail.readSigned(2))
+    }),
+    { numRuns: 10 },
+  )
+})
+
+test('the same position in two trails gives the value of each', async () => {
+  const { cache } = await scene(10_000_000)
+  const other = await fill(await openMemoryTrail(0), leaves.slice(5, 6))
+  expect(await cache.readValue(await cache.readLeaf(other, 0), 0)).toEqual(valueOf(5, 0))
+})

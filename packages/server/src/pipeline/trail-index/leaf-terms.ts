@@ -1,0 +1,141 @@
+/**
+ * The input of the trail index: the names of spans, and the terms of leaves.
+ *
+ * Invariant: terms come from a bundle that has the digest in its leaf record, and the record has its hash in the tree. So a
+ * damaged trail gives an error, and never a table that lacks a command.
+ */
+import { BoundedCache, decode, equalBytes, toHex } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { leafRecord, type CommandHead } from '@cipherlog/format'
+import { bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
+import { bundleOfLeaf, packTableBytes, readSlot, TrailDamagedError, type TrailStore } from '@cipherlog/storage'
+import { isBundle, numberOf, readLeaf } from '../read/trail-leaves.ts'
+import { fanOut, leavesAt, type Span } from './span.ts'
+import { termsOf, termsVersion } from './terms.ts'
+
+const hashBytes = 32
+const termBytesMax = 16 * 1024 * 1024
+const entryOverheadBytes = 400
+const tilesMax = 256
+/** If the bundles of a span are larger, they come from the archive one by one. */
+const archivedBytesMax = 1024 * 1024
+const noTerms = new Uint32Array(0)
+
+/** Runs the read of a bundle when its turn has come. */
+export type Pace = (read: () => Promise<readonly CommandHead[]>) => Promise<readonly CommandHead[]>
+export const unpaced: Pace = (read) => read()
+
+/** Lets concurrent callers share one run of `work`. */
+export function shared<T>(running: Map<string, Promise<T>>, key: string, work: () => Promise<T>): Promise<T> {
+  let result = running.get(key)
+  if (result === undefined) running.set(key, (result = work().finally(() => running.delete(key))))
+  return result
+}
+
+export class LeafTerms {
+  /** Shows whether the node is busy. */
+  appliedBundles = 0
+  /** By the digest of a bundle that was applied, or by the position of a leaf that was searched. */
+  readonly #terms = new BoundedCache<string, Uint32Array>(termBytesMax)
+  readonly #tiles = new BoundedCache<string, Uint8Array>(tilesMax)
+  readonly #readingTerms = new Map<string, Promise<Uint32Array>>()
+  readonly #readingTiles = new Map<string, Promise<Uint8Array>>()
+
+  /** Remembers the terms of a new bundle, so that it need not be read and decoded again. */
+  applied(digest: Uint8Array, heads: readonly CommandHead[]): void {
+    this.appliedBundles++
+    this.#keep(toHex(digest), termsOf(heads))
+  }
+
+  /** The name depends on the span's hashes in the tree, so a table can never be taken for that of other leaves. */
+  async nameOf({ trail, level, first }: Span): Promise<string> {
+    const tileLevel = Math.floor(level / 2)
+    const hashes = await this.#hashes(trail, tileLevel, first / leavesAt(2 * tileLevel), leavesAt(level % 2))
+    // The position comes first, so that LevelDB gets keys nearly in order and has little to compact.
+    return `${termsVersion}/${level}/${first.toString(16).padStart(10, '0')}/${toHex(sha256(hashes).subarray(0, 16))}`
+  }
+
+  /** The terms of one leaf. All watchers of a log share them. */
+  ofLeaf(trail: TrailStore, leaf: number): Uint32Array | Promise<Uint32Array> {
+    const name = `${numberOf(trail)}/${leaf}`
+    return (
+      this.#terms.get(name) ??
+      shared(this.#readingTerms, name, async () => {
+        const record = verified(leaf, await trail.readEntry(leaf), await this.#hashes(trail, 0, leaf, 1))
+        return this.#keep(name, this.#known(record) ?? termsOf(await readHeads(trail, leaf)))
+      })
+    )
+  }
+
+  /** The terms of each leaf of a span of level 1. */
+  async ofSpan({ trail, first }: Span, pace: Pace): Promise<Uint32Array[]> {
+    const hashes = await this.#hashes(trail, 0, first, fanOut)
+    const archived = trail.isArchived?.(first) === true ? await readArchived(trail, first) : []
+    const terms: Uint32Array[] = []
+    for (let child = 0; child < fanOut; child++) {
+      const leaf = first + child
+      const entry = verified(
+        leaf,
+        await trail.readEntry(leaf),
+        hashes.subarray(child * hashBytes, (child + 1) * hashBytes),
+      )
+      const signed = archived[child]
+      const read = async () =>
+        signed !== undefined && equalBytes(sha256(signed), decode(leafRecord, entry).digest)
+          ? bundleOfLeaf({ entry, signed })!.heads
+          : readHeads(trail, leaf)
+      terms.push(this.#known(entry) ?? termsOf(await pace(read)))
+    }
+    return terms
+  }
+
+  #known(record: Uint8Array): Uint32Array | undefined {
+    return isBundle(record) ? this.#terms.get(toHex(decode(leafRecord, record).digest)) : noTerms
+  }
+
+  #keep(name: string, terms: Uint32Array): Uint32Array {
+    this.#terms.set(name, terms, entryOverheadBytes + terms.byteLength)
+    return terms
+  }
+
+  /** `count` hashes of one tile, from number `first` of their level on. */
+  async #hashes(trail: TrailStore, level: number, first: number, count: number): Promise<Uint8Array> {
+    const [index, start] = [Math.floor(first / tileWidthMax), first % tileWidthMax]
+    const name = `${numberOf(trail)}/${level}/${index}`
+    let tile = this.#tiles.get(name)
+    if (tile === undefined || tile.length < (start + count) * hashBytes) {
+      const width = Math.min(tileWidthMax, Math.floor(trail.size / tileWidthMax ** level) - index * tileWidthMax)
+      tile = await shared(this.#readingTiles, `${name}/${width}`, () => trail.readTile(level, index, width))
+      this.#tiles.set(name, tile)
+    }
+    return tile.subarray(start * hashBytes, (start + count) * hashBytes)
+  }
+}
+
+function verified(leaf: number, record: Uint8Array, hash: Uint8Array): Uint8Array {
+  if (equalBytes(leafHash(record), hash)) return record
+  throw new TrailDamagedError(`leaf ${leaf}`, 'does not have its hash in the tree')
+}
+
+async function readHeads(trail: TrailStore, leaf: number): Promise<readonly CommandHead[]> {
+  return (await readLeaf(trail, leaf)).bundle!.heads
+}
+
+/** The unverified signed bytes of 16 leaves, in one request. Empty if they have to be read one by one. */
+async function readArchived(trail: TrailStore, first: number): Promise<Uint8Array[]> {
+  const file = await trail.file(bundlePath(Math.floor(first / tileWidthMax)))
+  if (file === undefined || file.size < packTableBytes) return []
+  try {
+    const table = await file.read(0, packTableBytes)
+    const slots = Array.from({ length: fanOut }, (_, child) => readSlot(table, (first % tileWidthMax) + child))
+    const start = slots.find(({ length }) => length > 0)?.offset ?? file.size
+    const total = slots.reduce((sum, { length }) => sum + length, 0)
+    if (total === 0 || total > Math.min(archivedBytesMax, file.size - start)) return []
+    const bytes = await file.read(start, total)
+    return slots.map(({ offset, length }) => bytes.subarray(offset - start, offset - start + length))
+  } catch (error) {
+    // This error would stop the replica. The reads of single leaves blame the archive instead.
+    if (error instanceof TrailDamagedError) return []
+    throw error
+  }
+}

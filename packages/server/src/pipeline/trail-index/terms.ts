@@ -1,0 +1,40 @@
+/**
+ * The terms under which the trail index lists a command. A term is a hash of 32 bits, so two names may share one: a reader
+ * checks each leaf that it is given.
+ */
+import { equalBytes, utf8 } from '@cipherlog/core'
+import { type CommandHead } from '@cipherlog/format'
+import { eraseOperation } from '@cipherlog/machine'
+
+/** Part of each table's name. Raise it whenever a command gets other terms, because older tables would hide it. */
+export const termsVersion = 1
+
+export const namespaceTerm = (namespace: string): number => hashOf(1, utf8(namespace))
+export const keyTerm = (key: Uint8Array): number => hashOf(2, key)
+export const envelopeTerm = (id: Uint8Array): number => hashOf(3, id)
+export const erasureTerm: number = hashOf(4, utf8(eraseOperation))
+
+/** The terms of a bundle's commands, whatever their verdicts. A term may repeat. */
+export function termsOf(heads: readonly CommandHead[]): Uint32Array {
+  const terms: number[] = []
+  let previous: CommandHead | undefined
+  for (const head of heads) {
+    const { namespace, op, key, envelope } = head
+    if (namespace !== previous?.namespace) terms.push(namespaceTerm(namespace))
+    if (key !== undefined) terms.push(keyTerm(key))
+    if (envelope !== undefined && (previous?.envelope === undefined || !equalBytes(envelope, previous.envelope))) {
+      terms.push(envelopeTerm(envelope))
+    }
+    if (op === eraseOperation) terms.push(erasureTerm)
+    previous = head
+  }
+  return new Uint32Array(terms)
+}
+
+/** FNV-1a of kind ‖ bytes. The last product spreads keys that differ only at their end over the first bits, which choose the bucket. */
+function hashOf(kind: number, bytes: Uint8Array): number {
+  const prime = 0x0100_0193
+  let hash = Math.imul(0x811c_9dc5 ^ kind, prime)
+  for (let at = 0; at < bytes.length; at++) hash = Math.imul(hash ^ bytes[at]!, prime)
+  return Math.imul(hash, 0x9e37_79b1) >>> 0
+}

@@ -1,0 +1,68 @@
+/**
+ * The records of the trail index, in LevelDB. They are derived from the trails, so no write is synced.
+ *
+ * The binding cannot make LevelDB verify its checksums (https://github.com/Level/leveldown/issues/172). Each value therefore
+ * begins with a CRC-32 of its key and the rest.
+ *
+ * Invariant: a record that is returned was written under its key. Any record may be missing.
+ */
+import { rm } from 'node:fs/promises'
+import { crc32 } from 'node:zlib'
+import { ClassicLevel } from 'classic-level'
+import { plainBytes, readU32, writeU32 } from '@cipherlog/core'
+import { createDirectory } from '../disk/file-disk.ts'
+import { verifyLevelTables } from './level-tables.ts'
+
+export type IndexRecord = readonly [key: string, value: Uint8Array]
+
+/** After any error the records are of no further use. */
+export interface IndexRecords {
+  read(keys: string[]): Promise<(Uint8Array | undefined)[]>
+  write(records: readonly IndexRecord[]): Promise<void>
+  close(): Promise<void>
+}
+
+const checksumBytes = 4
+
+/**
+ * Verifies all files, which takes a few seconds for each gigabyte, and opens the records.
+ * @param discard - removes the records that the directory has.
+ */
+export async function openIndexRecords(
+  directory: string,
+  discard: boolean,
+  signal?: AbortSignal,
+): Promise<IndexRecords> {
+  if (discard) await rm(directory, { recursive: true, force: true })
+  await createDirectory(directory)
+  await verifyLevelTables(directory, signal)
+  // Hashes do not compress. LevelDB maps each open table into memory, so few stay open.
+  const level = new ClassicLevel<string, Uint8Array>(directory, {
+    valueEncoding: 'view',
+    compression: false,
+    maxOpenFiles: 100,
+  })
+  await level.open()
+  return {
+    read: async (keys) => (await level.getMany(keys)).map((stored, at) => stored && verified(keys[at]!, stored)),
+    write: (records) =>
+      level.batch(records.map(([key, value]) => ({ type: 'put', key, value: withChecksum(key, value) }))),
+    close: () => level.close(),
+  }
+}
+
+/** For an empty array, zlib may return 0 instead of the running value. So the key, which is never empty, comes last. */
+const checksumOf = (key: string, value: Uint8Array): number => crc32(key, crc32(value))
+
+function withChecksum(key: string, value: Uint8Array): Uint8Array {
+  const stored = Buffer.allocUnsafe(checksumBytes + value.length)
+  stored.set(value, checksumBytes)
+  writeU32(stored, 0, checksumOf(key, value))
+  return stored
+}
+
+function verified(key: string, stored: Uint8Array): Uint8Array {
+  const value = plainBytes(stored).subarray(checksumBytes)
+  if (stored.length >= checksumBytes && readU32(stored, 0) === checksumOf(key, value)) return value
+  throw new Error(`record ${key} has a wrong checksum`)
+}
