@@ -98,6 +98,7 @@ const operatorsTour: readonly Step[] = [
   { op: 'timeOut', ...ada, late: 'answer', settles: 'lookUp' },
   { op: 'raceErasure', value: 0, erases: 'name' },
   { op: 'traffic' },
+  { op: 'breakIndex', how: 'records', at: 0 },
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },
@@ -109,7 +110,7 @@ test(
   async () => {
     expect(new Set([...tour, ...operatorsTour].map(({ op }) => op))).toEqual(new Set(Object.keys(operations)))
     const runs = [
-      { nodes: 3, rules: 3, steps: tour },
+      { nodes: 3, rules: 3, smallCaches: true, steps: tour },
       { nodes: 3, steps: operatorsTour },
     ]
     const results: Result[] = []

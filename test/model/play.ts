@@ -11,6 +11,7 @@ import { Scene } from './scene.ts'
 import { Cluster, copyTemplate } from './world/cluster.ts'
 import { type Host } from './world/hosts.ts'
 import { sleep } from './world/sleep.ts'
+import { useSmallCaches } from './world/small-caches.ts'
 
 export interface Failure {
   /** The operation or final check. */
@@ -48,6 +49,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
   // The next step reports a failure that comes between two steps.
   failed.catch(() => undefined)
   await copyTemplate(host, scratch, scenario, join(folder, 'cluster'))
+  useSmallCaches(scenario.smallCaches === true)
   const cluster = new Cluster(host, join(folder, 'cluster'), scenario, fail)
   const scene = new Scene(cluster, folder, fail)
   let [at, steps] = ['start', 0]
@@ -97,6 +99,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     for (const { stop } of scene.kept.watches) void stop()
     await cluster.close()
     await cluster.stop('crash')
+    useSmallCaches(false)
     process.off('unhandledRejection', fail).off('uncaughtException', fail)
     if (options.verbose) console.log(`The files of the run are in ${folder}.`)
     else rmSync(folder, { recursive: true, force: true })

@@ -12,13 +12,25 @@ export interface Step {
 }
 
 export interface Scenario extends Shape {
+  /** The caches of nodes and clients hold about two entries. */
+  readonly smallCaches?: boolean
   readonly steps: readonly Step[]
 }
 
 /** The rules of the releases that have groups. */
 const releasedRules = [3, 4]
 /** These cost far more than the others, so fewer runs have them. */
-const costly = ['measure', 'idle', 'traffic', 'invite', 'addNode', 'replaceNode', 'removeNode', 'restoreGroup']
+const costly = [
+  'measure',
+  'idle',
+  'traffic',
+  'breakIndex',
+  'invite',
+  'addNode',
+  'replaceNode',
+  'removeNode',
+  'restoreGroup',
+]
 
 /** Half of the runs use only the operations of one subject and a few others, because some faults need five steps in one order. */
 const subjects: Readonly<Record<string, readonly string[]>> = {
@@ -75,7 +87,12 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
         }))
       return fc
         .array(fc.oneof(...steps), { minLength: length, maxLength: length })
-        .map((steps) => ({ nodes, rules, steps: steps.filter(({ op }) => !except.includes(op)) }))
+        .map((steps) => ({
+          nodes,
+          rules,
+          smallCaches: seed % 4 === 0 || undefined,
+          steps: steps.filter(({ op }) => !except.includes(op)),
+        }))
     })
   // As JSON, so that a scenario that was printed runs the same.
   return JSON.parse(JSON.stringify(fc.sample(fc.noBias(scenario), { seed, numRuns: 1 })[0])) as Scenario
@@ -89,6 +106,7 @@ export async function shrink(scenario: Scenario, fails: (scenario: Scenario) => 
   let best = scenario
   const takes = async (candidate: Scenario): Promise<boolean> => (await fails(candidate)) && Boolean((best = candidate))
   if (best.nodes > 1) await takes({ ...best, nodes: 1 })
+  if (best.smallCaches === true) await takes({ ...best, smallCaches: false })
   for (let size = Math.ceil(best.steps.length / 2); size >= 1; size = Math.floor(size / 2)) {
     for (let end = best.steps.length; end > 0; end -= size) {
       const start = Math.max(0, end - size)

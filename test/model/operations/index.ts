@@ -13,11 +13,12 @@ import { racing } from './racing.ts'
 import { reads } from './reads.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
+import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
 const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, machines]
-const ofOperators = [keys, custody, rights, cluster, nodes, backups]
+const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
   [...ofApplications, ...ofOperators].flatMap((each) => Object.entries(each as Record<string, Operation>)),

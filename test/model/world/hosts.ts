@@ -55,8 +55,9 @@ export function virtualHost(time: VirtualTime, isVerbose: boolean): Host {
 
 export async function realHost(): Promise<Host> {
   const clock = import.meta.resolve('./shifted-clock.ts')
+  const caches = import.meta.resolve('./small-caches.ts')
   const { shiftClocks } = await import('./shifted-clock.ts')
-  process.env['NODE_OPTIONS'] = `${process.env['NODE_OPTIONS'] ?? ''} --import=${clock}`
+  process.env['NODE_OPTIONS'] = `${process.env['NODE_OPTIONS'] ?? ''} --import=${clock} --import=${caches}`
   const pids = new Set<number>()
   process.on('exit', () => pids.forEach((pid) => process.kill(pid, 'SIGKILL')))
   return {

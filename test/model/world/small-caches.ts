@@ -1,0 +1,22 @@
+/**
+ * Shrinks every `BoundedCache` of nodes and clients to about two entries, so that a short run takes the paths of a large
+ * deployment. Nodes in processes of their own import this file first, and inherit the setting.
+ */
+import { BoundedCache } from '@cipherlog/core'
+
+const variable = 'MODEL_SMALL_CACHES'
+let areSmall = process.env[variable] === 'true'
+
+export function useSmallCaches(wanted: boolean): void {
+  areSmall = wanted
+  process.env[variable] = String(wanted)
+}
+
+const { set } = BoundedCache.prototype
+BoundedCache.prototype.set = function (key, value, weight = 1) {
+  // Some caches outlive a run, so the limit is lowered only during the call.
+  const { entriesMax } = this
+  if (areSmall) Object.assign(this, { entriesMax: Math.min(entriesMax, 2 * weight) })
+  set.call(this, key, value, weight)
+  Object.assign(this, { entriesMax })
+}
