@@ -44,3 +44,12 @@ test('BoundedCache does not grow with the number of hits', () => {
   const printed = execFileSync(process.execPath, ['--expose-gc', '--input-type=module', '--eval', script])
   expect(parseInt(String(printed))).toBeLessThan(1_000_000)
 })
+
+test('deleted entries make room for others', () => {
+  const cache = new BoundedCache<string, number>(3)
+  for (const [i, key] of ['a', 'b', 'c'].entries()) cache.set(key, i)
+  cache.delete('b')
+  cache.deleteWhere((value) => value === 2)
+  for (const key of ['d', 'e']) cache.set(key, 9)
+  expect(['a', 'b', 'c', 'd', 'e'].map((key) => cache.get(key))).toEqual([0, undefined, undefined, 9, 9])
+})

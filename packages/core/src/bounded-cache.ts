@@ -66,9 +66,7 @@ export class BoundedCache<K, V> {
 
   delete(key: K): void {
     const entry = this.#entries.get(key)
-    if (entry === undefined) return
-    this.#unlink(entry)
-    this.#entries.delete(key)
+    if (entry !== undefined) this.#remove(entry)
   }
 
   /** Visits every entry, and removes those that match. */
