@@ -16,6 +16,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   sharedApplied: ['signature, answer key', 'the root of a tree whose leaves are applied bytes'],
   statement: ['signature, reader or answer key', 'statement bytes (reserved)'],
   confirmation: ['signature, answer key', 'confirmation bytes'],
+  leafConfirmation: ['signature, answer key', 'leaf confirmation bytes'],
   readRequest: ['signature, client or reader key', 'read request bytes'],
   clientKey: ['signature, client key', 'CBOR [cluster, client, new key]'],
   joinRequest: ['signature, client key and reader key', 'join request bytes'],

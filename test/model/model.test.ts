@@ -93,6 +93,7 @@ const operatorsTour: readonly Step[] = [
   { op: 'noDelete', name: 'ada', call: 'transaction' },
   { op: 'mistake', namespace: 'sorted' },
   { op: 'raceUpdates', ...ada },
+  ...['get', 'page'].map((op) => ({ op, ...ada, early: 'quorum' })),
   { op: 'raceJob', namespace: 'people', name: 0 },
   { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },
   { op: 'timeOut', ...ada, late: 'answer', settles: 'lookUp' },

@@ -61,6 +61,7 @@ import { Machine } from './values/machine.ts'
 import { ProvenPuts } from './values/proven-puts.ts'
 import { envelopesUnder, rewrapKeyset, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
 import { eraseSubject } from './values/subject.ts'
+import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys, type KeyAge } from './verify/key-ages.ts'
 import { fetchReceipt } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
@@ -117,6 +118,11 @@ export interface ConnectOptions {
    * Default: 32 MiB, which holds the bundles of about 180,000 values.
    */
   readonly bundleCacheBytesMax?: number | undefined
+  /**
+   * With `quorum`, gets and lists do not wait for the checkpoint of a new value: see the option `early` of `get`. With false,
+   * even the reads of updates and transactions wait for it. Default: only those reads are early.
+   */
+  readonly early?: 'quorum' | false | undefined
   /** The timeout for connecting, in milliseconds. It does not apply to later calls. */
   readonly timeoutMs?: number | undefined
   /** Cancels connecting. */
@@ -248,6 +254,7 @@ export class Cipherlog {
       view,
       replicas,
       envelopes,
+      earlyReads: new EarlyReads(trustPolicy, options.early),
       bundleCacheBytesMax: options.bundleCacheBytesMax,
     })
     const done = {
@@ -432,7 +439,7 @@ export class Cipherlog {
     checkOptions('transaction', options, optionKinds.call)
     if (this.#transactions === undefined) {
       const { Transactions } = await import('./transactions/transactions.ts')
-      this.#transactions ??= new Transactions(this.#writer)
+      this.#transactions ??= new Transactions(this.#writer, this.#reader.earlyReads)
     }
     return this.#transactions.run(callback, options)
   }
@@ -721,17 +728,22 @@ export class Cipherlog {
 
   /**
    * Stores the offsets of running consumers, closes connections, rejects commands that were not sent, and saves the client's
-   * memory.
+   * memory. It waits up to five seconds for the checkpoints of values that were read early.
+   * @throws VerificationError `ERR_VERIFY_SPLIT_VIEW` if a checkpoint contradicts an early read. The handle is closed then too.
    */
   async close(): Promise<void> {
     const storing = this.#consumers.close()
     if (storing !== undefined) await storing
     this.#closed = true
     this.#router?.close()
+    const { earlyReads } = this.#reader
+    const comparing = earlyReads.finish(this.clock)
+    if (comparing !== undefined) await comparing
     this.replicas.close()
     await Promise.all([this.#cells.prover.close(), this.#cells.rangeProver.close()])
     await this.view.logs.close()
     await this.view.trusted.flush()
+    earlyReads.requireNoFork()
   }
 }
 
@@ -753,5 +765,6 @@ function checkConnectOptions(options: Partial<ConnectOptions> = {}): void {
   }
   if (!((options.bundleCacheBytesMax ?? 0) >= 0))
     throw new RangeError('bundleCacheBytesMax must be a number of bytes, 0 or above')
+  checkEarly(options.early)
   if (identity !== undefined) checkedIdentity(identity)
 }

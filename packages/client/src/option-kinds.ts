@@ -32,6 +32,8 @@ const callback = ['function'] as const
 /** Null means the same as undefined here, as in the results of `URLSearchParams.get`. */
 const stringOrNull = ['string', 'null'] as const
 
+const early = ['string', 'boolean'] as const
+
 const kindsOf = <T>(kinds: OptionKinds<NonNullable<T>>) => kinds
 
 const call = kindsOf<CallOptions>({ timeoutMs: number, signal: ['object', 'null'] })
@@ -60,6 +62,7 @@ const connecting = kindsOf<Omit<OpenOptions, 'passphrase' | 'passphraseFile'>>({
   registryMaxAgeMs: number,
   proposeMsMax: number,
   readMsMax: number,
+  early,
   bundleCacheBytesMax: number,
   tls: object,
   onConnection: callback,
@@ -87,13 +90,14 @@ export const optionKinds = {
   update: kindsOf<UpdateOptions>({ ...call, ...replacing }),
   transactionPut: replacing,
   transactionDelete: subject,
-  get: kindsOf<GetOptions>({ ...call, linearizable: boolean, confirmed: boolean, replicas: string, at: string }),
+  get: kindsOf<GetOptions>({ ...call, linearizable: boolean, confirmed: boolean, early, replicas: string, at: string }),
   list: kindsOf<ListOptions>({
     ...paging,
     from: string,
     to: string,
     linearizable: boolean,
     confirmed: boolean,
+    early,
     allPartitions: boolean,
   }),
   listStates: kindsOf<MachineListOptions>({ ...call, after: string, onProblem: callback }),

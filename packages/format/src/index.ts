@@ -217,6 +217,7 @@ export {
   type ConfirmationRequest,
   type ConfirmedKey,
 } from './confirmation.ts'
+export { leafConfirmation, signedLeafConfirmation, type LeafConfirmation } from './leaf-confirmation.ts'
 export { erasureStatement, signedErasureStatement, type ErasureStatement } from './erasure-statement.ts'
 export { trustPolicy, type TrustPolicy } from './trust-policy.ts'
 export { policyChain, policyChainLink, type PolicyChainLink } from './policy-chain.ts'

@@ -275,6 +275,8 @@ export interface NodeApi {
   list(query: ListRequest): Promise<ListedValues>
   /** A `signedConfirmation` of the newest commands under some keys, or in a page. @throws as `value` */
   confirm?(query: ConfirmRequest): Promise<Uint8Array>
+  /** A `signedLeafConfirmation` of those of these leaves that are committed. */
+  confirmLeaves?(leaves: readonly number[]): Promise<Uint8Array>
   /** The commands that wrote or deleted a key, the newest first. @throws as `value`; `ERR_TRAIL_NOT_HERE` */
   history(query: HistoryRequest): Promise<KeyHistory>
   /** A cell as of a published batch record; undefined if that record has no such cell. @throws as `value` */

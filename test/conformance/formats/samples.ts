@@ -159,6 +159,13 @@ const confirmationValue: format.Confirmation = {
   found: [confirmedKey],
   more: false,
 }
+const leafConfirmationValue: format.LeafConfirmation = {
+  version: 1,
+  origin: confirmationValue.origin,
+  replica: confirmationValue.replica,
+  leaves: [[17, derived('a leaf hash', 32)]],
+}
+const leafConfirmationBytes = encode(format.leafConfirmation, leafConfirmationValue)
 const confirmationBytes = encode(format.confirmation, confirmationValue)
 
 const link: format.PolicyChainLink = {
@@ -640,6 +647,11 @@ export const samples: readonly Sample[] = [
   sample(format.signedConfirmation, [
     confirmationBytes,
     signLabelled(world.replicas[0].answer.secretKey, labels.confirmation, confirmationBytes),
+  ]),
+  sample(format.leafConfirmation, leafConfirmationValue),
+  sample(format.signedLeafConfirmation, [
+    leafConfirmationBytes,
+    signLabelled(world.replicas[0].answer.secretKey, labels.leafConfirmation, leafConfirmationBytes),
   ]),
   sample(format.erasureStatement, erasedValue),
   sample(format.signedErasureStatement, [

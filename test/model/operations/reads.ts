@@ -11,16 +11,18 @@ import { partition, pick, picked, target } from './operation.ts'
 
 const bound = oneOf(undefined, undefined, 'a', ...names, 'ada\0', 'ada/1\0', 'bob\u{10ffff}', 't')
 const confirmed = oneOf(undefined, true)
+const early = oneOf(undefined, 'quorum')
 
 export const reads = {
   get: operation(
     'read',
     8,
-    { by, ...target, confirmed, replicas: oneOf('one', 'one', 'quorum', 'all') },
+    { by, ...target, confirmed, early, replicas: oneOf('one', 'one', 'quorum', 'all') },
     async (scene, step) => {
-      const { confirmed } = step
+      const { confirmed, early } = step
       const replicas = confirmed && step.replicas === 'one' ? undefined : step.replicas
-      const read = await kvOf(await scene.handle(step.by), step).get(step.name, { replicas, confirmed })
+      const read = await kvOf(await scene.handle(step.by), step).get(step.name, { replicas, confirmed, early })
+      if (early === undefined) assert.notEqual(read?.treeSize, 0, 'a checkpoint proves a default read')
       assert.deepEqual(factsOf(read), factsOf(scene.model.get(step)), 'the newest value')
       checkNewest(read === undefined ? [] : [read], confirmed)
     },
@@ -52,7 +54,8 @@ export const reads = {
   ),
 
   /** The next page of a list that an earlier step has begun. A name that exists throughout is returned exactly once. */
-  page: operation('read', 4, { by, namespace: kvNamespace, confirmed }, async (scene, { by, namespace, confirmed }) => {
+  page: operation('read', 4, { by, namespace: kvNamespace, confirmed, early }, async (scene, step) => {
+    const { by, namespace, confirmed, early } = step
     const { model, kept } = scene
     const lasting = model.values(namespace).filter(({ partition }) => partition === undefined)
     const list = kept.lists.get(namespace) ?? { after: undefined, seen: [], lasting }
@@ -60,7 +63,7 @@ export const reads = {
       await scene.handle(by)
     )
       .kv(namespace)
-      .page({ limit: 2, after: list.after, confirmed })
+      .page({ limit: 2, after: list.after, confirmed, early })
     checkNewest(entries, confirmed)
     for (const entry of entries) {
       assert.deepEqual(factsOf(entry), factsOf(model.get({ namespace, name: entry.name })), 'an entry of a page')

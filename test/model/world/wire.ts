@@ -7,7 +7,7 @@ import { sleep } from './sleep.ts'
 
 export const failingCalls = [
   ...['propose', 'values', 'list', 'history', 'envelope', 'receipt', 'checkpoint', 'groups'],
-  ...['leaf', 'tile', 'session', 'keyEvents', 'findCommand', 'cell', 'confirm'],
+  ...['leaf', 'tile', 'session', 'keyEvents', 'findCommand', 'cell', 'confirm', 'confirmLeaves', 'envelopesById'],
 ] as const
 
 /** `refused`: the request is not sent. `lost`: the answer is lost. `stalled`: no answer comes until the transport gives up. */

@@ -24,6 +24,10 @@ import {
 
 const partition = z.string().optional().describe('The partition of the name, such as a tenant.')
 const confirmed = flag.describe('With `true`, a quorum of replicas must sign the answer.')
+const early = z
+  .enum(['quorum'])
+  .optional()
+  .describe('With `quorum`, a new value does not wait for its checkpoint: a quorum of replicas signs it instead.')
 const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
 export const subject = z.string().optional().describe('The person or thing that the value is about, for its erasure.')
 
@@ -41,7 +45,7 @@ const get = route({
   method: 'GET',
   path: '/v1/kv/{namespace}/{name}',
   summary: 'Read the newest value of a name',
-  query: z.strictObject({ partition, confirmed, ...callQuery }),
+  query: z.strictObject({ partition, confirmed, early, ...callQuery }),
   answer: anyValue,
   async handle({ log, namespace, name, query: { partition, ...options } }) {
     const read = await log.kv(namespace, { partition }).get(name, options)
@@ -96,6 +100,7 @@ const list = route({
     after: z.string().optional().describe('The `next` of the previous page.'),
     limit: wholeNumber(10_000).describe('The number of entries, at most 10,000. Default: 256.'),
     confirmed,
+    early,
     ...callQuery,
   }),
   answer: z.strictObject({

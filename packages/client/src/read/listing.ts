@@ -48,6 +48,8 @@ export interface ListOptions extends CallOptions {
    * `newest: 'confirmed'`. Default: false.
    */
   readonly confirmed?: boolean | undefined
+  /** As the option `early` of `get`. Default: that of the connection. */
+  readonly early?: 'quorum' | false | undefined
   /**
    * Called for a value that cannot be opened, such as one whose key is not in this keyring. The list then continues.
    * Without this callback, the list fails at that value.
@@ -141,15 +143,18 @@ async function* listUnder(
   context: ReadContext,
   scope: NameScope,
   { wanted, prefix, after, limit, listed }: KeyRange,
-  { from, to, linearizable = true, confirmed, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
+  { from, to, linearizable = true, confirmed, early, allPartitions, onProblem }: Omit<ListOptions, keyof ListSlice>,
 ): AsyncGenerator<Listed> {
   const isOrdered = context.reader.names.isOrdered(scope.namespace)
+  const isEarly = context.reader.earlyReads.applyTo(early)
   const end = to === undefined ? undefined : utf8(composed(to))
   const first = from === undefined || from === '' ? after : keyBefore(utf8(composed(from)))
   const pageAfter = (last: Uint8Array, left: number): Promise<Page> => {
     const max = wanted === '' || isOrdered ? Math.min(left, valuesMax) : valuesMax
     const query = { namespace: scope.namespace, prefix, after: last, max, linearizable }
-    const page = context.view.logs.unlessEnded(() => (confirmed ? confirmPage : readPage)(context, query))
+    const page = context.view.logs.unlessEnded(() =>
+      confirmed ? confirmPage(context, query) : readPage(context, query, isEarly),
+    )
     // The caller may stop before it awaits this page.
     page.catch(() => undefined)
     return page
@@ -177,7 +182,7 @@ async function* listUnder(
       const version = nameKeyVersionOf(put.head.key!)!
       const earlier = names.keysOf(ofName, entry.name).filter((stored) => stored.version < version)
       if (earlier.some(({ key }) => listed.has(key))) return undefined
-      const newest = await newestOf(context, ofName, { put, entry }, { linearizable, confirmed, onProblem })
+      const newest = await newestOf(context, ofName, { put, entry }, { linearizable, confirmed, isEarly, onProblem })
       return (
         newest && { entry: newest, earlier: version < names.versionsOf(scope.namespace).current ? entry : undefined }
       )
@@ -212,10 +217,11 @@ async function newestOf(
   {
     linearizable,
     confirmed,
+    isEarly,
     onProblem,
-  }: Pick<ListOptions, 'confirmed' | 'onProblem'> & { readonly linearizable: boolean },
+  }: Pick<ListOptions, 'confirmed' | 'onProblem'> & { readonly linearizable: boolean; readonly isEarly: boolean },
 ): Promise<Entry | undefined> {
-  const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, confirmed, replicas: 'one' })
+  const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, confirmed, isEarly, replicas: 'one' })
   const [newest] = all
   const first = all.findLast((each) => !isGone(each.put))
   if (newest === undefined || first === undefined || isGone(newest.put)) return undefined
@@ -243,7 +249,7 @@ interface Page {
   readonly next: Uint8Array | undefined
 }
 
-export async function readPage(context: ReadContext, query: ListQuery): Promise<Page> {
+export async function readPage(context: ReadContext, query: ListQuery, isEarly = false): Promise<Page> {
   const { namespace, after, prefix } = query
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, after, prefix)
   const { view, replicas } = log
@@ -254,7 +260,9 @@ export async function readPage(context: ReadContext, query: ListQuery): Promise<
     if (connection.list === undefined) throw notKnown('list values')
     const answer = await reader.verifier.ask(namespace, (knownLeaves) => connection.list!({ ...query, knownLeaves }))
     const { values, next, appliedLeafCount } = answer
-    const puts = await Promise.all(values.map((value) => reader.prove(connection, namespace, value)))
+    const puts = await Promise.all(
+      values.map((value) => reader.prove(connection, namespace, value, undefined, isEarly)),
+    )
     let last = after
     for (const { head, leaf, command, origin } of puts) {
       const known = trusted.position(namespace, head.key!)

@@ -1,5 +1,5 @@
 /** Reads values. A value is opened only after its command is proven, and its name is compared after opening. */
-import { type ProvenCommand } from '@cipherlog/api'
+import { type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
 import { decode, equalBytes, errorCode } from '@cipherlog/core'
 import { openValue } from '@cipherlog/crypto/seal'
 import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
@@ -17,6 +17,7 @@ import { wrongName } from '../model/value-problems.ts'
 import { type Connection } from '../transport/connection.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
 import { BehindError, olderState, type Replicas } from '../transport/replicas.ts'
+import { type EarlyReads } from '../verify/early/early-reads.ts'
 import { LeafVerifier, type VerifiedLeaf } from '../verify/leaf-verifier.ts'
 import { type LogView } from '../verify/log-view.ts'
 import { type OpenLog } from '../verify/logs.ts'
@@ -34,6 +35,7 @@ export interface ReaderOptions {
   readonly view: LogView
   readonly replicas: Replicas
   readonly envelopes: Envelopes
+  readonly earlyReads: EarlyReads
   readonly bundleCacheBytesMax?: number | undefined
 }
 
@@ -56,7 +58,7 @@ export interface Read<T = Value> {
    * with `confirmed: true`.
    */
   readonly newest: 'claimed' | 'confirmed'
-  /** The tree size of the checkpoint that proves the value. */
+  /** The tree size of the checkpoint that proves the value. 0 if an `early` read has returned the value before its checkpoint. */
   readonly treeSize: number
   /** The log time at which the value expires, in milliseconds since 1970. Undefined if it does not expire. */
   readonly expiresAt?: number
@@ -75,6 +77,8 @@ interface HowAsked {
   readonly replicas: ReplicasAsked
   /** Whether a quorum, or all members if `replicas` says so, must sign the answer. Implies `linearizable`. */
   readonly confirmed?: boolean | undefined
+  /** Whether the signatures of a quorum may stand in for a checkpoint. Confirmed reads ignore it. */
+  readonly isEarly?: boolean | undefined
 }
 
 /** A proven put that is not opened yet. Without ciphertext, it is the command that left the name without a value. */
@@ -148,11 +152,23 @@ export class Reader {
     if (log.view === this.#options.view) return this
     let reader = this.#others.get(log)
     if (reader === undefined) {
-      const { cluster, keyring, envelopes, bundleCacheBytesMax } = this.#options
-      reader = new Reader({ cluster, keyring, envelopes, bundleCacheBytesMax, view: log.view, replicas: log.replicas })
+      const { cluster, keyring, envelopes, earlyReads, bundleCacheBytesMax } = this.#options
+      reader = new Reader({
+        cluster,
+        keyring,
+        envelopes,
+        earlyReads,
+        bundleCacheBytesMax,
+        view: log.view,
+        replicas: log.replicas,
+      })
       this.#others.set(log, reader)
     }
     return reader
+  }
+
+  get earlyReads(): EarlyReads {
+    return this.#options.earlyReads
   }
 
   get envelopes(): Envelopes {
@@ -241,9 +257,10 @@ export class Reader {
     namespace: string,
     name: string,
     { key, version }: StoredName,
-    { linearizable, replicas: asked, confirmed }: HowAsked,
+    { linearizable, replicas: asked, confirmed, isEarly }: HowAsked,
   ): Promise<NewestCommand | undefined> {
-    const prove = (connection: Connection) => this.#valueOrOwnWrite(connection, { namespace, key, linearizable })
+    const prove = (connection: Connection) =>
+      this.#valueOrOwnWrite(connection, { namespace, key, linearizable }, isEarly)
     const put = await (confirmed
       ? this.#confirmed.newest(namespace, key, asked === 'all' ? 'all' : 'quorum')
       : asked === 'one'
@@ -255,7 +272,11 @@ export class Reader {
   }
 
   /** Fetches and proves the newest command of a key on one replica. @throws BehindError if this client has seen a newer one. */
-  async valueOn(connection: Connection, { namespace, key, linearizable }: ValueQuery): Promise<ProvenPut | undefined> {
+  async valueOn(
+    connection: Connection,
+    { namespace, key, linearizable }: ValueQuery,
+    isEarly = false,
+  ): Promise<ProvenPut | undefined> {
     const { view } = this.#options
     const known = view.trusted.position(namespace, key)
     const seenSize = view.trusted.head!.treeSize
@@ -273,7 +294,7 @@ export class Reader {
       throw olderState(namespace)
     }
     if (value === undefined) return undefined
-    const verified = await this.verifier.verify(connection, namespace, value.leaf)
+    const verified = await this.#verify(connection, namespace, value.leaf, isEarly)
     const proven =
       value.ciphertext.length > 0
         ? withCiphertext(provenIn(verified, namespace, value, this.#writesOf(namespace)))
@@ -292,11 +313,11 @@ export class Reader {
    * As {@link Reader.valueOn}. This client may have committed a write to the key that its group has not applied yet. Only a
    * linearizable read waits for that write.
    */
-  #valueOrOwnWrite(connection: Connection, query: ValueQuery): Promise<ProvenPut | undefined> {
-    const read = this.valueOn(connection, query)
+  #valueOrOwnWrite(connection: Connection, query: ValueQuery, isEarly = false): Promise<ProvenPut | undefined> {
+    const read = this.valueOn(connection, query, isEarly)
     const known = query.linearizable ? undefined : this.#options.view.trusted.position(query.namespace, query.key)
     if (known === undefined || isBefore(known, endOfLeaf(known.leaf))) return read
-    const again = () => this.valueOn(connection, { ...query, linearizable: true })
+    const again = () => this.valueOn(connection, { ...query, linearizable: true }, isEarly)
     return read.then(
       (put) => put ?? again(),
       (error: unknown) => (error instanceof BehindError ? again() : Promise.reject(error as Error)),
@@ -391,15 +412,33 @@ export class Reader {
     return this.#options.view.current.registry.namespace(namespace)?.application === undefined ? putOnly : undefined
   }
 
+  #verify(
+    connection: Connection,
+    namespace: string,
+    leaf: ProvenLeaf,
+    isEarly = false,
+  ): Promise<VerifiedLeaf | undefined> {
+    const { earlyReads } = this.#options
+    earlyReads.requireNoFork()
+    // A leaf without a record is one that this client has cached.
+    const isUnpublished = leaf.proof === undefined && leaf.record.length > 0
+    const early =
+      isEarly && isUnpublished && connection.confirmLeaves !== undefined ? earlyReads.of(this.context) : undefined
+    return early === undefined
+      ? this.verifier.verify(connection, namespace, leaf)
+      : this.verifier.verifyEarly(connection, namespace, leaf, early)
+  }
+
   /** Verifies that a command has a key in the namespace and one of these operations, and was applied. */
   async prove(
     connection: Connection,
     namespace: string,
     command: ProvenCommand,
     ops: readonly string[] | undefined = this.#writesOf(namespace),
+    isEarly = false,
   ): Promise<ProvenPut> {
     return withCiphertext(
-      provenIn(await this.verifier.verify(connection, namespace, command.leaf), namespace, command, ops),
+      provenIn(await this.#verify(connection, namespace, command.leaf, isEarly), namespace, command, ops),
     )
   }
 

@@ -11,10 +11,12 @@ import { type CallOptions } from '../model/deadline.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { type Read } from '../read/reader.ts'
+import { retryTransient } from '../transport/read-retries.ts'
 import { type AtomicWrite } from '../values/atomic.ts'
 import { expiryOf } from '../values/expiry.ts'
-import { Kv } from '../values/kv.ts'
+import { Kv, type GetOptions } from '../values/kv.ts'
 import { subjectOfWrite, type SubjectOptions } from '../values/subject.ts'
+import { type EarlyReads } from '../verify/early/early-reads.ts'
 import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
 import { type Writer } from '../write/writer.ts'
 
@@ -70,7 +72,8 @@ export interface Commands {
 
 export class Attempt {
   readonly #writer: Writer
-  readonly #limits: CallOptions
+  readonly #earlyReads: EarlyReads
+  readonly #ofReads: GetOptions
   readonly #entries = new Map<string, Entry>()
   readonly #written = new Set<Entry>()
   #isOver = false
@@ -111,9 +114,10 @@ export class Attempt {
   }
 
   /** @param limits - of each read. */
-  constructor(writer: Writer, limits: CallOptions) {
+  constructor(writer: Writer, earlyReads: EarlyReads, limits: CallOptions) {
     this.#writer = writer
-    this.#limits = limits
+    this.#earlyReads = earlyReads
+    this.#ofReads = { ...limits, early: earlyReads.beforeWrite }
   }
 
   get hasWrites(): boolean {
@@ -146,9 +150,15 @@ export class Attempt {
     const absent = read.filter(({ found }) => found === undefined)
     if (absent.length > 1) return undefined
     const isSame = async ({ kv, name, found }: Entry) =>
-      (await kv.get(name, this.#limits))?.position === found?.position
+      (await kv.get(name, this.#ofReads))?.position === found?.position
     if (absent[0] !== undefined && !(await isSame(absent[0]))) return false
     return (await Promise.all(read.filter(({ found }) => found !== undefined).map(isSame))).every(Boolean)
+  }
+
+  /** Waits for the checkpoints of the values that were read, for an attempt that ends without a write. */
+  proveReads(): Promise<void> {
+    const reads = [...this.#entries.values()].map(({ found }) => found)
+    return retryTransient(this.#writer.done.replicas, this.#ofReads, () => this.#earlyReads.prove(reads))
   }
 
   /** A check for each name that was read. */
@@ -181,7 +191,7 @@ export class Attempt {
   }
 
   #read(entry: Entry): Promise<Read<unknown> | undefined> {
-    return (entry.read ??= entry.kv.get(entry.name, this.#limits).then((found) => (entry.found = found)))
+    return (entry.read ??= entry.kv.get(entry.name, this.#ofReads).then((found) => (entry.found = found)))
   }
 
   #write<T>(kv: Kv<T>, name: string, op: 'put' | 'delete', value: Value, given: TransactionPutOptions): void {

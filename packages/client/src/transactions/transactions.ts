@@ -8,6 +8,7 @@ import { transactionsSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
 import { withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { optionKinds } from '../option-kinds.ts'
+import { type EarlyReads } from '../verify/early/early-reads.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { type Done } from '../write/done.ts'
 import { conflictPauseMs } from '../write/locked-writes.ts'
@@ -43,9 +44,11 @@ const nothingWritten: Committed = { id: undefined, writes: () => Promise.resolve
 
 export class Transactions {
   readonly #writer: Writer
+  readonly #earlyReads: EarlyReads
   readonly #committer: Committer
 
-  constructor(writer: Writer) {
+  constructor(writer: Writer, earlyReads: EarlyReads) {
+    this.#earlyReads = earlyReads
     this.#writer = writer
     this.#committer = new Committer(writer)
   }
@@ -60,7 +63,10 @@ export class Transactions {
         await contexts.beforeSending(limits, () => requireRules(view, transactionsSince, 'transactions'))
       }
       for (let attempts = 1; ; attempts++) {
-        const attempt = new Attempt(this.#writer, { timeoutMs: options.timeoutMs, signal: limits?.signal })
+        const attempt = new Attempt(this.#writer, this.#earlyReads, {
+          timeoutMs: options.timeoutMs,
+          signal: limits?.signal,
+        })
         const outcome = await this.#attempt(
           attempt,
           () => this.#call(callback, attempt, options),
@@ -126,9 +132,11 @@ export class Transactions {
   async #conflictOfReads(attempt: Attempt, limits: Deadline | undefined): Promise<Conflict | undefined> {
     limits?.signal.throwIfAborted()
     const holds = await attempt.readsHold()
-    if (holds !== undefined) return holds ? undefined : changedValue
-    const checked = await this.#committer.commit(await attempt.checks(), limits)
-    return checked instanceof Conflict ? checked : undefined
+    if (holds === false) return changedValue
+    const checked = holds ?? (await this.#committer.commit(await attempt.checks(), limits))
+    if (checked instanceof Conflict) return checked
+    await attempt.proveReads()
+    return undefined
   }
 
   #doneOf<T>(value: T, attempts: number, { id, writes }: Committed): TransactionDone<T> {

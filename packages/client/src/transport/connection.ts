@@ -130,6 +130,8 @@ export interface Connection {
   history?(query: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory>
   /** A `signedConfirmation` of some keys or of a page. Optional, like `values`. */
   confirm?(query: api.ConfirmQuery, sign?: SignRead): Promise<Uint8Array>
+  /** A `signedLeafConfirmation` of 1 to 256 leaves. Optional, like `values`. */
+  confirmLeaves?(leaves: readonly number[]): Promise<Uint8Array>
   cell(
     query: { readonly namespace: string; readonly key: Uint8Array },
     sign?: SignRead,

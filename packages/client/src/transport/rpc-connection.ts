@@ -201,6 +201,13 @@ export abstract class RpcConnection implements Connection {
     return copyOf(confirmation)
   }
 
+  async confirmLeaves(leaves: readonly number[]): Promise<Uint8Array> {
+    const { confirmation } = await this.call((options) =>
+      this.client.confirmLeaves({ leaves: leaves.map(BigInt) }, options),
+    )
+    return copyOf(confirmation)
+  }
+
   async history({ before, knownLeaves = [], ...query }: api.HistoryQuery, sign?: SignRead): Promise<api.KeyHistory> {
     const reader = await this.#signed(sign)
     const position = before && { ...before, generation: BigInt(before.generation), leaf: BigInt(before.leaf) }

@@ -48,6 +48,7 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
     ...(connection.groups && { groups: () => connection.groups!() }),
     ...(connection.inGroup && { inGroup: (group) => signing(connection.inGroup!(group), signer) }),
     ...(connection.erasures && { erasures: () => connection.erasures!() }),
+    ...(connection.confirmLeaves && { confirmLeaves: (leaves) => connection.confirmLeaves!(leaves) }),
     ...(connection.findCommand && { findCommand: (query) => connection.findCommand!(query) }),
     ...(connection.values && {
       values(query) {

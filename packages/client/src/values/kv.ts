@@ -13,7 +13,7 @@ import { ListedNames } from '../read/list-cursor.ts'
 import { checkConfirmed, listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
 import { type Read, type Reader } from '../read/reader.ts'
 import { type ReplicasAsked } from '../transport/quorum-read.ts'
-import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
+import { readEachWithDeadline, readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import { type Done } from '../write/done.ts'
@@ -51,6 +51,12 @@ export interface GetOptions extends CallOptions {
    * `newest: 'confirmed'`. With `replicas: 'all'`, every replica must sign. Default: false.
    */
   readonly confirmed?: boolean | undefined
+  /**
+   * With `quorum`, a new value is returned once a quorum of replicas has signed its leaf, and then has `treeSize: 0`. The
+   * client compares the leaf with a checkpoint later. The read still waits for the checkpoint if the trust policy requires
+   * witnesses, if no quorum signs, and with `confirmed` or `at`. Default: the option of the connection.
+   */
+  readonly early?: 'quorum' | false | undefined
   /**
    * How many replicas are asked. Default: `one`. With `quorum`, a single follower cannot hide the newest value, but a
    * lying leader can, by keeping a follower behind. With `all`, that leader can hide only a write that has no receipt yet,
@@ -149,9 +155,10 @@ export class Kv<T = Value> {
     if (confirmed && at !== undefined) throw new TypeError('confirmed is for the newest value, not for `at`')
     if (confirmed && options.replicas === 'one')
       throw new TypeError("a confirmed read needs a quorum; leave out replicas: 'one'")
+    const isEarly = this.#reader.earlyReads.applyTo(options.early)
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       at === undefined
-        ? this.#reader.read(this, name, { linearizable, replicas, confirmed })
+        ? this.#reader.read(this, name, { linearizable, replicas, confirmed, isEarly })
         : valueAt(this.#reader.context, this, name, at),
     ) as Promise<Read<T> | undefined>
   }
@@ -214,16 +221,23 @@ export class Kv<T = Value> {
     // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
     // the condition of each write keeps updates correct.
     const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
+    const { earlyReads, context } = this.#reader
     return withDeadline(this.#writer.clock, options, (limits) =>
       this.#writer.queue.run(queued, async (release) => {
         for (let attempt = 1; ; attempt++) {
-          const read = await this.get(name, { timeoutMs: options.timeoutMs, signal: limits?.signal })
-          const changed = change(read?.value)
-          const value = await Promise.resolve(changed).finally(this.#writer.clock.after(changeMsMax, release))
+          const ofRead = { timeoutMs: options.timeoutMs, signal: limits?.signal }
+          const read = await this.get(name, { ...ofRead, early: earlyReads.beforeWrite })
+          let value: Sealable<T> | undefined
+          try {
+            const changed = change(read?.value)
+            value = await Promise.resolve(changed).finally(this.#writer.clock.after(changeMsMax, release))
+          } finally {
+            if (value === undefined) await retryTransient(context.replicas, ofRead, () => earlyReads.prove([read]))
+          }
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
-            return await this.#write(() => this.#putOf(name, value, ofWrite), limits)
+            return await this.#write(() => this.#putOf(name, value!, ofWrite), limits)
           } catch (error) {
             if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
           }

@@ -15,6 +15,17 @@ export interface KnownTree {
   readonly checkpoint: string
 }
 
+/** Reads the tiles of a replica. They are not verified. */
+export function tilesOf(connection: Connection) {
+  return async (level: number, index: number, width: number): Promise<Uint8Array> => {
+    // A tile that was partial may be full now.
+    const tile =
+      (await connection.tile(tilePath(level, index, width))) ?? (await connection.tile(tilePath(level, index)))
+    if (tile === undefined) throw new BehindError(`The replica lacks tile ${level}/${index}; ask another one.`)
+    return tile
+  }
+}
+
 /**
  * Checks with the replica's tiles that the larger tree begins with the smaller one. The proof is verified, so the
  * replica need not be trusted.
@@ -22,13 +33,7 @@ export interface KnownTree {
  */
 export async function checkConsistency(connection: Connection, smaller: KnownTree, larger: KnownTree): Promise<void> {
   if (smaller.treeSize === larger.treeSize && equalBytes(smaller.rootHash, larger.rootHash)) return
-  const proof = await consistencyProof(smaller.treeSize, larger.treeSize, async (level, index, width) => {
-    // A tile that was partial may be full now.
-    const tile =
-      (await connection.tile(tilePath(level, index, width))) ?? (await connection.tile(tilePath(level, index)))
-    if (tile === undefined) throw new BehindError(`The replica lacks tile ${level}/${index}; ask another one.`)
-    return tile
-  })
+  const proof = await consistencyProof(smaller.treeSize, larger.treeSize, tilesOf(connection))
   try {
     verifyConsistency({
       size1: smaller.treeSize,

@@ -8,18 +8,18 @@
  * Invariant: a request lists only leaves that were read for its namespace, and in ascending order, because the list
  * tells the replica about earlier reads (docs/reference/threat-model.md, "Metadata").
  */
-import { DecodeError, decode } from '@cipherlog/core'
+import { BoundedCache, CipherlogError, DecodeError, decode, equalBytes } from '@cipherlog/core'
 import { knownLeavesMax, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
 import { signedCommandBundle, type LeafRecord } from '@cipherlog/format'
-import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { BundleHeads } from './bundle-heads.ts'
 import { type Connection } from '../transport/connection.ts'
-import { isSameLog, type LogView } from './log-view.ts'
-import { openBundle, proofIn, verifyRecord } from './stored-command.ts'
+import { type EarlyLeaves } from './early/early-leaves.ts'
+import { isSameLog, type LogId, type LogView } from './log-view.ts'
+import { awaitPublished, openBundle, verifyRecord } from './stored-command.ts'
 
-/** Time to wait until a leaf is published. */
-const publishedMsMax = 5_000
+/** The cached leaves that were read before their checkpoint. A busy log writes about as many between two checkpoints. */
+const earlyLeavesMax = 512
 /** The default limit on the heads in all cached leaves. One command takes about 180 bytes. */
 const keptBytesMaxDefault = 32 * 1024 * 1024
 /** A leaf with this many commands is likely to be needed again for another key. */
@@ -33,7 +33,14 @@ export interface VerifiedLeaf {
   readonly heads: BundleHeads
   /** The client that signed the bundle. */
   readonly client: Uint8Array
-  readonly checkpoint: VerifiedCheckpoint
+  /** The size is 0 if a quorum has signed the leaf instead. */
+  readonly checkpoint: Pick<VerifiedCheckpoint, 'origin' | 'size'>
+}
+
+interface EarlyLeaf {
+  readonly record: Uint8Array
+  readonly verifying: Promise<VerifiedLeaf | undefined>
+  verified?: VerifiedLeaf | undefined
 }
 
 interface ListedLeaves {
@@ -59,6 +66,8 @@ export class LeafVerifier {
   /** Cached leaves of this log by number, least recently used first. */
   readonly #kept = new Map<number, VerifiedLeaf>()
   #keptBytes = 0
+  /** Apart from the other leaves, so that a read that needs a checkpoint never gets one of these without it. */
+  readonly #early = new BoundedCache<number, EarlyLeaf>(earlyLeavesMax)
   readonly #keptBytesMax: number
   readonly #sharedLeavesMax: number
   readonly #ofNamespace = new Map<string, LeavesOfNamespace>()
@@ -129,16 +138,58 @@ export class LeafVerifier {
     return verifying
   }
 
+  /** As {@link LeafVerifier.verify}, but a leaf that no checkpoint covers yet is accepted if a quorum signs it. */
+  async verifyEarly(
+    connection: Connection,
+    namespace: string,
+    leaf: ProvenLeaf,
+    early: EarlyLeaves,
+  ): Promise<VerifiedLeaf | undefined> {
+    let known = this.#early.get(leaf.leaf)
+    if (known === undefined || !equalBytes(known.record, leaf.record)) {
+      known = { record: leaf.record.slice(), verifying: this.#verifyEarly(leaf, early) }
+      this.#early.set(leaf.leaf, known)
+    }
+    known.verified = await known.verifying
+    return known.verified ?? this.verify(connection, namespace, leaf)
+  }
+
+  /** Undefined if the leaf must wait for its checkpoint. */
+  async #verifyEarly(leaf: ProvenLeaf, early: EarlyLeaves): Promise<VerifiedLeaf | undefined> {
+    const view = this.#view
+    try {
+      const [accepted, bundle] = await Promise.all([early.accept(leaf.leaf, leaf.record), this.#openBundle(leaf, view)])
+      return accepted && bundle && { ...bundle, checkpoint: { origin: view.trusted.origin, size: 0 } }
+    } catch (error) {
+      // The key of the writer may not be published yet either. Any other fault appears again under the checkpoint.
+      if (error instanceof CipherlogError) return undefined
+      throw error
+    }
+  }
+
+  async #openBundle(
+    leaf: Pick<ProvenLeaf, 'record' | 'signed'>,
+    log: LogId,
+  ): Promise<Omit<VerifiedLeaf, 'checkpoint'> | undefined> {
+    const stored = await openBundle(this.#view, leaf, log)
+    if (stored === undefined) return undefined
+    const heads = new BundleHeads(decode(signedCommandBundle, leaf.signed)[0])
+    return { record: stored.record, heads, client: stored.bundle.client.slice() }
+  }
+
   async #verify(connection: Connection, namespace: string, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
     const { signed } = leaf
-    const { record, proof } = leaf.proof === undefined ? await published(connection, leaf) : leaf
+    const { record, proof } = leaf.proof === undefined ? await awaitPublished(connection, leaf.leaf) : leaf
     const checkpoint = await this.#open(connection, proof!.checkpoint)
     verifyRecord(checkpoint, leaf.leaf, record, proof!.hashes)
     const log = this.#view.logAt(checkpoint.origin)!
-    const stored = await openBundle(this.#view, { record, signed }, log)
-    if (stored === undefined) return undefined
-    const heads = new BundleHeads(decode(signedCommandBundle, signed)[0])
-    const verified = { record: stored.record, heads, client: stored.bundle.client.slice(), checkpoint }
+    // The record has the digest of its bundle, so the bundle of an equal record needs no second check.
+    const early = isSameLog(log, this.#view) ? this.#early.get(leaf.leaf) : undefined
+    const checked = early !== undefined && equalBytes(early.record, record) ? early.verified : undefined
+    const bundle = checked ?? (await this.#openBundle({ record, signed }, log))
+    if (bundle === undefined) return undefined
+    const { heads, client } = bundle
+    const verified = { record: bundle.record, heads, client, checkpoint }
     if (isSameLog(log, this.#view) && leaf.leaf <= 0xffff_ffff && heads.bytes <= this.#keptBytesMax)
       this.#note(namespace, leaf.leaf, this.#keep(leaf.leaf, verified))
     return verified
@@ -198,11 +249,3 @@ export class LeafVerifier {
 }
 
 const ascending = (numbers: number[]): number[] => numbers.sort((a, b) => a - b)
-
-/** Waits until a leaf is published, and returns its record and proof. */
-async function published(connection: Connection, { leaf }: ProvenLeaf) {
-  const answer = await connection.receipt(leaf, publishedMsMax)
-  const { leafRecord: record, tlogProof } = proofIn(answer)
-  const { proof: hashes, checkpoint } = parseTlogProof(tlogProof)
-  return { record, proof: { hashes, checkpoint } }
-}

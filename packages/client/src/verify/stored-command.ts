@@ -28,6 +28,9 @@ import { type LogId, type LogView } from './log-view.ts'
 /** A signed bundle: 1 MiB, a signature, and CBOR around them. */
 export const signedBundleBytesMax = 1_048_576 + 128
 
+/** Time to wait until a leaf is published. */
+const publishedMsMax = 5_000
+
 export interface StoredBundle {
   readonly record: LeafRecord
   readonly bundle: CommandBundle
@@ -111,6 +114,13 @@ export function proofIn(receipt: Uint8Array): { readonly leafRecord: Uint8Array;
   // A map, key 0, and the version.
   const isOfGroup = receipt[1] === 0 && receipt[2] === 2
   return isOfGroup ? decode(groupReceipt, receipt, receiptBytesMax) : decode(receiptCodec, receipt, receiptBytesMax)
+}
+
+/** Waits until a leaf is published, and returns its record and proof. Verifies nothing. */
+export async function awaitPublished(connection: Connection, leaf: number) {
+  const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, publishedMsMax))
+  const { proof: hashes, checkpoint } = parseTlogProof(tlogProof)
+  return { record, proof: { hashes, checkpoint } }
 }
 
 function badLeaf(what: string): VerificationError {

@@ -16,6 +16,7 @@ export const labels = Object.freeze({
   sharedApplied: 'cipherlog/v1/shared-applied',
   statement: 'cipherlog/v1/statement',
   confirmation: 'cipherlog/v1/confirmation',
+  leafConfirmation: 'cipherlog/v1/leaf-confirmation',
   readRequest: 'cipherlog/v1/read-request',
   clientKey: 'cipherlog/v1/client-key',
   joinRequest: 'cipherlog/v1/join-request',

@@ -26,6 +26,7 @@ export function memberApi(
     values: (query) => member.replica.values(query),
     list: (query) => member.replica.list(query),
     confirm: (query) => member.replica.confirm(query),
+    confirmLeaves: (leaves) => member.replica.confirmLeaves(leaves),
     history: (query) => member.replica.history(query),
     cell: (query) => member.replica.cell(query),
     cells: (query) => member.replica.cells(query),

@@ -43,7 +43,7 @@ import { Proposer, type ProposerObserver, type ProposerOptions } from './propose
 import { Publication, type Resumed } from './publish/publication.ts'
 import { Publisher, type CosigningMessage, type PublisherOptions } from './publish/publisher.ts'
 import { type TrailsByGeneration } from './read/ended-logs.ts'
-import { confirm } from './read/confirmations.ts'
+import { confirm, confirmLeaves } from './read/confirmations.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
 import { type MemberRole } from './member-role.ts'
@@ -515,6 +515,16 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   readonly confirm: NonNullable<NodeApi['confirm']> = (query) => {
     const { ledger, keys } = this.#options
     return this.#guarded(() => confirm({ ledger, keys, reads: this.#reads.many }, query))
+  }
+  readonly confirmLeaves: NonNullable<NodeApi['confirmLeaves']> = (leaves) => {
+    const { ledger, keys, trail } = this.#options
+    return this.#guarded(async () => {
+      // The client may have read a leaf from a replica that is ahead of this one.
+      if (Math.max(...leaves) >= trail.size) await this.caughtUp()
+      if (this.#phase !== 'open')
+        throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; ask another one.')
+      return confirmLeaves({ ledger, keys, trail }, leaves)
+    })
   }
   readonly history: NodeApi['history'] = (query) => this.#guarded(() => this.#reads.older.history(query))
   readonly cell: NodeApi['cell'] = (query) => this.#guarded(() => this.#reads.cell(query))

@@ -28,6 +28,7 @@ interface ListOptions extends PartitionOptions {
   readonly namesOnly?: true
   readonly allPartitions?: true
   readonly confirmed?: true
+  readonly early?: true
 }
 
 interface Entry {
@@ -52,6 +53,7 @@ export function addLists(program: CliCommand): void {
     .argument('[namespace]', 'the namespace')
     .option('--all-partitions', 'kv: include the names in every partition')
     .option('--confirmed', 'kv: a quorum of replicas must sign that each page is complete and has the newest values')
+    .option('--early', 'kv: accept new values that a quorum of replicas signs, even if no checkpoint covers them yet')
     .option('--prefix <text>', 'only names that start with this text')
     .option('--from <name>', 'ordered namespaces: start at this name')
     .option('--to <name>', 'ordered namespaces: stop before this name')
@@ -86,6 +88,7 @@ export function addLists(program: CliCommand): void {
         )
         if (options.allPartitions) others.push(' --all-partitions')
         if (options.confirmed) others.push(' --confirmed')
+        if (options.early) others.push(' --early')
         context.output.note(`To continue: \`cipherlog list ${namespace}${others.join('')} --cursor ${cursor}\``)
       }
     })
@@ -127,7 +130,9 @@ async function* entriesOf(
   const after = options.cursor ?? options.after
   const machine = (await log.view.find(({ registry }) => registry.namespace(namespace)))?.machine
   if (machine === 'counter' || machine === 'vector') {
-    const wrong = (['partition', 'from', 'to', 'confirmed'] as const).find((name) => options[name] !== undefined)
+    const wrong = (['partition', 'from', 'to', 'confirmed', 'early'] as const).find(
+      (name) => options[name] !== undefined,
+    )
     if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
     if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
     yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem })
@@ -137,7 +142,7 @@ async function* entriesOf(
     throw new UsageError('--names-only is for sums. The name of a value is sealed together with the value.')
   if (allPartitions && partition !== undefined) throw new UsageError('Give --partition or --all-partitions, not both.')
   const kv = kvOf(log, namespace, options)
-  const range = { prefix, from, to, limit, after, confirmed, onProblem }
+  const range = { prefix, from, to, limit, after, confirmed, early: options.early && ('quorum' as const), onProblem }
   const entries =
     allPartitions || partition !== undefined
       ? kv.list({ ...range, allPartitions })

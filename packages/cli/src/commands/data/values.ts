@@ -39,6 +39,7 @@ interface GetOptions extends PartitionOptions {
   readonly at?: string
   readonly replicas?: 'one' | 'quorum' | 'all'
   readonly confirmed?: true
+  readonly early?: true
 }
 
 const valueHelp = 'JSON or text; @file reads a file, - reads standard input'
@@ -127,6 +128,7 @@ export function addValues(program: CliCommand): void {
     .option('--out <file>', 'write the value to a new file; bytes and text are written unchanged')
     .option('--at <position>', 'print the value that the name had at this position, such as 17.0')
     .option('--confirmed', 'a quorum of replicas must sign that the value is the newest, or that there is none')
+    .option('--early', 'accept a new value that a quorum of replicas signs, even if no checkpoint covers it yet')
     .option('--replicas <one|quorum|all>', 'how many replicas are asked for the newest value', (text) =>
       oneOf(text, ['one', 'quorum', 'all'], 'number of replicas'),
     )
@@ -139,7 +141,12 @@ export function addValues(program: CliCommand): void {
       if (confirmed && replicas === 'one') throw new UsageError('--confirmed needs a quorum; leave out --replicas one.')
       if (out !== undefined) await requireWritable(out)
       const read = await withLog(context, async (log) =>
-        kvOf(log, namespace, options).get(name, { at: await longPosition(log, at), replicas, confirmed }),
+        kvOf(log, namespace, options).get(name, {
+          at: await longPosition(log, at),
+          replicas,
+          confirmed,
+          early: options.early && 'quorum',
+        }),
       )
       if (read === undefined) {
         const when = at === undefined ? 'is' : `was, at ${at},`
@@ -206,7 +213,8 @@ function fileContent(value: Value): Uint8Array | string {
 
 function provenance({ position, client, treeSize, newest }: Read): string {
   const confirmed = newest === 'confirmed' ? ' A quorum has confirmed that it is the newest.' : ''
-  return `Written at ${shortPosition(position)} by ${toHex(client)}, proven by a checkpoint of ${treeSize} leaves.${confirmed}`
+  const proof = treeSize === 0 ? 'signed by a quorum of replicas' : `proven by a checkpoint of ${treeSize} leaves`
+  return `Written at ${shortPosition(position)} by ${toHex(client)}, ${proof}.${confirmed}`
 }
 
 /** `append --lines`. @param source - a file, or `-` for standard input. */

@@ -80,6 +80,7 @@ export function createApiService(options: ApiServiceOptions): ServiceImpl<typeof
     getValuesStream: (requests, context) => streaming(logger, 'GetValuesStream', getMany(options, requests, context)),
     listValues: unary('ListValues', (request, node) => reads.listValues(request, node, pageBytesMax)),
     confirmValues: unary('ConfirmValues', reads.confirmValues),
+    confirmLeaves: unary('ConfirmLeaves', reads.confirmLeaves),
     getHistory: unary('GetHistory', (request, node) => reads.getHistory(request, node, pageBytesMax)),
     getCell: unary('GetCell', reads.getCell),
     listCells: unary('ListCells', reads.listCells),

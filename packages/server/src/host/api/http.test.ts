@@ -141,6 +141,9 @@ describe('API server', () => {
     const { client } = await start()
     const codes = await Promise.all([
       codeOf(client.getEnvelope({ id: new Uint8Array(31) })),
+      ...[[], [2n ** 53n], Array.from({ length: 257 }, () => 1n)].map((leaves) =>
+        codeOf(client.confirmLeaves({ leaves })),
+      ),
       ...[[], [new Uint8Array(31)], Array.from({ length: 257 }, () => new Uint8Array(32))].map((ids) =>
         codeOf(client.getEnvelopes({ namespace: 'n', ids })),
       ),

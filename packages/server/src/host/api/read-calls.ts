@@ -166,6 +166,17 @@ export async function confirmValues(
   return { confirmation: await node.confirm({ nonce, namespace, ...range, reader: readerOf(reader) }) }
 }
 
+export async function confirmLeaves(
+  { leaves }: RequestOf<'confirmLeaves'>,
+  node: NodeApi,
+): Promise<ResponseOf<'confirmLeaves'>> {
+  if (leaves.length < 1 || leaves.length > valuesMax) throw badRequest('leaves', `must have 1 to ${valuesMax} leaves`)
+  const numbers = leaves.map((leaf) => safeNumber('leaves', leaf))
+  if (node.confirmLeaves === undefined)
+    throw new CipherlogError('ERR_UNIMPLEMENTED', 'This node does not confirm leaves; call GetReceipt.')
+  return { confirmation: await node.confirmLeaves(numbers) }
+}
+
 export async function getHistory(
   { namespace, key, before, max, linearizable, reader, knownLeaves, withErased }: RequestOf<'getHistory'>,
   node: NodeApi,

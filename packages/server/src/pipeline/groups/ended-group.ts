@@ -66,7 +66,14 @@ export function endedGroupApi(member: GroupMember, generation: number): NodeApi 
     leaf: (index, asked = generation, reader) => node.leaf(index, asked, reader),
     trailFile: async (path) => member.olderTrails.get(generation)?.file(path),
     ...{ propose: ended, value: ended, values: ended, list: ended, history: ended, cell: ended, cells: ended },
-    ...{ confirm: ended, envelope: ended, envelopesById: ended, session: ended, findCommand: ended },
+    ...{
+      confirm: ended,
+      confirmLeaves: ended,
+      envelope: ended,
+      envelopesById: ended,
+      session: ended,
+      findCommand: ended,
+    },
     watch: () => ({ [Symbol.asyncIterator]: () => ({ next: ended }) }),
   }
 }

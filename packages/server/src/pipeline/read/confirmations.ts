@@ -1,6 +1,6 @@
 /**
  * Signs which command is the newest under some keys (docs/reference/protocol.md "Confirmed reads"). The keys are looked
- * up as for any linearizable read, and the trail is not read.
+ * up as for any linearizable read, and the trail is not read. This file also signs the hashes of leaves ("Early reads").
  */
 import { encode } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
@@ -8,14 +8,21 @@ import {
   confirmation,
   confirmationRequest,
   formatVersion,
+  leafConfirmation,
   signedConfirmation,
+  signedLeafConfirmation,
   type ConfirmedKey,
   type NodeKeys,
 } from '@cipherlog/format'
 import { type Ledger } from '@cipherlog/machine'
+import { leafHash } from '@cipherlog/merkle/verify'
+import { type TrailStore } from '@cipherlog/storage'
 import { type ConfirmRequest } from '../../node-api.ts'
 import { signAnswer } from './sign-answer.ts'
 import { type KeyPosition, type ValueReads } from './value-reads.ts'
+
+/** Only this many of the newest leaves are confirmed, so that a stranger cannot make a replica read its whole trail. */
+const recentLeavesMax = 4096
 
 export interface ConfirmOptions {
   readonly ledger: Pick<Ledger, 'origin' | 'registry'>
@@ -38,6 +45,25 @@ export async function confirm({ ledger, keys, reads }: ConfirmOptions, request: 
     more,
   })
   return encode(signedConfirmation, [statement, signAnswer(keys.answer, labels.confirmation, statement)])
+}
+
+/** Leaf hashes are public, so anybody may ask. @returns a `signedLeafConfirmation`. */
+export async function confirmLeaves(
+  { ledger, keys, trail }: Omit<ConfirmOptions, 'reads'> & { readonly trail: TrailStore },
+  requested: readonly number[],
+): Promise<Uint8Array> {
+  const first = Math.max(trail.trailFrom, trail.size - recentLeavesMax)
+  const leaves: [number, Uint8Array][] = []
+  for (const leaf of requested) {
+    if (leaf >= first && leaf < trail.size) leaves.push([leaf, leafHash(await trail.readEntry(leaf))])
+  }
+  const statement = encode(leafConfirmation, {
+    version: formatVersion,
+    origin: ledger.origin,
+    replica: keys.peerId,
+    leaves,
+  })
+  return encode(signedLeafConfirmation, [statement, signAnswer(keys.answer, labels.leafConfirmation, statement)])
 }
 
 async function lookUp(reads: ConfirmOptions['reads'], request: ConfirmRequest): ReturnType<ValueReads['pageOf']> {
