@@ -31,6 +31,8 @@ export interface Choices {
   readonly identities?: number
   /** A folder for files that outlive the bench: profiles, figures. */
   readonly out?: string
+  /** A folder in test/released, whose package runs beside the checkout. */
+  readonly release?: string
   /** Some of the bench's `rows`; default: all. */
   readonly only?: readonly string[]
 }

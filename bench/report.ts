@@ -7,6 +7,8 @@ export interface Measured {
   readonly values: readonly number[]
   /** Printed after the number, such as `×`. */
   readonly suffix?: string
+  /** Reported instead of the median of the values. */
+  readonly middle?: number
 }
 
 /** Undefined: there is nothing to measure. */
@@ -33,13 +35,18 @@ export function measured(values: readonly number[]): Measured {
   return { values }
 }
 
-/** Ratios of two quantities, round by round: noise that affects both in a round cancels out. */
+/** The ratio of two medians, so that it follows from the printed figures. Its spread is that of the rounds' ratios. */
 export function ratio(a: Measured, b: Measured): Measured {
   if (a.values.length !== b.values.length) throw new RangeError('a ratio needs the same rounds of both sides')
-  return { values: a.values.map((value, round) => value / b.values[round]!), suffix: '×' }
+  return {
+    values: a.values.map((value, round) => value / b.values[round]!),
+    suffix: '×',
+    middle: median(a) / median(b),
+  }
 }
 
-export function median({ values }: Measured): number {
+export function median({ values, middle }: Measured): number {
+  if (middle !== undefined) return middle
   const sorted = values.toSorted((a, b) => a - b)
   return (percentile(sorted, 0.5) + sorted[Math.floor((sorted.length - 1) / 2)]!) / 2
 }

@@ -34,6 +34,8 @@ import { toJson, toMarkdown, type Report } from './report.ts'
 import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
+import { growth } from './size/growth.ts'
+import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
 import { stagesBench } from './stages.ts'
 import { stored } from './stored.ts'
@@ -55,6 +57,8 @@ const benches: readonly Bench[] = [
   placement,
   costs,
   etcd,
+  ycsb,
+  growth,
   steady,
   idle,
   transactions,
@@ -86,6 +90,7 @@ const { values: options, positionals } = parseArgs({
     identities: { type: 'string' },
     only: { type: 'string' },
     out: { type: 'string' },
+    release: { type: 'string' },
   },
 })
 const bench = benches.find(({ name }) => name === positionals[0])
@@ -97,6 +102,7 @@ const choices: Choices = {
   ...(options.groups === undefined ? {} : { groups: Number(options.groups) }),
   ...(options.identities === undefined ? {} : { identities: Number(options.identities) }),
   ...(options.out === undefined ? {} : { out: options.out }),
+  ...(options.release === undefined ? {} : { release: options.release }),
   ...(options.only === undefined ? {} : { only: options.only.split(',') }),
 }
 

@@ -78,6 +78,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['snapshot', 1],
     ['groups', 5],
     ['year', 1],
+    ['growth', 8, '--release', '46edb00b'],
   ]
   test.each(withLongTests ? [...benches, ...longBenches] : benches)(
     'of %s prints its tables as JSON and as Markdown, and leaves nothing behind',
@@ -115,6 +116,18 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     const drawn = await readdir(out)
     expect(drawn.length).toBeGreaterThan(0)
     for (const name of drawn) expect(await readFile(join(out, name), 'utf8')).toMatch(/^<svg .*<circle .*<\/svg>\n$/s)
+  })
+
+  longTest('of ycsb prints ratios that follow from its rates, or says what is missing', async ({ skip }) => {
+    const { stdout, stderr } = await run(['ycsb', '--quick', '--json', '--rounds', '3', '--release', '46edb00b'])
+    const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
+    if (missing !== undefined) skip(missing)
+    const { rows } = (JSON.parse(stdout) as JsonReport).tables[0]!
+    expect(rows).toHaveLength(11)
+    for (const row of rows) {
+      const [, own, etcd, toEtcd, release, toRelease] = row.map((cell) => (cell as { median: number }).median)
+      expect([toEtcd, toRelease]).toEqual([own! / etcd!, own! / release!])
+    }
   })
 
   longTest('of steady chooses among several etcd programs, or says what is missing', async ({ skip }) => {

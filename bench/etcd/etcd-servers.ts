@@ -48,7 +48,10 @@ export interface EtcdWindow {
  * @returns its path in `folder`.
  * @throws SkippedError if etcd, Go or etcd's Go client is not installed.
  */
-export async function buildEtcdLoad(folder: string): Promise<string> {
+export async function buildEtcdLoad(
+  folder: string,
+  source: URL = new URL('./etcd-load/main.go', import.meta.url),
+): Promise<string> {
   const found = await Promise.all([runs('etcd', '--version'), runs('go', 'version')])
   if (found.includes(false) || !existsSync(join(goPath, 'src/go.etcd.io/etcd/clientv3'))) {
     throw new SkippedError(
@@ -56,9 +59,8 @@ export async function buildEtcdLoad(folder: string): Promise<string> {
     )
   }
   const program = join(folder, 'etcd-load')
-  const source = fileURLToPath(new URL('./etcd-load/main.go', import.meta.url))
   const env = { ...process.env, GO111MODULE: 'off', GOPATH: goPath }
-  await promisify(execFile)('go', ['build', '-o', program, source], { env })
+  await promisify(execFile)('go', ['build', '-o', program, fileURLToPath(source)], { env })
   return program
 }
 
@@ -183,13 +185,13 @@ export class EtcdServers {
   /** Puts values to be read later. */
   async store(stored: number, valueBytes: number): Promise<void> {
     this.#stored = stored
-    await this.#load({ proposers: 64, stored, 'value-bytes': valueBytes })
+    await this.load({ proposers: 64, stored, 'value-bytes': valueBytes })
   }
 
   /** Warms up, measures. */
   async run(window: EtcdWindow): Promise<CallFigures> {
     const { proposers, putsPerCall, valueBytes, prefix, names = 0, warmUpMs, windowMs, reads } = window
-    const stdout = await this.#load({
+    const stdout = await this.load({
       proposers,
       puts: putsPerCall,
       'value-bytes': valueBytes,
@@ -213,7 +215,8 @@ export class EtcdServers {
     await Promise.all(this.#children.map(end))
   }
 
-  async #load(flags: Readonly<Record<string, string | number>>): Promise<string> {
+  /** Runs the load generator against the leader, and returns its output. */
+  async load(flags: Readonly<Record<string, string | number | boolean>>): Promise<string> {
     const all = { endpoint: await this.#leader(), ...flags }
     const words = Object.entries(all).map(([flag, value]) => `-${flag}=${value}`)
     return (await promisify(execFile)(this.#loadProgram, words)).stdout

@@ -20,9 +20,11 @@ export interface ReleasedSoftware {
   /** For a process that becomes a node of this release, instead of one of the present version. */
   readonly startWith: readonly string[]
   /** Its modules; what they export has the types of the present version as far as that keeps its promises. */
-  readonly client: Pick<typeof client, 'Cipherlog' | 'Keyring'>
-  readonly operator: Pick<typeof operator, 'createGenesis'>
-  readonly cluster: Pick<typeof cluster, 'createCluster'>
+  readonly client: typeof client
+  readonly operator: typeof operator
+  readonly cluster: typeof cluster
+  /** The script of its command `cipherlog`. */
+  readonly command: string
 }
 
 /** Unpacks the program of a release into a folder. */
@@ -61,6 +63,7 @@ export async function unpackSoftware({ directory }: Release, to: string): Promis
       ...['sh', '-c', 'program=$1; until [ "$1" = run ]; do shift; done; exec "$0" "$program" "$@"'],
       ...[process.execPath, join(root, bin['cipherlog-node']!)],
     ],
+    command: join(root, bin['cipherlog']!),
     client: await load('.'),
     operator: await load('./operator'),
     cluster: await load('./cluster', './cli/cluster'),

@@ -1,0 +1,13 @@
+/** With `node --import`, makes a command end its standard error with one line of JSON about the resources that it has used. */
+import { subscribe } from 'node:diagnostics_channel'
+import { writeSync } from 'node:fs'
+import { type Socket } from 'node:net'
+import { ownCpuSeconds } from '../cpu.ts'
+
+const sockets = new Set<Socket>()
+subscribe('net.client.socket', (message) => sockets.add((message as { socket: Socket }).socket))
+process.on('exit', () => {
+  const receivedBytes = [...sockets].reduce((sum, { bytesRead }) => sum + bytesRead, 0)
+  const peakBytes = process.resourceUsage().maxRSS * 1024
+  writeSync(2, `\n${JSON.stringify({ cpuMs: ownCpuSeconds() * 1000, receivedBytes, peakBytes })}\n`)
+})

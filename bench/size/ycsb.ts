@@ -1,0 +1,135 @@
+/** Reads and writes on more records than the caches hold: the checkout, a release and etcd, in paired rounds. */
+import { join } from 'node:path'
+import { inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { cpuSecondsOf, settled } from '../cpu.ts'
+import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
+import { measured, ratio, type Cell, type Measured } from '../report.ts'
+import { Deployment, loadSoftware } from './software.ts'
+import { fill, namespaceOf, prepareWindow, type Window, type WindowFigures, type Workload } from './ycsb-load.ts'
+
+const gets = { writes: 0, keys: 'zipfian', scans: false, callers: 16 } as const
+const puts = { ...gets, writes: 1, keys: 'uniform' } as const
+/** Those that overwrite come last, so that the others find the same log on every side. */
+const workloads: Readonly<Record<string, Workload>> = {
+  cached: { ...gets, title: 'cached gets', keys: 'cached' },
+  uniform: { ...gets, title: 'uniform gets', keys: 'uniform' },
+  C: { ...gets, title: 'C, Zipfian gets' },
+  E: { ...gets, title: 'E, short scans', writes: 0.05, scans: true },
+  B: { ...gets, title: 'B, 5 % writes', writes: 0.05 },
+  A: { ...gets, title: 'A, 50 % writes', writes: 0.5 },
+  'put-1': { ...puts, title: 'puts, 1 caller', callers: 1 },
+  'put-16': { ...puts, title: 'puts, 16 callers' },
+  'put-256': { ...puts, title: 'puts, 256 callers', callers: 256 },
+}
+
+interface Side {
+  readonly name: string
+  readonly pids: readonly number[]
+  /** Does what is not measured, and returns the rest. */
+  readonly prepare: (window: Window) => Promise<() => Promise<WindowFigures>>
+}
+
+type Figures = WindowFigures & { readonly serverUs: number }
+
+export const ycsb: Bench = {
+  name: 'ycsb',
+  about: 'workloads of YCSB on 100,000 records of 1 KB, against etcd and a release',
+  takes: ['entries', 'only', 'release'],
+  rows: Object.keys(workloads),
+  rounds: 3,
+  async run(context) {
+    const { choices, quick, rounds, say } = context
+    const [records, ms] = [choices.entries ?? (quick ? 1000 : 100_000), quick ? 300 : 8000]
+    const chosen = (choices.only ?? Object.keys(workloads)).map((name) => workloads[name]!)
+    const { plain, early, others } = await startSides(context, records, new Set(chosen.map(({ scans }) => scans)))
+    const pids = [plain, ...others].flatMap((side) => side.pids)
+    const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
+    for (const workload of chosen) {
+      // Only a get of a new value waits for a checkpoint.
+      const own = workload.writes % 1 > 0 && !workload.scans ? [plain, early] : [plain]
+      const results = new Map([...own, ...others].map((side) => [side, [] as Figures[]]))
+      for (let round = 0; round < rounds; round++) {
+        say(`${workload.title}: round ${round + 1} of ${rounds}`)
+        const turns = [...results].map(([side, figures]) => async () => {
+          figures.push(await measureWindow(side, { ...workload, records, ms }, pids))
+        })
+        await inTurns(round, turns)
+      }
+      const of = (side: Side, figure: keyof Figures = 'callsPerSecond'): Measured =>
+        measured(results.get(side)!.map((each) => each[figure]))
+      for (const side of own) {
+        const title = side === early ? `${workload.title}, early` : workload.title
+        rates.push([title, of(side), ...others.flatMap((other) => [of(other), ratio(of(side), of(other))])])
+      }
+      for (const side of results.keys())
+        costs.push([workload.title, side.name, of(side, 'p50Ms'), of(side, 'p99Ms'), of(side, 'serverUs')])
+    }
+    return [
+      {
+        title: `Calls per second on ${records.toLocaleString('en-US')} records`,
+        columns: ['workload', plain.name, ...others.flatMap(({ name }) => [name, `to ${name}`])],
+        rows: rates,
+        notes: [
+          "Each window has a new client, with 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
+        ],
+      },
+      {
+        title: 'Latency and processor time',
+        columns: ['workload', 'system', 'p50, ms', 'p99, ms', 'server CPU, µs per call'],
+        rows: costs,
+        notes: [],
+      },
+    ]
+  },
+}
+
+async function startSides(context: BenchContext, records: number, scanned: ReadonlySet<boolean>) {
+  const { folder, scope, quick, say } = context
+  const members = quick ? 1 : 3
+  const loadProgram = await buildEtcdLoad(folder, new URL('./etcd-ycsb/main.go', import.meta.url))
+  const deployments: Deployment[] = []
+  for (const software of await loadSoftware(context)) {
+    say(`filling ${software.name}`)
+    const deployment = await Deployment.create(software, join(folder, software.name), members, scope)
+    for (const scans of scanned) await fill(deployment, scans, records)
+    deployments.push(deployment)
+  }
+  say('filling etcd')
+  const servers = (
+    await EtcdServers.createEach(join(folder, 'etcd'), [], { members, tls: false, loadProgram, scope })
+  )[0]!
+  for (const scans of scanned) await servers.load({ fill: true, prefix: namespaceOf(scans), records })
+  const etcd: Side = {
+    name: 'etcd',
+    pids: servers.pids,
+    prepare: ({ title: _, ...flags }) =>
+      Promise.resolve(
+        async () => JSON.parse(await servers.load({ ...flags, prefix: namespaceOf(flags.scans) })) as WindowFigures,
+      ),
+  }
+  const sideOf = (deployment: Deployment, isEarly = false): Side => ({
+    name: `${deployment.software.name}${isEarly ? ', early' : ''}`,
+    pids: deployment.pids,
+    prepare: (window) => prepareWindow(deployment, window, isEarly ? { early: 'quorum' } : {}),
+  })
+  const [checkout, ...released] = deployments
+  return {
+    plain: sideOf(checkout!),
+    early: sideOf(checkout!, true),
+    others: [etcd, ...released.map((each) => sideOf(each))],
+  }
+}
+
+async function measureWindow(side: Side, window: Window, allPids: readonly number[], retries = 2): Promise<Figures> {
+  const run = await side.prepare(window)
+  await settled(allPids)
+  const before = await cpuSecondsOf(side.pids)
+  try {
+    const { calls, callsPerSecond, p50Ms, p99Ms } = await run()
+    return { calls, callsPerSecond, p50Ms, p99Ms, serverUs: (((await cpuSecondsOf(side.pids)) - before) * 1e6) / calls }
+  } catch (error) {
+    // etcd's client sometimes loses its connection during scans.
+    if (side.name !== 'etcd' || retries === 0 || !String(error).includes('unexpected EOF')) throw error
+    return measureWindow(side, window, allPids, retries - 1)
+  }
+}
