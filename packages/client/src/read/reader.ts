@@ -349,7 +349,8 @@ export class Reader {
   ): Promise<OpenedContent> {
     const { cluster, view } = this.#options
     if (head.envelope === undefined) throw keyMissing('anything to open a command without an envelope')
-    const { key: contentKey, subject } = await this.#openEnvelope(head, head.envelope)
+    const { key: contentKey, subject } =
+      this.envelopes.known(head.envelope) ?? (await this.#openEnvelope(head, head.envelope))
     const context = contextOf(cluster, client, head)
     const opened = openValue({ contentKey, context, sealed: ciphertext })
     const content =

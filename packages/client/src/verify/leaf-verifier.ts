@@ -8,9 +8,9 @@
  * Invariant: a request lists only leaves that were read for its namespace, and in ascending order, because the list
  * tells the replica about earlier reads (docs/reference/threat-model.md, "Metadata").
  */
-import { BoundedCache, CipherlogError, DecodeError, decode, equalBytes } from '@cipherlog/core'
+import { BoundedCache, CipherlogError, DecodeError, decode, encode, equalBytes } from '@cipherlog/core'
 import { knownLeavesMax, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
-import { signedCommandBundle, type LeafRecord } from '@cipherlog/format'
+import { leafRecord, signedCommandBundle, type LeafRecord } from '@cipherlog/format'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { BundleHeads } from './bundle-heads.ts'
 import { type Connection } from '../transport/connection.ts'
@@ -51,10 +51,12 @@ interface ListedLeaves {
 /** The cached leaves that were read for one namespace. */
 interface LeavesOfNamespace {
   readonly all: Set<number>
-  /** The most recently verified leaves with several commands, oldest first. */
+  /** The leaves with the most commands, oldest first. */
   readonly shared: Map<number, VerifiedLeaf>
   /** A copy of `shared` for requests, which must not change while they are in flight. */
   listed: ListedLeaves | undefined
+  /** Likewise a copy of the most recently used of `all`, for lists and histories. */
+  listedAll?: ListedLeaves | undefined
 }
 
 const noLeaves: ListedLeaves = { byNumber: new Map(), numbers: [] }
@@ -70,16 +72,21 @@ export class LeafVerifier {
   readonly #early = new BoundedCache<number, EarlyLeaf>(earlyLeavesMax)
   readonly #keptBytesMax: number
   readonly #sharedLeavesMax: number
+  readonly #awaited = new Map<
+    number,
+    { readonly connection: Connection; readonly published: ReturnType<typeof awaitPublished> }
+  >()
   readonly #ofNamespace = new Map<string, LeavesOfNamespace>()
   /** The last checkpoint that was opened. Under load it comes with many answers. */
   #last: { readonly note: string; readonly opened: Promise<VerifiedCheckpoint> } | undefined
 
-  constructor(view: LogView, keptBytesMax = keptBytesMaxDefault) {
+  constructor(
+    view: LogView,
+    keptBytesMax = keptBytesMaxDefault,
+    sharedLeavesMax = sharedLeavesMaxDefault * Math.max(1, keptBytesMax / keptBytesMaxDefault),
+  ) {
     this.#keptBytesMax = keptBytesMax
-    this.#sharedLeavesMax = Math.min(
-      knownLeavesMax,
-      sharedLeavesMaxDefault * Math.max(1, keptBytesMax / keptBytesMaxDefault),
-    )
+    this.#sharedLeavesMax = Math.min(knownLeavesMax, sharedLeavesMax)
     this.#view = view
   }
 
@@ -97,11 +104,11 @@ export class LeafVerifier {
     let shared = noLeaves
     const own = this.#ofNamespace.get(namespace)
     if (own !== undefined && leaves === undefined) {
-      for (const [leaf, kept] of this.#kept) if (own.all.has(leaf)) known.set(leaf, kept)
+      shared = own.listedAll ??= listOf([...this.#kept].filter(([leaf]) => own.all.has(leaf)).slice(-knownLeavesMax))
     } else if (own !== undefined && leaves !== undefined) {
       for (const leaf of leaves) {
         if (leaf === undefined) {
-          shared = own.listed ??= { byNumber: new Map(own.shared), numbers: ascending([...own.shared.keys()]) }
+          shared = own.listed ??= listOf(own.shared)
         } else if (!known.has(leaf) && own.all.has(leaf)) {
           const kept = this.#use(leaf)
           if (kept !== undefined) known.set(leaf, kept)
@@ -179,13 +186,11 @@ export class LeafVerifier {
 
   async #verify(connection: Connection, namespace: string, leaf: ProvenLeaf): Promise<VerifiedLeaf | undefined> {
     const { signed } = leaf
-    const { record, proof } = leaf.proof === undefined ? await awaitPublished(connection, leaf.leaf) : leaf
+    const { record, proof } = leaf.proof === undefined ? await this.#published(connection, leaf.leaf) : leaf
     const checkpoint = await this.#open(connection, proof!.checkpoint)
     verifyRecord(checkpoint, leaf.leaf, record, proof!.hashes)
     const log = this.#view.logAt(checkpoint.origin)!
-    // The record has the digest of its bundle, so the bundle of an equal record needs no second check.
-    const early = isSameLog(log, this.#view) ? this.#early.get(leaf.leaf) : undefined
-    const checked = early !== undefined && equalBytes(early.record, record) ? early.verified : undefined
+    const checked = isSameLog(log, this.#view) ? this.#verifiedBefore(leaf.leaf, record) : undefined
     const bundle = checked ?? (await this.#openBundle({ record, signed }, log))
     if (bundle === undefined) return undefined
     const { heads, client } = bundle
@@ -193,6 +198,23 @@ export class LeafVerifier {
     if (isSameLog(log, this.#view) && leaf.leaf <= 0xffff_ffff && heads.bytes <= this.#keptBytesMax)
       this.#note(namespace, leaf.leaf, this.#keep(leaf.leaf, verified))
     return verified
+  }
+
+  /** All reads of a new leaf share one request for its receipt. */
+  #published(connection: Connection, leaf: number): ReturnType<typeof awaitPublished> {
+    const awaited = this.#awaited.get(leaf)
+    if (awaited?.connection === connection) return awaited.published
+    const published = awaitPublished(connection, leaf).finally(() => this.#awaited.delete(leaf))
+    this.#awaited.set(leaf, { connection, published })
+    return published
+  }
+
+  /** The bundle of a proven record of this log, if it was verified before. The record has the digest of its bundle. */
+  #verifiedBefore(leaf: number, record: Uint8Array): VerifiedLeaf | undefined {
+    const early = this.#early.get(leaf)
+    if (early?.verified !== undefined && equalBytes(early.record, record)) return early.verified
+    const kept = this.#kept.get(leaf)
+    return kept !== undefined && equalBytes(encode(leafRecord, kept.record), record) ? kept : undefined
   }
 
   #use(leaf: number): VerifiedLeaf | undefined {
@@ -214,7 +236,7 @@ export class LeafVerifier {
       this.#kept.delete(oldest)
       this.#keptBytes -= heads.bytes
       for (const own of this.#ofNamespace.values()) {
-        own.all.delete(oldest)
+        if (own.all.delete(oldest)) own.listedAll = undefined
         if (own.shared.delete(oldest)) own.listed = undefined
       }
     }
@@ -229,12 +251,13 @@ export class LeafVerifier {
       listed: undefined,
     }
     this.#ofNamespace.set(namespace, own)
-    if (own.all.has(leaf)) return
+    if (!own.all.has(leaf)) own.listedAll = undefined
     own.all.add(leaf)
-    if (kept.record.verdicts!.length < sharedCommandsMin) return
+    if (own.shared.has(leaf) || kept.record.verdicts!.length < sharedCommandsMin) return
     own.shared.set(leaf, kept)
-    if (own.shared.size > this.#sharedLeavesMax) own.shared.delete(own.shared.keys().next().value!)
-    own.listed = undefined
+    // The small bundles of a busy log must not displace the large ones of an import, which cost most to send again.
+    if (own.shared.size > this.#sharedLeavesMax) own.shared.delete(smallestOf(own.shared))
+    if (own.shared.has(leaf)) own.listed = undefined
   }
 
   #open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
@@ -249,3 +272,17 @@ export class LeafVerifier {
 }
 
 const ascending = (numbers: number[]): number[] => numbers.sort((a, b) => a - b)
+
+function listOf(leaves: Iterable<readonly [number, VerifiedLeaf]>): ListedLeaves {
+  const byNumber = new Map(leaves)
+  return { byNumber, numbers: ascending([...byNumber.keys()]) }
+}
+
+/** The number of the first leaf with the fewest commands. */
+function smallestOf(leaves: ReadonlyMap<number, VerifiedLeaf>): number {
+  let [smallest, fewest] = [0, Infinity]
+  for (const [leaf, { record }] of leaves) {
+    if (record.verdicts!.length < fewest) [smallest, fewest] = [leaf, record.verdicts!.length]
+  }
+  return smallest
+}
