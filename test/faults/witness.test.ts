@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
+import { Cipherlog } from '@cipherlog/client'
 import { decode } from '@cipherlog/core'
 import { receipt as receiptCodec } from '@cipherlog/format'
 import { parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
@@ -87,6 +88,19 @@ test('the lines of docs/operating/witnesses.md lead to receipts that a witness h
     }
   }
   expect(await signersOf('order.receipt')).toContain('witness.example/w1')
+})
+
+test('an early read waits for the checkpoint once the trust policy requires a witness', async () => {
+  const log = await Cipherlog.open(join(folder, '.cipherlog'), {
+    passphrase: env.CIPHERLOG_PASSPHRASE,
+    early: 'quorum',
+  })
+  try {
+    const { leaf } = await log.kv('orders').put('new', 1)
+    expect((await log.kv('orders').get('new'))!.treeSize).toBeGreaterThan(leaf)
+  } finally {
+    await log.close()
+  }
 })
 
 /** Built once: `go run` would leave its program behind. */
