@@ -24,15 +24,33 @@ test('requests of GetValuesStream read and write as the generated code does', ()
     query: optional(
       fc.record({ namespace: text, keys: fc.array(bytes), linearizable: fc.boolean(), knownLeaves: fc.array(uint32) }),
     ),
+    list: optional(
+      fc.record({
+        namespace: text,
+        prefix: bytes,
+        after: bytes,
+        max: uint32,
+        linearizable: fc.boolean(),
+        knownLeaves: fc.array(uint32),
+      }),
+    ),
+    leaves: optional(fc.array(fc.maxSafeNat())),
     reader: optional(fc.record({ client: bytes, time: fc.maxSafeNat(), replica: optional(bytes), signature: bytes })),
     group: optional(text),
     traceparent: optional(text),
   })
   fc.assert(
     fc.property(uint64, requests, (tag, request) => {
-      const { query, reader, group, traceparent } = request
+      const { query, list, leaves, reader, group, traceparent } = request
       const signed = reader && { ...reader, time: BigInt(reader.time) }
-      const init = { tag, query: query && { ...query, reader: signed }, group, traceparent }
+      const init = {
+        tag,
+        query: query && { ...query, reader: signed },
+        list: list && { ...list, reader: signed },
+        confirmLeaves: leaves && { leaves: leaves.map(BigInt) },
+        group,
+        traceparent,
+      }
       const message = create(GetValuesStreamRequestSchema, init)
       const written = withoutEnvelope(writeValuesRequest(tag, request))
       expect(fromBinary(GetValuesStreamRequestSchema, written)).toEqual(message)
@@ -53,6 +71,10 @@ test('responses of GetValuesStream read and write as the generated code does', (
     fc
       .record({ found: optional(found), answered: uint32, appliedLeafCount: uint64 })
       .map((value) => ({ case: 'answer' as const, value })),
+    fc
+      .record({ found: optional(found), next: bytes, appliedLeafCount: uint64 })
+      .map((value) => ({ case: 'page' as const, value })),
+    bytes.map((confirmation) => ({ case: 'confirmedLeaves' as const, value: { confirmation } })),
     text.map((message) => ({ case: 'error' as const, value: toErrorDetail(new RefusedError('ERR_BUSY', message)) })),
   )
   fc.assert(

@@ -5,15 +5,19 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { emptyBytes, utf8 } from '@cipherlog/core'
-import { type SignedReader, type ValuesQuery } from './calls.ts'
+import { type ListQuery, type SignedReader, type ValuesQuery } from './calls.ts'
 import { eachField, envelopeOf, packed, type Fields } from './envelopes.ts'
 import {
+  ConfirmLeavesRequestSchema,
+  ConfirmLeavesResponseSchema,
   ErrorDetailSchema,
   SignedReaderSchema,
   type GetValuesRequest,
   type GetValuesResponse,
   type GetValuesStreamRequest,
   type GetValuesStreamResponse,
+  type ListValuesRequest,
+  type ListValuesResponse,
   type ProvenCommands,
   type ProvenCommands_Command,
   type ProvenCommands_Leaf,
@@ -23,10 +27,12 @@ export const valuesStreamPath = '/cipherlog.v1.CipherlogService/GetValuesStream'
 /** The requests that a replica works on for one stream. Further ones wait until one of these is answered. */
 export const valuesInFlightMax = 64
 
-/** A request on the stream, without its tag. */
+/** A request on the stream, without its tag. Without `query`, `list` and `leaves`, it only checks that the stream works. */
 export interface StreamedValuesQuery {
-  /** Undefined: the request only checks that the stream works. */
   readonly query?: ValuesQuery | undefined
+  readonly list?: ListQuery | undefined
+  /** The leaves to confirm. */
+  readonly leaves?: readonly number[] | undefined
   readonly reader?: SignedReader | undefined
   /** 32 hex digits. */
   readonly group?: string | undefined
@@ -34,7 +40,7 @@ export interface StreamedValuesQuery {
 }
 
 export function writeValuesRequest(tag: bigint, request: StreamedValuesQuery): Uint8Array {
-  const { query, reader, group, traceparent } = request
+  const { query, list, leaves, reader, group, traceparent } = request
   const signed = reader && [reader.client, reader.time, reader.replica, reader.signature]
   const fields = query && [
     utf8(query.namespace),
@@ -43,7 +49,16 @@ export function writeValuesRequest(tag: bigint, request: StreamedValuesQuery): U
     signed,
     packed(query.knownLeaves ?? []),
   ]
-  return envelopeOf([tag, fields, optionalText(group), optionalText(traceparent)])
+  const page = list && [
+    utf8(list.namespace),
+    list.prefix,
+    list.after,
+    list.max,
+    Number(list.linearizable),
+    signed,
+    packed(list.knownLeaves ?? []),
+  ]
+  return envelopeOf([tag, fields, optionalText(group), optionalText(traceparent), page, leaves && [packed(leaves)]])
 }
 
 const optionalText = (text: string | undefined): Uint8Array | undefined => (text === undefined ? undefined : utf8(text))
@@ -56,6 +71,9 @@ export function readValuesRequest(bytes: Uint8Array): GetValuesStreamRequest {
     else if (field === 2) request.query = readQuery(reader.bytes())
     else if (field === 3) request.group = reader.string(true)
     else if (field === 4) request.traceparent = reader.string(true)
+    else if (field === 5) request.list = readList(reader.bytes())
+    else if (field === 6)
+      request.confirmLeaves = fromBinary(ConfirmLeavesRequestSchema, reader.bytes(), { readUnknownFields: false })
     else return false
     return true
   })
@@ -70,30 +88,66 @@ function readQuery(bytes: Uint8Array): GetValuesRequest {
     else if (field === 2) query.keys.push(reader.bytes())
     else if (field === 3) query.linearizable = reader.bool()
     else if (field === 4) query.reader = fromBinary(SignedReaderSchema, reader.bytes(), { readUnknownFields: false })
-    else if (field !== 5) return false
-    else if (wireType !== WireType.LengthDelimited) query.knownLeaves.push(reader.uint32())
-    else {
-      const leaves = new BinaryReader(reader.bytes())
-      while (leaves.pos < leaves.len) query.knownLeaves.push(leaves.uint32())
-    }
+    else if (field === 5) readLeafNumbers(reader, wireType, query.knownLeaves)
+    else return false
     return true
   })
   return query
 }
 
+function readList(bytes: Uint8Array): ListValuesRequest {
+  const list: ListValuesRequest = {
+    $typeName: 'cipherlog.v1.ListValuesRequest',
+    namespace: '',
+    prefix: emptyBytes,
+    after: emptyBytes,
+    max: 0,
+    linearizable: false,
+    knownLeaves: [],
+  }
+  eachField(bytes, (reader, field, wireType) => {
+    if (field === 1) list.namespace = reader.string(true)
+    else if (field === 2) list.prefix = reader.bytes()
+    else if (field === 3) list.after = reader.bytes()
+    else if (field === 4) list.max = reader.uint32()
+    else if (field === 5) list.linearizable = reader.bool()
+    else if (field === 6) list.reader = fromBinary(SignedReaderSchema, reader.bytes(), { readUnknownFields: false })
+    else if (field === 7) readLeafNumbers(reader, wireType, list.knownLeaves)
+    else return false
+    return true
+  })
+  return list
+}
+
+/** A repeated number may come packed or alone. */
+function readLeafNumbers(reader: BinaryReader, wireType: WireType, into: number[]): void {
+  if (wireType !== WireType.LengthDelimited) return void into.push(reader.uint32())
+  const leaves = new BinaryReader(reader.bytes())
+  while (leaves.pos < leaves.len) into.push(leaves.uint32())
+}
+
 export function writeValuesResponse({ tag, outcome, followed }: GetValuesStreamResponse): Uint8Array {
   const answer = outcome.case === 'answer' ? answerFields(outcome.value) : undefined
   const error = outcome.case === 'error' ? toBinary(ErrorDetailSchema, outcome.value) : undefined
-  return envelopeOf([tag, answer, error, followed])
+  const page = outcome.case === 'page' ? pageFields(outcome.value) : undefined
+  const confirmed = outcome.case === 'confirmedLeaves' ? [outcome.value.confirmation] : undefined
+  return envelopeOf([tag, answer, error, followed, page, confirmed])
 }
 
 function answerFields({ found, answered, appliedLeafCount }: GetValuesResponse): Fields {
-  const commands = found && [
+  return [found && foundFields(found), answered, appliedLeafCount]
+}
+
+function pageFields({ found, next, appliedLeafCount }: ListValuesResponse): Fields {
+  return [found && foundFields(found), next, appliedLeafCount]
+}
+
+function foundFields(found: ProvenCommands): Fields {
+  return [
     { each: found.checkpoints.map(utf8) },
     { each: found.leaves.map(leafFields) },
     { each: found.commands.map(({ leaf, command, ciphertext, key }) => [leaf, command, ciphertext, key]) },
   ]
-  return [commands, answered, appliedLeafCount]
 }
 
 function leafFields({ generation, leaf, record, signed, checkpoint, proof }: ProvenCommands_Leaf): Fields {
@@ -109,6 +163,9 @@ export function readValuesResponse(bytes: Uint8Array): GetValuesStreamResponse {
     else if (field === 2) response.outcome = { case: 'answer', value: readAnswer(reader.bytes()) }
     else if (field === 3) response.outcome = { case: 'error', value: fromBinary(ErrorDetailSchema, reader.bytes()) }
     else if (field === 4) response.followed = BigInt(reader.uint64())
+    else if (field === 5) response.outcome = { case: 'page', value: readPage(reader.bytes()) }
+    else if (field === 6)
+      response.outcome = { case: 'confirmedLeaves', value: fromBinary(ConfirmLeavesResponseSchema, reader.bytes()) }
     else return false
     return true
   })
@@ -125,6 +182,22 @@ function readAnswer(bytes: Uint8Array): GetValuesResponse {
     return true
   })
   return answer
+}
+
+function readPage(bytes: Uint8Array): ListValuesResponse {
+  const page: ListValuesResponse = {
+    $typeName: 'cipherlog.v1.ListValuesResponse',
+    next: emptyBytes,
+    appliedLeafCount: 0n,
+  }
+  eachField(bytes, (reader, field) => {
+    if (field === 1) page.found = readFound(reader.bytes())
+    else if (field === 2) page.next = reader.bytes()
+    else if (field === 3) page.appliedLeafCount = BigInt(reader.uint64())
+    else return false
+    return true
+  })
+  return page
 }
 
 function readFound(bytes: Uint8Array): ProvenCommands {

@@ -36,6 +36,7 @@ class Replica {
       writeValuesResponse(create(GetValuesStreamResponseSchema, { tag, outcome: { case: 'answer', value } })),
     )
   }
+  listsOnStream = 0
   readonly opened: ServerHttp2Stream[] = []
   readonly sessions: ServerHttp2Session[] = []
   readonly server = createSecureServer({ cert, key })
@@ -44,7 +45,9 @@ class Replica {
       stream.on('error', () => undefined)
       if (headers[':path'] === valuesStreamPath) return this.#serve(stream)
       stream.resume().respond({ ':status': 200, 'content-type': 'application/proto' })
-      const answer = create(GetValuesResponseSchema, { answered: 1, appliedLeafCount: BigInt(byCall) })
+      // Without `answered`, the answer is also an empty page.
+      const answered = Number(headers[':path']!.endsWith('/GetValues'))
+      const answer = create(GetValuesResponseSchema, { answered, appliedLeafCount: BigInt(byCall) })
       stream.end(toBinary(GetValuesResponseSchema, answer))
     })
 
@@ -58,6 +61,7 @@ class Replica {
     stream.on('data', (piece: Uint8Array) => {
       for (const { bytes } of reader.read(piece)) {
         const request = readValuesRequest(bytes)
+        if (request.list !== undefined) this.listsOnStream++
         if (request.query !== undefined) this.answer(stream, request)
         else stream.write(writeValuesResponse(create(GetValuesStreamResponseSchema, { tag: request.tag })))
       }
@@ -91,6 +95,14 @@ test('the first read is a call, and later ones of all logs share one stream', as
   expect(await read(connection.inGroup!(new Uint8Array(16).fill(7)))).toBe(onStream)
   expect(answering.mock.calls[0]![1].group).toBe('07'.repeat(16))
   expect(replica.opened).toHaveLength(1)
+})
+
+test('a replica that takes a list on the stream for a probe gets a call, and still serves values on the stream', async () => {
+  await untilOnStream()
+  const list = { namespace: 'orders', prefix: new Uint8Array(0), after: new Uint8Array(0), max: 1, linearizable: true }
+  for (let i = 0; i < 3; i++) expect((await connection.list!(list)).appliedLeafCount).toBe(byCall)
+  expect(replica.listsOnStream).toBe(1)
+  expect(await read()).toBe(onStream)
 })
 
 test.each([404, 405])('a replica that answers %i gets calls, and a stream once it is upgraded', async (status) => {

@@ -1,8 +1,8 @@
 /**
- * Reads values on one long-lived stream, which serves all logs of a replica.
+ * Reads values, pages and confirmations of leaves on one long-lived stream, which serves all logs of a replica.
  *
  * Invariant: no read depends on the stream. It carries reads only after it has answered a probe, which older replicas
- * and some proxies never do. A read that it cannot take, or that it loses, is left to a `GetValues` call.
+ * and some proxies never do. A read that it cannot take, or that it loses, is left to a call.
  */
 import { Code, ConnectError } from '@connectrpc/connect'
 import {
@@ -12,7 +12,6 @@ import {
   valuesInFlightMax,
   valuesStreamPath,
   writeValuesRequest,
-  type GetValuesResponse,
   type GetValuesStreamResponse,
   type StreamedValuesQuery,
 } from '@cipherlog/api'
@@ -37,6 +36,7 @@ export class ValuesStream {
   readonly #options: ValuesStreamOptions
   #stream: Stream | undefined
   #isProbed = false
+  #servesOnlyValues = false
   /** Whether a read was sent since the last check for idleness. */
   #wasUsed = false
   #idleTimer: ReturnType<typeof setInterval> | undefined
@@ -51,14 +51,19 @@ export class ValuesStream {
   /**
    * Sends a read. If there is no stream, one is opened for later reads.
    * @param request - is called only if the stream takes the read, since it may sign.
+   * @param isNewer - whether earlier releases take this kind of request for a probe.
    * @returns undefined, or a promise of undefined, if the caller has to make a call instead.
    * @throws CipherlogError as the call does.
    */
-  ask(request: () => StreamedValuesQuery): Promise<GetValuesResponse | undefined> | undefined {
+  ask(
+    request: () => StreamedValuesQuery,
+    isNewer = false,
+  ): Promise<GetValuesStreamResponse['outcome'] | undefined> | undefined {
     const stream = this.#stream
     if (stream === undefined || stream.ended || stream.isConnectionClosing) return void this.#open()
     // A further read would wait at the replica behind reads that may be waiting for a quorum.
     if (!this.#isProbed || stream.inFlight >= valuesInFlightMax) return undefined
+    if (isNewer && this.#servesOnlyValues) return undefined
     this.#wasUsed = true
     return new Promise((resolve, reject) => {
       const encode = (tag: bigint) => writeValuesRequest(tag, request())
@@ -71,8 +76,9 @@ export class ValuesStream {
         }
         const { outcome, followed } = response
         if (followed !== undefined && followed <= Number.MAX_SAFE_INTEGER) this.#options.onSynced(Number(followed))
+        if (outcome.case === undefined) this.#servesOnlyValues = true
         if (outcome.case === 'error') reject(fromErrorDetail(outcome.value))
-        else resolve(outcome.value)
+        else resolve(outcome)
       })
     })
   }
@@ -91,6 +97,7 @@ export class ValuesStream {
     const stream = new TaggedStream(this.#session, { path, headers, decode, answerBytesMax, answerMsMax })
     this.#stream = stream
     this.#isProbed = false
+    this.#servesOnlyValues = false
     const probe = (tag: bigint) => writeValuesRequest(tag, {})
     stream.send(probe, (response) => {
       if (typeof response === 'string') {

@@ -72,11 +72,11 @@ export abstract class RpcConnection implements Connection {
   protected abstract withHeaders(headers: RequestHeaders): RpcConnection
   /** Resolves once {@link RpcConnection.peerKey} is known. */
   protected ready?(): Promise<void>
-  /** Resolves to undefined if the query must be made as a call. */
-  protected valuesOnStream?(
-    query: api.ValuesQuery,
-    sign: SignRead | undefined,
-  ): Promise<api.GetValuesResponse | undefined> | undefined
+  /** Unless this resolves to the expected kind of answer, the read must be made as a call. */
+  protected readOnStream?(
+    read: api.StreamedValuesQuery,
+    sign?: SignRead,
+  ): Promise<api.GetValuesStreamResponse['outcome'] | undefined> | undefined
 
   protected get closed(): AbortSignal {
     return this.#abort.signal
@@ -159,8 +159,9 @@ export abstract class RpcConnection implements Connection {
 
   async values(query: api.ValuesQuery, sign?: SignRead): Promise<api.FoundValues> {
     const { keys } = query
+    const streamed = await this.readOnStream?.({ query }, sign)
     const { found, answered, appliedLeafCount } =
-      (await this.valuesOnStream?.(query, sign)) ?? (await this.#getValues(query, sign))
+      streamed?.case === 'answer' ? streamed.value : await this.#getValues(query, sign)
     if (answered < 1 || answered > keys.length) throw malformed(`answers ${answered} of ${keys.length} keys`)
     const values = new Array<api.ProvenCommand | undefined>(answered).fill(undefined)
     for (const { key, found: value } of fromProvenCommands(found)) {
@@ -183,16 +184,22 @@ export abstract class RpcConnection implements Connection {
     )
   }
 
-  async list({ knownLeaves = [], ...query }: api.ListQuery, sign?: SignRead): Promise<api.ListedValues> {
-    const reader = await this.#signed(sign)
-    const { found, next, appliedLeafCount } = await this.call((options) =>
-      this.client.listValues({ ...query, knownLeaves: [...knownLeaves], ...reader }, options),
-    )
+  async list(list: api.ListQuery, sign?: SignRead): Promise<api.ListedValues> {
+    const streamed = await this.readOnStream?.({ list }, sign)
+    const { found, next, appliedLeafCount } =
+      streamed?.case === 'page' ? streamed.value : await this.#listValues(list, sign)
     return {
       values: fromProvenCommands(found).map(({ found: value }) => value),
       next: next.length === 0 ? undefined : copyOf(next),
       appliedLeafCount: safeNumber(appliedLeafCount),
     }
+  }
+
+  async #listValues({ knownLeaves = [], ...query }: api.ListQuery, sign: SignRead | undefined) {
+    const reader = await this.#signed(sign)
+    return this.call((options) =>
+      this.client.listValues({ ...query, knownLeaves: [...knownLeaves], ...reader }, options),
+    )
   }
 
   async confirm(query: api.ConfirmQuery, sign?: SignRead): Promise<Uint8Array> {
@@ -202,6 +209,8 @@ export abstract class RpcConnection implements Connection {
   }
 
   async confirmLeaves(leaves: readonly number[]): Promise<Uint8Array> {
+    const streamed = await this.readOnStream?.({ leaves })
+    if (streamed?.case === 'confirmedLeaves') return copyOf(streamed.value.confirmation)
     const { confirmation } = await this.call((options) =>
       this.client.confirmLeaves({ leaves: leaves.map(BigInt) }, options),
     )

@@ -7,7 +7,7 @@ import {
   type CommandPosition,
   type GetValuesResponse,
 } from '@cipherlog/api'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, emptyBytes } from '@cipherlog/core'
 import { commandsPerBundleMax, confirmationNonceBytes, keyBytesMax } from '@cipherlog/format'
 import { type NodeApi } from '../../node-api.ts'
 import { badRequest } from './api-errors.ts'
@@ -16,6 +16,8 @@ import { checkBytes, checkKnownLeaves, checkNamespace, generationOf, readerOf, s
 type Methods = (typeof CipherlogService)['method']
 type RequestOf<Name extends keyof Methods> = MessageShape<Methods[Name]['input']>
 type ResponseOf<Name extends keyof Methods> = MessageInitShape<Methods[Name]['output']>
+/** A complete response, as a stream needs it. */
+type MessageOf<Name extends keyof Methods> = MessageShape<Methods[Name]['output']>
 
 const receiptWaitMsMax = 30_000
 /** Key events in one answer. */
@@ -126,7 +128,7 @@ export async function listValues(
   { namespace, prefix, after, max, linearizable, reader, knownLeaves }: RequestOf<'listValues'>,
   node: NodeApi,
   bytesMax: number,
-): Promise<ResponseOf<'listValues'>> {
+): Promise<MessageOf<'listValues'>> {
   checkNamespace(namespace)
   checkBytes('prefix', prefix, 0, keyBytesMax)
   checkBytes('after', after, 0, keyBytesMax)
@@ -142,8 +144,9 @@ export async function listValues(
     bytesMax,
   })
   return {
+    $typeName: 'cipherlog.v1.ListValuesResponse',
     found: toProvenCommands(values),
-    next,
+    next: next ?? emptyBytes,
     appliedLeafCount: BigInt(appliedLeafCount),
   }
 }
@@ -169,12 +172,12 @@ export async function confirmValues(
 export async function confirmLeaves(
   { leaves }: RequestOf<'confirmLeaves'>,
   node: NodeApi,
-): Promise<ResponseOf<'confirmLeaves'>> {
+): Promise<MessageOf<'confirmLeaves'>> {
   if (leaves.length < 1 || leaves.length > valuesMax) throw badRequest('leaves', `must have 1 to ${valuesMax} leaves`)
   const numbers = leaves.map((leaf) => safeNumber('leaves', leaf))
   if (node.confirmLeaves === undefined)
     throw new CipherlogError('ERR_UNIMPLEMENTED', 'This node does not confirm leaves; call GetReceipt.')
-  return { confirmation: await node.confirmLeaves(numbers) }
+  return { $typeName: 'cipherlog.v1.ConfirmLeavesResponse', confirmation: await node.confirmLeaves(numbers) }
 }
 
 export async function getHistory(

@@ -100,6 +100,18 @@ describe.each([
     expect(read!.outcome).toEqual({ case: 'answer', value: await client.getValues(query) })
   })
 
+  it('answers and refuses as ListValues and ConfirmLeaves do', async () => {
+    const { address, client, node } = await start()
+    Object.assign(node, { confirmLeaves: (leaves: number[]) => Promise.resolve(Uint8Array.from(leaves)) })
+    const list = { namespace: 'orders', prefix: Uint8Array.of(1), after: new Uint8Array(0), max: 2, linearizable: true }
+    const { send, finish } = open(address.port, headers)
+    send({ list }, { leaves: [7, 9] }, { list: { ...list, namespace: '' } }, { leaves: [] })
+    const [page, confirmed, ...refused] = await finish()
+    expect(page!.outcome.value).toEqual(await client.listValues(list))
+    expect(confirmed!.outcome.value).toEqual(await client.confirmLeaves({ leaves: [7n, 9n] }))
+    expect(refused.map(kindOf)).toEqual(['ERR_REQUEST_INVALID', 'ERR_REQUEST_INVALID'])
+  })
+
   it('fails as GetValues does, and logs an internal error', async () => {
     const logger = { ...silentLogger, error: vi.fn() }
     const { address, client, node } = await start({ logger })

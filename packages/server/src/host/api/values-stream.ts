@@ -1,5 +1,6 @@
 /**
- * `GetValuesStream`: answers each request of a stream as `GetValues` does, with the same checks, errors and spans.
+ * `GetValuesStream`: answers each request of a stream as `GetValues`, `ListValues` or `ConfirmLeaves` does, with
+ * the same checks, errors and spans.
  *
  * Invariant: a request counts against the budget of reads until it is answered, and its answer counts against the
  * budget of answers until the connection has taken it.
@@ -7,7 +8,6 @@
 import {
   toErrorDetail,
   valuesInFlightMax,
-  type GetValuesResponse,
   type GetValuesStreamRequest,
   type GetValuesStreamResponse,
 } from '@cipherlog/api'
@@ -16,7 +16,7 @@ import { type Logger } from '@cipherlog/core'
 import { type NodeApi } from '../../node-api.ts'
 import { admitAnswer, type UnreadAnswer } from './answer-budget.ts'
 import { refusal } from './api-errors.ts'
-import { getValues, pageBytesOf } from './read-calls.ts'
+import { confirmLeaves, getValues, listValues, pageBytesOf } from './read-calls.ts'
 import { type RequestBudget } from './request-budget.ts'
 import { type TaggedCall } from './tagged-stream.ts'
 
@@ -24,8 +24,10 @@ import { type TaggedCall } from './tagged-stream.ts'
 export const valuesRequestBytesMax = 262_144
 /** The fixed charge for a read, in addition to its message. It limits reads on streams to the node's limit of calls. */
 const readBytes = 32_768
-/** The memory of a decoded key besides its bytes, that of a decoded number, and the most for a character. */
-const [keyBytes, numberBytes, characterBytes] = [100, 8, 2]
+/** The memory of a decoded key besides its bytes, that of a decoded number and bigint, and the most for a character. */
+const [keyBytes, numberBytes, bigintBytes, characterBytes] = [100, 8, 32, 2]
+
+type Answer = Exclude<GetValuesStreamResponse['outcome'], { case: 'error' | undefined }>
 
 export interface ValuesCallOptions {
   /** The node for the group that a request names; undefined: it names none. @throws if the group is not here. */
@@ -45,41 +47,62 @@ export function valuesCall(options: ValuesCallOptions): TaggedCall<GetValuesStre
     inFlightMax: valuesInFlightMax,
     bytesOf,
     async answer(request) {
-      const { tag, query, group, traceparent } = request
-      if (query === undefined) return { $typeName, tag, outcome: { case: undefined } }
+      const { tag, group, traceparent } = request
+      const method = methodOf(request)
+      if (method === undefined) return { $typeName, tag, outcome: { case: undefined } }
       let taken = 0
       try {
         const bytes = bytesOf(request)
         budget.take(bytes)
         taken = bytes
         const node = nodeFor(group === '' ? undefined : group)
-        const value = await traced({ name: 'cipherlog.GetValues', traceparent }, () =>
-          getValues(query, node, pageBytesOf(answerBytesMax)),
+        const outcome = await traced({ name: `cipherlog.${method}`, traceparent }, () =>
+          answerOf(request, node, pageBytesOf(answerBytesMax)),
         )
-        admitAnswer(bytesIn(value), answerBytesMax, unread)
-        const response: GetValuesStreamResponse = { $typeName, tag, outcome: { case: 'answer', value } }
+        admitAnswer(bytesIn(outcome), answerBytesMax, unread)
+        const response: GetValuesStreamResponse = { $typeName, tag, outcome }
         const { followed } = node
         if (followed !== undefined) response.followed = BigInt(followed)
         return response
       } catch (error) {
         // The error becomes an answer, so it is logged here.
-        refusal(logger, 'GetValues', error)
+        refusal(logger, method, error)
         return { $typeName, tag, outcome: { case: 'error', value: toErrorDetail(error) } }
       } finally {
         budget.give(taken)
       }
     },
     sent({ outcome }) {
-      if (outcome.case === 'answer') unread?.release(bytesIn(outcome.value))
+      if (outcome.case !== undefined && outcome.case !== 'error') unread?.release(bytesIn(outcome))
     },
   }
 }
 
-function bytesOf({ query, group, traceparent }: GetValuesStreamRequest): number {
-  if (query === undefined) return 0
-  const { namespace, keys, reader, knownLeaves } = query
-  let bytes = readBytes + keys.length * keyBytes + knownLeaves.length * numberBytes
-  bytes += (namespace.length + group.length + traceparent.length) * characterBytes
+function methodOf({ query, list, confirmLeaves }: GetValuesStreamRequest): string | undefined {
+  return (query && 'GetValues') ?? (list && 'ListValues') ?? (confirmLeaves && 'ConfirmLeaves')
+}
+
+async function answerOf(request: GetValuesStreamRequest, node: NodeApi, pageBytesMax: number): Promise<Answer> {
+  const { query, list } = request
+  if (query !== undefined) return { case: 'answer', value: await getValues(query, node, pageBytesMax) }
+  if (list !== undefined) return { case: 'page', value: await listValues(list, node, pageBytesMax) }
+  return { case: 'confirmedLeaves', value: await confirmLeaves(request.confirmLeaves!, node) }
+}
+
+function bytesOf(request: GetValuesStreamRequest): number {
+  if (methodOf(request) === undefined) return 0
+  const { query, list, confirmLeaves, group, traceparent } = request
+  let bytes = readBytes + (group.length + traceparent.length) * characterBytes
+  if (query !== undefined) bytes += bytesOfRead(query, query.keys)
+  if (list !== undefined) bytes += bytesOfRead(list, [list.prefix, list.after])
+  return bytes + (confirmLeaves?.leaves.length ?? 0) * bigintBytes
+}
+
+function bytesOfRead(
+  { namespace, reader, knownLeaves }: NonNullable<GetValuesStreamRequest['query' | 'list']>,
+  keys: readonly Uint8Array[],
+): number {
+  let bytes = keys.length * keyBytes + knownLeaves.length * numberBytes + namespace.length * characterBytes
   // A view keeps its whole buffer in memory: the message with any fields that the decoder skipped.
   let counted: ArrayBufferLike | undefined
   for (const { buffer } of reader === undefined ? keys : [...keys, reader.client, reader.signature, reader.replica]) {
@@ -89,7 +112,9 @@ function bytesOf({ query, group, traceparent }: GetValuesStreamRequest): number 
   return bytes
 }
 
-function bytesIn({ found }: GetValuesResponse): number {
+function bytesIn(outcome: Answer): number {
+  if (outcome.case === 'confirmedLeaves') return outcome.value.confirmation.length
+  const { found } = outcome.value
   let bytes = 0
   for (const { record, signed, proof } of found?.leaves ?? []) bytes += record.length + signed.length + proof.length
   for (const { ciphertext } of found?.commands ?? []) bytes += ciphertext.length
