@@ -1,5 +1,5 @@
 /** Reads of the replicated state. A log answers only while it serves data, and only for the keys in its range. */
-import { compareBytes, emptyBytes, equalBytes, utf8ToString } from '@cipherlog/core'
+import { batchesOf, compareBytes, emptyBytes, equalBytes, utf8ToString } from '@cipherlog/core'
 import { storedValue, type CellProof, type StoredEnvelope, type StoredKeyUse } from '@cipherlog/format'
 import { lockModes } from '@cipherlog/format/transaction-state'
 import { routingKeyOf } from '@cipherlog/registry'
@@ -40,16 +40,28 @@ export class LedgerReads {
    */
   async *values(
     namespace: string,
-    { prefix, after }: { readonly prefix: Uint8Array; readonly after: Uint8Array },
+    {
+      prefix,
+      after,
+      expected,
+    }: { readonly prefix: Uint8Array; readonly after: Uint8Array; readonly expected?: number },
     now = 0,
   ): AsyncGenerator<readonly [key: Uint8Array, value: Uint8Array]> {
     const { state, log } = this.#context
     const range = checkServes(log)
     const start = stateKeys.value(namespace, after)
     const keyAt = start.length - after.length
-    for await (const [key, value] of pairsInRange(state, stateKeys.value(namespace, prefix), start, range)) {
-      const isHere = !isGone(decodeStored(storedValue, value), Math.max(now, this.#logTime()), this.#context.envelopes)
-      if (isHere) yield [key.subarray(keyAt), value]
+    for await (const batch of batchesOf(
+      pairsInRange(state, stateKeys.value(namespace, prefix), start, range, expected),
+    )) {
+      for (const [key, value] of batch) {
+        const isHere = !isGone(
+          decodeStored(storedValue, value),
+          Math.max(now, this.#logTime()),
+          this.#context.envelopes,
+        )
+        if (isHere) yield [key.subarray(keyAt), value]
+      }
     }
   }
 

@@ -134,16 +134,22 @@ function routingKeyOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
  * @param prefix - the letter of the kind, and perhaps the first bytes of the routing key.
  * @param after - starts after this key.
  */
-export function pairsInRange(state: ReadableState, prefix: Uint8Array, after: Uint8Array, range: KeyRange): Pairs {
-  if (isWhole(range)) return state.iterate(prefix, after)
+export function pairsInRange(
+  state: ReadableState,
+  prefix: Uint8Array,
+  after: Uint8Array,
+  range: KeyRange,
+  expected?: number,
+): Pairs {
+  if (isWhole(range)) return state.iterate(prefix, after, expected)
   const { from, to } = range
   const letter = prefix.subarray(0, 1)
   const first = concatBytes(letter, from)
   const end = to && concatBytes(letter, to)
-  if (compareBytes(first, after) <= 0) return upTo(end, state.iterate(prefix, after))
+  if (compareBytes(first, after) <= 0) return upTo(end, state.iterate(prefix, after, expected))
   const startsHere = compareBytes(first.subarray(0, prefix.length), prefix) === 0
   const value = startsHere ? state.get(first) : undefined
-  const rest = upTo(end, state.iterate(prefix, first))
+  const rest = upTo(end, state.iterate(prefix, first, expected))
   return value === undefined ? rest : concatenated([[[first, value]], rest])
 }
 

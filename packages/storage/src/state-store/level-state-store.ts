@@ -138,11 +138,11 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       const value = level.getSync(key)
       return value === undefined ? undefined : plainBytes(value)
     },
-    iterate(prefix, after = new Uint8Array(0)) {
+    iterate(prefix, after = new Uint8Array(0), expected) {
       const start = after.length > 0 && compareBytes(after, prefix) >= 0 ? { gt: after } : { gte: prefix }
       // An iterator reads the state at the time when it was made. So it is made here and not at the first step.
       const iterator = level.iterator({ ...start, ...upperBound(prefix), highWaterMarkBytes: batchBytesMax })
-      return iterators.read(iterator)
+      return iterators.read(iterator, expected)
     },
     async purge(prefix) {
       if (!(await iterators.haveEnded())) return false

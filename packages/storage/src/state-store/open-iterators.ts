@@ -31,17 +31,17 @@ export class OpenIterators {
     this.#clock = clock
   }
 
-  /** The pairs of an iterator, which counts as open until they end. */
-  read(iterator: LevelIterator): Batched<Pair> {
+  /** The pairs of an iterator, which counts as open until they end. @param expected - the size of the first batch. */
+  read(iterator: LevelIterator, expected = batchPairsMin): Batched<Pair> {
     this.#open.add(iterator)
-    const batches = this.#batches(iterator)
+    const batches = this.#batches(iterator, Math.min(expected, batchPairsMax))
     this.#dropped.register(batches, iterator, iterator)
     return new Batched(batches)
   }
 
-  async *#batches(iterator: LevelIterator): AsyncGenerator<Pair[]> {
+  async *#batches(iterator: LevelIterator, firstSize: number): AsyncGenerator<Pair[]> {
     try {
-      for (let size = batchPairsMin; ; size = Math.min(4 * size, batchPairsMax)) {
+      for (let size = firstSize; ; size = Math.min(4 * size, batchPairsMax)) {
         const batch = await iterator.nextv(size)
         if (batch.length === 0) return
         yield batch.map(([key, value]) => [plainBytes(key), plainBytes(value)])

@@ -22,7 +22,7 @@ export type Change = readonly [key: string, value: Uint8Array | undefined]
 export interface StateBackend {
   get(key: Uint8Array): Uint8Array | undefined
   /** Pairs in order of key, as they are at the call, even if a batch is written meanwhile. */
-  iterate(prefix: Uint8Array, after?: Uint8Array): AsyncIterable<readonly [Uint8Array, Uint8Array]>
+  iterate(prefix: Uint8Array, after?: Uint8Array, expected?: number): AsyncIterable<readonly [Uint8Array, Uint8Array]>
   /** Writes a batch that has each key once. The write is atomic and durable. */
   write(changes: Iterable<Change>): Promise<void>
   /** A new, empty backend in a location of its own. */
@@ -112,7 +112,11 @@ export class OverlayStateStore implements StateStore {
     this.#overlay.set(keyOfBytes(key), value)
   }
 
-  iterate(prefix: Uint8Array, after: Uint8Array = new Uint8Array(0)): AsyncIterable<[Uint8Array, Uint8Array]> {
+  iterate(
+    prefix: Uint8Array,
+    after: Uint8Array = new Uint8Array(0),
+    expected?: number,
+  ): AsyncIterable<[Uint8Array, Uint8Array]> {
     this.#checkOpen()
     const text = keyOfBytes(prefix)
     const start = keyOfBytes(after)
@@ -120,7 +124,7 @@ export class OverlayStateStore implements StateStore {
     for (const layer of [...this.#frozen.map((batch) => batch.layer), this.#overlay]) {
       for (const [key, value] of layer) if (key.startsWith(text) && key > start) changed.set(key, value)
     }
-    return new Batched(merge(this.#backend.iterate(prefix, after), changed))
+    return new Batched(merge(this.#backend.iterate(prefix, after, expected), changed))
   }
 
   checkpoint(): PendingBatch {

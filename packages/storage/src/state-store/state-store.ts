@@ -57,8 +57,13 @@ export interface StateStore {
    * Pairs whose key starts with `prefix`, in order of key. Changes after the call are not included. A long scan
    * reads them with `batchesOf`.
    * @param after - begins after this key, which need not exist.
+   * @param expected - the number of pairs that the caller will probably take, so that one read can fetch them.
    */
-  iterate(prefix: Uint8Array, after?: Uint8Array): AsyncIterable<[key: Uint8Array, value: Uint8Array]>
+  iterate(
+    prefix: Uint8Array,
+    after?: Uint8Array,
+    expected?: number,
+  ): AsyncIterable<[key: Uint8Array, value: Uint8Array]>
   /** Freezes the changes since the last checkpoint. Each batch must be persisted, in order. */
   checkpoint(): PendingBatch
   /**

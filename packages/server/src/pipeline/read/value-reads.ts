@@ -113,7 +113,11 @@ export class ValueReads {
     if (linearizable && locks.mayWait) await locks.forRange({ namespace, prefix, after })
     const appliedLeafCount = ledger.treeSize
     const found: KeyPosition[] = []
-    for await (const [key, stored] of ledger.reads.values(namespace, { prefix, after }, steadyNow(clock))) {
+    for await (const [key, stored] of ledger.reads.values(
+      namespace,
+      { prefix, after, expected: max + 1 },
+      steadyNow(clock),
+    )) {
       found.push({ key, position: decode(storedValue, stored) })
       if (found.length > max) break
     }
