@@ -53,3 +53,12 @@ test('deleted entries make room for others', () => {
   for (const key of ['d', 'e']) cache.set(key, 9)
   expect(['a', 'b', 'c', 'd', 'e'].map((key) => cache.get(key))).toEqual([0, undefined, undefined, 9, 9])
 })
+
+test('BoundedCache removes as many entries as a heavy one needs, and only then counts as overflowed', () => {
+  const cache = new BoundedCache<string, number>(10)
+  for (const key of ['a', 'b', 'c', 'c']) cache.set(key, 1, 3)
+  expect(cache.hasOverflowed).toBe(false)
+  cache.set('d', 2, 7)
+  expect(['a', 'b', 'c', 'd'].map((key) => cache.get(key))).toEqual([undefined, undefined, 1, 2])
+  expect(cache.hasOverflowed).toBe(true)
+})

@@ -9,7 +9,7 @@
 import { BoundedCache, decode, equalBytes, Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { commandsPerBundleMax, leafRecord } from '@cipherlog/format'
-import { type TrailStore } from '@cipherlog/storage'
+import { StorageClosedError, type TrailStore } from '@cipherlog/storage'
 import { type TrailIndex } from '../trail-index/trail-index.ts'
 import { LeafLayout } from './leaf-layout.ts'
 import { numberOf, readLeaf } from './trail-leaves.ts'
@@ -30,8 +30,9 @@ const storedCommandsMin = 16
 /** The parts of a leaf are numbered: first its ciphertexts, and then these two. */
 const [signedPart, bodiesPart] = [commandsPerBundleMax, commandsPerBundleMax + 1]
 
-export interface ValueLeaf {
-  readonly trail: TrailStore
+export class ValueLeaf {
+  /** A trail can refer to its whole replica, which the cache must not keep in memory after its group has left. */
+  readonly #trail: WeakRef<TrailStore>
   readonly index: number
   readonly record: Uint8Array
   readonly layout: LeafLayout
@@ -39,6 +40,20 @@ export interface ValueLeaf {
   readonly firstPart: number
   /** While all bodies are cached: 1 for each command whose ciphertext in them has been checked. */
   checked: Uint8Array | undefined
+
+  constructor(trail: TrailStore, index: number, record: Uint8Array, layout: LeafLayout, firstPart: number) {
+    this.#trail = new WeakRef(trail)
+    this.index = index
+    this.record = record
+    this.layout = layout
+    this.firstPart = firstPart
+  }
+
+  get trail(): TrailStore {
+    const trail = this.#trail.deref()
+    if (trail === undefined) throw new StorageClosedError('trail')
+    return trail
+  }
 }
 
 export interface ValueCacheOptions {
@@ -97,7 +112,7 @@ export class ValueCache {
       this.#keep(firstPart + signedPart, read.signed)
       if (isStored) await this.#index?.writeLayout(record, layout.bytes)
     }
-    const leaf = { trail, index, record, layout, firstPart, checked: undefined }
+    const leaf = new ValueLeaf(trail, index, record, layout, firstPart)
     const hasSmallValues = layout.bodyBytes <= Math.min(partBytesMax, layout.commands * callBytes)
     if (hasSmallValues && !this.#parts.hasOverflowed) await this.#readBodies(leaf)
     return leaf
