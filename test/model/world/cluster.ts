@@ -14,6 +14,7 @@ import { riseMax, ruledNamespace } from '../model.ts'
 import { type Ending, type Host } from './hosts.ts'
 import { killAfter } from './killing.ts'
 import { isRunning, runningNodes, runNodesOn, startNode, stopNode } from './running-nodes.ts'
+import { bundleCacheBytesMax } from './small-caches.ts'
 import { prover } from './stand-in-circuits.ts'
 import { Wire } from './wire.ts'
 
@@ -76,7 +77,13 @@ export class Cluster {
 
   /** A program that has just started. */
   async open(directory = this.directory): Promise<Cipherlog> {
-    const log = await Cipherlog.open(directory, { passphrase, memory: inMemory(), prover, dial: this.wire.dial })
+    const log = await Cipherlog.open(directory, {
+      passphrase,
+      memory: inMemory(),
+      prover,
+      dial: this.wire.dial,
+      bundleCacheBytesMax: bundleCacheBytesMax(),
+    })
     this.#handles.add(log)
     return log
   }

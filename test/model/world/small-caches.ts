@@ -12,6 +12,9 @@ export function useSmallCaches(wanted: boolean): void {
   process.env[variable] = String(wanted)
 }
 
+/** The client's cache of bundles has an option of its own. */
+export const bundleCacheBytesMax = (): number | undefined => (areSmall ? 600 : undefined)
+
 const { set } = BoundedCache.prototype
 BoundedCache.prototype.set = function (key, value, weight = 1) {
   // Some caches outlive a run, so the limit is lowered only during the call.
