@@ -4,7 +4,7 @@
  * ```
  * identity.json   the replica that owns the directory; written once, before anything else
  * lock/           held by the process that has the directory open
- * wal/            shared by all groups
+ * wal/ index/     shared by all groups
  * state/ trail/ snapshots/
  * groups/<id>/    the same for each further group; `<id>.unfinished` until its first files are written. If this replica
  *                 has no part in the group, only some of it

@@ -190,8 +190,7 @@ export class Kv<T = Value> {
   }
 
   /**
-   * Yields the values and deletions of a name, newest first. A replica searches its log for them, which takes 10 to 30
-   * ms in a log of 100,000 commands.
+   * Yields the values and deletions of a name, newest first. A replica finds them through the index of its trail.
    */
   history(name: string, options: HistoryOptions = {}): AsyncGenerator<Version<T>> {
     checkOptions('history', options, optionKinds.history)
