@@ -135,7 +135,7 @@ function routingKeyOfPair(pairKey: Uint8Array, value: Uint8Array): Uint8Array {
  * @param after - starts after this key.
  */
 export function pairsInRange(
-  state: ReadableState,
+  state: Pick<ReadableState, 'get'> & { iterate(prefix: Uint8Array, after: Uint8Array, expected?: number): Pairs },
   prefix: Uint8Array,
   after: Uint8Array,
   range: KeyRange,

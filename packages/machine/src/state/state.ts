@@ -15,7 +15,6 @@ export interface State {
   iterate(
     prefix: Uint8Array,
     after?: Uint8Array,
-    expected?: number,
   ): Iterable<[Uint8Array, Uint8Array]> | AsyncIterable<[Uint8Array, Uint8Array]>
 }
 

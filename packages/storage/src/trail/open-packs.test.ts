@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { createMemoryDisk } from '../disk/memory-disk.ts'
 import { makeLeaves } from './leaves.fixture.ts'
 import { OpenPacks, openPacksMax } from './open-packs.ts'
@@ -19,7 +19,8 @@ test('a pack is opened once, and all trails together keep a bounded number open'
   for (const packs of trails) for (const slot of [0, 1]) await packs.read('pack', slot, 0, 1)
   expect(counts).toEqual({ opened: openPacksMax + 1, closed: 1 })
   for (const packs of trails) packs.suspend()
-  await vi.waitFor(() => expect(counts.closed).toBe(counts.opened))
+  await new Promise(setImmediate)
+  expect(counts.closed).toBe(counts.opened)
 })
 
 test('readRange() agrees with readBody() while a pack grows, is rewritten by erasures, and is archived', async () => {
