@@ -27,6 +27,7 @@ import { fhe } from './fhe.ts'
 import { groups } from './groups/groups.ts'
 import { load } from './load.ts'
 import { describeMachine } from './machine.ts'
+import { memory } from './memory/memory.ts'
 import { placement } from './groups/placement.ts'
 import { profile } from './profile.ts'
 import { proofs } from './proofs.ts'
@@ -67,6 +68,7 @@ const benches: readonly Bench[] = [
   failover,
   wal,
   audit,
+  memory,
   fhe,
   sums,
   rekey,

@@ -70,6 +70,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['proofs', 5],
     ['failover', 1, '--callers', '2'],
     ['audit', 1],
+    ['memory', 2],
     ['fhe', 1],
     ['sums', 1],
     ['rekey', 1],

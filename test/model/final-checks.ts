@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { type AuditReport } from '@cipherlog/audit'
 import { listNodes } from '@cipherlog/cli/cluster'
 import { toHex } from '@cipherlog/core'
 import { type Target } from './model.ts'
@@ -47,12 +48,18 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     const older = readdirSync(data)
       .filter((name) => /^trail-\d+$/.test(name))
       .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-    await cluster.command(
-      'audit',
-      'verify',
-      join(data, 'trail'),
-      ...older.flatMap((name) => ['--older', join(data, name)]),
-    )
+    const audit = ['audit', 'verify', join(data, 'trail'), ...older.flatMap((name) => ['--older', join(data, name)])]
+    const whole = await cluster.command<AuditReport>(...audit)
+    const continued = await cluster.command<AuditReport>(...audit, '--store', join(scene.folder, 'replay-store'))
+    const outcomeOf = ({ complete, rootHash, erased, transactions, findings }: AuditReport) => [
+      complete,
+      rootHash,
+      erased,
+      transactions,
+      findings.filter(({ code }) => code !== 'replayed before'),
+    ]
+    assert.deepEqual(outcomeOf(continued), outcomeOf(whole), 'an audit with the store of the backups')
+    assert.ok(continued.leavesReplayed < whole.leavesReplayed, 'an audit does not use the store of the backups')
   },
 
   async fsck(scene) {

@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { cp, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { memoryTables } from '@cipherlog/audit/store'
 import { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
 import {
@@ -29,7 +30,7 @@ beforeAll(async () => {
 })
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
-const check = (backup: string) => checkBackup(backup, {}, () => {})
+const check = async (backup: string) => (await checkBackup(backup, {}, () => {})).checked
 
 async function flipLastByte(file: string): Promise<void> {
   const bytes = await readFile(file)
@@ -171,7 +172,12 @@ describe('a backup of an earlier version', () => {
     const restoreWithout = async (group: string, sources: readonly string[]) => {
       const name = await mkdtemp(join(folder, 'lacking-'))
       await cp(whole, name, { recursive: true, filter: (path) => !path.endsWith(group) })
-      return rebuildCompleted(await openBackup(name), { name, sources, scratch: `${name}-scratch` })
+      return rebuildCompleted(await openBackup(name), {
+        name,
+        sources,
+        tables: memoryTables,
+        scratch: `${name}-scratch`,
+      })
     }
     const [ended, serving] = [groups[1]!, groups.at(-1)!]
     const lacks = (group: string) => ({ code: 'ERR_AUDIT_INVALID', message: expect.stringContaining(group) as string })

@@ -5,7 +5,7 @@
  * There are two passes. The first reads every file and finds changes in single files. The second does not rely on the
  * first: it computes every leaf record from the signed bytes, and must arrive at the signed root.
  */
-import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { type VerifyBeside } from '@cipherlog/crypto/signature'
 import { policyChain as policyChainCodec, type Seen, type TrustPolicy } from '@cipherlog/format'
@@ -27,6 +27,8 @@ import { PolicyChainCheck } from './policy-chain-check.ts'
 import { replay, type ReplayResult } from './replay.ts'
 import type { OlderGeneration, ReplayTools } from './replay-leaf.ts'
 import { Remarks, type AuditReport } from './report.ts'
+import { ReplayStore } from './store/replay-store.ts'
+import { memoryTables } from './store/tables.ts'
 import { TrailReader } from './trail-reader.ts'
 import { type TrailSource } from './trail-source.ts'
 import { watchLog, type AuditWatchers } from './watch.ts'
@@ -70,7 +72,12 @@ export interface AuditOptions extends AuditWatchers {
  *   `ERR_INVARIANT` if this software contradicts itself.
  */
 export async function auditTrail(source: TrailSource, options: AuditOptions): Promise<AuditReport> {
-  return (await audit(source, options)).report
+  return auditInto(new ReplayStore(memoryTables), source, options)
+}
+
+/** As {@link auditTrail}, with the tables of a store that no audit has used. */
+export async function auditInto(store: ReplayStore, source: TrailSource, options: AuditOptions): Promise<AuditReport> {
+  return (await audit(store, source, options)).report
 }
 
 /** A state computed from a trail, for a restore. */
@@ -108,7 +115,20 @@ export async function rebuildState(
     readonly only?: Uint8Array
   },
 ): Promise<RebuiltState> {
-  const { report, replayed, trusted, groups, wrapDigests } = await audit(source, options)
+  return rebuildInto(new ReplayStore(memoryTables), source, options)
+}
+
+/**
+ * As {@link rebuildState}. The states are tables of the store.
+ * @param options.checksOnly - the wraps are checked, and the states stay without them. No erasure would reach a kept store.
+ */
+export async function rebuildInto(
+  store: ReplayStore,
+  source: TrailSource,
+  options: Parameters<typeof rebuildState>[1] & { readonly checksOnly?: boolean | undefined },
+): Promise<RebuiltState> {
+  invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
+  const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options)
   const { only } = options
   const isComplete = only === undefined ? report.complete : groups?.get(toHex(only))?.report.complete === true
   if (!isComplete || replayed?.state === undefined || trusted === undefined) {
@@ -122,11 +142,18 @@ export async function rebuildState(
     const { treeSize, logTime } = result.ledger!
     return [{ group, end: { treeSize, rootHash: result.rootHash! }, logTime, state: result.state }]
   })
+  const digests = store.scratch.create()
+  for (const table of wrapDigests) {
+    for await (const [envelope, digest] of table.iterate(emptyBytes)) {
+      digests.put(envelope, digest)
+      await store.settle()
+    }
+  }
   // After the hand-over, the root log's state has only stale envelopes: groups may have erased or rewrapped them since.
   for (const each of ledger?.directory === undefined ? [state] : serving.map((group) => group.state)) {
-    await fillWraps(each, async (envelope) => {
+    await fillWraps(options.checksOnly === true ? { ...each, put: () => {} } : each, async (envelope) => {
       const wraps = await options.wrapsOf(envelope)
-      const digest = wrapDigests.get(toHex(envelope))
+      const digest = digests.get(envelope)
       if (wraps !== undefined && digest !== undefined && equalBytes(sha256(wraps), digest)) return wraps
       throw new CipherlogError(
         'ERR_BACKUP_WRAPS',
@@ -144,22 +171,22 @@ interface Audited {
   readonly replayed: ReplayResult | undefined
   readonly groups: AuditedGroups | undefined
   /** Digests of the wraps of all generations and groups. */
-  readonly wrapDigests: ReadonlyMap<string, Uint8Array>
+  readonly wrapDigests: readonly State[]
 }
 
-async function audit(source: TrailSource, options: AuditOptions): Promise<Audited> {
+async function audit(store: ReplayStore, source: TrailSource, options: AuditOptions): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures } = options
   const tools: ReplayTools = { verifier, signatures, machines }
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks)
-  const erased = new ErasedBodies()
+  const erased = new ErasedBodies(store.scratch)
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const trusted = await openTrustedTree(reader, trustPolicy, earlier)
-  const wrapDigests = new Map<string, Uint8Array>()
+  const wrapDigests: State[] = []
   let replayed: ReplayResult | undefined
   let groups: AuditedGroups | undefined
-  const transactions = new TransactionCheck()
+  const transactions = new TransactionCheck(store.scratch)
   if (trusted !== undefined) {
     for (const { start } of trusted.policy.groupStarts) {
       if (start.erasures !== undefined) erased.seeListed(start.generation, start.erasures)
@@ -168,16 +195,20 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
     erased.retention.seeTime(trusted.checkpoint.cosignedAtSeconds * 1000)
     const watch = watchLog(options, trusted.checkpoint.size)
     erased.isBeforeOlderTrails = olderGenerations.length > 0
-    const { sound, quarantines } = await checkFiles(reader, trusted, {
+    noteIfBehind(store, trusted, remarks)
+    const files = await checkFiles(reader, trusted, {
+      store,
+      name: nameOf(trusted),
       tally,
       chain: new PolicyChainCheck(trusted, remarks),
       transactions: transactions.ofRoot(),
       onLeaf: watch.files,
     })
     erased.isBeforeOlderTrails = false
-    if (sound && options.replay !== false) {
+    if (files.sound && options.replay !== false) {
       const trails = await openGroupTrails(options.groups ?? [], remarks)
       const older = await replayOlder(olderGenerations, trusted, remarks, {
+        store,
         tools,
         trustPolicy,
         wrapDigests,
@@ -189,13 +220,14 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
         const { cluster } = trusted.policy
         replayed = await replay(reader, trusted.checkpoint, tools, {
           cluster,
-          quarantines,
+          files,
           older,
           onLeaf: watch.replay,
         })
         groups = await auditGroups(replayed, trails, {
           remarks,
           tools,
+          store,
           erased,
           earlier: older?.groups,
           watchers: options,
@@ -204,7 +236,7 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
         noteWraps(wrapDigests, replayed, groups)
       }
     } else {
-      const message = sound
+      const message = files.sound
         ? 'Verdicts and sums were not recomputed, as requested, so they rest on the signatures of the cosigners.'
         : 'Files are damaged, so verdicts and sums were not recomputed. Repair the trail from another copy.'
       remarks.finding('not replayed', 'leaf 0', message)
@@ -224,16 +256,30 @@ async function audit(source: TrailSource, options: AuditOptions): Promise<Audite
   return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }
 }
 
-function noteWraps(digests: Map<string, Uint8Array>, log: ReplayResult, groups: AuditedGroups | undefined): void {
+/** The name of a root log in a store. Two restores can have the same origin, but never the same first leaf. */
+function nameOf({ policy, signedGenesis }: TrustedTree): string {
+  return toHex(sha256(policy.groupStarts.at(-1)?.signed ?? signedGenesis))
+}
+
+function noteIfBehind(store: ReplayStore, trusted: TrustedTree, remarks: Remarks): void {
+  const [known] = store.knownRoots(nameOf(trusted))
+  if (known === undefined || known.size <= trusted.checkpoint.size) return
+  store.isBehind = true
+  const message = `An earlier audit saw ${known.size} leaves, and this trail has only ${trusted.checkpoint.size}. The store was not used, and stays as it is.`
+  remarks.finding('older than the store', 'checkpoint', message)
+}
+
+function noteWraps(digests: State[], log: ReplayResult, groups: AuditedGroups | undefined): void {
   for (const result of [log, ...[...(groups?.values() ?? [])].map((group) => group.result)]) {
-    for (const [envelope, digest] of result?.wrapDigests ?? []) digests.set(envelope, digest)
+    if (result !== undefined) digests.push(result.wrapDigests)
   }
 }
 
 interface OlderOptions {
   readonly tools: ReplayTools
   readonly trustPolicy: TrustPolicy
-  readonly wrapDigests: Map<string, Uint8Array>
+  readonly store: ReplayStore
+  readonly wrapDigests: State[]
   readonly trails: GroupTrails
   readonly erased: ErasedBodies
   readonly watchers: AuditWatchers
@@ -262,13 +308,14 @@ async function replayOlder(
       return 'not at hand'
     }
     const own = new Remarks()
-    const transactions = new TransactionCheck()
+    const transactions = new TransactionCheck(options.store.scratch)
     const replayed = await replayOne(source, own, { generation, end: start.end, older, transactions }, options)
-    const { tools, trails, wrapDigests, erased, watchers } = options
+    const { store, tools, trails, wrapDigests, erased, watchers } = options
     const groups =
       replayed &&
       (await auditGroups(replayed, trails, {
         remarks: own,
+        store,
         tools,
         erased,
         watchers,
@@ -309,17 +356,19 @@ async function replayOne(
   const trusted = await openTrustedTree(reader, policy, [end])
   if (trusted === undefined) return undefined
   const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`)
-  const { sound, quarantines } = await checkFiles(reader, trusted, {
+  const files = await checkFiles(reader, trusted, {
+    store: options.store,
+    name: nameOf(trusted),
     tally: { leaves: {}, verdicts: {}, erased },
     chain: new PolicyChainCheck(trusted, remarks),
     transactions: transactions.ofRoot(end.treeSize),
     onLeaf: watch(trusted.checkpoint.size).files,
   })
-  if (!sound || remarks.problemCount > 0) return undefined
+  if (!files.sound || remarks.problemCount > 0) return undefined
   return replay(reader, trusted.checkpoint, tools, {
     cluster: trusted.policy.cluster,
     size: end.treeSize,
-    quarantines,
+    files,
     older,
     onLeaf: watch(end.treeSize).replay,
   })

@@ -24,6 +24,7 @@ import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
 import { checkOperation, claimOperation } from '@cipherlog/registry'
 import { type Remarks } from './report.ts'
 import { RetentionPeriods } from './retention-periods.ts'
+import { memoryTables, TableList, TableMap } from './store/tables.ts'
 
 interface Position {
   readonly generation: number
@@ -34,27 +35,30 @@ interface Position {
 interface MissingBody extends Position {
   readonly namespace: string
   readonly writtenAt: number
-  /** The log time of its expiry, or of the first replacement that has been read. Infinity if there is neither. */
-  endedAt: number
+  /** The log time of its expiry, or of the first replacement that has been read. {@link never} if there is neither. */
+  readonly endedAt: number
   readonly key: string | undefined
   readonly envelope: string | undefined
 }
 
+/** JSON has no Infinity. */
+const never = Number.MAX_VALUE
+
 export class ErasedBodies {
   /** True while a trail is read before those of older generations. Any of its commands may have replaced a missing value. */
   isBeforeOlderTrails = false
-  readonly #missing: MissingBody[] = []
+  readonly #missing: TableList<MissingBody>
+  /** The namespaces that have a missing body. */
+  readonly namespaces = new Set<string>()
   /** The newest erasure of each key and of each subject. */
-  readonly #erasures = new Map<string, Position>()
+  readonly #erasures: TableMap<Position>
   readonly retention = new RetentionPeriods()
-  /** By key: the missing values whose replacement has not been read yet. */
-  readonly #unreplaced = new Map<string, MissingBody[]>()
+  /** By key: the indexes of the missing values whose replacement has not been read yet. */
+  readonly #unreplaced: TableMap<number[]>
   /** The first write of each key in the trail that is read before older ones. */
-  readonly #firstWrites = new Map<string, Position & { readonly logTime: number }>()
-  /** Subjects by the ids of their envelopes. */
-  readonly #subjects = new Map<string, string>()
-  /** Where each envelope with a subject was first put on a log. */
-  readonly #envelopes = new Map<string, Position>()
+  readonly #firstWrites: TableMap<Position & { readonly logTime: number }>
+  /** By id: the subject of each envelope that has one, and where the envelope was first put on a log. */
+  readonly #envelopes: TableMap<Position & { readonly subject: string }>
   /** Subjects that the open batch erases. Trails are read one after the other, and each ends with a batch record. */
   readonly #erasedInBatch = new Set<string>()
   /** The erasures that restores have listed, whose values were not restored. */
@@ -62,6 +66,14 @@ export class ErasedBodies {
 
   /** Generation of the last bundle. */
   #generation = 0
+
+  constructor(tables = memoryTables) {
+    this.#missing = new TableList(tables.create())
+    this.#erasures = new TableMap(tables.create())
+    this.#unreplaced = new TableMap(tables.create())
+    this.#firstWrites = new TableMap(tables.create())
+    this.#envelopes = new TableMap(tables.create())
+  }
 
   /**
    * @param generation - the generation of the first log that began with these erasures. They apply to all logs before it.
@@ -99,24 +111,27 @@ export class ErasedBodies {
       const expiry = args && argumentsIn(args)?.expiry
       const missing = {
         ...{ generation, leaf, command, namespace, writtenAt: logTime },
-        endedAt: !isValue ? logTime : expiry === undefined ? Infinity : expiryTime(expiry, logTime),
+        endedAt: !isValue ? logTime : expiry === undefined ? never : expiryTime(expiry, logTime),
         key: key && keyName(namespace, key),
         envelope: envelope && toHex(envelope),
       }
-      this.#missing.push(missing)
-      if (isValue) this.#unreplaced.set(missing.key!, [...(this.#unreplaced.get(missing.key!) ?? []), missing])
+      const index = this.#missing.add(missing)
+      this.namespaces.add(namespace)
+      if (isValue) this.#unreplaced.set(missing.key!, [...(this.#unreplaced.get(missing.key!) ?? []), index])
     }
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
       if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
       // These replace no value, so they explain no missing body.
       if (op === checkOperation || op === claimOperation) continue
-      if (key !== undefined) this.#seeWrite(keyName(namespace, key), { generation, leaf, command, logTime })
+      if (key !== undefined && (this.isBeforeOlderTrails || this.namespaces.has(namespace))) {
+        this.#seeWrite(keyName(namespace, key), { generation, leaf, command, logTime })
+      }
       if (op === envelopeOperation && args !== undefined) {
         const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined
         if (subject === undefined) continue
         const id = toHex(labelledHash(labels.envelopeId, args))
-        this.#subjects.set(id, subjectName(keyset, subject))
-        const [before, position] = [this.#envelopes.get(id), { generation, leaf, command }]
+        const before = this.#envelopes.get(id)
+        const position = { generation, leaf, command, subject: subjectName(keyset, subject) }
         if (before === undefined || isBefore(position, before)) this.#envelopes.set(id, position)
       } else if (op === eraseOperation) {
         const subject = args && argumentsIn(args)?.subject
@@ -131,11 +146,15 @@ export class ErasedBodies {
   }
 
   #seeWrite(key: string, write: Position & { readonly logTime: number }): void {
-    if (this.isBeforeOlderTrails && !this.#firstWrites.has(key)) this.#firstWrites.set(key, write)
-    const values = this.#unreplaced.get(key)
-    if (values === undefined) return
-    for (const value of values) if (isBefore(value, write)) value.endedAt = Math.min(value.endedAt, write.logTime)
-    const later = values.filter((value) => !isBefore(value, write))
+    if (this.isBeforeOlderTrails && this.#firstWrites.get(key) === undefined) this.#firstWrites.set(key, write)
+    const indexes = this.#unreplaced.get(key)
+    if (indexes === undefined) return
+    const later: number[] = []
+    for (const index of indexes) {
+      const value = this.#missing.get(index)!
+      if (!isBefore(value, write)) later.push(index)
+      else this.#missing.set(index, { ...value, endedAt: Math.min(value.endedAt, write.logTime) })
+    }
     if (later.length === 0) this.#unreplaced.delete(key)
     else this.#unreplaced.set(key, later)
   }
@@ -149,8 +168,8 @@ export class ErasedBodies {
   finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false): number {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
-      const subject = missing.envelope === undefined ? undefined : this.#subjects.get(missing.envelope)
       const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
+      const subject = added?.subject
       const since = added !== undefined && isBefore(added, missing) ? added : missing
       const isErased =
         this.#isListed(missing, missing.key, undefined) ||

@@ -7,6 +7,7 @@ import { type SeeLeaf } from './groups/transaction-check.ts'
 import { checkLeaf, kindOf, type Tally } from './leaf-check.ts'
 import { type PolicyChainCheck } from './policy-chain-check.ts'
 import { type FoundQuarantine } from './replay-leaf.ts'
+import { type ReplayStore } from './store/replay-store.ts'
 import { readLeaves } from './trail-leaves.ts'
 import { type TrailReader } from './trail-reader.ts'
 import { TreeCheck } from './tree-check.ts'
@@ -14,23 +15,36 @@ import { type LogWatch } from './watch.ts'
 
 export interface FilesOptions {
   readonly tally: Tally
+  readonly store: ReplayStore
+  /** The name of the log in the store. */
+  readonly name: string
   /** For the trail of a root log. */
   readonly chain?: PolicyChainCheck
   readonly transactions: SeeLeaf
   readonly onLeaf?: LogWatch['files']
 }
 
+/** The result of the first pass over a log. */
+export interface CheckedFiles extends Pick<FilesOptions, 'store' | 'name'> {
+  readonly sound: boolean
+  readonly quarantines: readonly FoundQuarantine[]
+  readonly hasAllBodyPacks: boolean
+  /** The namespaces in which bodies are zeros. */
+  readonly zeroedNamespaces: ReadonlySet<string>
+}
+
 /** The first pass. Returns whether all files are consistent. The signed root is checked separately. */
 export async function checkFiles(
   reader: TrailReader,
   trusted: Pick<TrustedTree, 'checkpoint' | 'known'>,
-  { tally, chain, transactions, onLeaf = () => {} }: FilesOptions,
-): Promise<{ sound: boolean; quarantines: readonly FoundQuarantine[] }> {
+  { tally, store, name, chain, transactions, onLeaf = () => {} }: FilesOptions,
+): Promise<CheckedFiles> {
   const { remarks } = reader
   const { size, rootHash } = trusted.checkpoint
-  const tree = new TreeCheck(reader, size, rootHash, trusted.known)
+  const tree = new TreeCheck(reader, size, rootHash, [...trusted.known, ...store.knownRoots(name)])
   const quarantines: FoundQuarantine[] = []
   let sound = true
+  let hasAllBodyPacks = true
   /** Whether every leaf so far could be checked. */
   let whole = true
   for (let index = 0; index * tileWidthMax < size; index++) {
@@ -54,6 +68,8 @@ export async function checkFiles(
           remarks.problem('ERR_AUDIT_CHECKPOINT', 'checkpoint', `Its last leaf, ${leaf.index}, is not a batch record.`)
         }
         next = leaf.index + 1
+        hasAllBodyPacks &&= leaf.body !== undefined
+        await store.settle()
         await onLeaf(leaf, checked.sound)
       }
     }
@@ -63,7 +79,8 @@ export async function checkFiles(
   await tree.finish()
   chain?.finish(size)
   findBeyond(reader, size)
-  return { sound: sound && whole && size > 0 && !tree.damaged, quarantines }
+  sound &&= whole && size > 0 && !tree.damaged
+  return { store, name, sound, quarantines, hasAllBodyPacks, zeroedNamespaces: tally.erased.namespaces }
 }
 
 /** The leaf record of a sound leaf; undefined for a batch record. */

@@ -6,7 +6,7 @@
  * Once it meets a bundle without bodies, as in the public trail of a private cluster, it also takes verdicts and state
  * roots from the leaves, and so trusts the cosigners for them.
  */
-import { decode, emptyBytes, encode, equalBytes, toHex } from '@cipherlog/core'
+import { decode, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { type VerifyBeside } from '@cipherlog/crypto/signature'
 import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
@@ -27,7 +27,6 @@ import {
 import { followedEvents } from '@cipherlog/format/group-leaves'
 import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
 import {
-  createMemoryState,
   Ledger,
   type CellEvaluator,
   type ClosedBatch,
@@ -46,6 +45,8 @@ import { byTheRules, LeafProblem } from './leaf-problem.ts'
 import { checksOf, proofsRemembered, verifyAhead } from './proofs-ahead.ts'
 import { rootOfBatch } from './root-of-batch.ts'
 import { verifySignaturesAhead } from './signatures-ahead.ts'
+import { type LogTables } from './store/replay-store.ts'
+import { copyPairs, TableMap } from './store/tables.ts'
 import { type TrailLeaf } from './trail-leaves.ts'
 
 /** Adds vectors in this thread. */
@@ -62,7 +63,7 @@ const evaluator: CellEvaluator = {
 
 /** The state with which an older generation ends and the next one begins. */
 export interface OlderGeneration {
-  /** The state at the end of the older generation. The next generation changes it. */
+  /** The state at the end of the older generation. The next generation changes it, unless the store is kept. */
   readonly state: State
   /** The encoded policy chain up to that generation. */
   readonly policyChain: Uint8Array
@@ -94,14 +95,12 @@ export interface ReplayStart {
 
 /** The initial state of a group. */
 export interface BeginningGroup {
-  /** A copy of the final state of its predecessor. */
-  readonly state: State
-  /** The predecessor's record of this group. */
-  readonly successor: Successor
+  /** Copies the final state of the predecessor into an empty one. @returns the predecessor's record of this group. */
+  readonly inherit: (state: State) => Promise<Successor>
   /** For a merged group, the final state of the right predecessor. */
   readonly right?: State | undefined
   /** The root log, which holds the key events that the group syncs. */
-  readonly root: { readonly registry: Registry; readonly roots: ReadonlyMap<number, string> }
+  readonly root: { readonly registry: Registry; readonly roots: TableMap<string> }
 }
 
 /** Leaves whose signatures are verified together. */
@@ -129,15 +128,17 @@ export class Replay {
   proofsChecked = 0
 
   /** Roots in hex by tree size, once the log has a directory. Groups refer to them. */
-  readonly roots = new Map<number, string>()
+  readonly roots: TableMap<string>
   /** Leaves that are recorded as quarantined, although this trail does not hold their quarantine. */
   readonly quarantinedOnTrust: number[] = []
-  /** SHA-256 of the wraps of each envelope that was applied, by hex of its id. */
-  readonly wrapDigests = new Map<string, Uint8Array>()
+  /** SHA-256 of the wraps of each envelope that was applied, by its id. */
+  readonly wrapDigests: State
 
-  constructor(start: ReplayStart, { machines, verifier, signatures }: ReplayTools) {
+  constructor(start: ReplayStart, { machines, verifier, signatures }: ReplayTools, tables: LogTables) {
     this.#start = start
-    this.state = start.group?.state ?? start.older?.state ?? createMemoryState()
+    this.state = tables.state
+    this.roots = new TableMap(tables.roots)
+    this.wrapDigests = tables.wrapDigests
     this.#options = { evaluator, rootOfBatch, machines }
     this.#verifier = cachedVerifier(verifier, proofsRemembered)
     this.#signatures = signatures
@@ -150,6 +151,20 @@ export class Replay {
 
   get ledger(): Ledger | undefined {
     return this.#ledger
+  }
+
+  /** Continues after the batch record with which the tables end. @throws {@link LeafProblem} */
+  resume(rootHash: Uint8Array): Promise<Ledger> {
+    return byTheRules(async () => {
+      const ledger = await Ledger.open(this.state, this.#options)
+      invariant(ledger !== undefined, 'The tables of an earlier replay hold no ledger.')
+      for (const { signed, logIndex } of this.#start.quarantines) {
+        if (logIndex > ledger.appliedIndex) ledger.lookAhead(signed, logIndex)
+      }
+      this.#ledger = ledger
+      this.#rootHash = rootHash
+      return ledger
+    })
   }
 
   /** Verifies signatures and proofs of the following leaves together, because that costs less. */
@@ -219,9 +234,11 @@ export class Replay {
 
   async #begin({ signed }: TrailLeaf): Promise<Leaf[]> {
     const { cluster, older, group, quarantines } = this.#start
+    const successor = await group?.inherit(this.state)
+    if (older !== undefined && older.state !== this.state) await copyPairs(older.state, this.state)
     const { ledger, leaf, closed } = await byTheRules(() => {
-      if (group !== undefined)
-        return Ledger.startSuccessor(this.state, group.successor, this.#options, group.right && { state: group.right })
+      if (successor !== undefined)
+        return Ledger.startSuccessor(this.state, successor, this.#options, group?.right && { state: group.right })
       return older === undefined
         ? Ledger.create(this.state, signed, this.#options)
         : Ledger.startGeneration(this.state, signed, older.policyChain, this.#options)
@@ -272,7 +289,7 @@ export class Replay {
     const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
     heads.forEach(({ args, wraps }, command) => {
       if (args === undefined || wraps === undefined || decided[command] !== verdicts.applied) return
-      this.wrapDigests.set(toHex(labelledHash(labels.envelopeId, args)), wraps.sha256)
+      this.wrapDigests.put(labelledHash(labels.envelopeId, args), wraps.sha256)
     })
   }
 

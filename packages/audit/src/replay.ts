@@ -3,25 +3,30 @@
  *
  * It stops at the first leaf that the rules do not allow, because later leaves depend on it.
  */
-import { equalBytes } from '@cipherlog/core'
+import { equalBytes, fromHex, toHex } from '@cipherlog/core'
 import type { Ledger, State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { type TrustedTree } from './checkpoints.ts'
+import { type CheckedFiles } from './files-check.ts'
 import { LeafProblem } from './leaf-problem.ts'
 import { Replay, type ReplayStart, type ReplayTools } from './replay-leaf.ts'
+import { type TableMap } from './store/tables.ts'
 import { recordRow, readTile } from './tile-files.ts'
 import { readLeaves } from './trail-leaves.ts'
 import { type TrailReader } from './trail-reader.ts'
 import { wrongRoot } from './tree-check.ts'
 import { type LogWatch } from './watch.ts'
 
-export interface ReplayOptions extends ReplayStart {
+export interface ReplayOptions extends Omit<ReplayStart, 'quarantines'> {
+  readonly files: CheckedFiles
   /** Number of leaves; default: all under the checkpoint. */
   readonly size?: number | undefined
   readonly onLeaf: LogWatch['replay']
 }
 
 export interface ReplayResult {
+  /** The name of the log in the store. */
+  readonly name: string
   readonly leavesReplayed: number
   readonly proofsChecked: number
   /** All leaves were replayed, and their root is the signed one. */
@@ -35,19 +40,31 @@ export interface ReplayResult {
   /** Root of the tree at the last batch record that was replayed. */
   readonly rootHash: Uint8Array | undefined
   /** Roots in hex by tree size at each batch record, once the log has a directory. */
-  readonly roots: ReadonlyMap<number, string>
-  /** SHA-256 of each envelope's wraps, by hex of its id. */
-  readonly wrapDigests: ReadonlyMap<string, Uint8Array>
+  readonly roots: TableMap<string>
+  /** SHA-256 of each envelope's wraps, by its id. */
+  readonly wrapDigests: State
 }
 
 export async function replay(
   reader: TrailReader,
   checkpoint: TrustedTree['checkpoint'],
   tools: ReplayTools,
-  { size = checkpoint.size, onLeaf, ...start }: ReplayOptions,
+  { size = checkpoint.size, onLeaf, files, cluster, older, group }: ReplayOptions,
 ): Promise<ReplayResult> {
-  const ledger = new Replay(start, tools)
+  const { store, name, quarantines } = files
+  const start = { cluster, quarantines, older, group }
+  // One of the problems may be that the trail lacks the root of the earlier replay.
+  const resumed = reader.remarks.problemCount === 0 ? await resume(start, tools, files, size) : undefined
+  const ledger = resumed ?? begin(start, tools, files)
+  const first = resumed?.ledger!.treeSize ?? 0
+  if (first > 0) {
+    store.leavesSkipped += first
+    const message =
+      "Their files, digests and tree were checked again. Their clients' signatures, proofs, verdicts and sums were not, because the store holds the result of an earlier replay."
+    reader.remarks.finding('replayed before', `leaves 0 to ${first - 1}`, message)
+  }
   const result = (complete: boolean, isAtEnd = complete): ReplayResult => ({
+    name,
     leavesReplayed: ledger.leavesReplayed,
     proofsChecked: ledger.proofsChecked,
     complete: complete && ledger.quarantinedOnTrust.length === 0,
@@ -58,12 +75,13 @@ export async function replay(
     roots: ledger.roots,
     wrapDigests: ledger.wrapDigests,
   })
-  for (let index = 0; index * tileWidthMax < size; index++) {
+  for (let index = Math.floor(first / tileWidthMax); index * tileWidthMax < size; index++) {
     const width = Math.min(tileWidthMax, size - index * tileWidthMax)
     const records = await readTile(reader, recordRow, index, width)
-    let next = index * tileWidthMax
+    let next = Math.max(first, index * tileWidthMax)
     for await (const run of records === undefined ? [] : readLeaves(reader, index, records.items)) {
       for (const [i, leaf] of run.entries()) {
+        if (leaf.index < first) continue
         try {
           await ledger.lookAhead(run, i)
           await ledger.step(leaf)
@@ -72,6 +90,7 @@ export async function replay(
           reader.remarks.problem(error.code, `leaf ${leaf.index}`, error.message)
           return result(false)
         }
+        await store.settle()
         await onLeaf((next = leaf.index + 1))
       }
     }
@@ -91,9 +110,41 @@ export async function replay(
     reader.remarks.finding('quarantine not covered yet', `leaf ${leaf}`, message)
   }
   if (ledger.trustsVerdicts) return result(false, true)
+  if (ledger.quarantinedOnTrust.length === 0 && ledger.ledger?.openLeaves === 0) {
+    store.end(name, size, toHex(ledger.rootHash!))
+  }
   // The first pass has checked the signed roots of smaller sizes.
   if (size < checkpoint.size) return result(true)
   const complete = ledger.rootHash !== undefined && equalBytes(ledger.rootHash, checkpoint.rootHash)
   if (!complete) reader.remarks.problem('ERR_AUDIT_ROOT', 'checkpoint', wrongRoot)
   return result(complete)
+}
+
+function begin(start: ReplayStart, tools: ReplayTools, { store, name }: CheckedFiles): Replay {
+  const tables = store.begin(name)
+  const takesOver = start.older !== undefined && !store.isKept
+  return new Replay(start, tools, takesOver ? { ...tables, state: start.older.state } : tables)
+}
+
+/** Continues an earlier replay. Undefined if there is none, or if a replay from leaf 0 might have another result. */
+async function resume(
+  start: ReplayStart,
+  tools: ReplayTools,
+  { store, name, hasAllBodyPacks, zeroedNamespaces }: CheckedFiles,
+  size: number,
+): Promise<Replay | undefined> {
+  const earlier = hasAllBodyPacks ? store.earlier(name, size) : undefined
+  if (earlier === undefined) return undefined
+  const resumed = new Replay(start, tools, earlier.tables)
+  try {
+    const { registry } = await resumed.resume(fromHex(earlier.rootHash))
+    // An application's own machine may decide by its bodies, so only a replay can judge their absence.
+    return [...zeroedNamespaces].some((each) => registry.namespace(each)?.application !== undefined)
+      ? undefined
+      : resumed
+  } catch (error) {
+    // The replay from leaf 0 reports this problem at its leaf, such as a state machine that is missing.
+    if (error instanceof LeafProblem) return undefined
+    throw error
+  }
 }

@@ -23,6 +23,10 @@ export type FindingCode =
   | 'bodies not available'
   /** Verdicts were not computed again, because files are damaged or the caller did not ask for it. */
   | 'not replayed'
+  /** An earlier audit with the same store has replayed the first leaves. Only their files were checked again. */
+  | 'replayed before'
+  /** An earlier audit with the same store has seen more leaves than this trail has. */
+  | 'older than the store'
   /** A newer checkpoint still lacks signatures of the outside witnesses that the trust policy demands. */
   | 'not witnessed yet'
   /**

@@ -1,5 +1,4 @@
 /** The command line: lists the commands, and turns every outcome into an exit code. */
-import { readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
 import { addAgent } from './commands/data/agent.ts'
 import { addBridge } from './bridge/bridge.ts'
@@ -40,8 +39,7 @@ import { withFileErrors } from './files.ts'
 import { addCompletion } from './help/completion.ts'
 import { addExamples, helpLayout } from './help/format-help.ts'
 import { printError } from './terminal/output.ts'
-
-const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8')) as { version: string }
+import { version } from './version.ts'
 
 const dataCommands = [
   addValues,

@@ -30,6 +30,8 @@ export {
 export { fsck } from './fsck/fsck.ts'
 export { type FsckGroup, type FsckOptions, type FsckProblem, type FsckReport, type FsckStore } from './fsck/report.ts'
 export { createLevelStateStore, joinLevelStates, stateDatabase } from './state-store/level-state-store.ts'
+export { LevelTables } from './tables/level-tables.ts'
+export { withScratchTables } from './tables/scratch-tables.ts'
 export { createMemoryStateStore } from './state-store/memory-state-store.ts'
 export {
   stateKeyBytesMax,

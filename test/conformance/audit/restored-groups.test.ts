@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { auditTrail, rebuildState, trailFiles, type AuditOptions } from '@cipherlog/audit'
+import { memoryTables } from '@cipherlog/audit/store'
 import { encode, toHex } from '@cipherlog/core'
 import { group0, successorStart, type TrustPolicy } from '@cipherlog/format'
 import { restoredSuccessor, storedEnvelopes } from '@cipherlog/machine'
@@ -150,6 +151,7 @@ test('a group that begins anew has nothing of what was erased since, also if tha
     const erasedAfter = () => Promise.resolve([nameOf('a'), ...others, nameOf('c')])
     const anew = await rebuildGroup(entries[1]!, entries, {
       copy,
+      tables: memoryTables,
       trustPolicy: policy,
       peerId: idOf('r1'),
       isBackup: false,

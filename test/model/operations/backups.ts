@@ -1,6 +1,6 @@
 /** Backups and restores. A restore loses later writes, but brings back no erased value and no revoked right unannounced. */
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, truncateSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type KeptBackup, type Scene } from '../scene.ts'
 import { type Interruption } from '../world/cluster.ts'
@@ -12,8 +12,16 @@ import { checkRights, takeAwayAgain } from './rights.ts'
 /** What is left of the time after the backups: the old nodes, an exported list of erasures, or nothing. */
 type Survivor = 'nodes' | 'list' | 'nothing'
 
+/** The store of earlier replays that a backup finds. */
+type Store = 'kept' | 'damaged' | 'none'
+
 export const backups = {
-  backup: operation('alone', 5, { killedAfter }, backUp),
+  backup: operation(
+    'alone',
+    5,
+    { killedAfter, store: oneOf<Store>('kept', 'kept', 'kept', 'damaged', 'none') },
+    backUp,
+  ),
 
   restore: operation(
     'alone',
@@ -27,10 +35,24 @@ export const backups = {
   ),
 }
 
-export async function backUp(scene: Scene, step: Interruption = {}): Promise<void> {
+export async function backUp(scene: Scene, step: Interruption & { readonly store?: Store } = {}): Promise<void> {
   const { kept } = scene
   const folder = join(scene.folder, 'backups')
-  await scene.cluster.run(step, 'backup', folder, '--keep', '3')
+  const store = join(scene.folder, 'replay-store')
+  const database = join(store, 'kept')
+  if (step.store === 'damaged' && existsSync(database)) {
+    for (const name of readdirSync(database)) if (/\.(ldb|log)$/.test(name)) truncateSync(join(database, name), 100)
+  }
+  await scene.cluster.run(step, 'backup', folder, '--keep', '3', ...(step.store === 'none' ? [] : ['--store', store]))
+  const manifests = readdirSync(folder)
+    .filter((name) => name.endsWith('Z'))
+    .sort()
+    .slice(-3)
+    .map((name) => JSON.parse(readFileSync(join(folder, name, 'backup.json'), 'utf8')) as { checked: string })
+  assert.ok(
+    manifests.some(({ checked }) => checked === 'restore'),
+    'none of the newest backups was fully checked',
+  )
   kept.backups = kept.backups.filter(({ path }) => existsSync(path))
   const path = realpathSync(join(folder, 'latest'))
   kept.backups.push({ path, model: scene.model.backup(), history: { ...scene.history } })

@@ -8,7 +8,7 @@
 import { decode, emptyBytes, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
 import { group0, successorStart, type GroupEntry, type GroupStart, type Seen } from '@cipherlog/format'
 import {
-  createMemoryState,
+  restoredErasures,
   restoredSuccessor,
   takeRootRegistry,
   type Ledger,
@@ -23,6 +23,8 @@ import { type Tally } from '../leaf-check.ts'
 import { replay, type ReplayResult } from '../replay.ts'
 import type { BeginningGroup, ReplayTools } from '../replay-leaf.ts'
 import { Remarks, type AuditedGroup } from '../report.ts'
+import { type ReplayStore } from '../store/replay-store.ts'
+import { copyPairs } from '../store/tables.ts'
 import { TrailReader } from '../trail-reader.ts'
 import { type TrailSource } from '../trail-source.ts'
 import { watchLog, type AuditWatchers } from '../watch.ts'
@@ -31,6 +33,7 @@ import { type GroupEnd, type TransactionCheck } from './transaction-check.ts'
 interface GroupOptions {
   readonly remarks: Remarks
   readonly tools: ReplayTools
+  readonly store: ReplayStore
   readonly erased: ErasedBodies
   readonly watchers: AuditWatchers
   readonly transactions: TransactionCheck
@@ -82,9 +85,15 @@ export async function auditGroups(
     }
     const before = entries.filter(({ successors = [] }) => successors.some((id) => equalBytes(id, entry.group)))
     const ended = before.map(({ group: id }) => (equalBytes(id, group0) ? root : audited.get(toHex(id))?.result))
-    const start = await beginning(entry, ended, root, options.erased)
+    const start = beginning(entry, ended, root, options.erased)
     const end = ends.find((each) => equalBytes(each.group, entry.group))?.end
-    audited.set(group, await auditGroup(entry, trail, { start, end }, ledger, options))
+    // An earlier replay counts only if it began from the same states. The root log's data do not change after its hand-over.
+    const name = [
+      root.name,
+      group,
+      ...ended.map((log) => (log === root ? '' : toHex(log?.rootHash ?? emptyBytes))),
+    ].join('/')
+    audited.set(group, await auditGroup(entry, trail, { name, start, end }, ledger, options))
     options.remarks.include(trail.reader.remarks, `group ${group}, `)
   }
   return audited
@@ -118,12 +127,12 @@ export async function openGroupTrails(sources: readonly TrailSource[], remarks: 
 }
 
 /** The initial state of the group; undefined if a predecessor was not replayed to its end. */
-async function beginning(
+function beginning(
   { group }: GroupEntry,
   before: readonly (ReplayResult | undefined)[],
   { ledger, state: rootState, roots }: ReplayResult,
   erased: ErasedBodies,
-): Promise<BeginningGroup | undefined> {
+): BeginningGroup | undefined {
   const states = before.flatMap((log) => log?.state ?? [])
   if (states.length < before.length || ledger === undefined) return undefined
   const isNext = (each: Successor): boolean => equalBytes(each.group, group)
@@ -133,34 +142,35 @@ async function beginning(
     if (successor === undefined) continue
     // The right group of a merge does not name its successor.
     const right = states.find((state) => state !== log!.state)
-    return { state: await copyOf(log!.state!), successor, right, root }
+    return { inherit: (state) => copyPairs(log!.state!, state).then(() => successor), right, root }
   }
   // The successors of a group that a restore has ended are named by the root log or by the operators.
   const restored = ledger.successors.find(isNext) ?? restoredSuccessor(ledger.registry, group)
   if (restored === undefined || states[0] === undefined) return undefined
-  const state = await copyOf(states[0])
-  const successor = await takeRootRegistry(state, rootState!, restored)
-  if (successor.erasures !== undefined) {
+  const erasures = restoredErasures(rootState!, restored)
+  if (erasures !== undefined) {
     // All groups that a restore begins have higher generations than those before it.
-    const first = ledger.successors.find(isNext) === undefined ? successor : ledger.successors[0]!
-    erased.seeListed(decode(successorStart, first.start).generation, successor.erasures)
+    const first = ledger.successors.find(isNext) === undefined ? restored : ledger.successors[0]!
+    erased.seeListed(decode(successorStart, first.start).generation, erasures)
   }
-  return { state, successor, root }
-}
-
-async function copyOf(state: State): Promise<State> {
-  const copy = createMemoryState()
-  for await (const [key, value] of state.iterate(emptyBytes)) copy.put(key, value)
-  return copy
+  const inherit = async (state: State): Promise<Successor> => {
+    await copyPairs(states[0]!, state)
+    return takeRootRegistry(state, rootState!, restored)
+  }
+  return { inherit, root }
 }
 
 /** @param end - where a restore ended the group. The rest of the trail is ignored. */
 async function auditGroup(
   entry: GroupEntry,
   { reader, note }: GivenTrail,
-  { start, end }: { readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
+  {
+    name,
+    start,
+    end,
+  }: { readonly name: string; readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
   { registry }: Pick<Ledger, 'registry'>,
-  { tools, erased, watchers, transactions }: GroupOptions,
+  { tools, store, erased, watchers, transactions }: GroupOptions,
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader
   const recorded = end ?? entry.recorded
@@ -178,11 +188,13 @@ async function auditGroup(
       : [{ size: recorded.treeSize, rootHash: recorded.rootHash, source: 'The root log', where: 'the directory' }]
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`)
-  const { sound, quarantines } = await checkFiles(
+  const files = await checkFiles(
     reader,
     { checkpoint, known },
     {
       tally,
+      store,
+      name,
       // The trail of a restored group may go on after the point from which its successor began.
       transactions: transactions.ofGroup(
         toHex(entry.group),
@@ -191,6 +203,7 @@ async function auditGroup(
       onLeaf: watch.files,
     },
   )
+  const { sound } = files
   if (!sound) transactions.disregard(toHex(entry.group))
   if (!sound || start === undefined) {
     const why = sound ? 'the predecessor of this group was not replayed to its end' : 'files are damaged'
@@ -199,7 +212,7 @@ async function auditGroup(
   }
   const result = await replay(reader, checkpoint, tools, {
     cluster: registry.cluster,
-    quarantines,
+    files,
     group: start,
     size: end?.treeSize,
     onLeaf: watch.replay,

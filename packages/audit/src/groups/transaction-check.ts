@@ -10,6 +10,7 @@ import { commandBundle, leafKinds, signedCommandBundle, verdicts, type LeafRecor
 import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
 import { type Ledger } from '@cipherlog/machine'
 import { type AuditedTransactions, type Remarks } from '../report.ts'
+import { memoryTables, TableList, TableMap, type Tables } from '../store/tables.ts'
 import { type TrailLeaf } from '../trail-leaves.ts'
 
 /** Is given each sound leaf of a log, except batch records. */
@@ -33,9 +34,12 @@ interface SecondLeaf {
 /** The parts of transactions in one group's trail. Ids and digests are in hex. */
 interface GroupParts {
   /** The prepared bundles that have no second leaf so far, by digest. */
-  readonly prepared: Map<string, { readonly id: string; readonly deadline: number }>
+  readonly prepared: TableMap<{ readonly id: string; readonly deadline: number }>
+  /** The number of those bundles, by the id of their transaction. */
+  readonly preparedCounts: TableMap<number>
   /** The newest second leaf of each transaction, by id. */
-  readonly ended: Map<string, SecondLeaf>
+  readonly ended: TableMap<SecondLeaf>
+  readonly endedIds: TableList<string>
   logTime: number
 }
 
@@ -52,9 +56,17 @@ type PartOutcome =
   | { readonly is: 'missing' | 'doubled'; readonly because: string }
 
 export class TransactionCheck {
-  readonly #commits = new Map<string, Commit>()
+  readonly #tables: Tables
+  readonly #commits: TableMap<Commit>
+  readonly #commitIds: TableList<string>
   readonly #groups = new Map<string, GroupParts>()
   #rootTime = 0
+
+  constructor(tables = memoryTables) {
+    this.#tables = tables
+    this.#commits = new TableMap(tables.create())
+    this.#commitIds = new TableList(tables.create())
+  }
 
   /** @param size - the number of leaves that count. A restore has dropped the others. */
   ofRoot(size = Infinity): SeeLeaf {
@@ -66,14 +78,29 @@ export class TransactionCheck {
       for (const [i, { descriptor }] of transactions.entries()) {
         if (record.verdicts?.[i] !== verdicts.applied) continue
         const commit = { leaf: index, deadline: descriptor.deadline, groups: descriptor.groups.map(toHex) }
-        this.#commits.set(toHex(transactionId(cluster, client, descriptor)), commit)
+        const id = toHex(transactionId(cluster, client, descriptor))
+        if (this.#commits.get(id) === undefined) this.#commitIds.add(id)
+        this.#commits.set(id, commit)
       }
     }
   }
 
   /** @param size - as in {@link ofRoot}. */
   ofGroup(group: string, size = Infinity): SeeLeaf {
-    const parts: GroupParts = { prepared: new Map(), ended: new Map(), logTime: 0 }
+    const parts: GroupParts = {
+      prepared: new TableMap(this.#tables.create()),
+      preparedCounts: new TableMap(this.#tables.create()),
+      ended: new TableMap(this.#tables.create()),
+      endedIds: new TableList(this.#tables.create()),
+      logTime: 0,
+    }
+    let preparedCount = 0
+    const countPrepared = (id: string, change: number): void => {
+      preparedCount += change
+      const count = (parts.preparedCounts.get(id) ?? 0) + change
+      if (count === 0) parts.preparedCounts.delete(id)
+      else parts.preparedCounts.set(id, count)
+    }
     this.#groups.set(group, parts)
     return ({ index, signed }, { kind, digest, logTime, verdicts: [verdict] = [] }) => {
       if (index >= size) return
@@ -83,14 +110,17 @@ export class TransactionCheck {
         const { cluster, client, transaction } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
         if (transaction === undefined) return
         const id = toHex(transactionId(cluster, client, transaction))
+        if (parts.prepared.get(toHex(digest)) === undefined) countPrepared(id, 1)
         parts.prepared.set(toHex(digest), { id, deadline: transaction.deadline })
         return
       }
-      const first = parts.prepared.size === 0 ? undefined : parts.prepared.get(toHex(digest))
+      const first = preparedCount === 0 ? undefined : parts.prepared.get(toHex(digest))
       if (first === undefined) return
       parts.prepared.delete(toHex(digest))
       const { id, deadline } = first
+      countPrepared(id, -1)
       const earlier = parts.ended.get(id)?.leaf
+      if (earlier === undefined) parts.endedIds.add(id)
       parts.ended.set(id, { leaf: index, deadline, isApplied: verdict === verdicts.applied, earlier })
     }
   }
@@ -106,10 +136,11 @@ export class TransactionCheck {
    */
   finish(ends: ReadonlyMap<string, GroupEnd>, remarks: Remarks): AuditedTransactions | undefined {
     this.#findUncommitted(remarks)
-    if (this.#commits.size === 0) return undefined
+    if (this.#commitIds.length === 0) return undefined
     const judges = new Map([...ends].map(([group, end]) => [group, judgeOf(this.#groups.get(group), end)]))
-    const counts = { committed: this.#commits.size, whole: 0, unchecked: 0 }
-    for (const [id, commit] of this.#commits) {
+    const counts = { committed: this.#commitIds.length, whole: 0, unchecked: 0 }
+    for (const id of this.#commitIds) {
+      const commit = this.#commits.get(id)!
       const outcomes = commit.groups.map((group) => {
         const outcome = judges.get(group)?.(id, commit) ?? { is: 'missing', because: 'the cluster has no such group' }
         report(
@@ -131,9 +162,10 @@ export class TransactionCheck {
   }
 
   #findUncommitted(remarks: Remarks): void {
-    for (const [group, { ended }] of this.#groups) {
-      for (const [id, { leaf, deadline }] of ended) {
-        if (this.#commits.has(id)) continue
+    for (const [group, { ended, endedIds }] of this.#groups) {
+      for (const id of endedIds) {
+        if (this.#commits.get(id) !== undefined) continue
+        const { leaf, deadline } = ended.get(id)!
         if (this.#rootTime <= deadline) {
           const message = "The group has applied transactions whose commits the root log's trail does not reach yet."
           remarks.finding('transactions not checked', `group ${group}`, message)
@@ -152,7 +184,6 @@ function judgeOf(
   { hasEnded, ledger }: GroupEnd,
 ): (id: string, commit: Commit) => PartOutcome {
   if (parts === undefined) return () => ({ is: 'unchecked' })
-  const prepared = new Set([...parts.prepared.values()].map(({ id }) => id))
   const locked = new Set(ledger?.locks.all.map(({ id }) => toHex(id)))
   // A group hands over only without locks, so one that ended in another way was restored.
   const mayBeRestored = hasEnded && ledger?.hasEnded !== true
@@ -166,7 +197,7 @@ function judgeOf(
     }
     if (second?.isApplied === true) return { is: 'applied' }
     if (second !== undefined) return { is: 'missing', because: `operators quarantined leaf ${second.leaf}` }
-    if (prepared.has(id)) {
+    if (parts.preparedCounts.get(id) !== undefined) {
       if (mayBeRestored) return { is: 'missing', because: 'the group was restored before it applied the part' }
       return { is: ledger === undefined || locked.has(id) ? 'unchecked' : 'dropped' }
     }

@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { openBackup, readNamedFile, type BackupContents } from '@cipherlog/server'
+import { withReplayStore, type StoreOptions } from '../replay/kept-store.ts'
 import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
 import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
 import { encryptBackup } from './encrypted-backup.ts'
@@ -26,11 +27,14 @@ const retries = ['last attempt', 'nothing', 'last attempt'] as const
 /**
  * `restore`: a restore can use the backup. `files`: its files are intact, and it lacks the module of an application's state machine,
  * without which the verdicts cannot be computed. `nothing`: it lacks groups.
+ * `incremental`: as `restore`, but an earlier run has replayed some of its leaves.
  */
-export type Checked = 'restore' | 'files' | 'nothing'
+export type Checked = 'restore' | 'incremental' | 'files' | 'nothing'
 
 export interface Completed {
   readonly checked: Checked
+  /** For `incremental`: the number of leaves, in all logs, that were not replayed again. */
+  readonly leavesReplayedBefore?: number
   /** The circuits and state machines whose files no source has. */
   readonly filesLacking: readonly string[]
 }
@@ -48,6 +52,7 @@ export interface CheckedOptions {
   readonly cluster: Uint8Array
   /** Where the files are that the log names. */
   readonly files?: readonly FileSource[]
+  readonly store?: StoreOptions | undefined
   /** Writes a backup that is not encrypted. */
   readonly fetch: (to: string, earlier: readonly string[]) => Promise<FetchedBackup>
   readonly onProgress: (progress: AuditProgress) => void
@@ -58,13 +63,13 @@ export interface CheckedOptions {
  * @throws as `fetch` and {@link checkBackup}.
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
-  const { to, earlier, recipients, fetch, cluster, files, onProgress } = options
+  const { to, earlier, recipients, fetch, cluster, files, store, onProgress } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, cluster, files, onProgress })
+    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, cluster, files, store, onProgress })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -83,14 +88,14 @@ async function scratchFor(target: string): Promise<string> {
 }
 
 async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipients'>) {
-  const { to, earlier, fetch, cluster, files = [], onProgress } = options
+  const { to, earlier, fetch, cluster, files = [], store, onProgress } = options
   const last = `${to}.last`
   try {
     for (let attempt = 0, reused = earlier; ; attempt++) {
       try {
         const made = await fetch(to, reused)
         const sources = [...reused.map(folderSource), ...files]
-        return { ...made, ...(await completeBackup(to, made, { cluster, files: sources, onProgress })) }
+        return { ...made, ...(await completeBackup(to, made, { cluster, files: sources, store, onProgress })) }
       } catch (error) {
         const next = retries[attempt]
         if (next === undefined || !isTransient(error)) throw error
@@ -115,22 +120,22 @@ function isTransient(error: unknown): boolean {
 export async function completeBackup(
   folder: string,
   contents: Pick<BackupContents, 'groups'>,
-  { cluster, files = [], onProgress }: Pick<CheckedOptions, 'cluster' | 'files' | 'onProgress'>,
+  { cluster, files = [], store, onProgress }: Pick<CheckedOptions, 'store' | 'cluster' | 'files' | 'onProgress'>,
 ): Promise<Completed> {
   const ofHost: FileSource = (path) => readNamedFile({ machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }, path)
   const filesLacking = await addNamedFiles(await openBackup(folder), cluster, [...files, ofHost])
-  const checked = await checkBackup(folder, contents, onProgress, cluster)
+  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store)
   const manifest = await readManifest(folder)
   if (manifest !== undefined) {
     const writer = new BackupFolder(folder, [])
     await writer.writePlain(manifestName, `${JSON.stringify({ ...manifest, checked }, undefined, 2)}\n`)
     await writer.end()
   }
-  return { checked, filesLacking }
+  return { checked, ...counts, filesLacking }
 }
 
 /**
- * Runs the first step of a restore: audits all trails from their first leaves, and computes the state with its wrapped
+ * Runs the first step of a restore: audits all trails, and computes the state with its wrapped
  * keys.
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_BACKUP_WRAPS`
  */
@@ -139,17 +144,20 @@ export async function checkBackup(
   { groups }: Pick<BackupContents, 'groups'>,
   onProgress: (progress: AuditProgress) => void,
   cluster?: Uint8Array,
-): Promise<Checked> {
-  if (groups !== undefined && groups.missing.length > 0) return 'nothing'
+  kept?: StoreOptions,
+): Promise<Omit<Completed, 'filesLacking'>> {
+  if (groups !== undefined && groups.missing.length > 0) return { checked: 'nothing' }
   try {
-    await rebuildBackup(await openBackup(folder), {
-      name: folder,
-      onProgress,
-      trustPolicy: cluster && policyOf(cluster),
+    const options = { name: folder, onProgress, trustPolicy: cluster && policyOf(cluster), checksOnly: true }
+    let leavesReplayedBefore = 0
+    await withReplayStore(kept, async (store) => {
+      const { report } = await rebuildBackup(store, await openBackup(folder), options)
+      leavesReplayedBefore = store.leavesSkipped
+      return report
     })
-    return 'restore'
+    return leavesReplayedBefore === 0 ? { checked: 'restore' } : { checked: 'incremental', leavesReplayedBefore }
   } catch (error) {
-    if (error instanceof UnusableBackupError && error.needsMachine) return 'files'
+    if (error instanceof UnusableBackupError && error.needsMachine) return { checked: 'files' }
     throw error
   }
 }

@@ -5,6 +5,7 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { toHex } from '@cipherlog/core'
 import type { Backup } from '@cipherlog/server'
 import { archivedDisk, copyFolderWithHoles } from '@cipherlog/storage'
@@ -15,6 +16,8 @@ export interface CompleteOptions extends RebuildOptions {
   readonly sources: readonly string[]
   /** Folder for copies of the trails, which the caller removes. */
   readonly scratch: string
+  /** They hold the states. */
+  readonly tables: Tables
 }
 
 /** As {@link rebuildBackup}. @returns also the backup with the trails that it lacked. */
@@ -23,7 +26,7 @@ export async function rebuildCompleted(
   options: CompleteOptions,
 ): Promise<RebuiltBackup & { readonly backup: Backup }> {
   try {
-    return { ...(await rebuildBackup(backup, options)), backup }
+    return { ...(await rebuildBackup(new ReplayStore(options.tables), backup, options)), backup }
   } catch (error) {
     if (!(error instanceof UnusableBackupError) || error.missingGroups.length === 0) throw error
     const { missingGroups } = error
@@ -34,10 +37,12 @@ export async function rebuildCompleted(
       const added = missingGroups.map((group) => ({ group, path: join(options.scratch, String(attempt), group) }))
       for (const [i, { path }] of added.entries()) await copyTrail(copies[i]![attempt % copies[i]!.length]!, path)
       const completed = { ...backup, groupTrails: [...backup.groupTrails, ...added] }
-      const rebuilt = await rebuildBackup(completed, options).catch((again: unknown) => {
-        if (again instanceof UnusableBackupError) return undefined
-        throw again
-      })
+      const rebuilt = await rebuildBackup(new ReplayStore(options.tables), completed, options).catch(
+        (again: unknown) => {
+          if (again instanceof UnusableBackupError) return undefined
+          throw again
+        },
+      )
       // The trail of a group that still served would not match the backup point.
       const haveEnded = rebuilt?.groups.every(({ group }) => !missingGroups.includes(toHex(group)))
       if (rebuilt !== undefined && haveEnded === true) return { ...rebuilt, backup: completed }

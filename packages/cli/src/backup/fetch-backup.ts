@@ -19,7 +19,6 @@ import {
   pollUntil,
   readU32,
   systemClock,
-  toHex,
   utf8,
 } from '@cipherlog/core'
 import {
@@ -29,6 +28,7 @@ import {
   policyChain,
   type BackedUpEnvelope,
 } from '@cipherlog/format'
+import type { State } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import {
   namedFileBytesMax,
@@ -37,7 +37,7 @@ import {
   type ClusterClient,
   type PlannedLog,
 } from '@cipherlog/server'
-import { PackTable, packTableBytes } from '@cipherlog/storage'
+import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
 import { BackupFolder, manifestName, readManifest, type Manifest } from './backup-folder.ts'
 import { filesOf, type LogFile } from './log-files.ts'
 import type { FileSource } from './named-files.ts'
@@ -88,11 +88,15 @@ export interface FetchedBackup {
 }
 
 /** @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`, `ERR_BACKUP_TRAIL` */
-export async function fetchBackup(first: Source, options: FetchOptions): Promise<FetchedBackup> {
+export function fetchBackup(first: Source, options: FetchOptions): Promise<FetchedBackup> {
+  return withScratchTables((tables) => fetchWith(tables, first, options))
+}
+
+async function fetchWith(tables: LevelTables, first: Source, options: FetchOptions): Promise<FetchedBackup> {
   const { to, earlier, others, mark, onProgress, electionMsMax = electionMs, reopenMsMax = reopenMs } = options
   const time = Date.now()
   const folder = new BackupFolder(to, [])
-  const envelopes = new Envelopes(folder)
+  const envelopes = new Envelopes(folder, tables)
   const sizes = new Map<string, number>()
   let hasCaughtUp = await catchUp(first, electionMsMax)
   const areMany = (await planOf(first)).event !== undefined
@@ -377,11 +381,15 @@ async function* cutPack(content: AsyncIterable<Uint8Array>, leaves: number): Asy
 /** The wrapped keys of all logs. Each comes once. */
 class Envelopes {
   readonly #folder: BackupFolder
-  readonly #seen = new Set<string>()
+  readonly #tables: LevelTables
+  readonly #seen: State
+  #count = 0
   #batch: BackedUpEnvelope[] = []
   #files = 0
 
-  constructor(folder: BackupFolder) {
+  constructor(folder: BackupFolder, tables: LevelTables) {
+    this.#tables = tables
+    this.#seen = tables.create()
     this.#folder = folder
   }
 
@@ -393,9 +401,9 @@ class Envelopes {
     }
     for await (const frame of frames(body)) {
       for (const envelope of decode(backedUpEnvelopes, frame, backedUpEnvelopesBytesMax)) {
-        const name = toHex(envelope.id)
-        if (this.#seen.has(name)) continue
-        this.#seen.add(name)
+        if (this.#seen.get(envelope.id) !== undefined) continue
+        this.#seen.put(envelope.id, Uint8Array.of(1))
+        this.#count++
         this.#batch.push(envelope)
         if (this.#batch.length === envelopesPerFile) await this.#write()
       }
@@ -406,13 +414,14 @@ class Envelopes {
   /** @returns how many there are. */
   async end(): Promise<number> {
     if (this.#batch.length > 0) await this.#write()
-    return this.#seen.size
+    return this.#count
   }
 
   async #write(): Promise<void> {
     const name = `envelopes/${String(this.#files++).padStart(6, '0')}`
     await this.#folder.write(name, [encode(backedUpEnvelopes, this.#batch)])
     this.#batch = []
+    await this.#tables.settle()
   }
 }
 

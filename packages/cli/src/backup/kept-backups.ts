@@ -109,6 +109,15 @@ export async function addBackupTo<T>(
   })
 }
 
+/**
+ * Whether the next backup must be replayed from its first leaf. Otherwise the last one that was would stay beyond `keep`,
+ * with data that has been erased since.
+ */
+export async function isFullCheckDue(folder: string, keep: number): Promise<boolean> {
+  const staying = await Promise.all((await backupsIn(folder)).slice(0, keep - 1).map(readManifest))
+  return !staying.some((manifest) => manifest?.checked === 'restore')
+}
+
 /** A backup that is never removed. `checked`: no newer one was fully checked. `restored`: new replicas begin with it. */
 export interface Spared {
   readonly path: string

@@ -1,11 +1,13 @@
 /** Audits a backup and computes its state: the first step of a restore, and the check of each new backup. */
-import { rebuildState, type AuditProgress, type AuditReport, type RebuiltGroup } from '@cipherlog/audit'
+import type { AuditProgress, AuditReport, RebuiltGroup } from '@cipherlog/audit'
 import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import { rebuildInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
 import { group0, type TrustPolicy } from '@cipherlog/format'
 import type { State, StateMachine } from '@cipherlog/machine'
 import { clusterOfSigned } from '@cipherlog/registry'
 import type { Backup } from '@cipherlog/server'
+import { indexWraps } from '../replay/wraps-index.ts'
 import { machinesOf } from './named-files.ts'
 import { ownMachines } from './own-machines.ts'
 
@@ -23,6 +25,8 @@ export interface RebuildOptions {
   readonly name: string
   /** Default: the cluster that the backup itself names. Its modules are then not run, because anybody may have made it. */
   readonly trustPolicy?: TrustPolicy
+  /** The states stay without their wrapped keys. */
+  readonly checksOnly?: boolean
   readonly onProgress?: ((progress: AuditProgress) => void) | undefined
 }
 
@@ -37,7 +41,7 @@ export class UnusableBackupError extends CipherlogError {
     const missingGroups = findings.flatMap(({ code, where }) =>
       code === 'group not at hand' ? (/[0-9a-f]{32}$/.exec(where)?.[0] ?? []) : [],
     )
-    const [first] = [...problems, ...findings]
+    const [first] = [...problems, ...findings.filter(({ code }) => code !== 'replayed before')]
     const why =
       missingGroups.length > 0 && problems.length === 0
         ? `it lacks the trail of group ${missingGroups.join(', ')}. If that group had ended, copy groups/${missingGroups[0]}/trail from the data of a node or from another backup into this one.`
@@ -51,10 +55,19 @@ export class UnusableBackupError extends CipherlogError {
 }
 
 /** @throws UnusableBackupError; CipherlogError `ERR_BACKUP_WRAPS`, `ERR_AUDIT_INVALID` if it belongs to another cluster. */
-export async function rebuildBackup(backup: Backup, options: RebuildOptions): Promise<RebuiltBackup> {
-  const { name, onProgress, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
+export async function rebuildBackup(
+  store: ReplayStore,
+  backup: Backup,
+  options: RebuildOptions,
+): Promise<RebuiltBackup> {
+  const { name, onProgress, checksOnly, trustPolicy = policyOf(clusterOfSigned(backup.signedGenesis)) } = options
   const machines = await (options.trustPolicy ? machinesOf(backup, trustPolicy.cluster) : ownMachines())
-  const { report, state, policyChain, groups } = await replayBackup(backup, { trustPolicy, onProgress, machines })
+  const { report, state, policyChain, groups } = await replayBackup(store, backup, {
+    checksOnly,
+    trustPolicy,
+    onProgress,
+    machines,
+  })
   if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
   if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
     throw new CipherlogError('ERR_AUDIT_INVALID', `The backup in ${name} belongs to another cluster.`)
@@ -62,23 +75,26 @@ export async function rebuildBackup(backup: Backup, options: RebuildOptions): Pr
   return { report, state, policyChain, groups, machines }
 }
 
-/** Calls `rebuildState` with the trails and wrapped keys of a backup. */
+/** Calls `rebuildInto` with the trails and wrapped keys of a backup. */
 export async function replayBackup(
+  store: ReplayStore,
   backup: Backup,
   {
     trustPolicy,
     onProgress,
     only,
     machines,
-  }: Pick<Parameters<typeof rebuildState>[1], 'trustPolicy' | 'onProgress' | 'only' | 'machines'>,
-): ReturnType<typeof rebuildState> {
+    checksOnly,
+  }: Pick<Parameters<typeof rebuildInto>[2], 'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines'>,
+): ReturnType<typeof rebuildInto> {
   const verifier = await createWorkerVerifier({ threads: 2 })
   try {
-    return await rebuildState(trailDirectory(backup.trail), {
+    return await rebuildInto(store, trailDirectory(backup.trail), {
       trustPolicy,
       verifier,
       machines,
-      wrapsOf: backup.wrapsOf,
+      wrapsOf: await indexWraps(backup, store.scratch),
+      checksOnly,
       olderGenerations: backup.olderTrails.map(({ path }) => trailDirectory(path)),
       groups: backup.groupTrails.map(({ path }) => trailDirectory(path)),
       now: Date.now,

@@ -10,6 +10,7 @@ import { existsSync } from 'node:fs'
 import { copyFile, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
+import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { openKeyringFile } from '@cipherlog/client'
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
@@ -33,6 +34,7 @@ import {
   type Backup,
   type RestoredGroup,
 } from '@cipherlog/server'
+import { withScratchTables } from '@cipherlog/storage'
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { openedBackupAt } from '../backup/decrypted-backup.ts'
 import { restoredAmong } from '../backup/kept-backups.ts'
@@ -124,13 +126,18 @@ export async function restoreCluster(profile: Profile, options: RestoreOptions):
   }
   const scratch = await mkdtemp(join(profile.directory, 'restoring-'))
   try {
-    return await restoreWith(profile, options, scratch)
+    return await withScratchTables((tables) => restoreWith(profile, options, scratch, tables), scratch)
   } finally {
     await rm(scratch, { recursive: true, force: true })
   }
 }
 
-async function restoreWith(profile: Profile, options: RestoreOptions, scratch: string): Promise<Restored> {
+async function restoreWith(
+  profile: Profile,
+  options: RestoreOptions,
+  scratch: string,
+  tables: Tables,
+): Promise<Restored> {
   const trustPolicy = await readTrustPolicy(profile.trustPolicyFile)
   const keyring = await openKeyringFile(profile.keyringFile, {
     passphrase: options.passphrase,
@@ -143,7 +150,7 @@ async function restoreWith(profile: Profile, options: RestoreOptions, scratch: s
   const { state, report, policyChain, backup, groups, machines } = await rebuildCompleted(
     await openBackup(options.backup),
     {
-      ...{ name: options.backup, onProgress: options.onProgress, scratch },
+      ...{ name: options.backup, onProgress: options.onProgress, scratch, tables },
       // Witnesses sign later than replicas, and a restore takes everything that the backup has.
       trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
       sources,
@@ -258,15 +265,20 @@ export async function writeJoinerData(
   // The backup may be valid and still be another one. The group start identifies the right one.
   const name = await openedBackupAt(await restoredAmong(options.backup, start.start))
   const backup = await openBackup(name)
-  const { state, policyChain, machines } = await rebuildBackup(backup, { name, trustPolicy: policyOf(cluster) })
-  const old = await Ledger.open(state, ledgerOptions(machines))
-  if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
-  const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
-  const started = await Ledger.startGeneration(state, start.signed, policyChain, ledgerOptions(machines))
-  await deleteOutOfRange(started.ledger, state)
-  const { peerId, dataDir } = options
-  await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
-  return modulesOf(backup, cluster)
+  return withScratchTables(async (tables) => {
+    const { state, policyChain, machines } = await rebuildBackup(new ReplayStore(tables), backup, {
+      name,
+      trustPolicy: policyOf(cluster),
+    })
+    const old = await Ledger.open(state, ledgerOptions(machines))
+    if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
+    const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
+    const started = await Ledger.startGeneration(state, start.signed, policyChain, ledgerOptions(machines))
+    await deleteOutOfRange(started.ledger, state)
+    const { peerId, dataDir } = options
+    await writeRestoredData({ dataDir, cluster, peerId, started: { state, ...started }, olderTrails })
+    return modulesOf(backup, cluster)
+  })
 }
 
 /** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
@@ -282,9 +294,7 @@ async function endsOf(backup: Backup, { origin, treeSize }: Ledger, groups: read
 
 /** Deletes the data that the root log held before it handed them over to groups. */
 async function deleteOutOfRange(ledger: Ledger, state: State): Promise<void> {
-  const keys: Uint8Array[] = []
-  for await (const key of ledger.outOfRangeKeys()) keys.push(key)
-  for (const key of keys) state.delete(key)
+  for await (const key of ledger.outOfRangeKeys()) state.delete(key)
 }
 
 const nodesOf = ({ directory }: Profile): string => join(directory, 'nodes')

@@ -2,6 +2,7 @@
  * Rebuilds a group that has permanently lost its majority, on one node. Its data come from the published trail of a
  * surviving node, or from a backup. That copy is audited first.
  */
+import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { CipherlogError, encode, systemRandom, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry, type KeyOperation, type TrustPolicy } from '@cipherlog/format'
 import { Ledger, successorBy, takeRootRegistry } from '@cipherlog/machine'
@@ -43,6 +44,8 @@ export async function rebuildGroup(
   entries: readonly GroupEntry[],
   options: {
     readonly copy: Backup
+    /** They hold the state of the group. */
+    readonly tables: Tables
     readonly trustPolicy: TrustPolicy
     readonly peerId: Uint8Array
     /** False: the copy is that of a node, whose logs end at different moments. */
@@ -53,7 +56,11 @@ export async function rebuildGroup(
 ): Promise<RestorableGroup> {
   const { copy, trustPolicy, peerId, isBackup, erasedAfter } = options
   const machines = await machinesOf(copy, trustPolicy.cluster)
-  const { report, state, groups } = await replayBackup(copy, { trustPolicy, machines, only: lost.group })
+  const { report, state, groups } = await replayBackup(new ReplayStore(options.tables), copy, {
+    trustPolicy,
+    machines,
+    only: lost.group,
+  })
   const [found] = groups
   const root = state && (await Ledger.open(state, ledgerOptions(machines)))
   if (root === undefined || found === undefined) {

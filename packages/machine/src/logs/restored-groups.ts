@@ -107,18 +107,18 @@ export async function takeRootRegistry(
     for await (const [key, value] of root.iterate(prefix)) state.put(key, value)
   }
   const stored = decodeStored(storedGroup, state.get(groupKeys.group)!)
-  const { startedAt: heardAt, order } = decodeStored(successorStart, successor.start)
-  // A key event that begins a single group has no order, and names its own erasures.
-  const erasures =
-    order < ordersOfGeneration ? successor.erasures : erasuresAt(root, Math.floor(order / ordersOfGeneration))
+  const { startedAt: heardAt } = decodeStored(successorStart, successor.start)
   // Tree sizes of the restored root log start again from 0.
   state.put(groupKeys.group, encode(storedGroup, { ...stored, heardAt, rootSize: 0 }))
   const { cellCount } = decodeStored(storedLedger, state.get(stateKeys.ledger)!)
-  return { ...successor, cellCount, erasures }
+  return { ...successor, cellCount, erasures: restoredErasures(root, successor) }
 }
 
-/** The erasures that the group start of a generation lists. */
-function erasuresAt(root: Pick<State, 'get'>, generation: number): ListedErasures | undefined {
-  const start = root.get(stateKeys.groupStart(generation))
+/** The erasures with which a restored group begins. The parameters are those of {@link takeRootRegistry}. */
+export function restoredErasures(root: Pick<State, 'get'>, successor: Successor): ListedErasures | undefined {
+  const { order } = decodeStored(successorStart, successor.start)
+  // A key event that begins a single group has no order, and names its own erasures.
+  if (order < ordersOfGeneration) return successor.erasures
+  const start = root.get(stateKeys.groupStart(Math.floor(order / ordersOfGeneration)))
   return start && openGroupStart(decodeStored(storedGroupStart, start).signed).start.erasures
 }

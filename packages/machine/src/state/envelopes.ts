@@ -17,7 +17,7 @@ import {
 } from '@cipherlog/format'
 import { hasExactly } from './command-arguments.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
-import { decodeStored, mapKey, pairs, readStored, type State, type Transaction } from './state.ts'
+import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'
 
 /** The operation that writes an envelope, in any namespace of its keyset. */
 export const envelopeOperation = 'envelope'
@@ -166,7 +166,7 @@ export async function* storedEnvelopes(
  *   signed.
  */
 export async function fillWraps(state: State, wrapsOf: (id: Uint8Array) => Promise<Uint8Array>): Promise<void> {
-  for (const [key, value] of await pairs(state, statePrefixes.envelopes)) {
+  for await (const [key, value] of state.iterate(statePrefixes.envelopes)) {
     const { erased, rewrapped } = decodeStored(storedEnvelope, value)
     if (erased !== undefined || rewrapped !== undefined) continue
     const wraps = await wrapsOf(key.slice(statePrefixes.envelopes.length))

@@ -2,7 +2,7 @@
  * The ledger's storage: an ordered map of bytes to bytes. A replica passes its state store, and an auditor the memory
  * twin below. Both behave alike.
  */
-import { compareBytes, decode, DecodeError, invariant, InvariantViolation, type Codec } from '@cipherlog/core'
+import { decode, DecodeError, invariant, InvariantViolation, type Codec } from '@cipherlog/core'
 
 export interface State {
   get(key: Uint8Array): Uint8Array | undefined
@@ -59,15 +59,26 @@ export function mapKey(key: Uint8Array): string {
 
 /** A {@link State} in memory, for auditors and tests. */
 export function createMemoryState(): State {
-  const entries = new Map<string, [Uint8Array, Uint8Array]>()
+  // A short string takes a fraction of the memory of an array.
+  const entries = new Map<string, string | Uint8Array>()
+  const bytesOf = (kept: string | Uint8Array): Uint8Array => {
+    if (typeof kept !== 'string') return kept
+    const bytes = new Uint8Array(kept.length)
+    for (let i = 0; i < kept.length; i++) bytes[i] = kept.charCodeAt(i)
+    return bytes
+  }
   return {
-    get: (key) => entries.get(mapKey(key))?.[1],
-    put: (key, value) => void entries.set(mapKey(key), [key, value]),
+    get(key) {
+      const kept = entries.get(mapKey(key))
+      return kept === undefined ? undefined : bytesOf(kept)
+    },
+    put: (key, value) => void entries.set(mapKey(key), value.length <= 64 ? mapKey(value) : value),
     delete: (key) => void entries.delete(mapKey(key)),
-    iterate: (prefix, after = new Uint8Array(0)) =>
-      [...entries.values()]
-        .filter(([key]) => compareBytes(key.subarray(0, prefix.length), prefix) === 0 && compareBytes(key, after) > 0)
-        .sort(([a], [b]) => compareBytes(a, b)),
+    iterate(prefix, after = new Uint8Array(0)) {
+      const [start, last] = [mapKey(prefix), mapKey(after)]
+      const keys = [...entries.keys()].filter((key) => key.startsWith(start) && key > last).sort()
+      return keys.map((key): [Uint8Array, Uint8Array] => [bytesOf(key), bytesOf(entries.get(key)!)])
+    },
   }
 }
 

@@ -26,6 +26,7 @@ interface VerifyOptions {
   readonly filesOnly?: boolean
   readonly archived?: boolean
   readonly machinesDir?: string
+  readonly store?: string
 }
 
 export function addAudit(program: CliCommand): void {
@@ -54,16 +55,22 @@ export function addAudit(program: CliCommand): void {
       'also read old files that the node has moved to its archive; only for a folder that you trust',
     )
     .option('--machines-dir <folder>', "the modules of applications' state machines; default: CIPHERLOG_MACHINES_DIR")
+    .option(
+      '--store <folder>',
+      'keep the replayed state in this private folder, so that the next run replays only new leaves',
+    )
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [
-        { auditTrail },
+        { auditInto },
+        { withReplayStore },
         { createWorkerVerifier, trailDirectory },
         { withArchive },
         { archiveMarkerPath },
         { TrailUrls },
       ] = await Promise.all([
-        import('@cipherlog/audit'),
+        import('@cipherlog/audit/store'),
+        import('../../replay/kept-store.ts'),
         import('@cipherlog/audit/node'),
         import('./archived-source.ts'),
         import('@cipherlog/storage'),
@@ -87,7 +94,7 @@ export function addAudit(program: CliCommand): void {
       const machines = await ownMachines(options.machinesDir)
       const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
       try {
-        const report = await auditTrail(found.trail, {
+        const auditOptions = {
           now: Date.now,
           trustPolicy,
           verifier,
@@ -97,7 +104,13 @@ export function addAudit(program: CliCommand): void {
           groups: [...found.groups, ...(await Promise.all(groups.map(sourceOf)))],
           replay: options.filesOnly !== true,
           onProgress: showAuditProgress(output),
-        })
+        }
+        const warn = (text: string): void => output.warn(text)
+        const kept =
+          options.store === undefined
+            ? undefined
+            : { folder: resolve(options.store), cluster: trustPolicy.cluster, warn }
+        const report = await withReplayStore(kept, (store) => auditInto(store, found.trail, auditOptions))
         urls.requireAnswers()
         output.progress(undefined)
         output.result(report, formatReport(report))

@@ -4,7 +4,7 @@
  */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { join, resolve, sep } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
@@ -19,6 +19,7 @@ import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, readTrustPolicy, requireWritable } from '../../files.ts'
+import type { StoreOptions } from '../../replay/kept-store.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { showAuditProgress } from '../audit/audit.ts'
@@ -27,6 +28,7 @@ import { shown } from './init.ts'
 interface BackupOptions {
   readonly node?: string
   readonly keep?: number
+  readonly store?: string
   readonly encryptTo?: readonly string[]
 }
 
@@ -46,6 +48,10 @@ export function addBackup(program: CliCommand): void {
       'the node to copy: the number of a local node, or the folder with its node.toml; default: a follower',
     )
     .option('--keep <n>', 'add a backup to the folder, and keep the newest n', integer(1, 10_000))
+    .option(
+      '--store <folder>',
+      'keep the replayed state in this private folder, so that the next run replays only new leaves',
+    )
     .option('--encrypt-to <recipient...>', 'encrypt the backup to these age public keys, such as age1…')
     .handle((context, folder: string, options: BackupOptions) => backUp(context, resolve(folder), options))
   backup
@@ -93,17 +99,18 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     await encrypterTo(recipients)
   }
   const node = chosen === undefined ? undefined : await nodeAt(context, chosen)
+  const store = options.store === undefined ? undefined : await openStore(context, resolve(options.store), folder, node)
   const replicas = await openReplicas(context, node)
   if (replicas === undefined) {
     if (keep !== undefined || recipients.length > 0) {
       const message = `Node ${chosen} does not run. Start it, or copy its disk into a new folder, without --keep and --encrypt-to.`
       throw new CipherlogError('ERR_UNAVAILABLE', message)
     }
-    await copyStopped(context, folder, node!)
+    await copyStopped(context, folder, node!, store)
     return
   }
   const { fetchBackup, replicaSource } = await import('../../backup/fetch-backup.ts')
-  const { addBackupTo, makeBackup } = await import('../../backup/kept-backups.ts')
+  const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../backup/kept-backups.ts')
   const { checkedBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
   const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
     const start = performance.now()
@@ -124,6 +131,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       fetch,
       cluster: await clusterOf(context, node),
       files,
+      store: store && { ...store, replaysAll: keep !== undefined && (await isFullCheckDue(folder, keep)) },
       onProgress,
     })
   try {
@@ -143,6 +151,22 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   } finally {
     await replicas.close()
   }
+}
+
+/** Checks the folder of `--store` before anything is copied. */
+async function openStore(
+  context: Context,
+  folder: string,
+  target: string,
+  node: ChosenNode | undefined,
+): Promise<StoreOptions> {
+  if ((folder + sep).startsWith(target + sep) || target.startsWith(folder + sep)) {
+    throw new UsageError('The store is trusted and is not encrypted, so give it a folder apart from the backups.')
+  }
+  const { claimStore } = await import('../../replay/kept-store.ts')
+  const store = { folder, cluster: await clusterOf(context, node), warn: (text: string) => context.output.warn(text) }
+  await claimStore(store)
+  return store
 }
 
 /** Connections to the running replicas. */
@@ -261,6 +285,11 @@ function showBackup(
     )
   }
   if (removed.length > 0) output.note(`Removed ${removed.map(shown).join(', ')}.`)
+  if (checked === 'incremental') {
+    output.note(
+      `All files and wrapped keys were checked. The clients' signatures, proofs, verdicts and sums of ${contents.leavesReplayedBefore} leaves were not checked again, because the store holds the result of an earlier replay.`,
+    )
+  }
   if (checked !== 'files') return
   output.note(
     "Its files are intact. The log has an application's own state machine, so verdicts and wrapped keys were not checked: set CIPHERLOG_MACHINES_DIR to the folder of its module.",
@@ -284,7 +313,12 @@ const howToComplete = (folder: string): string =>
 /**
  * Copies the disk of a stopped node. A node has only some of the groups, so other nodes may have to be stopped briefly.
  */
-async function copyStopped(context: Context, folder: string, node: ChosenNode): Promise<void> {
+async function copyStopped(
+  context: Context,
+  folder: string,
+  node: ChosenNode,
+  store: StoreOptions | undefined,
+): Promise<void> {
   const { addToBackup, backUp, readNamedFile } = await import('@cipherlog/server')
   const { makeBackup } = await import('../../backup/kept-backups.ts')
   const { completeBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
@@ -299,7 +333,7 @@ async function copyStopped(context: Context, folder: string, node: ChosenNode): 
     }
     const files = [(path: string) => readNamedFile(data, path)]
     const onProgress = showAuditProgress(context.output)
-    return { ...contents, ...(await completeBackup(to, contents, { cluster: data.cluster, files, onProgress })) }
+    return { ...contents, ...(await completeBackup(to, contents, { cluster: data.cluster, files, store, onProgress })) }
   })
   requireAllGroups(made, howToComplete(folder))
   showBackup(context, folder, made)

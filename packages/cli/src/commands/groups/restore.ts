@@ -4,6 +4,7 @@
  */
 import { access } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import type { Tables } from '@cipherlog/audit/store'
 import { CipherlogError, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { readProfile } from '@cipherlog/client/profile'
 import { confirm } from '../../terminal/confirm.ts'
@@ -54,6 +55,7 @@ export function addGroupsRestore(groups: CliCommand): void {
         return { entries, lost: entries.find((entry) => toHex(entry.group) === group)! }
       })
       const { addRestoredGroups, copyOnNode, openBackup } = await import('@cipherlog/server')
+      const { withScratchTables } = await import('@cipherlog/storage')
       const { openedBackupAt } = await import('../../backup/decrypted-backup.ts')
       const { rebuildGroup } = await import('../../restore/restore-group.ts')
       const { erasuresOfGroup } = await import('../../restore/group-erasures.ts')
@@ -61,14 +63,14 @@ export function addGroupsRestore(groups: CliCommand): void {
       const chosenBackup = backup === undefined ? undefined : await openedBackupAt(resolve(backup))
       const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
       const data = await dataOf(node.configFile)
-      const { operations, group, treeSize, erased, logTime } = await whileStopped(node, async () => {
+      const rebuild = async (tables: Tables) => {
         context.output.progress('Rebuilding the group …')
         const copy =
           chosenBackup === undefined
             ? await copyOnNode(data.dataDir, toHex(lost.group))
             : await openBackup(chosenBackup)
         const rebuilt = await rebuildGroup(lost, entries, {
-          ...{ copy, trustPolicy, peerId: data.peerId, isBackup: chosenBackup !== undefined },
+          ...{ copy, tables, trustPolicy, peerId: data.peerId, isBackup: chosenBackup !== undefined },
           erasedAfter: (found) =>
             withSources(chosenBackup, erasures, { identity: undefined, scratch: context.directory }, (sources) =>
               erasuresOfGroup(context.directory, sources, found),
@@ -85,7 +87,10 @@ export function addGroupsRestore(groups: CliCommand): void {
         }
         await addRestoredGroups(data.dataDir, data, [rebuilt.group], rebuilt.trails)
         return rebuilt
-      })
+      }
+      const { operations, group, treeSize, erased, logTime } = await whileStopped(node, () =>
+        withScratchTables(rebuild),
+      )
       await withOperator(context, async (operator) => {
         for (const [i, operation] of operations.entries()) {
           await operator.submit(operation, { inGroups: i === operations.length - 1 })

@@ -11,6 +11,7 @@
  *
  * Invariant: a backup holds neither the replica's keys nor its signed head. A restore makes new ones.
  */
+import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, decode, encode, toHex } from '@cipherlog/core'
@@ -21,8 +22,15 @@ import {
   policyChain,
   type BackedUpEnvelope,
 } from '@cipherlog/format'
-import { storedEnvelopes } from '@cipherlog/machine'
-import { createLevelStateStore, openDataDirectory, type DataDirectory, type StateStore } from '@cipherlog/storage'
+import { storedEnvelopes, type State } from '@cipherlog/machine'
+import {
+  createLevelStateStore,
+  openDataDirectory,
+  withScratchTables,
+  type LevelTables,
+  type DataDirectory,
+  type StateStore,
+} from '@cipherlog/storage'
 import {
   badTrail,
   copyCutTrail,
@@ -65,7 +73,7 @@ export interface BackedUpReplica {
  */
 export function backUp(options: BackedUpReplica): Promise<BackupContents> {
   const { dataDir, to } = options
-  return withReplica(options, async (directory, state) => {
+  return withReplica(options, async (directory, state, tables) => {
     const published = await publishedSizeOf(directory.trail)
     if (published === undefined) throw badTrail('has no published checkpoint', directory.trail)
     if (await isPartial(directory.trail)) throw badTrail('does not begin with leaf 0 yet', directory.trail)
@@ -83,7 +91,7 @@ export function backUp(options: BackedUpReplica): Promise<BackupContents> {
     }
     const [signedGenesis] = decode(policyChain, new Uint8Array(await readFile(join(to, 'trail', 'policy-chain'))))
     await writeFile(join(to, 'genesis.cbor'), signedGenesis)
-    const envelopes = new EnvelopeFiles(join(to, 'envelopes'))
+    const envelopes = new EnvelopeFiles(join(to, 'envelopes'), tables)
     await envelopes.add(state)
     const groups = cut && (await copyGroups(directory, { to, ...cut, onState: (group) => envelopes.add(group) }))
     return {
@@ -104,8 +112,8 @@ export function addToBackup(options: BackedUpReplica, contents: BackupContents):
   const { groups: before } = contents
   if (before === undefined || before.missing.length === 0) return Promise.resolve(contents)
   const { to } = options
-  return withReplica(options, async (directory, state) => {
-    const envelopes = new EnvelopeFiles(join(to, 'envelopes'), contents.envelopes)
+  return withReplica(options, async (directory, state, tables) => {
+    const envelopes = new EnvelopeFiles(join(to, 'envelopes'), tables, contents.envelopes)
     const { event, missing } = before
     const cut = await rootCutOf(state)
     const wanted = cut?.event === event ? cut.wanted.filter(({ group }) => missing.includes(toHex(group))) : []
@@ -120,13 +128,13 @@ export function addToBackup(options: BackedUpReplica, contents: BackupContents):
 
 async function withReplica<T>(
   { dataDir, cluster, peerId }: BackedUpReplica,
-  use: (directory: DataDirectory, state: StateStore) => Promise<T>,
+  use: (directory: DataDirectory, state: StateStore, tables: LevelTables) => Promise<T>,
 ): Promise<T> {
   const directory = await openDataDirectory(dataDir, { cluster, peerId })
   try {
     const state = await createLevelStateStore(directory.state)
     try {
-      return await use(directory, state)
+      return await withScratchTables((tables) => use(directory, state, tables))
     } finally {
       await state.close()
     }
@@ -138,12 +146,15 @@ async function withReplica<T>(
 /** The files of wrapped keys. A restore reads them until one is missing. */
 class EnvelopeFiles {
   readonly #folder: string
-  readonly #seen = new Set<string>()
+  readonly #tables: LevelTables
+  readonly #seen: State
   #batch: BackedUpEnvelope[] = []
   #count: number
 
   /** @param count - envelopes that are there already. */
-  constructor(folder: string, count = 0) {
+  constructor(folder: string, tables: LevelTables, count = 0) {
+    this.#tables = tables
+    this.#seen = tables.create()
     this.#folder = folder
     this.#count = count
   }
@@ -151,9 +162,8 @@ class EnvelopeFiles {
   /** Adds the envelopes of a state. Groups that were split from the same group share some of them. */
   async add(state: StateStore): Promise<void> {
     for await (const { id, wraps } of storedEnvelopes(state)) {
-      const name = toHex(id)
-      if (this.#seen.has(name)) continue
-      this.#seen.add(name)
+      if (this.#seen.get(id) !== undefined) continue
+      this.#seen.put(id, Uint8Array.of(1))
       this.#batch.push({ id, wraps })
       if (this.#batch.length === envelopesPerFile) await this.#write()
     }
@@ -172,6 +182,7 @@ class EnvelopeFiles {
     await writeFile(join(this.#folder, String(number).padStart(6, '0')), encode(backedUpEnvelopes, this.#batch))
     this.#count += this.#batch.length
     this.#batch = []
+    await this.#tables.settle()
   }
 }
 
@@ -184,31 +195,43 @@ export interface Backup {
   readonly olderTrails: readonly { readonly generation: number; readonly path: string }[]
   /** Folders of the trails of groups, whose ids are in hex. */
   readonly groupTrails: readonly { readonly group: string; readonly path: string }[]
-  /** Wrapped keys of an envelope, by its id. They are not checked yet against the trail. */
+  /** Wrapped keys of an envelope, by its id. They are not checked yet against the trail. The first call loads all of them. */
   readonly wrapsOf: (envelope: Uint8Array) => Promise<Uint8Array | undefined>
+  /** The files that hold the wrapped keys, for a reader that must not load all of them. */
+  readonly envelopeFiles?: readonly string[]
 }
 
 /**
- * Opens a backup. Its contents are untrusted until an audit. @throws CipherlogError `ERR_BACKUP_FOLDER`; DecodeError.
+ * Opens a backup. Its contents are untrusted until an audit. @throws CipherlogError `ERR_BACKUP_FOLDER`.
  */
 export async function openBackup(directory: string): Promise<Backup> {
   const signedGenesis = await readIfThere(join(directory, 'genesis.cbor'))
   if (signedGenesis === undefined) throw badFolder(directory, 'holds no genesis.cbor, so it is not a backup')
-  const wraps = new Map<string, Uint8Array>()
+  const envelopeFiles: string[] = []
   for (let number = 0; ; number++) {
-    const bytes = await readIfThere(join(directory, 'envelopes', String(number).padStart(6, '0')))
-    if (bytes === undefined) break
-    for (const envelope of decode(backedUpEnvelopes, bytes, backedUpEnvelopesBytesMax)) {
-      wraps.set(toHex(envelope.id), envelope.wraps)
-    }
+    const file = join(directory, 'envelopes', String(number).padStart(6, '0'))
+    if (!existsSync(file)) break
+    envelopeFiles.push(file)
   }
+  let wraps: Promise<Map<string, Uint8Array>> | undefined
   return {
     signedGenesis,
     trail: join(directory, 'trail'),
     olderTrails: await olderTrailsIn(directory),
     groupTrails: await groupTrailsIn(directory),
-    wrapsOf: (envelope) => Promise.resolve(wraps.get(toHex(envelope))),
+    wrapsOf: async (envelope) => (await (wraps ??= loadWraps(envelopeFiles))).get(toHex(envelope)),
+    envelopeFiles,
   }
+}
+
+async function loadWraps(files: readonly string[]): Promise<Map<string, Uint8Array>> {
+  const loaded = new Map<string, Uint8Array>()
+  for (const file of files) {
+    const bytes = new Uint8Array(await readFile(file))
+    for (const { id, wraps } of decode(backedUpEnvelopes, bytes, backedUpEnvelopesBytesMax))
+      loaded.set(toHex(id), wraps)
+  }
+  return loaded
 }
 
 /**

@@ -10,6 +10,7 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import { type BegunLedger, type ClosedBatch, type Leaf, type State } from '@cipherlog/machine'
 import {
   copyFolderWithHoles,
+  createFileDisk,
   createFileWal,
   createLevelStateStore,
   openDataDirectory,
@@ -21,6 +22,9 @@ import { beginWal, writeFirstLeaves } from '../../pipeline/groups/begin-log.ts'
 import { isPartial } from './group-backups.ts'
 import { olderTrailName, publishedSizeOf } from '../data/older-trails.ts'
 import { openSignedHead } from '../data/signed-head.ts'
+
+/** A state is written in batches of this size, because it need not fit into memory. */
+const batchBytesMax = 1024 * 1024
 
 /** The initial state of a group in a restored cluster. */
 export interface RestoredGroup {
@@ -67,7 +71,14 @@ export async function writeRestoredData(options: {
     for (const { group, path } of groupTrails) {
       await directory.createGroup(group, (folder) => copyFolderWithHoles(path, join(folder, 'trail')))
     }
-    await writeLog(dataDir, started, (state) => writeState(directory.state, state))
+    await writeLog(dataDir, started, async (state) => {
+      // A node must never start from a part of the state.
+      const unfinished = `${directory.state}.new`
+      await writeState(unfinished, state)
+      await rm(directory.state, { recursive: true, force: true })
+      await rename(unfinished, directory.state)
+      await createFileDisk(dataDir).syncDirectory('')
+    })
     await writeGroups(directory, { cluster, peerId }, groups)
   } finally {
     await directory.close()
@@ -154,7 +165,14 @@ async function writeLog(
 /** @param copy - a folder that gets a copy of the state. */
 async function writeState(folder: string, pairs: State, copy?: string): Promise<void> {
   const state = await createLevelStateStore(folder)
-  for await (const [key, value] of pairs.iterate(new Uint8Array(0))) state.put(key, value)
+  let bytes = 0
+  for await (const [key, value] of pairs.iterate(new Uint8Array(0))) {
+    state.put(key, value)
+    bytes += key.length + value.length
+    if (bytes < batchBytesMax) continue
+    await state.persist(state.checkpoint())
+    bytes = 0
+  }
   await state.persist(state.checkpoint())
   if (copy !== undefined) await state.copyTo(copy)
   await state.close()

@@ -1,0 +1,4 @@
+/** Audits whose caller provides the tables, such as on disk. For the command line. */
+export { auditInto, rebuildInto } from '../audit-trail.ts'
+export { ReplayStore, type KeptLog } from './replay-store.ts'
+export { memoryTables, TableMap, type Tables } from './tables.ts'

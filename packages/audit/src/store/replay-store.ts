@@ -1,0 +1,104 @@
+/**
+ * Gives each log of one audit the tables for its replay: new ones, or those with which an earlier audit ended.
+ *
+ * Invariant: a replay continues only if the first pass has found the earlier root in this very trail. The first pass always
+ * reads every file, so the leaves that are not replayed again have the bytes that were replayed before.
+ */
+import { fromHex } from '@cipherlog/core'
+import { type State } from '@cipherlog/machine'
+import { type KnownRoot } from '../tree-check.ts'
+import { type Tables } from './tables.ts'
+
+export interface LogTables<T = State> {
+  readonly state: T
+  /** Roots in hex by tree size, once the log has a directory. Groups refer to them. */
+  readonly roots: T
+  /** SHA-256 of the wraps of each envelope that was applied, by its id. */
+  readonly wrapDigests: T
+}
+
+/** The end of a complete replay. */
+export interface KeptLog {
+  readonly treeSize: number
+  /** In hex. */
+  readonly rootHash: string
+  readonly tables: LogTables<number>
+}
+
+/** Tables that outlive an audit. The audit changes them, so their owner discards them unless the report is complete. */
+export interface KeptTables {
+  readonly tables: Pick<Tables, 'settle'> & {
+    create(): State & { readonly id: number }
+    open(id: number): State
+  }
+  /** The logs of the earlier audit, by name. */
+  readonly logs: ReadonlyMap<string, KeptLog>
+  /** Every leaf is replayed again. The trails must still have the earlier roots. */
+  readonly replaysAll?: boolean | undefined
+}
+
+export class ReplayStore {
+  /** Tables for this audit alone. */
+  readonly scratch: Tables
+  readonly #kept: KeptTables | undefined
+  readonly #ids = new Map<string, LogTables<number>>()
+  #mayContinue: boolean
+  /** The logs that this audit has replayed completely, by name. */
+  readonly logs = new Map<string, KeptLog>()
+  /** The number of leaves, in all logs, that were not replayed again. */
+  leavesSkipped = 0
+  /** The audited trail is older than that of the earlier audit, whose tables are therefore the ones to keep. */
+  isBehind = false
+
+  constructor(scratch: Tables, kept?: KeptTables) {
+    this.scratch = scratch
+    this.#kept = kept
+    this.#mayContinue = kept?.replaysAll !== true
+  }
+
+  get isKept(): boolean {
+    return this.#kept !== undefined
+  }
+
+  async settle(): Promise<void> {
+    await this.scratch.settle()
+    await this.#kept?.tables.settle()
+  }
+
+  /** The root that the first pass must find in the trail of a log, if that trail is long enough. */
+  knownRoots(name: string): KnownRoot[] {
+    const log = this.#kept?.logs.get(name)
+    if (log === undefined) return []
+    return [{ size: log.treeSize, rootHash: fromHex(log.rootHash), source: 'An earlier replay', where: 'the store' }]
+  }
+
+  /** The earlier replay of a log, unless it went beyond `size`. */
+  earlier(name: string, size: number): (Omit<KeptLog, 'tables'> & { readonly tables: LogTables }) | undefined {
+    const log = this.#kept?.logs.get(name)
+    if (log === undefined || log.treeSize > size || !this.#mayContinue) return undefined
+    return { ...log, tables: this.#open(name, log.tables) }
+  }
+
+  /** Empty tables for a replay from leaf 0. */
+  begin(name: string): LogTables {
+    const { scratch } = this
+    if (this.#kept === undefined)
+      return { state: scratch.create(), roots: scratch.create(), wrapDigests: scratch.create() }
+    const { logs, tables } = this.#kept
+    // The earlier replays of later logs have relied on the one that is given up here.
+    if (logs.has(name)) this.#mayContinue = false
+    return this.#open(name, { state: tables.create().id, roots: tables.create().id, wrapDigests: tables.create().id })
+  }
+
+  /** Records that the tables of a log hold a complete replay up to this batch record. */
+  end(name: string, treeSize: number, rootHash: string): void {
+    const tables = this.#ids.get(name)
+    if (tables !== undefined) this.logs.set(name, { treeSize, rootHash, tables })
+  }
+
+  #open(name: string, ids: LogTables<number>): LogTables {
+    const { tables } = this.#kept!
+    this.#ids.set(name, ids)
+    return { state: tables.open(ids.state), roots: tables.open(ids.roots), wrapDigests: tables.open(ids.wrapDigests) }
+  }
+}

@@ -1,0 +1,54 @@
+/** Tables that last for one job, in a private folder that is removed afterwards. */
+import { hash } from 'node:crypto'
+import { lstat, mkdtemp, readdir, rm } from 'node:fs/promises'
+import { hostname, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import { LevelTables } from './level-tables.ts'
+
+/**
+ * @param parent - the folder in which the tables get theirs, if they need one.
+ * @throws CipherlogError `ERR_REPLAY_STORE` if the disk fails. Inside `use` such a failure is no CipherlogError, so that an
+ *   audit does not take it for a fault of the trail.
+ */
+export async function withScratchTables<T>(use: (tables: LevelTables) => Promise<T>, parent = tmpdir()): Promise<T> {
+  let folder: Promise<string> | undefined
+  const tables = new LevelTables(() => (folder = createScratch(parent)))
+  try {
+    return await use(tables)
+  } catch (cause) {
+    const { code, message } = cause as NodeJS.ErrnoException
+    const [created] = await Promise.allSettled([folder])
+    if (created.status === 'fulfilled' && !String(code).startsWith('LEVEL_')) throw cause
+    throw new CipherlogError(
+      'ERR_REPLAY_STORE',
+      `The working files in ${parent} failed (${message}). Free some space there, or choose another disk with TMPDIR or --store.`,
+      { cause },
+    )
+  } finally {
+    await tables.close()
+    const [created] = await Promise.allSettled([folder])
+    if (created.status === 'fulfilled' && created.value) await rm(created.value, { recursive: true, force: true })
+  }
+}
+
+/** Also removes the folders that killed processes of this user and host have left. */
+async function createScratch(parent: string): Promise<string> {
+  const uid = process.getuid?.() ?? 0
+  const prefix = `cipherlog-tables-${hash('sha256', `${uid} ${hostname()}`).slice(0, 8)}-`
+  for (const name of await readdir(parent)) {
+    if (!name.startsWith(prefix) || !hasEnded(parseInt(name.slice(prefix.length)))) continue
+    // Anybody can make a folder with such a name, and another command may be removing it too.
+    const left = await lstat(join(parent, name)).catch(() => undefined)
+    if (left?.uid === uid) await rm(join(parent, name), { recursive: true, force: true })
+  }
+  return mkdtemp(join(parent, `${prefix}${process.pid}-`))
+}
+
+function hasEnded(pid: number): boolean {
+  try {
+    return !process.kill(pid, 0)
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ESRCH'
+  }
+}
