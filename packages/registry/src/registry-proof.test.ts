@@ -6,7 +6,7 @@ import {
   type BatchRecord,
   type KeyOperation,
 } from '@cipherlog/format'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import {
   activate,
   addClient,
@@ -29,6 +29,7 @@ import {
 import { signGenesis } from './model/genesis.ts'
 import { decodeKeyEvent, signKeyEvent } from './events/key-event.ts'
 import { type RegistryProof, type UnprovenReason, verifyRegistryProof } from './registry-proof.ts'
+import { Registry } from './registry.ts'
 
 const replicas = ['r1', 'r2', 'r3']
 const maxAge = 60_000
@@ -73,6 +74,40 @@ const reasonOf = (proof: RegistryProof): UnprovenReason | string | undefined => 
 
 const example = after(addClient('wanda'), ...orders)
 const good = proofOf(example)
+
+describe('a registry that was proven before', () => {
+  const grown = after(addClient('wanda'))
+  const first = proofOf(grown, { events: [...grown.signedEvents] })
+  const { registry: folded, remember: remembered } = verifyRegistryProof(first)
+  for (const operation of [addClient('zoe'), ...orders]) grown.apply(operation)
+  grown.closeBatch()
+
+  test('is continued with the new events alone, to the result of a whole fold, and stays as it was', () => {
+    const whole = verifyRegistryProof(proofOf(grown))
+    const checked = vi.spyOn(Registry.prototype, 'checkLogged')
+    const { registry } = verifyRegistryProof(proofOf(grown, { folded }))
+    expect(reasonOf({ ...first, folded: registry, remembered: whole.remember })).toBe('went-back')
+    expect(checked).toHaveBeenCalledTimes(3)
+    checked.mockRestore()
+    const contentsOf = (each: Registry) => [each.head, each.clients(), each.keysets(), each.cosignerSets]
+    expect(contentsOf(registry)).toEqual(contentsOf(whole.registry))
+    expect([folded.head.number, folded.clients().length]).toEqual([1, 1])
+  })
+
+  test('does not hide a fork of the events', () => {
+    expect(reasonOf(proofOf(after(addClient('zoe'), ...orders), { folded, remembered }))).toBe('ERR_VERIFY_SPLIT_VIEW')
+  })
+
+  test('never returns a client whose key is not proven, also from a copy', () => {
+    for (const fault of [{ possession: new Uint8Array(64) }, { publicKey: new Uint8Array(32) }]) {
+      const registry = folded.copy()
+      const checked = registry.checkLogged(signedEvent(registry, { ...addClient('zoe'), ...fault } as KeyOperation))
+      if (checked.kind === 'new') registry.applyUnplaced(checked)
+      for (const each of [registry, registry, registry.copy()])
+        expect(() => each.client(idOf('zoe'))).toThrow('possession')
+    }
+  })
+})
 
 describe('verifyRegistryProof()', () => {
   test('folds the registry up to the head and says what to remember', () => {

@@ -99,8 +99,8 @@ export interface RegistryProof {
   readonly registryMaxAgeMs: number
   readonly remembered?: RememberedRegistry
   /**
-   * The registry of an earlier proof under the same trust policy and policy chain. It is used if no event has been
-   * added since, because the head's digest covers the whole chain.
+   * The registry of an earlier proof under the same trust policy and policy chain. Only later events are folded,
+   * into a copy, because the head's digest covers the whole chain.
    */
   readonly folded?: Registry | undefined
   /**
@@ -155,7 +155,10 @@ export function verifyRegistryProof(proof: RegistryProof): ProvenRegistry {
   checkFresh(checkpoint, proof)
   const batchRecord = openLastLeaf(checkpoint, proof)
   const { number, digest } = batchRecord.registryHead
-  const { folded } = proof
+  const { folded, remembered } = proof
+  // A replica that is a little behind must not cost a fold from the genesis.
+  const known = folded?.eventDigest(number)
+  if (known !== undefined && equalBytes(known, digest)) checkNotBack(number, remembered)
   const isFolded = folded?.head.number === number && equalBytes(folded.head.digest, digest)
   const registry = isFolded ? folded : foldTo(number, view, proof)
   if (!equalBytes(registry.head.digest, digest)) {
@@ -259,15 +262,19 @@ function openLastLeaf({ size, rootHash }: VerifiedCheckpoint, proof: RegistryPro
  * Folds the chain up to `number`. The leaf of a cosigner set comes from the policy chain, which must hold the same
  * event. If only one of the two chains knows a set, the checkpoint was checked against the wrong signers.
  */
-function foldTo(number: number, view: PolicyView, { events }: RegistryProof): Registry {
+function foldTo(number: number, view: PolicyView, { events, folded }: RegistryProof): Registry {
   if (events.length < number + 1) {
     throw unproven('shortened', `${events.length} events came, genesis included; the log has ${number} after it`)
   }
   return step('events', () => {
     // An equal hash means the same genesis, which the policy chain has checked already.
     if (!equalBytes(clusterOfSigned(events[0]!), view.cluster)) throw unproven('events', 'It is another genesis')
-    const registry = new Registry(view.openedGenesis)
-    const starts = [...view.groupStarts]
+    const continues =
+      folded !== undefined &&
+      folded.head.number < number &&
+      equalBytes(decodeKeyEvent(events[folded.head.number + 1]!).event.previous, folded.head.digest)
+    const registry = continues ? folded.copy() : new Registry(view.openedGenesis)
+    const starts = view.groupStarts.filter(({ start }) => start.generation > registry.generation)
     const startHere = (): void => {
       while (starts[0]?.start.registryHead.number === registry.head.number) {
         const opened = starts.shift()!
@@ -278,8 +285,8 @@ function foldTo(number: number, view: PolicyView, { events }: RegistryProof): Re
       }
     }
     startHere()
-    for (const signed of events.slice(1, number + 1)) {
-      const checked = registry.checkUnplaced(signed)
+    for (const signed of events.slice(registry.head.number + 1, number + 1)) {
+      const checked = registry.checkLogged(signed)
       if (checked.kind === 'duplicate') throw unproven('events', `Event ${checked.number} came twice`)
       const { event, digest } = checked
       const policySet = view.cosignerSets.find(
@@ -311,6 +318,11 @@ function checkLeaves(head: number, { cosignerSets, generation }: PolicyView, siz
   }
 }
 
+function checkNotBack(number: number, remembered: RememberedRegistry | undefined): void {
+  if (remembered === undefined || number >= remembered.number) return
+  throw unproven('went-back', `Event ${remembered.number} was proven before, now the newest is ${number}`)
+}
+
 /** Checks that neither registry nor tree is older than the remembered one. */
 function checkRemembered(
   registry: Registry,
@@ -318,12 +330,7 @@ function checkRemembered(
   { remembered, trustPolicy, consistencyProof, checkpoint: note, events }: RegistryProof,
 ): void {
   if (remembered !== undefined) {
-    if (registry.head.number < remembered.number) {
-      throw unproven(
-        'went-back',
-        `Event ${remembered.number} was proven before, now the newest is ${registry.head.number}`,
-      )
-    }
+    checkNotBack(registry.head.number, remembered)
     if (!equalBytes(registry.eventDigest(remembered.number)!, remembered.digest)) {
       throw new VerificationError(
         'ERR_VERIFY_SPLIT_VIEW',

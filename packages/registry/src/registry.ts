@@ -28,7 +28,7 @@ import {
 import { type TransitionEnd } from '@cipherlog/format/policy-chain'
 import { origin } from '@cipherlog/merkle/verify'
 import { findAnswerPossession } from './events/answer-possession.ts'
-import { checkNotChangedLately } from './events/check-client.ts'
+import { checkAddClient, checkNotChangedLately, checkPossession } from './events/check-client.ts'
 import { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
 import { checkOperation } from './events/check-operation.ts'
 import { type CosignerSetEntry, isTransitionSize, setsFor } from './model/cosigner-sets.ts'
@@ -52,6 +52,7 @@ import {
   type ClientEntry,
   copyOfState,
   type MutableRegistryState,
+  type Operation,
   nodeWithId,
   stateOfGenesis,
 } from './registry-state.ts'
@@ -64,6 +65,8 @@ export interface CheckContext {
   readonly logTime: number
   /** The event is not on the log yet, and will have a later time there. */
   readonly isEarly?: boolean
+  /** The log has applied the event before, so the key of a new client is checked as in {@link Registry.checkLogged}. */
+  readonly isLogged?: boolean
   /** Whether the state keeps this checkpoint. */
   readonly knowsSeen: (seen: Seen) => boolean
   /** Whether a cosigner set waits for its transition size. The registry also looks at its own state. */
@@ -73,6 +76,8 @@ export interface CheckContext {
 /** An event that may be applied as the next. */
 export interface CheckedKeyEvent extends OpenedKeyEvent {
   readonly kind: 'new'
+  /** The new client whose key is left to be checked when it is looked up. */
+  readonly deferred?: Operation<'addClient'>
 }
 
 /**
@@ -111,6 +116,8 @@ export class Registry {
   #state: MutableRegistryState
   /** By number; 0 is the genesis. */
   #events: StoredEvent[]
+  /** The clients whose keys {@link checkLogged} has not checked, by id in hex. */
+  #deferred = new Map<string, Operation<'addClient'>>()
   /** Links of the policy chain up to the group start of this generation. */
   #earlierLinks: readonly PolicyChainLink[] = []
   #startedAt: number
@@ -139,6 +146,7 @@ export class Registry {
     const { genesis, cluster, signedGenesis: signed } = this
     const copy = new Registry({ genesis, cluster, signed })
     copy.#state = copyOfState(this.#state)
+    copy.#deferred = new Map(this.#deferred)
     copy.#events = [...this.#events]
     copy.#earlierLinks = this.#earlierLinks
     copy.#startedAt = this.#startedAt
@@ -151,6 +159,7 @@ export class Registry {
     const known = copy.eventDigest(number)
     invariant(known !== undefined && equalBytes(known, digest), 'a registry takes over only a copy that extends it')
     this.#state = copy.#state
+    this.#deferred = copy.#deferred
     this.#events = copy.#events
   }
 
@@ -216,6 +225,7 @@ export class Registry {
         'The transition to the last cosigner set is not recorded yet; send it again soon.',
       )
     }
+    if (at.isLogged === true) return this.#checkLogged(opened, at.logTime)
     this.#checkOperation(opened, at.isEarly === true ? undefined : at.logTime)
     return opened
   }
@@ -243,6 +253,26 @@ export class Registry {
   checkUnplaced(signed: Uint8Array): CheckedKeyEvent | DuplicateKeyEvent {
     const opened = this.#open(signed)
     if (opened.kind === 'new') this.#checkOperation(opened)
+    return opened
+  }
+
+  /**
+   * As {@link checkUnplaced}, for an event that the replicas have accepted. The key of a new client that is no reader, and
+   * its proof of possession, are checked when that client is first looked up. They cost most of a fold, and a program
+   * meets few of the clients.
+   */
+  checkLogged(signed: Uint8Array): CheckedKeyEvent | DuplicateKeyEvent {
+    const opened = this.#open(signed)
+    return opened.kind === 'duplicate' ? opened : this.#checkLogged(opened)
+  }
+
+  #checkLogged(opened: CheckedKeyEvent, logTime?: number): CheckedKeyEvent {
+    const { operation } = opened.event
+    if (operation.type === 'addClient' && operation.reader === undefined) {
+      checkAddClient(this.#state, operation, true)
+      return { ...opened, deferred: operation }
+    }
+    this.#checkOperation(opened, logTime)
     return opened
   }
 
@@ -294,10 +324,18 @@ export class Registry {
     return this.#events[number]?.digest
   }
 
+  /** @throws {@link RefusedError} `ERR_REGISTRY_POSSESSION` if operators and replicas have let an unproven key pass. */
   client(id: Uint8Array): ClientEntry | undefined {
-    return this.#state.clients.get(toHex(id))
+    const name = toHex(id)
+    const deferred = this.#deferred.get(name)
+    if (deferred !== undefined) {
+      checkPossession(this.cluster, deferred)
+      this.#deferred.delete(name)
+    }
+    return this.#state.clients.get(name)
   }
 
+  /** All clients, as the operators have signed them. To verify a signature, take the key from {@link client}. */
   clients(): readonly ClientEntry[] {
     return [...this.#state.clients.values()]
   }
@@ -545,7 +583,7 @@ export class Registry {
     return { kind: 'new', ...opened }
   }
 
-  #apply({ event }: Pick<CheckedKeyEvent, 'event'>, stored: StoredEvent): void {
+  #apply({ event, deferred }: Pick<CheckedKeyEvent, 'event' | 'deferred'>, stored: StoredEvent): void {
     const { number, digest } = this.head
     invariant(event.number === number + 1 && equalBytes(event.previous, digest), 'an event is applied where checked', {
       number: event.number,
@@ -556,6 +594,7 @@ export class Registry {
       leafIndex: stored.leafIndex,
       logTime: stored.logTime,
     })
+    if (deferred !== undefined) this.#deferred.set(toHex(deferred.client), deferred)
     this.#events.push(stored)
   }
 }

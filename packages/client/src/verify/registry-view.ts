@@ -46,8 +46,8 @@ import { Logs } from './logs.ts'
 import { BehindError, publishingMs, type Replicas } from '../transport/replicas.ts'
 import { generationOfOrigin } from './positions.ts'
 
-/** Key events in one request. With BFV keys they have a megabyte each. */
-const eventsPerAnswerMax = 32
+/** Key events in one request. A replica also limits the bytes of its answer. */
+const eventsPerAnswerMax = 1000
 /** The maximum size of all key events in memory. */
 const eventsBytesMax = 268_435_456
 /** The maximum number of events beyond the proven head that are read. */

@@ -53,7 +53,7 @@ async function replayKeyEvents(state: State, registry: Registry): Promise<void> 
     const { signed, leafIndex, logTime, transitionSize, end, generation = 0 } = decodeStored(storedKeyEvent, value)
     startUpTo(generation)
     // The event was checked when it was applied. The state store holds no refused events.
-    const checked = registry.check(signed, { logTime, knowsSeen: () => true })
+    const checked = registry.check(signed, { logTime, knowsSeen: () => true, isLogged: true })
     invariant(checked.kind === 'new', 'The state store repeats a key event.')
     registry.apply(checked, { leafIndex, logTime })
     if (transitionSize !== undefined) registry.noteTransition(transitionSize, end)
@@ -61,7 +61,7 @@ async function replayKeyEvents(state: State, registry: Registry): Promise<void> 
   startUpTo(Number.MAX_SAFE_INTEGER)
   for await (const [, value] of state.iterate(groupPrefixes.followedEvents)) {
     const { signed, logTime, transition } = decodeStored(storedFollowedEvent, value)
-    const checked = registry.checkUnplaced(signed)
+    const checked = registry.checkLogged(signed)
     invariant(checked.kind === 'new', 'The state store repeats a key event.')
     registry.applyUnplaced(checked, transition?.eventLeaf, logTime)
     if (transition !== undefined) registry.noteTransition(transition.transitionSize)

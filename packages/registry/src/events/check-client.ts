@@ -21,21 +21,26 @@ import { type ClientEntry, type RegistryState, type Operation } from '../registr
 import { clientKeysChangeSince, requireReadersChange, requireRules } from '../model/rules.ts'
 import { checkGrantsKeepWritersTogether } from './check-namespace.ts'
 
-export function checkAddClient(state: RegistryState, operation: Operation<'addClient'>): void {
-  const { client, publicKey, possession, grants, reader, kemKey } = operation
+/** @param defersKey - leaves out {@link checkPossession}, which also fails for a key that is not valid. */
+export function checkAddClient(state: RegistryState, operation: Operation<'addClient'>, defersKey = false): void {
+  const { client, publicKey, grants, reader, kemKey } = operation
   if (state.clients.has(toHex(client))) {
     refuse('ERR_REGISTRY_ID_USED', `The client id ${toHex(client)} is or was in use; choose a new one.`)
   }
   if (kemKey !== undefined) requireReadersChange(state)
-  if (reader === undefined) checkKeyUses(state, [useOfClient(client, publicKey)])
-  else {
+  if (reader === undefined) {
+    if (!defersKey || state.keyUses.has(toHex(publicKey))) checkKeyUses(state, [useOfClient(client, publicKey)])
+  } else {
     requireReadersChange(state)
     checkReaders(state, [reader], [useOfClient(client, publicKey)])
   }
-  if (!provesPossession(publicKey, roles.client, state.cluster, possession)) {
-    refuse('ERR_REGISTRY_POSSESSION', `The client has not proven possession of its key; have it sign for this cluster.`)
-  }
+  if (!defersKey) checkPossession(state.cluster, operation)
   checkGrantsKeepWritersTogether(state, grants)
+}
+
+export function checkPossession(cluster: Uint8Array, { publicKey, possession }: Operation<'addClient'>): void {
+  if (provesPossession(publicKey, roles.client, cluster, possession)) return
+  refuse('ERR_REGISTRY_POSSESSION', `The client has not proven possession of its key; have it sign for this cluster.`)
 }
 
 export function checkSetGrants(state: RegistryState, operation: Operation<'setGrants'>): void {
