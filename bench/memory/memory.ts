@@ -14,8 +14,9 @@ import {
   startNodes,
   stopNodes,
 } from '@cipherlog/cli/cluster'
-import { inMemory } from '@cipherlog/client'
+import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
+import { pollUntil, systemClock } from '@cipherlog/core'
 import { alone, SkippedError, type Bench, type BenchContext } from '../bench.ts'
 import { measured, ratio } from '../report.ts'
 
@@ -113,6 +114,18 @@ async function fill(context: BenchContext, folder: string, size: number): Promis
   await writeFile(join(folder, 'node-status'), await status())
 }
 
+/** Retention drops only what a snapshot has passed, and an erasure causes one. The oldest pack is swept last. */
+async function dropBodies(log: Cipherlog, packs: string): Promise<void> {
+  const msMax = 900_000
+  await log.kv('records').put('erased', 1, { subject: 'erased' })
+  await log.untilErased(await log.eraseSubject('erased'), { timeoutMs: msMax })
+  // A pack that is not full keeps its bodies.
+  if (!existsSync(join(packs, '001'))) return
+  const hasDropped = async () => (await readFile(join(packs, '000'))).includes(Buffer.alloc(valueBytes), 2048)
+  if (!(await pollUntil(systemClock, { msMax, pollMs: 1000 }, hasDropped)))
+    throw new Error('Retention dropped nothing.')
+}
+
 async function measure(context: BenchContext, original: string): Promise<Figures> {
   const work = join(context.folder, 'work')
   const [cluster, backups, store] = [join(work, 'cluster'), join(work, 'backups'), join(work, 'store')]
@@ -138,6 +151,8 @@ async function measure(context: BenchContext, original: string): Promise<Figures
   }
   await alone(context, async (own) => {
     const { log } = await start(own, cluster)
+    await dropBodies(log, join(cluster, 'nodes/1/data/trail/tile/body'))
+    context.say('bodies are dropped')
     const backup = ['backup', backups, '--keep', '3', '--store', store]
     await command('first backup', ...backup)
     megabytes.set('backup', await diskOf(backups)).set('kept store', await diskOf(store))

@@ -9,6 +9,12 @@ import { LevelTables } from './level-tables.ts'
 import { withScratchTables } from './scratch-tables.ts'
 
 const bytesOf = (number: number) => utf8(String(number))
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const found = []
+  for await (const item of items) found.push(item)
+  return found
+}
+
 let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-level-tables-'))))
 afterEach(() => rm(folder, { recursive: true, force: true }))
@@ -31,11 +37,11 @@ test('tables answer as states in memory do, before and after they have moved to 
       expect(stored.get(key)).toEqual(twin.get(key))
       for (const each of [stored, twin]) void (value === null ? each.delete(key) : each.put(key, value))
       expect(stored.get(key)).toEqual(twin.get(key))
-      expect(await Array.fromAsync(stored.iterate(prefix, after))).toEqual(twin.iterate(prefix, after))
+      expect(await all(stored.iterate(prefix, after))).toEqual(twin.iterate(prefix, after))
     }
     await tables.drop(0)
-    expect(await Array.fromAsync(tables.open(0).iterate(emptyBytes))).toEqual([])
-    expect(await Array.fromAsync(tables.open(1).iterate(emptyBytes))).toEqual(twins[1]![1].iterate(emptyBytes))
+    expect(await all(tables.open(0).iterate(emptyBytes))).toEqual([])
+    expect(await all(tables.open(1).iterate(emptyBytes))).toEqual(twins[1]![1].iterate(emptyBytes))
     await tables.close()
   })
   await fc.assert(property, { numRuns: 15 })
