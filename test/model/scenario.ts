@@ -35,7 +35,7 @@ const costly = [
 /** Half of the runs use only the operations of one subject and a few others, because some faults need five steps in one order. */
 const subjects: Readonly<Record<string, readonly string[]>> = {
   custody: ['request', 'submit', 'rotate', 'rotateDue', 'revokeKey', 'destroyKey', 'olderKeyring', 'backup', 'restore'],
-  rights: ['invite', 'revoke', 'writer', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
+  rights: ['invite', 'revoke', 'writer', 'roll', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
   nodes: [
     'split',
     'move',

@@ -1,7 +1,8 @@
 /** Clients who come and go. A right that was taken away never returns unannounced. */
 import assert from 'node:assert/strict'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Cipherlog } from '@cipherlog/client'
+import { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { type KeyVersionEntry } from '@cipherlog/registry'
 import { type Revocation } from '../model.ts'
@@ -41,6 +42,41 @@ export const rights = {
     const name = `writer-${scene.next()}`
     await cluster.command('clients', 'add', name, '--grant', 'people:envelope,put', '--out', join(scene.folder, name))
     model.stored.writer = name
+  }),
+
+  /** A list that grows is imported again. Each member is one client, whose secret writes under the present name key. */
+  roll: operation('alone', 2, { killedAfter }, async (scene, step) => {
+    const { cluster } = scene
+    const [list, out] = [join(scene.folder, 'roll.csv'), join(scene.folder, 'roll.jsonl')]
+    const labels = ['member-a', 'member-b', `member-${scene.next()}`]
+    writeFileSync(list, ['id', ...labels].join('\n'))
+    await cluster.run(
+      step,
+      'clients',
+      'import',
+      list,
+      '--label-field',
+      'id',
+      '--grant',
+      'offsets:envelope,put',
+      '--out',
+      out,
+    )
+    const admin = await scene.handle('admin')
+    const { secret } = JSON.parse(readFileSync(out, 'utf8').split('\n')[0]!) as { secret: string }
+    const member = await Cipherlog.fromSecret(secret, { dial: cluster.wire.dial })
+    await member
+      .kv('offsets')
+      .put('roll', labels)
+      .then((write) => write.receipt())
+      .finally(() => member.close())
+    assert.deepEqual((await admin.kv('offsets').get('roll'))?.value, labels, 'the write of an imported client')
+    const registered = (await admin.view.refresh()).registry.clients().map(({ label = '' }) => label)
+    assert.deepEqual(
+      registered.filter((label) => labels.includes(label)),
+      labels,
+      'the clients of a list',
+    )
   }),
 }
 

@@ -90,6 +90,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     '# The shop may read and write orders. Its folder is created here.',
     'cipherlog clients add shop --read --grant orders --out shop',
   ],
+  'cipherlog clients import': ['cipherlog clients import a.csv --label-field id --grant lunch:vote --out keys'],
   'cipherlog clients grant': ['cipherlog clients grant shop --grant orders:put,read --grant audit:append'],
   'cipherlog clients change-key': ['cipherlog clients change-key'],
   'cipherlog clients revoke': [`cipherlog clients revoke alice --reason 'left the company'`],

@@ -1,4 +1,5 @@
 /** A progress bar in text, for work with a known end. */
+import type { Output } from './output.ts'
 
 /** `████░░ 40/100, about 3 s left`. @param elapsedMs - since the start. The remaining time is estimated from it. */
 export function progressBar(done: number, total: number, elapsedMs: number, width = 28): string {
@@ -12,4 +13,16 @@ function timeLeft(done: number, total: number, elapsedMs: number): string {
   if (done === 0 || done >= total || elapsedMs < 1000) return ''
   const seconds = Math.ceil(((elapsedMs / done) * (total - done)) / 1000)
   return seconds < 60 ? `, about ${seconds} s left` : `, about ${Math.ceil(seconds / 60)} min left`
+}
+
+/** One bar for each step, because their speeds differ. */
+export function showSteps(output: Output): (progress: { step: string; done: number; total: number }) => void {
+  let [current, start, shownAt] = ['', 0, 0]
+  return ({ step, done, total }) => {
+    const now = performance.now()
+    if (step !== current) [current, start, shownAt] = [step, now, 0]
+    if (now - shownAt < 100) return
+    shownAt = now
+    output.progress(`${step.padEnd(6)} ${progressBar(done, total, now - start)}`)
+  }
 }

@@ -40,6 +40,7 @@ const limits: OptionKinds<CallOptions> = { timeoutMs: ['number'], signal: ['obje
 /** Options of the methods that decide who gets which keys and rights. */
 export const optionsOf = {
   addClient: { ...limits, grants: ['Array'], label: ['string'], keyring: ['object'] },
+  addClients: { ...limits, grants: ['Array'], onProgress: ['function'] },
   invite: { ...limits, grants: ['Array'], label: ['string'], reads: ['boolean'] },
   removeReader: { ...limits, graceMs: ['number'] },
   createKeyset: {

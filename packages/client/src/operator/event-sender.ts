@@ -8,9 +8,11 @@ import { entryKinds, roles, type KeyOperation } from '@cipherlog/format'
 import {
   buildKeyEvent,
   decodeKeyEvent,
+  positionAfter,
   signersOf,
   signKeyEvent,
   signQuarantine,
+  type ChainPosition,
   type KeysetEntry,
   type OperatorSigner,
   type Registry,
@@ -103,13 +105,13 @@ export class EventSender {
     return draft.request(byRecovery ? roles.recovery : roles.operator)
   }
 
-  /** Builds on the newest proven event. */
-  async build(operation: KeyOperation): Promise<Uint8Array> {
+  /** Builds on the newest proven event, unless another is given. */
+  async build(operation: KeyOperation, after?: ChainPosition): Promise<Uint8Array> {
     const { view, clock } = this.log
     const { registry, batchRecord } = await view.fresh()
     const { treeSize, rootHash } = view.trusted.head!
     return buildKeyEvent({
-      after: registry,
+      after: after ?? registry,
       operation,
       seen: { treeSize, rootHash },
       notAfter: Math.max(clock.now(), batchRecord.logTime) + eventMsMax,
@@ -118,9 +120,27 @@ export class EventSender {
 
   /** As {@link Operator.propose}. */
   async propose(signed: Uint8Array, options: Omit<WaitOptions, keyof CallOptions>): Promise<AppliedEvent> {
+    this.log.view.current.registry.checkUnplaced(signed)
+    return this.#propose(signed, options)
+  }
+
+  /** Submits events that follow {@link registry} and each other. Only the last one waits for a checkpoint and the groups. */
+  async submitChain(operations: readonly KeyOperation[], onApplied: () => void): Promise<void> {
+    let after: ChainPosition = this.registry
+    for (const [i, operation] of operations.entries()) {
+      if (this.#draft !== undefined) this.#draft.add(operation)
+      else {
+        const event = await this.build(operation, after)
+        await this.#propose(signKeyEvent(event, this.#signersFor()), { published: i === operations.length - 1 })
+        after = positionAfter(event)
+      }
+      onApplied()
+    }
+  }
+
+  async #propose(signed: Uint8Array, options: Omit<WaitOptions, keyof CallOptions>): Promise<AppliedEvent> {
     const { published = true, inGroups = true, onGroup } = options
     const { view } = this.log
-    view.current.registry.checkUnplaced(signed)
     const { event, digest } = decodeKeyEvent(signed)
     const { leaf } = await this.#send({ kind: entryKinds.keyEvent, signed })
     const applied = { number: event.number, leaf, digest }

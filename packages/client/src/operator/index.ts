@@ -2,6 +2,7 @@
 export { keyAges, keyUses, type KeyAge, type KeyUse } from '../verify/key-ages.ts'
 export { type ReplacedKey } from './key-life.ts'
 export { nextClientKey } from './client-key.ts'
+export { type AddClientsOptions, type ListedClient, type RegisteredClient } from './client-list.ts'
 export { encodeSecret, type SecretParts } from '../keys/client-secret.ts'
 export { EventOutcomeUnknownError } from './event-outcome.ts'
 export { createGenesis, defaultLimits, type CreatedGenesis, type GenesisOptions } from './genesis.ts'

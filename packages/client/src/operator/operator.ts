@@ -26,6 +26,7 @@ import { type KeyAge } from '../verify/key-ages.ts'
 import { defaultCircuit } from '../verify/namespaces.ts'
 import { registerCircuit, type RegisterCircuitOptions, type RegisteredCircuit } from './circuits.ts'
 import { keyRulesFields, namespaceFields, optionsOf } from './definition-fields.ts'
+import { addClients, type AddClientsOptions, type ListedClient, type RegisteredClient } from './client-list.ts'
 import { EventSender } from './event-sender.ts'
 import type { GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
@@ -154,6 +155,20 @@ export class Operator {
   ): Promise<Identity & { readonly event: AppliedEvent }> {
     checkOptions('addClient', options, optionsOf.addClient)
     return this.#limited(options, (operator) => addClient(operator, this.#log, options))
+  }
+
+  /**
+   * Adds many clients that write or vote, without waiting for a checkpoint after each. They get no keys of keysets, and
+   * a later name key does not reach them through the log. If the call fails halfway, repeat it with the same list.
+   * @returns one result for each client, in the order of the list.
+   * @throws CipherlogError `ERR_CLIENT_LIST` if an entry is invalid or repeated, or contradicts the registry.
+   */
+  async addClients(
+    clients: readonly ListedClient[],
+    options: AddClientsOptions & CallOptions,
+  ): Promise<RegisteredClient[]> {
+    checkOptions('addClients', options, optionsOf.addClients)
+    return this.#limited(options, (operator) => addClients(operator.#events, clients, options))
   }
 
   /**

@@ -110,6 +110,22 @@ export async function addClient(
   return { client, secretKey, event }
 }
 
+/** Everything that a new client needs to connect. */
+export function invitationContentOf(
+  { cluster, view, keyring, trustPolicy, replicas }: Cipherlog,
+  client: Uint8Array,
+  keysets: InvitationContent['keysets'],
+): InvitationContent {
+  return {
+    client,
+    name: view.current.registry.genesis.name,
+    endpoints: [...replicas.addresses],
+    trustPolicy,
+    nameKeys: keyring.usedNameKeys(cluster).map(({ version, key }) => [version, key]),
+    keysets,
+  }
+}
+
 /** Adds the client of a request and makes its invitation. {@link Operator.invite} describes it. */
 export async function invite(
   operator: Pick<Operator, 'submit'>,
@@ -117,7 +133,7 @@ export async function invite(
   line: string,
   { grants, label, reads = true }: InviteOptions,
 ): Promise<Invited> {
-  const { cluster, view, keyring, trustPolicy, replicas } = log
+  const { cluster, view, keyring } = log
   const request = openRequest(line)
   const { client, publicKey, possession, reader } = request
   if (!equalBytes(request.cluster, cluster)) {
@@ -160,18 +176,10 @@ export async function invite(
     if (why === undefined) keysets.push({ keyset: id, suite, secrets })
     else lacking.push({ keyset: id, why })
   }
-  const content: InvitationContent = {
-    client,
-    name: registry.genesis.name,
-    endpoints: [...replicas.addresses],
-    trustPolicy,
-    nameKeys: keyring.usedNameKeys(cluster).map(({ version, key }) => [version, key]),
-    keysets,
-  }
   return {
     client,
     event,
-    invitation: await sealInvitation(request, content, log.random),
+    invitation: await sealInvitation(request, invitationContentOf(log, client, keysets), log.random),
     keysets: keysets.map(({ keyset, secrets }) => ({ keyset, keyEpochs: secrets.map(([keyEpoch]) => keyEpoch) })),
     lacking,
   }

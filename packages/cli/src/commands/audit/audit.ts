@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import type { AuditProgress, AuditReport, TrailSource } from '@cipherlog/audit'
+import type { AuditReport, TrailSource } from '@cipherlog/audit'
 import type { Seen } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
 import { ownMachines } from '../../backup/own-machines.ts'
@@ -11,8 +11,7 @@ import { clusterFiles, nodeFiles } from '../../cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, readTrustPolicy, unlessMissing } from '../../files.ts'
-import type { Output } from '../../terminal/output.ts'
-import { progressBar } from '../../terminal/progress-bar.ts'
+import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../cluster/init.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
@@ -103,7 +102,7 @@ export function addAudit(program: CliCommand): void {
           olderGenerations: options.older.length > 0 ? await Promise.all(options.older.map(sourceOf)) : found.older,
           groups: [...found.groups, ...(await Promise.all(groups.map(sourceOf)))],
           replay: options.filesOnly !== true,
-          onProgress: showAuditProgress(output),
+          onProgress: showSteps(output),
         }
         const warn = (text: string): void => output.warn(text)
         const kept =
@@ -145,18 +144,6 @@ async function readCheckpoint(file: string): Promise<Seen> {
   } catch (cause) {
     if (!(cause instanceof CipherlogError)) throw cause
     throw new CipherlogError('ERR_FILE', `${file} is not a checkpoint: ${cause.message}`, { cause })
-  }
-}
-
-/** One bar for each step, because their speeds differ. */
-export function showAuditProgress(output: Output): (progress: AuditProgress) => void {
-  let [current, start, shownAt] = ['', 0, 0]
-  return ({ step, done, total }) => {
-    const now = performance.now()
-    if (step !== current) [current, start, shownAt] = [step, now, 0]
-    if (now - shownAt < 100) return
-    shownAt = now
-    output.progress(`${step.padEnd(6)} ${progressBar(done, total, now - start)}`)
   }
 }
 

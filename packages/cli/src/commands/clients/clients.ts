@@ -6,12 +6,14 @@ import { checkGrants, collectGrants, formatGrant, warnOfResets } from '../../arg
 import { withGuest, withLog, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addAddClient } from './add-client.ts'
+import { addImportClients } from './import-clients.ts'
 import { addRevokeClient } from './revoke-client.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
 
 export function addClients(program: CliCommand): void {
   const clients = program.command('clients').description('add and revoke clients, and set their grants')
   addAddClient(clients, clients.io)
+  addImportClients(clients)
 
   clients
     .command('grant')

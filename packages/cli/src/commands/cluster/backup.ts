@@ -20,9 +20,8 @@ import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, readTrustPolicy, requireWritable } from '../../files.ts'
 import type { StoreOptions } from '../../replay/kept-store.ts'
-import { progressBar } from '../../terminal/progress-bar.ts'
+import { progressBar, showSteps } from '../../terminal/progress-bar.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
-import { showAuditProgress } from '../audit/audit.ts'
 import { shown } from './init.ts'
 
 interface BackupOptions {
@@ -121,7 +120,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     })
   }
   const files = [replicaSource(() => Promise.resolve([replicas.first])), replicaSource(() => replicas.others())]
-  const onProgress = showAuditProgress(context.output)
+  const onProgress = showSteps(context.output)
   const make = async (to: string, earlier: readonly string[]) =>
     checkedBackup({
       target: folder,
@@ -332,7 +331,7 @@ async function copyStopped(
       contents = await whileStopped(other, () => addToBackup(options, contents))
     }
     const files = [(path: string) => readNamedFile(data, path)]
-    const onProgress = showAuditProgress(context.output)
+    const onProgress = showSteps(context.output)
     return { ...contents, ...(await completeBackup(to, contents, { cluster: data.cluster, files, store, onProgress })) }
   })
   requireAllGroups(made, howToComplete(folder))
@@ -353,7 +352,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   const tested = await withDecrypted(backup, { identity, scratch: workFolder }, (plain) =>
     testBackup(profile, {
       ...{ backup: plain, scratch: workFolder, passphrase },
-      onProgress: showAuditProgress(output),
+      onProgress: showSteps(output),
       onStep: (step) => output.progress(step),
     }),
   ).finally(() => rm(workFolder, { recursive: true, force: true }))

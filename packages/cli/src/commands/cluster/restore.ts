@@ -12,7 +12,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 import { hostList, requireHosts } from '../../arguments/hosts.ts'
-import { showAuditProgress } from '../audit/audit.ts'
+import { showSteps } from '../../terminal/progress-bar.ts'
 import { hostAlias, shown } from './init.ts'
 
 export function addRestore(program: CliCommand): void {
@@ -50,7 +50,7 @@ export function addRestore(program: CliCommand): void {
       for (const path of options.erasures ?? []) await access(path)
       const { restoreCluster } = await import('../../restore/restore-cluster.ts')
       const passphrase = await context.passphrase()
-      const onProgress = showAuditProgress(context.output)
+      const onProgress = showSteps(context.output)
       const { backupAt } = await import('../../backup/kept-backups.ts')
       const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
       const { withSources } = await import('../../restore/opened-sources.ts')

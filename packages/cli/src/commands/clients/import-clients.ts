@@ -1,0 +1,109 @@
+/** `cipherlog clients import`: registers the clients of a list, such as the voters of a poll. */
+import { resolve } from 'node:path'
+import type { Readable } from 'node:stream'
+import type { Grant } from '@cipherlog/format'
+import { oneOf } from '../../arguments/arguments.ts'
+import { checkGrants, collectGrants, warnOfResets } from '../../arguments/grants.ts'
+import type { CliCommand, Context } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { openStream } from '../../files.ts'
+import { parseSeparator } from '../../import/csv-separator.ts'
+import { textOfField } from '../../import/fields.ts'
+import { sourceFormats, sourceValues, type SourceFormat } from '../../import/source-values.ts'
+import { withOperator } from '../../session.ts'
+import { showSteps } from '../../terminal/progress-bar.ts'
+import { shown } from '../cluster/init.ts'
+
+interface ImportOptions {
+  readonly labelField: string
+  readonly requestField?: string
+  readonly grant: readonly Grant[]
+  readonly out: string
+  readonly format?: SourceFormat
+  readonly separator?: string
+}
+
+/** Every program reads every client when it connects, and none can be removed. A longer list is probably the wrong file. */
+const listLengthMax = 50_000
+
+export function addImportClients(clients: CliCommand): void {
+  clients
+    .command('import')
+    .summary('add many clients from a list')
+    .description('add a client that writes or votes for each record of a CSV, JSON Lines or JSON file; safe to repeat')
+    .argument('<file>', 'the list, or - for standard input')
+    .requiredOption('--label-field <name>', 'the field that identifies each client; it is public, and cannot be erased')
+    .requiredOption(
+      '--grant <pattern[:operations]>',
+      'what each client may do, such as polls/*:vote; may be repeated',
+      collectGrants,
+    )
+    .requiredOption('--out <file>', 'the JSON Lines file that gets the secret or invitation of each client')
+    .option('--request-field <name>', 'the field with the line of `cipherlog join`; default: create secrets here')
+    .option('--format <format>', `${sourceFormats.join(', ')}; default: detected from the file`, (text) =>
+      oneOf(text, sourceFormats, 'format'),
+    )
+    .option(
+      '--separator <character>',
+      "csv: the field separator, such as ';' or tab; default: detected from the file",
+      parseSeparator,
+    )
+    .handle(importClients)
+}
+
+async function importClients(context: Context, source: string, options: ImportOptions): Promise<void> {
+  const { output } = context
+  const { grant: grants, requestField } = options
+  if (context.requestFile !== undefined) {
+    throw new UsageError(
+      'A list cannot wait for the signatures of other operators; run this where enough of their keys are.',
+    )
+  }
+  const list = await readList(context, source, options)
+  await checkGrants(context, grants)
+  const out = resolve(options.out)
+  const { addByRequests, addWithSecrets } = await import('./issued-clients.ts')
+  const add = requestField === undefined ? addWithSecrets : addByRequests
+  const results = await withOperator(context, (operator, log) =>
+    add({ operator, log, directory: context.directory, out }, list, { grants, onProgress: showSteps(output) }),
+  )
+  await warnOfResets(context, grants)
+  const counts = { added: 0, present: 0, revoked: 0 }
+  for (const { outcome } of results) counts[outcome]++
+  output.result({ ...counts, out }, `Added ${counts.added} clients; ${counts.present} were already there.`)
+  if (counts.revoked > 0) output.warn(`${counts.revoked} clients of the list were revoked, and stay revoked.`)
+  output.note(
+    requestField === undefined
+      ? `${shown(out)} has the only copy of their secrets, and is not encrypted. Whoever reads it can act as any of them.`
+      : `${shown(out)} has their invitations. Send each one back, for \`cipherlog join\`.`,
+  )
+}
+
+/** Reads the whole list, so that a fault in its last line is reported before anything is sent. */
+async function readList({ stdin, output }: Context, source: string, options: ImportOptions) {
+  const { labelField, requestField, format, separator } = options
+  if (separator !== undefined && (format ?? 'csv') !== 'csv') throw new UsageError('--separator is for the format csv.')
+  const [name, chunks] = source === '-' ? ['Standard input', stdin as Readable] : [source, await openStream(source)]
+  const columns = requestField === undefined ? [labelField] : [labelField, requestField]
+  const list: { label: string; request: string }[] = []
+  const locations = new Map<string, string>()
+  const onNote = (note: string): void => output.note(note)
+  for await (const records of sourceValues(chunks, name, { format, separator, columns, onNote })) {
+    for (const { value, location } of records) {
+      const [label = '', request = ''] = columns.map((field) => {
+        const text = textOfField(value, field)?.trim().normalize()
+        if (text) return text
+        throw new UsageError(`${name}, ${location} has no text or number in its field ${JSON.stringify(field)}.`)
+      })
+      // One person must not get two votes by two spellings.
+      const other = locations.get(label.toLowerCase())
+      if (other !== undefined) throw new UsageError(`${name}, ${location} repeats the label of ${other}; remove one.`)
+      locations.set(label.toLowerCase(), location)
+      if (list.push({ label, request }) > listLengthMax) {
+        throw new UsageError(`${name} has more than ${listLengthMax} records, and each would be a client for good.`)
+      }
+    }
+  }
+  if (list.length === 0) throw new UsageError(`${name} has no records.`)
+  return list
+}
