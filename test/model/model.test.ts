@@ -84,6 +84,7 @@ const operatorsTour: readonly Step[] = [
   { op: 'kit', killedAfter },
   { op: 'rewrap', namespace: 'people' },
   { op: 'writer' },
+  { op: 'roll', killedAfter },
   { op: 'backup', killedAfter },
   { op: 'writer' },
   { op: 'revokeKey', namespace: 'sorted', meanwhile: 'read' },
