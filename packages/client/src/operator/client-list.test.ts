@@ -56,6 +56,7 @@ test('a fault in the last entry is reported before the first is sent', async () 
     'another label': { ...known, label: 'other' },
     'other grants': known,
     '64 bytes': listed('é'.repeat(33)),
+    'control character': listed('good\0'),
     'invalid request': { request: 'cipherlog-request:AAAA' },
     'another cluster': { request: await requestToJoin(new Keyring(), new Uint8Array(32)) },
   }

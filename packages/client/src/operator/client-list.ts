@@ -118,6 +118,8 @@ function candidateOf(listed: ListedClient, index: number, { cluster }: Cipherlog
   if (label !== undefined && utf8(label).length > labelBytesMax) {
     throw refusal(index, label, `has a label of more than ${labelBytesMax} bytes; shorten it.`)
   }
+  // Such a label would look like another one, and a terminal might obey it.
+  if (/\p{Cc}/u.test(label ?? '')) throw refusal(index, label, 'has a control character in its label; remove it.')
   if (!('request' in listed)) {
     const { client, secretKey } = listed
     if (client.length !== 16) throw refusal(index, label, `has an id of ${client.length} bytes instead of 16.`)
