@@ -85,14 +85,12 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
             .tuple(args, oneOf(false, kind === 'change'))
             .map(([own, overlaps]): Step => ({ op, ...own, ...(overlaps ? { overlaps } : {}) })),
         }))
-      return fc
-        .array(fc.oneof(...steps), { minLength: length, maxLength: length })
-        .map((steps) => ({
-          nodes,
-          rules,
-          smallCaches: seed % 4 === 0 || undefined,
-          steps: steps.filter(({ op }) => !except.includes(op)),
-        }))
+      return fc.array(fc.oneof(...steps), { minLength: length, maxLength: length }).map((steps) => ({
+        nodes,
+        rules,
+        smallCaches: seed % 4 === 0 || undefined,
+        steps: steps.filter(({ op }) => !except.includes(op)),
+      }))
     })
   // As JSON, so that a scenario that was printed runs the same.
   return JSON.parse(JSON.stringify(fc.sample(fc.noBias(scenario), { seed, numRuns: 1 })[0])) as Scenario

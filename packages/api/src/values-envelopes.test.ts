@@ -22,7 +22,13 @@ const withoutEnvelope = (envelope: Uint8Array) => envelope.subarray(5)
 test('requests of GetValuesStream read and write as the generated code does', () => {
   const requests = fc.record({
     query: optional(
-      fc.record({ namespace: text, keys: fc.array(bytes), linearizable: fc.boolean(), knownLeaves: fc.array(uint32) }),
+      fc.record({
+        namespace: text,
+        keys: fc.array(bytes),
+        linearizable: fc.boolean(),
+        knownLeaves: fc.array(uint32),
+        knownEarlierLeaves: fc.array(uint32),
+      }),
     ),
     list: optional(
       fc.record({
@@ -32,6 +38,7 @@ test('requests of GetValuesStream read and write as the generated code does', ()
         max: uint32,
         linearizable: fc.boolean(),
         knownLeaves: fc.array(uint32),
+        knownEarlierLeaves: fc.array(uint32),
       }),
     ),
     leaves: optional(fc.array(fc.maxSafeNat())),

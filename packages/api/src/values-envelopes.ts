@@ -48,6 +48,7 @@ export function writeValuesRequest(tag: bigint, request: StreamedValuesQuery): U
     Number(query.linearizable),
     signed,
     packed(query.knownLeaves ?? []),
+    packed(query.knownEarlierLeaves ?? []),
   ]
   const page = list && [
     utf8(list.namespace),
@@ -57,6 +58,7 @@ export function writeValuesRequest(tag: bigint, request: StreamedValuesQuery): U
     Number(list.linearizable),
     signed,
     packed(list.knownLeaves ?? []),
+    packed(list.knownEarlierLeaves ?? []),
   ]
   return envelopeOf([tag, fields, optionalText(group), optionalText(traceparent), page, leaves && [packed(leaves)]])
 }
@@ -82,13 +84,21 @@ export function readValuesRequest(bytes: Uint8Array): GetValuesStreamRequest {
 
 function readQuery(bytes: Uint8Array): GetValuesRequest {
   const $typeName = 'cipherlog.v1.GetValuesRequest'
-  const query: GetValuesRequest = { $typeName, namespace: '', keys: [], linearizable: false, knownLeaves: [] }
+  const query: GetValuesRequest = {
+    $typeName,
+    namespace: '',
+    keys: [],
+    linearizable: false,
+    knownLeaves: [],
+    knownEarlierLeaves: [],
+  }
   eachField(bytes, (reader, field, wireType) => {
     if (field === 1) query.namespace = reader.string(true)
     else if (field === 2) query.keys.push(reader.bytes())
     else if (field === 3) query.linearizable = reader.bool()
     else if (field === 4) query.reader = fromBinary(SignedReaderSchema, reader.bytes(), { readUnknownFields: false })
     else if (field === 5) readLeafNumbers(reader, wireType, query.knownLeaves)
+    else if (field === 6) readLeafNumbers(reader, wireType, query.knownEarlierLeaves)
     else return false
     return true
   })
@@ -104,6 +114,7 @@ function readList(bytes: Uint8Array): ListValuesRequest {
     max: 0,
     linearizable: false,
     knownLeaves: [],
+    knownEarlierLeaves: [],
   }
   eachField(bytes, (reader, field, wireType) => {
     if (field === 1) list.namespace = reader.string(true)
@@ -113,6 +124,7 @@ function readList(bytes: Uint8Array): ListValuesRequest {
     else if (field === 5) list.linearizable = reader.bool()
     else if (field === 6) list.reader = fromBinary(SignedReaderSchema, reader.bytes(), { readUnknownFields: false })
     else if (field === 7) readLeafNumbers(reader, wireType, list.knownLeaves)
+    else if (field === 8) readLeafNumbers(reader, wireType, list.knownEarlierLeaves)
     else return false
     return true
   })

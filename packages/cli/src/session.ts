@@ -79,11 +79,14 @@ export function withOperator<T>(
 export async function withReadOnlyLog<T>(
   context: Context,
   use: (log: Cipherlog) => Promise<T>,
-  { registryMaxAgeMs }: Pick<ConnectAsOptions, 'registryMaxAgeMs'> = {},
+  { registryMaxAgeMs, bundleStore }: Pick<ConnectAsOptions, 'registryMaxAgeMs' | 'bundleStore'> = {},
 ): Promise<T> {
   const profile = await readProfile(context.directory)
   const { connectAs } = await import('./cluster/connect.ts')
-  return using(await connectAs(profile, await context.passphrase(), { registryMaxAgeMs, readOnly: true }), use)
+  return using(
+    await connectAs(profile, await context.passphrase(), { registryMaxAgeMs, bundleStore, readOnly: true }),
+    use,
+  )
 }
 
 /** For commands that must connect although nothing is being published. */

@@ -65,6 +65,7 @@ import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys, type KeyAge } from './verify/key-ages.ts'
 import { fetchReceipt } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
+import { type BundleStore } from './verify/stored-leaves.ts'
 import { inMemory, type ClientMemory } from './verify/trusted-state.ts'
 import { Consumers, type ConsumeOptions } from './watch/consume.ts'
 import { type StoredOffset } from './watch/consumer-offset.ts'
@@ -118,6 +119,8 @@ export interface ConnectOptions {
    * Default: 32 MiB, which holds the bundles of about 180,000 values.
    */
   readonly bundleCacheBytesMax?: number | undefined
+  /** Keeps all verified bundles, for a handle that lists more values than its cache holds. Each read takes one more request. */
+  readonly bundleStore?: BundleStore | undefined
   /**
    * With `quorum`, gets and lists do not wait for the checkpoint of a new value: see the option `early` of `get`. With false,
    * even the reads of updates and transactions wait for it. Default: only those reads are early.
@@ -256,6 +259,7 @@ export class Cipherlog {
       envelopes,
       earlyReads: new EarlyReads(trustPolicy, options.early),
       bundleCacheBytesMax: options.bundleCacheBytesMax,
+      bundleStore: options.bundleStore,
     })
     const done = {
       view,

@@ -64,6 +64,7 @@ const connecting = kindsOf<Omit<OpenOptions, 'passphrase' | 'passphraseFile'>>({
   readMsMax: number,
   early,
   bundleCacheBytesMax: number,
+  bundleStore: object,
   tls: object,
   onConnection: callback,
   onKeyDue: callback,

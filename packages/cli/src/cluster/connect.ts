@@ -27,6 +27,8 @@ export interface ConnectAsOptions {
   readonly proofThreads?: number | undefined
   /** As in the SDK. */
   readonly onKeyMissing?: ConnectOptions['onKeyMissing']
+  /** As in the SDK. */
+  readonly bundleStore?: ConnectOptions['bundleStore']
 }
 
 /**
@@ -55,6 +57,7 @@ export async function connectAs(
     registryMaxAgeMs,
     proofThreads,
     onKeyMissing,
+    bundleStore: options.bundleStore,
     ...route,
   })
 }

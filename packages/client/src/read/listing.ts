@@ -258,7 +258,11 @@ export async function readPage(context: ReadContext, query: ListQuery, isEarly =
   const seenSize = trusted.head!.treeSize
   return replicas.read(async (connection) => {
     if (connection.list === undefined) throw notKnown('list values')
-    const answer = await reader.verifier.ask(namespace, (knownLeaves) => connection.list!({ ...query, knownLeaves }))
+    const answer = await reader.verifier.askNewest(
+      connection,
+      { namespace, prefix, after, max: query.max },
+      (knownLeaves, knownEarlierLeaves) => connection.list!({ ...query, knownLeaves, knownEarlierLeaves }),
+    )
     const { values, next, appliedLeafCount } = answer
     const puts = await Promise.all(
       values.map((value) => reader.prove(connection, namespace, value, undefined, isEarly)),

@@ -24,6 +24,7 @@ import { type OpenLog } from '../verify/logs.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { endOfLeaf, isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
+import { type BundleStore } from '../verify/stored-leaves.ts'
 import { openCommitted } from './committed-value.ts'
 import { ConfirmedKeys } from './confirmed/confirmed-keys.ts'
 import { newestValue } from './quorum-value.ts'
@@ -37,6 +38,7 @@ export interface ReaderOptions {
   readonly envelopes: Envelopes
   readonly earlyReads: EarlyReads
   readonly bundleCacheBytesMax?: number | undefined
+  readonly bundleStore?: BundleStore | undefined
 }
 
 /** The context of reads that return many values. */
@@ -125,7 +127,7 @@ export class Reader {
     this.#options = options
     const { view } = options
     this.names = new Names(options)
-    this.verifier = new LeafVerifier(view, options.bundleCacheBytesMax)
+    this.verifier = new LeafVerifier({ view, bundleStore: options.bundleStore }, options.bundleCacheBytesMax)
     this.#batches = new ValueBatches(this.verifier, options.replicas.clock, view !== view.logs.root.view)
     this.#confirmed = new ConfirmedKeys(this.context)
   }
@@ -152,13 +154,14 @@ export class Reader {
     if (log.view === this.#options.view) return this
     let reader = this.#others.get(log)
     if (reader === undefined) {
-      const { cluster, keyring, envelopes, earlyReads, bundleCacheBytesMax } = this.#options
+      const { cluster, keyring, envelopes, earlyReads, bundleCacheBytesMax, bundleStore } = this.#options
       reader = new Reader({
         cluster,
         keyring,
         envelopes,
         earlyReads,
         bundleCacheBytesMax,
+        bundleStore,
         view: log.view,
         replicas: log.replicas,
       })

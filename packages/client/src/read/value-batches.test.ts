@@ -211,7 +211,7 @@ describe('reads that meet the locks of a transaction', () => {
 
   test('hold up no read of another key, in the same request or behind them', async () => {
     log = await world.connect()
-    const batches = new ValueBatches({ ask: (_, request) => request([]) }, log.clock, true)
+    const batches = new ValueBatches({ askNewest: (_connection, _range, request) => request([], []) }, log.clock, true)
     const connection = { values } as Connection
     const read = (...key: number[]) =>
       batches.value(connection, { namespace: 'a', key: Uint8Array.from(key), linearizable: true }, undefined)

@@ -53,7 +53,7 @@ interface Batch {
 }
 
 export class ValueBatches {
-  readonly #verifier: Pick<LeafVerifier, 'ask'>
+  readonly #verifier: Pick<LeafVerifier, 'askNewest'>
   readonly #clock: TimedClock
   readonly #hasLocks: boolean
   /** Hands out large answers, one after the other. */
@@ -63,7 +63,7 @@ export class ValueBatches {
   readonly #single = new WeakMap<Connection, Semaphore>()
 
   /** @param hasLocks - the log is a group, where transactions lock keys. */
-  constructor(verifier: Pick<LeafVerifier, 'ask'>, clock: TimedClock, hasLocks = false) {
+  constructor(verifier: Pick<LeafVerifier, 'askNewest'>, clock: TimedClock, hasLocks = false) {
     this.#hasLocks = hasLocks
     this.#verifier = verifier
     this.#clock = clock
@@ -143,9 +143,11 @@ export class ValueBatches {
       while (done < waiting.length) {
         const rest = waiting.slice(done)
         const keys = rest.map(({ key }) => key)
-        const found = await this.#verifier.ask(
-          namespace,
-          (knownLeaves) => connection.values!({ namespace, linearizable, keys, knownLeaves }),
+        const found = await this.#verifier.askNewest(
+          connection,
+          { namespace, keys },
+          (knownLeaves, knownEarlierLeaves) =>
+            connection.values!({ namespace, linearizable, keys, knownLeaves, knownEarlierLeaves }),
           rest.map(({ leaf }) => leaf),
         )
         this.#handOut(found, rest)

@@ -172,13 +172,20 @@ export abstract class RpcConnection implements Connection {
   }
 
   async #getValues(
-    { namespace, keys, linearizable, knownLeaves = [] }: api.ValuesQuery,
+    { namespace, keys, linearizable, knownLeaves = [], knownEarlierLeaves = [] }: api.ValuesQuery,
     sign: SignRead | undefined,
   ): Promise<api.GetValuesResponse> {
     const reader = await this.#signed(sign)
     return this.call((options) =>
       this.client.getValues(
-        { namespace, keys: [...keys], linearizable, knownLeaves: [...knownLeaves], ...reader },
+        {
+          namespace,
+          keys: [...keys],
+          linearizable,
+          knownLeaves: [...knownLeaves],
+          knownEarlierLeaves: [...knownEarlierLeaves],
+          ...reader,
+        },
         options,
       ),
     )
@@ -195,10 +202,16 @@ export abstract class RpcConnection implements Connection {
     }
   }
 
-  async #listValues({ knownLeaves = [], ...query }: api.ListQuery, sign: SignRead | undefined) {
+  async #listValues(
+    { knownLeaves = [], knownEarlierLeaves = [], ...query }: api.ListQuery,
+    sign: SignRead | undefined,
+  ) {
     const reader = await this.#signed(sign)
     return this.call((options) =>
-      this.client.listValues({ ...query, knownLeaves: [...knownLeaves], ...reader }, options),
+      this.client.listValues(
+        { ...query, knownLeaves: [...knownLeaves], knownEarlierLeaves: [...knownEarlierLeaves], ...reader },
+        options,
+      ),
     )
   }
 

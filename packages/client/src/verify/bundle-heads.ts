@@ -36,7 +36,12 @@ export class BundleHeads {
 
   /** Undefined if there is no such command. */
   get(command: number): CommandHead | undefined {
+    const head = this.encoded(command)
+    return head && decode(commandHead, head)
+  }
+
+  encoded(command: number): Uint8Array | undefined {
     if (command < 0 || command >= this.#offsets.length - 1) return undefined
-    return decode(commandHead, this.#bytes.subarray(this.#offsets[command], this.#offsets[command + 1]))
+    return this.#bytes.subarray(this.#offsets[command], this.#offsets[command + 1])
   }
 }

@@ -24,7 +24,7 @@ async function withBundles(sizes: readonly number[]) {
 
 test('concurrent reads of a new leaf share one request for its receipt', async () => {
   const { testLog, view, connection, fetchLeaves } = await withBundles([1])
-  const verifier = new LeafVerifier(view)
+  const verifier = new LeafVerifier({ view })
   const leaves = [...(await fetchLeaves()), ...(await fetchLeaves())]
   testLog.calls.length = 0
   await Promise.all(leaves.map((leaf) => verifier.verify(connection, 'orders', leaf)))
@@ -33,7 +33,7 @@ test('concurrent reads of a new leaf share one request for its receipt', async (
 
 test('small bundles do not displace a large one from the leaves that a get lists', async () => {
   const { view, connection, fetchLeaves } = await withBundles([20, 8, 8, 8])
-  const verifier = new LeafVerifier(view, undefined, 2)
+  const verifier = new LeafVerifier({ view }, undefined, 2)
   const leaves = await fetchLeaves()
   for (const leaf of leaves) await verifier.verify(connection, 'orders', leaf)
   const { listed } = await verifier.ask('orders', (listed) => Promise.resolve({ values: [], listed }), [undefined])

@@ -6,10 +6,11 @@
  * holds up to 256 commands, and can only be verified as a whole.
  *
  * Invariant: a request lists only leaves that were read for its namespace, and in ascending order, because the list
- * tells the replica about earlier reads (docs/reference/threat-model.md, "Metadata").
+ * tells the replica about earlier reads (docs/reference/threat-model.md, "Metadata"). With a store, the replica chooses
+ * the leaves of which it learns this.
  */
 import { BoundedCache, CipherlogError, DecodeError, decode, encode, equalBytes } from '@cipherlog/core'
-import { knownLeavesMax, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
+import { knownLeavesMax, type ConfirmedRange, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
 import { leafRecord, signedCommandBundle, type LeafRecord } from '@cipherlog/format'
 import { type VerifiedCheckpoint } from '@cipherlog/registry'
 import { BundleHeads } from './bundle-heads.ts'
@@ -17,6 +18,7 @@ import { type Connection } from '../transport/connection.ts'
 import { type EarlyLeaves } from './early/early-leaves.ts'
 import { isSameLog, type LogId, type LogView } from './log-view.ts'
 import { awaitPublished, openBundle, verifyRecord } from './stored-command.ts'
+import { loadLeaf, locate, storeLeaf, type BundleStore, type LeafOfLog } from './stored-leaves.ts'
 
 /** The cached leaves that were read before their checkpoint. A busy log writes about as many between two checkpoints. */
 const earlyLeavesMax = 512
@@ -27,10 +29,21 @@ const sharedCommandsMin = 4
 /** The number of such leaves that a request lists for a key whose leaf is unknown. Each takes about three bytes. It grows with the cache. */
 const sharedLeavesMaxDefault = 1024
 
+/** A request names a leaf in 32 bits. In the cache, the higher bits of a number tell the generations apart. */
+const leavesMax = 2 ** 32
+const generationsMax = 2 ** 20
+
+/** Sends a request that names these leaves. Those of earlier generations are pairs of generation and leaf. */
+type Ask<Answer> = (knownLeaves: number[], knownEarlierLeaves: number[]) => Promise<Answer>
+
+interface WithValues {
+  readonly values: readonly (ProvenCommand | undefined)[]
+}
+
 /** A leaf with a bundle. */
 export interface VerifiedLeaf {
   readonly record: LeafRecord
-  readonly heads: BundleHeads
+  readonly heads: Pick<BundleHeads, 'bytes' | 'get' | 'encoded'>
   /** The client that signed the bundle. */
   readonly client: Uint8Array
   /** The size is 0 if a quorum has signed the leaf instead. */
@@ -63,9 +76,10 @@ const noLeaves: ListedLeaves = { byNumber: new Map(), numbers: [] }
 
 export class LeafVerifier {
   readonly #view: LogView
+  readonly #store: BundleStore | undefined
   /** A result is undefined if the leaf holds no bundle. */
   readonly #verified = new WeakMap<ProvenLeaf, Promise<VerifiedLeaf | undefined>>()
-  /** Cached leaves of this log by number, least recently used first. */
+  /** Cached leaves of this log and its predecessors by number, least recently used first. */
   readonly #kept = new Map<number, VerifiedLeaf>()
   #keptBytes = 0
   /** Apart from the other leaves, so that a read that needs a checkpoint never gets one of these without it. */
@@ -81,13 +95,14 @@ export class LeafVerifier {
   #last: { readonly note: string; readonly opened: Promise<VerifiedCheckpoint> } | undefined
 
   constructor(
-    view: LogView,
+    { view, bundleStore }: { readonly view: LogView; readonly bundleStore?: BundleStore | undefined },
     keptBytesMax = keptBytesMaxDefault,
     sharedLeavesMax = sharedLeavesMaxDefault * Math.max(1, keptBytesMax / keptBytesMaxDefault),
   ) {
     this.#keptBytesMax = keptBytesMax
     this.#sharedLeavesMax = Math.min(knownLeavesMax, sharedLeavesMax)
     this.#view = view
+    this.#store = bundleStore
   }
 
   /**
@@ -95,9 +110,9 @@ export class LeafVerifier {
    * @param leaves - the leaf that each value is expected in; default: any. For a value whose leaf is undefined, the
    *   request lists the leaves with several commands, since the client may have verified it for another key.
    */
-  async ask<Answer extends { readonly values: readonly (ProvenCommand | undefined)[] }>(
+  ask<Answer extends WithValues>(
     namespace: string,
-    ask: (knownLeaves: number[]) => Promise<Answer>,
+    ask: Ask<Answer>,
     leaves?: Iterable<number | undefined>,
   ): Promise<Answer> {
     const known = new Map<number, VerifiedLeaf>()
@@ -117,15 +132,53 @@ export class LeafVerifier {
     }
     const others = [...known.keys()].filter((leaf) => !shared.byNumber.has(leaf))
     const numbers = shared.numbers.concat(others).slice(-knownLeavesMax)
-    const answer = await ask(others.length === 0 ? numbers : ascending(numbers))
+    return this.#askWithout(others.length === 0 ? numbers : ascending(numbers), ask, (number) => {
+      if (!known.has(number)) this.#use(number)
+      return known.get(number) ?? shared.byNumber.get(number)
+    })
+  }
+
+  /** As {@link LeafVerifier.ask}, for the newest values in a range. The replica can also omit the leaves in the store. */
+  askNewest<Answer extends WithValues>(
+    connection: Connection,
+    range: ConfirmedRange,
+    ask: Ask<Answer>,
+    leaves?: Iterable<number | undefined>,
+  ): Promise<Answer> {
+    const store = this.#store
+    if (store === undefined) return this.ask(range.namespace, ask, leaves)
+    return locate(connection, range).then((located) => {
+      if (located === undefined) return this.ask(range.namespace, ask, leaves)
+      const known = new Map<number, VerifiedLeaf>()
+      for (const at of located) {
+        const number = this.#numberOf(at)
+        if (number === undefined || known.has(number)) continue
+        const stored = this.#kept.get(number) ?? loadLeaf(store, at)
+        // All groups share the store, and each may only refer to its own predecessors.
+        if (stored !== undefined && this.#view.logAt(stored.checkpoint.origin) !== undefined) known.set(number, stored)
+      }
+      return this.#askWithout(ascending([...known.keys()]), ask, (number) => known.get(number))
+    })
+  }
+
+  /** @param numbers - the leaves that `find` returns, ascending. */
+  async #askWithout<Answer extends WithValues>(
+    numbers: number[],
+    ask: Ask<Answer>,
+    find: (number: number) => VerifiedLeaf | undefined,
+  ): Promise<Answer> {
+    const earlier: number[] = []
+    for (const number of numbers.splice(numbers.findLastIndex((each) => each < leavesMax) + 1)) {
+      earlier.push(Math.floor(number / leavesMax) - 1, number % leavesMax)
+    }
+    const answer = await ask(numbers, earlier)
     for (const value of answer.values) {
       if (value === undefined || value.leaf.record.length > 0) continue
-      const { leaf, generation } = value.leaf
-      const kept = known.get(leaf) ?? shared.byNumber.get(leaf)
-      if (kept === undefined || generation !== this.#view.generation) {
-        throw new DecodeError('ERR_DECODE_VALUE', `The replica leaves out leaf ${leaf}; ask another one.`)
+      const number = this.#numberOf(value.leaf)
+      const kept = number === undefined ? undefined : find(number)
+      if (kept === undefined) {
+        throw new DecodeError('ERR_DECODE_VALUE', `The replica leaves out leaf ${value.leaf.leaf}; ask another one.`)
       }
-      if (!known.has(leaf)) this.#use(leaf)
       this.#verified.set(value.leaf, Promise.resolve(kept))
     }
     return answer
@@ -195,9 +248,20 @@ export class LeafVerifier {
     if (bundle === undefined) return undefined
     const { heads, client } = bundle
     const verified = { record: bundle.record, heads, client, checkpoint }
-    if (isSameLog(log, this.#view) && leaf.leaf <= 0xffff_ffff && heads.bytes <= this.#keptBytesMax)
-      this.#note(namespace, leaf.leaf, this.#keep(leaf.leaf, verified))
+    const at = { generation: log.generation, leaf: leaf.leaf }
+    const number = this.#numberOf(at)
+    // A restored root log counts its own generations, so it can have the number of this group.
+    if (number === undefined || (number < leavesMax && !isSameLog(log, this.#view))) return verified
+    if (heads.bytes <= this.#keptBytesMax) this.#note(namespace, number, this.#keep(number, verified))
+    if (this.#store !== undefined) await storeLeaf(this.#store, at, verified)
     return verified
+  }
+
+  /** The number of a leaf in the cache; undefined if no request could name the leaf. */
+  #numberOf({ generation, leaf }: LeafOfLog): number | undefined {
+    if (leaf >= leavesMax) return undefined
+    if (generation === this.#view.generation) return leaf
+    return generation < generationsMax ? (generation + 1) * leavesMax + leaf : undefined
   }
 
   /** All reads of a new leaf share one request for its receipt. */

@@ -71,12 +71,14 @@ export function addExport(program: CliCommand): void {
       if (out !== undefined) await requireWritable(out)
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'
       const signal = context.stopSignal()
-      const found = await withReadOnlyLog(context, async (log) => {
+      const write = async (log: Cipherlog): Promise<Found> => {
         const read = await rowsOf(log, namespace, options, signal)
         const found: Found = { records: 0, unreadable: 0, last: undefined }
         await writeTexts(context, out, textsOf(format, complete(read, options, signal), found))
         return found
-      })
+      }
+      const { withBundleStore } = await import('../../export/bundle-store.ts')
+      const found = await withBundleStore((bundleStore) => withReadOnlyLog(context, write, { bundleStore }))
       const { records, last, unreadable, erased } = found
       if (out !== undefined) {
         context.output.result({ file: out, records, unreadable, erased, last }, `${records} records written to ${out}`)

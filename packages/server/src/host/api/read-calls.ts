@@ -100,20 +100,21 @@ export async function getValue(
 }
 
 export async function getValues(
-  { namespace, keys, linearizable, reader, knownLeaves }: RequestOf<'getValues'>,
+  { namespace, keys, linearizable, reader, knownLeaves, knownEarlierLeaves }: RequestOf<'getValues'>,
   node: NodeApi,
   bytesMax: number,
 ): Promise<GetValuesResponse> {
   checkNamespace(namespace)
   if (keys.length < 1 || keys.length > valuesMax) throw badRequest('keys', `must have 1 to ${valuesMax} keys`)
   for (const key of keys) checkBytes('keys', key, 1, keyBytesMax)
-  checkKnownLeaves(knownLeaves)
+  checkKnownLeaves(knownLeaves, knownEarlierLeaves)
   const { values, appliedLeafCount } = await node.values({
     namespace,
     keys,
     linearizable,
     reader: readerOf(reader),
     knownLeaves,
+    knownEarlierLeaves,
     bytesMax,
   })
   return {
@@ -125,14 +126,14 @@ export async function getValues(
 }
 
 export async function listValues(
-  { namespace, prefix, after, max, linearizable, reader, knownLeaves }: RequestOf<'listValues'>,
+  { namespace, prefix, after, max, linearizable, reader, knownLeaves, knownEarlierLeaves }: RequestOf<'listValues'>,
   node: NodeApi,
   bytesMax: number,
 ): Promise<MessageOf<'listValues'>> {
   checkNamespace(namespace)
   checkBytes('prefix', prefix, 0, keyBytesMax)
   checkBytes('after', after, 0, keyBytesMax)
-  checkKnownLeaves(knownLeaves)
+  checkKnownLeaves(knownLeaves, knownEarlierLeaves)
   const { values, next, appliedLeafCount } = await node.list({
     namespace,
     prefix,
@@ -141,6 +142,7 @@ export async function listValues(
     linearizable,
     reader: readerOf(reader),
     knownLeaves,
+    knownEarlierLeaves,
     bytesMax,
   })
   return {

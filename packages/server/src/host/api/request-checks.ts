@@ -7,8 +7,10 @@ export function checkBytes(field: string, value: Uint8Array, min: number, max: n
   throw badRequest(field, `has ${value.length} bytes; allowed are ${min === max ? min : `${min} to ${max}`}`)
 }
 
-export function checkKnownLeaves(leaves: readonly number[]): void {
-  if (leaves.length > knownLeavesMax) throw badRequest('known_leaves', `must have at most ${knownLeavesMax} leaves`)
+export function checkKnownLeaves(leaves: readonly number[], earlier: readonly number[] = []): void {
+  if (earlier.length % 2 !== 0) throw badRequest('known_earlier_leaves', 'must have pairs of generation and leaf')
+  if (leaves.length + earlier.length / 2 > knownLeavesMax)
+    throw badRequest('known_leaves', `must have at most ${knownLeavesMax} leaves`)
 }
 
 /** Checks the length only. The registry checks the grammar of the name. */

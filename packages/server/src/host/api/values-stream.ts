@@ -99,10 +99,13 @@ function bytesOf(request: GetValuesStreamRequest): number {
 }
 
 function bytesOfRead(
-  { namespace, reader, knownLeaves }: NonNullable<GetValuesStreamRequest['query' | 'list']>,
+  { namespace, reader, knownLeaves, knownEarlierLeaves }: NonNullable<GetValuesStreamRequest['query' | 'list']>,
   keys: readonly Uint8Array[],
 ): number {
-  let bytes = keys.length * keyBytes + knownLeaves.length * numberBytes + namespace.length * characterBytes
+  let bytes =
+    keys.length * keyBytes +
+    (knownLeaves.length + knownEarlierLeaves.length) * numberBytes +
+    namespace.length * characterBytes
   // A view keeps its whole buffer in memory: the message with any fields that the decoder skipped.
   let counted: ArrayBufferLike | undefined
   for (const { buffer } of reader === undefined ? keys : [...keys, reader.client, reader.signature, reader.replica]) {

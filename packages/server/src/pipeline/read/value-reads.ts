@@ -63,7 +63,7 @@ export class ValueReads {
 
   async values(request: ValuesRequest): Promise<FoundValues> {
     const { appliedLeafCount, positions } = await this.positionsOf(request, true)
-    return { appliedLeafCount, values: await this.#commands(positions, request.bytesMax, request.knownLeaves) }
+    return { appliedLeafCount, values: await this.#commands(positions, request) }
   }
 
   /**
@@ -93,7 +93,7 @@ export class ValueReads {
   async list(request: ListRequest): Promise<ListedValues> {
     const { appliedLeafCount, found, more } = await this.pageOf(request)
     const page = found.map(({ position }) => position)
-    const values = (await this.#commands(page, request.bytesMax, request.knownLeaves)) as ProvenCommand[]
+    const values = (await this.#commands(page, request)) as ProvenCommand[]
     const next = more || values.length < found.length ? found[values.length - 1]!.key : undefined
     return { appliedLeafCount, values, next }
   }
@@ -132,14 +132,10 @@ export class ValueReads {
     return { appliedLeafCount: ledger.treeSize, cells: found.slice(0, max), more: found.length > max }
   }
 
-  /**
-   * The commands at the first of these positions: as many as fit `bytesMax`, and at least one.
-   * @param known - leaves of the current generation that the client has.
-   */
+  /** The commands at the first of these positions: as many as fit `bytesMax`, and at least one. */
   async #commands(
     positions: readonly (ValuePosition | undefined)[],
-    bytesMax: number,
-    known: readonly number[] = [],
+    { bytesMax, knownLeaves = [], knownEarlierLeaves = [] }: ValuesRequest | ListRequest,
   ): Promise<(ProvenCommand | undefined)[]> {
     const { ledger, leaves, cache } = this.#options
     const trees = new Map<number, ProvingTree & { readonly answered: Map<number, AnsweredLeaf> }>()
@@ -174,7 +170,10 @@ export class ValueReads {
           leaf = await cache.readLeaf(tree.trail, position.leaf)
         }
         // A search of the list for each leaf costs less than building a set of it for each request.
-        const isKnown = tree.generation === ledger.generation && known.includes(position.leaf)
+        const isKnown =
+          tree.generation === ledger.generation
+            ? knownLeaves.includes(position.leaf)
+            : hasPair(knownEarlierLeaves, tree.generation, position.leaf)
         if (!isKnown) bytes += leaf.record.length + leaf.layout.signedBytes
         of = { tree, leaf, sent: isKnown ? knownLeaf(tree.generation, position.leaf) : undefined, unread: [] }
         tree.answered.set(position.leaf, of)
@@ -209,4 +208,9 @@ export class ValueReads {
     }
     await Promise.all(Array.from({ length: Math.min(aheadMax, incomplete.size) }, work))
   }
+}
+
+function hasPair(pairs: readonly number[], generation: number, leaf: number): boolean {
+  for (let at = 0; at < pairs.length; at += 2) if (pairs[at + 1] === leaf && pairs[at] === generation) return true
+  return false
 }
