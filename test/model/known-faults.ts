@@ -214,6 +214,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     ...[put('admin', 'people', ofAda), { op: 'backup' }, eraseSubject, put('admin', 'people', ofAda), { op: 'backup' }],
     ...[{ op: 'restore', older: 1, survives: 'nothing' }, { op: 'restore' }],
   ),
+  'a node that joins a restored cluster brings back from the backup what a group has erased': onOneNode(
+    ...[put('admin', 'people', ofAda), { op: 'groupsOn' }, { op: 'backup' }, { op: 'restore' }],
+    ...[eraseSubject, { op: 'untilErased' }, { op: 'addNode', fails: 0 }],
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

@@ -12,6 +12,8 @@
  * A new log carries out the erasures of its predecessors once more, as if its first leaf were an erasure. Their
  * replicas may have ended before they were done. After a restore, the first leaf has erasures of its own.
  *
+ * A node that joins a restored cluster brings the backup's trails, so each group then carries out all its erasures again.
+ *
  * Each step can be repeated, and after a restart all are. The marker is written after the last one.
  */
 import { equalBytes, errorCode, type Logger } from '@cipherlog/core'
@@ -90,6 +92,8 @@ export class Eraser {
   #pause = 0
   /** At this size of the tree there was nothing to erase. Only a new leaf can change that. */
   #doneAtSize = 0
+  /** The copies of earlier trails for which the marker holds. */
+  #copyCount: number | undefined
   #stopped = false
 
   constructor(options: EraserOptions) {
@@ -100,13 +104,14 @@ export class Eraser {
     const { applied, marker } = this.#options
     const { generation } = applied().ledger
     const done = marker.read()
-    const isOwn = done !== undefined && (done.generation ?? 0) === generation
+    const isOwn = done !== undefined && (done.generation ?? 0) === generation && !this.#hasNewCopy()
     return { done: isOwn ? done.leaf : undefined, step: this.#step, leaves: this.#leaves }
   }
 
   tick(): void {
     if (this.#pause > 0) this.#pause--
     if (this.#working !== undefined || this.#stopped || this.#pause > 0) return
+    if (this.#hasNewCopy()) return this.#run(this.#beginAgain())
     const { ledger } = this.#options.applied()
     if (ledger.treeSize === this.#doneAtSize) return
     const newest = newestFor(ledger)
@@ -115,7 +120,26 @@ export class Eraser {
       return
     }
     this.#pause = waitTicks
-    this.#working = this.#erase(this.#pass?.upTo ?? newest)
+    this.#run(this.#erase(this.#pass?.upTo ?? newest))
+  }
+
+  #hasNewCopy(): boolean {
+    const count = this.#options.olderTrails().copyCount?.() ?? 0
+    return count > (this.#copyCount ??= count)
+  }
+
+  async #beginAgain(): Promise<void> {
+    const { olderTrails, marker } = this.#options
+    const count = olderTrails().copyCount?.()
+    // This position comes before the first leaf of every group.
+    if (marker.read() !== undefined) await marker.write({ leaf: 0, command: 0 })
+    this.#copyCount = count
+    this.#pass = this.#overwritten = undefined
+    this.#doneAtSize = 0
+  }
+
+  #run(work: Promise<void>): void {
+    this.#working = work
       .catch((error: unknown) => {
         // The trail was closed for a snapshot, or lacks a leaf that other replicas have.
         if (!this.#stopped && !transientCodes.includes(errorCode(error) ?? '')) this.#options.onFatal(error)

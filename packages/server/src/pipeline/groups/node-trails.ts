@@ -50,6 +50,7 @@ export class NodeTrails {
   /** Removes the bodies that groups have erased from their predecessors. */
   readonly earlier: EarlierLogs
   readonly leftEntries: LeftEntries
+  readonly #nodesSeen = new Set<string>()
   #lookAt = 0
   #removing: Promise<void> | undefined
 
@@ -133,6 +134,7 @@ export class NodeTrails {
     }
     return {
       areWhole: () => [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
+      copyCount: () => this.#countCopies(),
       forget: (erasures) => this.earlier.forget(erasures),
       get: trailOf,
       has: (generation) => trailOf(generation) !== undefined,
@@ -142,6 +144,13 @@ export class NodeTrails {
         return [...new Set(generations)].filter((generation) => trailOf(generation) !== undefined)
       },
     }
+  }
+
+  /** Each node of a restored cluster takes the earlier root logs from the backup. Other nodes fetch them from their peers. */
+  #countCopies(): number {
+    const { find, nodes } = this.#options
+    if (find(toHex(group0))!.ledger.generation > 0) for (const node of nodes()) this.#nodesSeen.add(node)
+    return this.#nodesSeen.size
   }
 
   /**

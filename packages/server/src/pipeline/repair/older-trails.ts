@@ -23,6 +23,8 @@ export interface OlderTrails extends Pick<ReadonlyMap<number, TrailStore>, 'get'
   bring(tree: OlderTree, source: TrailSource): Promise<void>
   /** For a group: whether the trails of all its predecessors are complete here. */
   readonly areWhole?: () => boolean
+  /** For a group: grows whenever a node joins the cluster with its own copy of an earlier trail. */
+  readonly copyCount?: () => number
   /** For a group: as {@link EarlierLogs.forget}. */
   readonly forget?: (erasures: EarlierErasures) => Promise<boolean>
 }
