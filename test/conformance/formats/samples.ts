@@ -15,6 +15,7 @@ import { confState, memberAddress, membershipChange } from '@cipherlog/format/me
 import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherlog/format/peer-frame'
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
 import { claimSamples } from './claim-samples.ts'
+import { confirmationSamples } from './confirmation-samples.ts'
 import { groupSamples } from './group-samples.ts'
 import { operatorSamples, plainPolicy } from './operator-samples.ts'
 import { pollSamples } from './poll-samples.ts'
@@ -145,28 +146,6 @@ const erasedValue: format.ErasureStatement = {
   time: createdAt + 60_000,
 }
 const erasedBytes = encode(format.erasureStatement, erasedValue)
-
-const confirmedKey = { key: Uint8Array.of(1, 2, 3), generation: 0, leaf: 9, command: 1, gone: false }
-const askedToConfirm = { version: 1, nonce: new Uint8Array(16).fill(7), namespace: 'orders' } as const
-const keysToConfirm = { ...askedToConfirm, keys: [confirmedKey.key, Uint8Array.of(1, 2, 4)] }
-const confirmationValue: format.Confirmation = {
-  version: 1,
-  origin: world.origin,
-  replica: world.replicas[0].peerId,
-  request: sha256(encode(format.confirmationRequest, keysToConfirm)),
-  treeSize: 12,
-  nameKeyEvent: 0,
-  found: [confirmedKey],
-  more: false,
-}
-const leafConfirmationValue: format.LeafConfirmation = {
-  version: 1,
-  origin: confirmationValue.origin,
-  replica: confirmationValue.replica,
-  leaves: [[17, derived('a leaf hash', 32)]],
-}
-const leafConfirmationBytes = encode(format.leafConfirmation, leafConfirmationValue)
-const confirmationBytes = encode(format.confirmation, confirmationValue)
 
 const link: format.PolicyChainLink = {
   event: encode(format.signedKeyEvent, world.replaceReplica.signed),
@@ -636,23 +615,7 @@ export const samples: readonly Sample[] = [
   sample(format.applyNote, { version: 1, from: 1_040, ended: false, entry: stoppedEntry }),
 
   sample(format.applied, appliedValue),
-  sample(format.confirmationRequest, keysToConfirm),
-  sample(
-    format.confirmationRequest,
-    { ...askedToConfirm, prefix: Uint8Array.of(1), after: new Uint8Array(0), max: 256 },
-    'page',
-  ),
-  sample(format.confirmedKey, confirmedKey),
-  sample(format.confirmation, confirmationValue),
-  sample(format.signedConfirmation, [
-    confirmationBytes,
-    signLabelled(world.replicas[0].answer.secretKey, labels.confirmation, confirmationBytes),
-  ]),
-  sample(format.leafConfirmation, leafConfirmationValue),
-  sample(format.signedLeafConfirmation, [
-    leafConfirmationBytes,
-    signLabelled(world.replicas[0].answer.secretKey, labels.leafConfirmation, leafConfirmationBytes),
-  ]),
+  ...confirmationSamples,
   sample(format.erasureStatement, erasedValue),
   sample(format.signedErasureStatement, [
     erasedBytes,

@@ -11,6 +11,7 @@ import {
 } from '@cipherlog/format'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { routingKeyOf } from '@cipherlog/registry'
+import { eventually } from '@cipherlog/testkit/eventually'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Cipherlog, type ConnectOptions } from '../../cipherlog.ts'
 import { dialManyValues } from '../../fixtures/many-values.fixture.ts'
@@ -118,7 +119,7 @@ describe.each([false, true])('with groups: %s', (hasGroups) => {
 test('a lying majority is found out in the background, and later reads fail', async () => {
   const log = await (await started()).connect([liar, liar])
   expect(await get(log)).toMatchObject({ value: 'wrong' })
-  await vi.waitFor(() => expect(get(log)).rejects.toMatchObject(fork), { timeout: 10_000 })
+  await eventually(() => expect(get(log)).rejects.toMatchObject(fork))
 })
 
 test('a lie is found out although its group has split meanwhile', async () => {
