@@ -1,5 +1,5 @@
 /**
- * Verifies the answers that replicas sign for proposals and early reads. A busy client gets thousands of them from the same few keys, so
+ * Verifies the answers that replicas sign for proposals. A busy client gets thousands of them from the same few keys, so
  * these signatures, and no others that the SDK checks, may be verified with tables (tables/answer-tables.ts).
  */
 import { answerTables } from '#answer-tables'

@@ -6,7 +6,7 @@
  */
 import { CipherlogError, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
-import { verifyAnswer } from '@cipherlog/crypto/signature/answer'
+import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { leafConfirmation, signedLeafConfirmation } from '@cipherlog/format'
 import { Answers } from '../../transport/hedged-request.ts'
 import { SharedRequests } from '../../transport/shared-requests.ts'
@@ -96,7 +96,7 @@ export class LeafQuorum {
     if (
       member === undefined ||
       origin !== view.trusted.origin ||
-      !verifyAnswer(member.answerKey, statement, signature, labels.leafConfirmation)
+      !verifyLabelled(member.answerKey, labels.leafConfirmation, statement, signature)
     ) {
       throw new VerificationError(
         'ERR_VERIFY_CONFIRMATION',
