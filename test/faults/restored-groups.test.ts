@@ -87,7 +87,13 @@ test('a cluster with groups goes on from a backup, with all that it held', async
   expect(again.groups).toEqual(groups)
   expect([groups.copied.length, groups.missing]).toEqual([3, []])
   expect((await readdir(join(backup, 'groups'))).sort()).toEqual([...groups.copied].sort())
+  const afterBackup = Date.now()
   await json('put', 'orders', 'too late', '4')
+  await json('down')
+  const ofDisk = await cipherlog('backup', join(folder, 'of the disk'), '--node', '1')
+  expect(ofDisk.err).toContain('lacks everything that was written after')
+  expect((JSON.parse(ofDisk.out) as { asOf: number }).asOf).toBeLessThan(afterBackup)
+  await json('up', '--detach')
   // The replica may not be done so soon, but its trail has them once their batches have closed.
   for (const what of [
     ['orders', 'erased later'],
@@ -121,6 +127,6 @@ test('a cluster with groups goes on from a backup, with all that it held', async
     expect((await rest[0]!.receipt()).position).toBe(rest[0]!.position)
   })
   const data = join(folder, 'cluster', 'nodes', '1', 'data')
-  const audit = (): Promise<unknown> => json('audit', 'verify', join(data, 'trail'), '--older', join(data, 'trail-0'))
+  const audit = (): Promise<unknown> => json('audit', 'verify', join(data, 'trail'))
   await expect.poll(audit).toMatchObject({ valid: true, complete: true })
 })

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { type Erasure } from './erasure-list.ts'
+import type { Erasure } from './erasure-list.ts'
 import { recordRepeated, withoutApplied } from './repeated-erasures.ts'
 
 const directory = await mkdtemp(join(tmpdir(), 'cipherlog-repeated-'))

@@ -22,7 +22,7 @@ export async function withScratchTables<T>(use: (tables: LevelTables) => Promise
     if (created.status === 'fulfilled' && !String(code).startsWith('LEVEL_')) throw cause
     throw new CipherlogError(
       'ERR_REPLAY_STORE',
-      `The working files in ${parent} failed (${message}). Free some space there, or choose another disk with TMPDIR or --store.`,
+      `The working files in ${parent} failed (${message}). Free some space there, or choose another disk ${parent === tmpdir() ? 'with TMPDIR' : 'for them'}.`,
       { cause },
     )
   } finally {

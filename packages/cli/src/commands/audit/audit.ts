@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
-import { dirname, join, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import type { AuditReport, TrailSource } from '@cipherlog/audit'
 import type { Seen } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
@@ -42,7 +42,12 @@ export function addAudit(program: CliCommand): void {
     )
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--earlier <file>', 'a saved checkpoint that the trail must extend; may be repeated', collect, [])
-    .option('--older <folder>', 'trail of an older generation, oldest first; may be repeated', collect, [])
+    .option(
+      '--older <folder>',
+      'trail of an older generation, oldest first; may be repeated; default: those beside the trail',
+      collect,
+      [],
+    )
     .option(
       '--group <folder>',
       "the trail of a group; may be repeated; default: the groups in the node's data folder that holds the trail",
@@ -87,6 +92,7 @@ export function addAudit(program: CliCommand): void {
       // Programs get a report for any folder. For a person it would list every file as unknown.
       if (!output.json && !isUrl) requireTrail(trail, directory)
       const groups = options.group.length === 0 && !isUrl ? await groupsBeside(trail) : options.group
+      const older = options.older.length === 0 && !isUrl ? await olderBeside(trail) : options.older
       const urls = new TrailUrls(output)
       const found = isUrl ? await urls.open(trail) : { trail: await sourceOf(trail), older: [], groups: [] }
       const earlier = await Promise.all(options.earlier.map(readCheckpoint))
@@ -99,7 +105,7 @@ export function addAudit(program: CliCommand): void {
           verifier,
           earlier,
           machines,
-          olderGenerations: options.older.length > 0 ? await Promise.all(options.older.map(sourceOf)) : found.older,
+          olderGenerations: older.length > 0 ? await Promise.all(older.map(sourceOf)) : found.older,
           groups: [...found.groups, ...(await Promise.all(groups.map(sourceOf)))],
           replay: options.filesOnly !== true,
           onProgress: showSteps(output),
@@ -123,6 +129,18 @@ export function addAudit(program: CliCommand): void {
     })
   addAuditPolicy(audit)
   addAuditWatch(audit)
+}
+
+/** The trails from before a restore, in a data directory or a backup, oldest first. Without them nothing could be replayed. */
+async function olderBeside(trail: string): Promise<string[]> {
+  const path = resolve(trail)
+  const names = basename(path) === 'trail' ? await readdir(dirname(path)) : []
+  const generations = names
+    .flatMap((name) => /^trail-(\d+)$/.exec(name)?.[1] ?? [])
+    .sort((a, b) => Number(a) - Number(b))
+  const trails = generations.map((generation) => `${path}-${generation}`)
+  // A trail that a node is still fetching has no checkpoint.
+  return trails.every((each) => existsSync(join(each, 'checkpoint'))) ? trails : []
 }
 
 /** The trails of groups in the data directory of a node, whose own trail is that of the root log. */

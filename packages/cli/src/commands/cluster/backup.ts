@@ -264,7 +264,7 @@ function showBackup(
   folder: string,
   contents: BackupContents &
     Partial<FetchedBackup> &
-    Completed & { readonly removed?: readonly string[]; readonly spared?: readonly Spared[] },
+    Completed & { readonly removed?: readonly string[]; readonly spared?: readonly Spared[]; readonly asOf?: number },
 ): void {
   output.progress(undefined)
   const { treeSize, envelopes, groups, newFiles, checked, filesLacking, removed = [], spared = [] } = contents
@@ -335,7 +335,13 @@ async function copyStopped(
     return { ...contents, ...(await completeBackup(to, contents, { cluster: data.cluster, files, store, onProgress })) }
   })
   requireAllGroups(made, howToComplete(folder))
-  showBackup(context, folder, made)
+  if (made.groups === undefined) return showBackup(context, folder, made)
+  const { loggedChanges } = await import('@cipherlog/storage')
+  const { logTime: asOf } = (await loggedChanges(join(folder, 'trail'), made.treeSize, { erasures: false }))!
+  showBackup(context, folder, { ...made, asOf })
+  context.output.warn(
+    `This backup lacks everything that was written after ${new Date(asOf).toISOString()}. A stopped node with many logs is copied as of the last backup of the running cluster. If you can start a quorum, back up the running cluster instead.`,
+  )
 }
 
 async function test(context: Context, folder: string, { identity, scratch = tmpdir() }: TestOptions): Promise<void> {
