@@ -212,6 +212,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Operator.propose': (options) => operator.propose(signedEvent, options),
   'Operator.submit': (options) => operator.submit(revocation(), options),
   'Operator.addClient': (options) => operator.addClient({ grants: [], ...options }),
+  'Operator.addClients': (options) => operator.addClients([{ request }], { grants: [], ...options }),
   'Operator.invite': (options) => operator.invite(request, { grants: [], ...options }),
   'Operator.removeReader': (options) => operator.removeReader(new Uint8Array(16), options),
   'Operator.addRecoveryKit': (options) => operator.addRecoveryKit(new Keyring(), options),

@@ -29,6 +29,8 @@ const [keyBytes, numberBytes, bigintBytes, characterBytes] = [100, 8, 32, 2]
 
 type Answer = Exclude<GetValuesStreamResponse['outcome'], { case: 'error' | undefined }>
 
+const cases = { GetValues: 'answer', ListValues: 'page', ConfirmLeaves: 'confirmedLeaves' } as const
+
 export interface ValuesCallOptions {
   /** The node for the group that a request names; undefined: it names none. @throws if the group is not here. */
   readonly nodeFor: (group: string | undefined) => NodeApi
@@ -56,9 +58,10 @@ export function valuesCall(options: ValuesCallOptions): TaggedCall<GetValuesStre
         budget.take(bytes)
         taken = bytes
         const node = nodeFor(group === '' ? undefined : group)
-        const outcome = await traced({ name: `cipherlog.${method}`, traceparent }, () =>
+        const value = await traced({ name: `cipherlog.${method}`, traceparent }, () =>
           answerOf(request, node, pageBytesOf(answerBytesMax)),
         )
+        const outcome = { case: cases[method], value } as Answer
         admitAnswer(bytesIn(outcome), answerBytesMax, unread)
         const response: GetValuesStreamResponse = { $typeName, tag, outcome }
         const { followed } = node
@@ -78,15 +81,14 @@ export function valuesCall(options: ValuesCallOptions): TaggedCall<GetValuesStre
   }
 }
 
-function methodOf({ query, list, confirmLeaves }: GetValuesStreamRequest): string | undefined {
+function methodOf({ query, list, confirmLeaves }: GetValuesStreamRequest): keyof typeof cases | undefined {
   return (query && 'GetValues') ?? (list && 'ListValues') ?? (confirmLeaves && 'ConfirmLeaves')
 }
 
-async function answerOf(request: GetValuesStreamRequest, node: NodeApi, pageBytesMax: number): Promise<Answer> {
+function answerOf(request: GetValuesStreamRequest, node: NodeApi, pageBytesMax: number): Promise<Answer['value']> {
   const { query, list } = request
-  if (query !== undefined) return { case: 'answer', value: await getValues(query, node, pageBytesMax) }
-  if (list !== undefined) return { case: 'page', value: await listValues(list, node, pageBytesMax) }
-  return { case: 'confirmedLeaves', value: await confirmLeaves(request.confirmLeaves!, node) }
+  if (query !== undefined) return getValues(query, node, pageBytesMax)
+  return list === undefined ? confirmLeaves(request.confirmLeaves!, node) : listValues(list, node, pageBytesMax)
 }
 
 function bytesOf(request: GetValuesStreamRequest): number {
