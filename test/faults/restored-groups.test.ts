@@ -91,7 +91,7 @@ test('a cluster with groups goes on from a backup, with all that it held', async
   await json('put', 'orders', 'too late', '4')
   await json('down')
   const ofDisk = await cipherlog('backup', join(folder, 'of the disk'), '--node', '1')
-  expect(ofDisk.err).toContain('lacks everything that was written after')
+  expect(ofDisk.out).toContain('lacks everything that was written after')
   expect((JSON.parse(ofDisk.out) as { asOf: number }).asOf).toBeLessThan(afterBackup)
   await json('up', '--detach')
   // The replica may not be done so soon, but its trail has them once their batches have closed.

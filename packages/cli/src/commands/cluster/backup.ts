@@ -338,10 +338,10 @@ async function copyStopped(
   if (made.groups === undefined) return showBackup(context, folder, made)
   const { loggedChanges } = await import('@cipherlog/storage')
   const { logTime: asOf } = (await loggedChanges(join(folder, 'trail'), made.treeSize, { erasures: false }))!
-  showBackup(context, folder, { ...made, asOf })
   context.output.warn(
     `This backup lacks everything that was written after ${new Date(asOf).toISOString()}. A stopped node with many logs is copied as of the last backup of the running cluster. If you can start a quorum, back up the running cluster instead.`,
   )
+  showBackup(context, folder, { ...made, asOf })
 }
 
 async function test(context: Context, folder: string, { identity, scratch = tmpdir() }: TestOptions): Promise<void> {
