@@ -35,10 +35,11 @@ const [only, except] = [values.only?.split(','), values.except?.split(',')]
 const pairs = new Pairs((only ?? Object.keys(operations)).filter((name) => except?.includes(name) !== true))
 let [passed, failed] = [0, 0]
 
-async function work(): Promise<void> {
+async function work(_: unknown, lane: number): Promise<void> {
   while (waiting.length > 0) {
     const job = {
       runs: waiting.splice(0, batchSize),
+      lane: [lane, Number(values.jobs)] as const,
       real,
       shrink,
       verbose,

@@ -5,11 +5,14 @@ import { join } from 'node:path'
 import type { Played, PlayOptions } from './play.ts'
 import type { Scenario } from './scenario.ts'
 import { allowKilling } from './world/killing.ts'
+import { useOwnPorts } from './world/ports.ts'
 import { useStandIns } from './world/stand-ins.ts'
 import { useVirtualTime } from './world/virtual-time.ts'
 
 export interface Job extends PlayOptions {
   readonly real: boolean
+  /** The number of this process among those that run at once, and their count. */
+  readonly lane?: readonly [number, number]
   readonly only?: readonly string[] | undefined
   readonly except?: readonly string[] | undefined
   /** Shrinks each run towards its first failure that contains this text. */
@@ -31,6 +34,7 @@ const job = JSON.parse(process.argv[2]!) as Job
 useStandIns(!job.real)
 const time = job.real ? undefined : useVirtualTime()
 allowKilling()
+useOwnPorts(...(job.lane ?? [0, 1]))
 const { realHost, virtualHost } = await import('./world/hosts.ts')
 const { commandLines } = await import('./world/cluster.ts')
 const { play } = await import('./play.ts')
