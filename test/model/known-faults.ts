@@ -218,6 +218,9 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     ...[put('admin', 'people', ofAda), { op: 'groupsOn' }, { op: 'backup' }, { op: 'restore' }],
     ...[eraseSubject, { op: 'untilErased' }, { op: 'addNode', fails: 0 }],
   ),
+  'a reader who came and went after the backup opens new values, and the restore names no remedy': onOneNode(
+    ...[{ op: 'backup' }, { op: 'invite' }, { op: 'revoke' }, { op: 'restore', survives: 'nothing' }],
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

@@ -106,7 +106,7 @@ export async function repeatAnnounced(scene: Scene, newest: KeptBackup, output: 
   const revocations = scene.model.revocations.slice(newest.model.revocationCount)
   if (erasures.length + revocations.length === 0) return
   assert.match(output, /may have returned/, 'a restore does not announce what it could not repeat')
-  for (const revocation of revocations) await takeAwayAgain(scene, revocation)
+  for (const revocation of revocations) await takeAwayAgain(scene, revocation, output)
   await eraseAgain(scene, erasures)
 }
 

@@ -93,8 +93,12 @@ export async function takeAway(scene: Scene, revocation: Revocation, step: Inter
 }
 
 /** Takes a right away again that a restore has announced as possibly back. */
-export async function takeAwayAgain(scene: Scene, revocation: Revocation): Promise<void> {
+export async function takeAwayAgain(scene: Scene, revocation: Revocation, output: string): Promise<void> {
   const { registry } = await (await scene.handle('admin')).view.refresh()
+  if (revocation.of === 'client' && !registry.clients().some(({ label }) => label === revocation.client)) {
+    assert.match(output, /is not listed, but still has the keys/, 'a restore does not warn of readers that it lacks')
+    for (const name of ['people', 'sorted']) await scene.cluster.command('keys', 'rotate', name, '--grace', '0s')
+  }
   const isBack =
     revocation.of === 'key'
       ? fingerprintOf(await activeVersion(scene, revocation.namespace)) === revocation.fingerprint

@@ -102,7 +102,10 @@ function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil, file
   const what = mayHaveReturned.map((kind) =>
     kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys',
   )
-  const unknown = `What was taken away after ${new Date(searchedUntil).toISOString()} could not all be searched, so ${what.join(', and ')} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.`
+  const readers = mayHaveReturned.includes('revocations')
+    ? ' A reader that joined after that time is not listed, but still has the keys: run `cipherlog keys rotate NAMESPACE --grace 0s` for each keyset that it could read.'
+    : ''
+  const unknown = `What was taken away after ${new Date(searchedUntil).toISOString()} could not all be searched, so ${what.join(', and ')} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.${readers}`
   return [
     ...revocations.notRepeated.map(({ message }) => `Not repeated, so a right may have returned: ${message}`),
     ...rotated.map(
