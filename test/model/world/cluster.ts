@@ -1,9 +1,9 @@
 /** A cluster's folder with its nodes, the command `cipherlog`, and handles of the SDK. */
-import { cpSync } from 'node:fs'
+import { cpSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { run } from '@cipherlog/cli'
-import { createCluster, listNodes, registerOwnClient, type NodeFiles } from '@cipherlog/cli/cluster'
+import { createCluster, listNodes, readProfile, registerOwnClient, type NodeFiles } from '@cipherlog/cli/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { toHex } from '@cipherlog/core'
@@ -77,7 +77,11 @@ export class Cluster {
 
   /** A program that has just started. */
   async open(directory = this.directory): Promise<Cipherlog> {
+    // Another client's folder may name only nodes that have left. The manual says to give it the new addresses.
+    const own = (await readProfile(directory)).endpoints
+    const present = existsSync(join(directory, 'nodes')) ? own : (await readProfile(this.directory)).endpoints
     const log = await Cipherlog.open(directory, {
+      endpoints: own.some((each) => present.includes(each)) ? own : present,
       passphrase,
       memory: inMemory(),
       prover,
