@@ -221,6 +221,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
   'a reader who came and went after the backup opens new values, and the restore names no remedy': onOneNode(
     ...[{ op: 'backup' }, { op: 'invite' }, { op: 'revoke' }, { op: 'restore', survives: 'nothing' }],
   ),
+  'a get from a quorum fails if an erased value has replaced one without a subject': onOneNode(
+    ...[put('admin', 'people'), put('admin', 'people', ofAda), eraseSubject],
+    { op: 'get', by: 'veteran', namespace: 'people', name: 'ada', replicas: 'quorum' },
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

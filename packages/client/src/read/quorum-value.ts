@@ -54,18 +54,19 @@ export async function newestValue(
   return newest.put
 }
 
-/** The command after which a key has no value; undefined if nobody has ever written it. */
+/** The command after which a key has no value; undefined if nobody has ever written it, or its last command is erased. */
 async function removalOf(
   reader: Reader,
   connection: Connection,
   { namespace, key }: KeyOf,
 ): Promise<ProvenPut | undefined> {
-  const query = { namespace, key, max: 1, linearizable: false }
+  const query = { namespace, key, max: 1, linearizable: false, withErased: true }
   if (connection.history === undefined) return undefined
   try {
     const answer = await reader.verifier.ask(namespace, (knownLeaves) => connection.history!({ ...query, knownLeaves }))
     const [command] = answer.values
-    if (command === undefined) return undefined
+    // An erasure cannot be proven here, so it counts only as a claim, against which any value wins.
+    if (command === undefined || command.ciphertext.length === 0) return undefined
     const last = await reader.prove(connection, namespace, command, ['put', 'delete'])
     if (!equalBytes(last.head.key!, key)) throw anotherCommand()
     const { head, logTime } = last
