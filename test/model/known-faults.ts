@@ -225,6 +225,13 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     ...[put('admin', 'people'), put('admin', 'people', ofAda), eraseSubject],
     { op: 'get', by: 'veteran', namespace: 'people', name: 'ada', replicas: 'quorum' },
   ),
+  'a second node waits forever for a removed one to confirm the snapshot': onOneNode(
+    ...[{ op: 'addNode', fails: 0 }, put('admin', 'people', ofAda), eraseSubject, { op: 'untilErased' }],
+    ...[
+      { op: 'removeNode', node: 0, fails: 0 },
+      { op: 'addNode', fails: 0 },
+    ],
+  ),
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

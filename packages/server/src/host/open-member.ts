@@ -6,7 +6,7 @@ import { type GroupMember } from '../pipeline/group-member.ts'
 import { type GroupMemberOptions } from '../pipeline/member-options.ts'
 import { crossCheckTree } from '../pipeline/publish/cross-check.ts'
 import { type NodeConfig } from './config/config.ts'
-import { knownMembers } from './peers/known-replicas.ts'
+import { knownMembers, replicasIn } from './peers/known-replicas.ts'
 import { type NodeContext } from './node-context.ts'
 import { notify } from './telemetry/listeners.ts'
 import { countingVerifier, memberObserver, replicaObserver, type MemberMetrics } from './telemetry/observers.ts'
@@ -101,6 +101,7 @@ export function memberOptions(
     pendingProposalsMax,
     unappliedCostMsMax: tuning.unappliedCostMsMax,
     rulesVersionOf: rulesOf,
+    listedWith: (peerId) => replicasIn(member(), network.listing(peerId)),
     members: () =>
       knownMembers(member(), context).map((known) => ({
         ...known,

@@ -215,6 +215,7 @@ export class GroupMember implements GroupEndpoint {
       members: this.#members,
       applied: () => this.#applied,
       trailOf: (peer) => this.trailOf(peer),
+      listedWith: this.#node.role.root === undefined ? this.#options.listedWith : undefined,
       leave: async () => {
         await this.#replica.stop()
         await Promise.allSettled([this.ownSnapshots.idle(), this.#sharing.backfill.idle(), this.#publishing.idle()])

@@ -57,6 +57,8 @@ export interface GroupMemberOptions extends ReplicaSettings {
   readonly clock: TimedClock
   readonly logger: Logger
   readonly memberObserver: MemberObserver
+  /** Only the root log uses it, because the directory names the members of a group. */
+  readonly listedWith?: SnapshotInstallerOptions['listedWith']
   /** The members that the host knows, this replica included. */
   readonly members: () => readonly Omit<MemberInfo, 'trailFrom'>[]
   /** The newest rules that a replica, this one included, claims to support. Undefined until it has reported them. */
@@ -112,7 +114,7 @@ export function createInstaller(
   }: GroupMemberOptions,
   log: Pick<
     SnapshotInstallerOptions,
-    'cluster' | 'group' | 'members' | 'applied' | 'trailOf' | 'leave' | 'enter' | 'begin' | 'onFatal'
+    'cluster' | 'group' | 'members' | 'applied' | 'trailOf' | 'leave' | 'enter' | 'begin' | 'listedWith' | 'onFatal'
   >,
 ): SnapshotInstaller {
   return new SnapshotInstaller({

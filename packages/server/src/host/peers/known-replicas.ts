@@ -2,8 +2,9 @@
  * The other replicas, with their addresses and keys. They come from the log, and the configuration of this host can add
  * to them.
  */
-import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
 import { type CosignerSet } from '@cipherlog/format'
+import { openListing } from '@cipherlog/registry'
 import { type GroupMember } from '../../pipeline/group-member.ts'
 import { type ReplicaAddress } from '../../replicator.ts'
 import { formatAddress, parseAddress } from '../config/config.ts'
@@ -92,6 +93,17 @@ export function introductionOf(
     commitIndex: replicator.status().commitIndex,
     ...(listing === undefined ? {} : { listing }),
     ...(peers === undefined ? {} : { peers }),
+  }
+}
+
+/** The replicas of the root log in a peer's listing. Empty unless the operators have signed the listing. */
+export function replicasIn({ ledger }: GroupMember, listing: Uint8Array | undefined): string[] {
+  if (listing === undefined) return []
+  try {
+    return openListing(listing, ledger.registry).set.members.map(({ peerId }) => toHex(peerId))
+  } catch (error) {
+    if (error instanceof RefusedError) return []
+    throw error
   }
 }
 

@@ -96,6 +96,8 @@ export interface PeerTransport {
   rulesVersionMax(peerId: string): number | undefined
   /** The generation of a peer's log, as the peer claims; undefined until it has sent it. */
   generation(peerId: string): number | undefined
+  /** The key event that lists a peer, as the peer has sent it. It is not verified. */
+  listing(peerId: string): Uint8Array | undefined
   /** Call this when the result of `members` has changed. Opens and closes connections accordingly. */
   membersChanged(): void
   close(): Promise<void>
@@ -106,7 +108,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
   const timing = { ...defaultPeerTiming, ...options.timing }
   const identity = pinnedTlsIdentity(self.tlsSeed, `cipherlog-peer-${self.peerId}`)
   const hello = helloOf(cluster, fromHex(self.peerId), options.rulesVersionMax)
-  const generations = new Map<string, number>()
+  const introductions = new Map<string, Introduction>()
   const links = new Map<string, PeerLink>()
   const rulesVersions = new Map<string, number>()
   let running: { readonly listener: PeerListener; readonly handlers: PeerHandlers } | undefined
@@ -126,7 +128,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
           (member) => member.peerId === peerId && equalBytes(member.tlsKey, tlsKey),
         )
         if (!isMember && handlers.introduced?.(peerId, tlsKey, said) !== true) return false
-        generations.set(peerId, said.generation)
+        introductions.set(peerId, said)
         if (!isMember) reconcile(handlers)
         return true
       },
@@ -181,7 +183,8 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
     send: (to, header, bodies = []) => links.get(to)?.send(header, bodies) ?? false,
     connected: (peerId) => links.get(peerId)?.connected ?? false,
     rulesVersionMax: (peerId) => rulesVersions.get(peerId),
-    generation: (peerId) => generations.get(peerId),
+    generation: (peerId) => introductions.get(peerId)?.generation,
+    listing: (peerId) => introductions.get(peerId)?.listing,
     membersChanged() {
       running?.listener.membersChanged()
       if (running !== undefined) reconcile(running.handlers)

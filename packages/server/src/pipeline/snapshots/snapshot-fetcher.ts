@@ -44,6 +44,8 @@ export interface SnapshotFetcherOptions {
   readonly snapshots: SnapshotStore
   /** Replicas that can be asked now. */
   readonly connected: (peerId: string) => boolean
+  /** The replicas that the operators have listed together with a peer. */
+  readonly listedWith?: ((peerId: string) => readonly string[]) | undefined
   readonly send: (to: string, request: SnapshotRequest | SnapshotWish) => boolean
   /**
    * Checks the content of a whole snapshot. False if it cannot be used yet. @throws VerificationError, DecodeError if
@@ -215,7 +217,7 @@ export class SnapshotFetcher {
     const isVoter = [...offer.configuration.voters, ...offer.configuration.votersOutgoing].includes(
       this.#options.selfId,
     )
-    if (chosen !== undefined || !isVoter) return
+    if (chosen !== undefined || !(isVoter || this.#haveRemainingAnswered(fetch))) return
     const offered = answers.get(fetch.from)!
     if ([...answers.values()].some((digest) => !equalBytes(digest, offered))) return
     this.#options.logger.warn(
@@ -223,6 +225,19 @@ export class SnapshotFetcher {
       'too few voters can confirm a snapshot: it is fetched because all voters that answered agree',
     )
     fetch.chosen = offered
+  }
+
+  /**
+   * Whether a majority has answered among the voters that were still listed when this replica joined. The others have left, and
+   * a log that waits for this replica's signature takes no newer snapshot.
+   */
+  #haveRemainingAnswered(fetch: Fetch): boolean {
+    const listed = this.#options.listedWith?.(fetch.from) ?? []
+    if (!listed.includes(this.#options.selfId)) return false
+    return this.#electorates(fetch).every((voters) => {
+      const remaining = listed.filter((peer) => peer === fetch.from || voters.includes(peer))
+      return remaining.filter((peer) => fetch.answers.has(peer)).length > remaining.length / 2
+    })
   }
 
   /** Takes the next step of the fetch. */

@@ -58,6 +58,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
       cluster: options.cluster,
       group: options.group,
       connected: options.connected,
+      listedWith: options.listedWith,
       send: options.send,
       bytesPerSecond: options.bytesPerSecond,
       tickMs: options.tickMs,
