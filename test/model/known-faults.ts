@@ -232,6 +232,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       { op: 'addNode', fails: 0 },
     ],
   ),
+  'a replica that has just restarted serves an erased value of an ended log': {
+    nodes: 3,
+    steps: [put('veteran', 'people', ofAda), split('notes'), eraseSubject, { op: 'restart' }],
+  },
   'a call that a read leaves stalled in the background fails the next split': onOneNode(
     split('sorted'),
     put('admin', 'people'),

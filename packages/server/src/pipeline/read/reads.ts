@@ -433,6 +433,8 @@ export class Reads {
     })
     const ended = this.#endedLog(generation)
     const trail = ended?.trail ?? this.#options.trail
+    // An earlier log gets no more leaves, but this one erases bodies in it. For a client, `identify` has waited already.
+    if (ended !== undefined && !ledger.hasEnded && asker.client === undefined) await this.#options.caughtUp()
     if (lastLeaf !== undefined) {
       yield* this.#range(trail, { ...query, lastLeaf }, asker, signal)
       return

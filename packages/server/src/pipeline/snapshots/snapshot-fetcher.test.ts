@@ -57,6 +57,7 @@ describe('SnapshotFetcher', () => {
   let asked: [to: string, request: SnapshotRequest | SnapshotWish][]
   let servers: Map<string, SnapshotServer>
   let fetcher: SnapshotFetcher
+  let listed: string[]
   let check: (snapshot: StoredSnapshot) => Promise<boolean>
   /** Changes the messages of a peer on their way. */
   let spoil: (from: string, reply: SnapshotReply, body: Uint8Array) => Uint8Array | undefined
@@ -103,12 +104,14 @@ describe('SnapshotFetcher', () => {
     check = () => Promise.resolve(true)
     spoil = (_from, _reply, body) => body
     faults.length = 0
+    listed = []
     fetcher = new SnapshotFetcher({
       selfId: 'me',
       cluster,
       group,
       snapshots: store,
       connected: (name) => servers.has(name),
+      listedWith: () => listed,
       send: (to, request) => {
         asked.push([to, request])
         const server = servers.get(to)
@@ -191,6 +194,16 @@ describe('SnapshotFetcher', () => {
       await peers({ b: 1 })
       expect(await outcome(fetcher.fetch(offer(made.get('a')!, 'a', 'b', 'c', 'd'), 'a'))).toBe(false)
     })
+  })
+
+  it.each([
+    ['takes the snapshot of the only voter that is still listed', ['a', 'me'], true],
+    ['waits for a silent voter that is still listed', ['a', 'b', 'me'], false],
+    ['ignores a listing from before it joined', ['a'], false],
+  ])('%s', async (_, replicas, isFetched) => {
+    const made = await peers({ a: 0 })
+    listed = replicas
+    expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(isFetched)
   })
 
   it('needs a majority of both configurations while they are joint', async () => {
