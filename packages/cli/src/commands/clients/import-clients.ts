@@ -74,7 +74,7 @@ async function importClients(context: Context, source: string, options: ImportOp
   if (counts.revoked > 0) output.warn(`${counts.revoked} clients of the list were revoked, and stay revoked.`)
   output.note(
     requestField === undefined
-      ? `${shown(out)} has the only copy of their secrets, and is not encrypted. Whoever reads it can act as any of them.`
+      ? `${shown(out)} has the only copy of their secrets, and is not encrypted. Anyone who reads it can act as any of them.`
       : `${shown(out)} has their invitations. Send each one back, for \`cipherlog join\`.`,
   )
 }
