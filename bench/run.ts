@@ -36,6 +36,7 @@ import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
 import { growth } from './size/growth.ts'
+import { newValues } from './size/new-values.ts'
 import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
 import { stagesBench } from './stages.ts'
@@ -60,6 +61,7 @@ const benches: readonly Bench[] = [
   etcd,
   ycsb,
   growth,
+  newValues,
   steady,
   idle,
   transactions,

@@ -79,6 +79,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['snapshot', 1],
     ['groups', 5],
     ['year', 1],
+    ['new-values', 1],
     ['growth', 8, '--release', '46edb00b'],
   ]
   test.each(withLongTests ? [...benches, ...longBenches] : benches)(

@@ -1,9 +1,13 @@
 /** The checkout and the package of a release behind one interface, so that a bench can run both in paired rounds. */
+import { execFile } from 'node:child_process'
+import { rename } from 'node:fs/promises'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import * as cluster from '@cipherlog/cli/cluster'
 import * as client from '@cipherlog/client'
 import * as operator from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'
+import { nodeVersion } from '@cipherlog/server'
 import { releases } from '../../test/released/releases.ts'
 import { unpackSoftware } from '../../test/released/software.ts'
 import { type BenchContext } from '../bench.ts'
@@ -20,7 +24,7 @@ export interface Software {
 }
 
 /** The checkout, and then the release that `--release` names. */
-export async function loadSoftware({ choices, folder }: BenchContext): Promise<Software[]> {
+export async function loadSoftware({ choices, folder, quick }: BenchContext): Promise<Software[]> {
   const command = join(import.meta.dirname, '../../packages/cli/bin/cipherlog.js')
   const checkout = { name: 'checkout', client, operator, cluster, command }
   if (choices.release === undefined) return [checkout]
@@ -28,7 +32,15 @@ export async function loadSoftware({ choices, folder }: BenchContext): Promise<S
   const usable = releases.slice(1)
   const release = usable.find(({ name }) => name === choices.release)
   if (release === undefined) throw new RangeError(`--release takes ${usable.map(({ name }) => name).join(' or ')}`)
-  return [checkout, { name: release.name, ...(await unpackSoftware(release, join(folder, 'release'))) }]
+  const released = { name: release.name, ...(await unpackSoftware(release, join(folder, 'release'))) }
+  return [quick ? checkout : await packCheckout(folder), released]
+}
+
+/** A package is bundled, and its speed can differ from that of its sources. So a release is compared with a package. */
+async function packCheckout(folder: string): Promise<Software> {
+  await promisify(execFile)('npm', ['pack', '--pack-destination', folder], { cwd: join(import.meta.dirname, '../..') })
+  await rename(join(folder, `cipherlog-${nodeVersion}.tgz`), join(folder, 'software.tgz'))
+  return { name: 'checkout', ...(await unpackSoftware({ directory: folder }, join(folder, 'packed'))) }
 }
 
 /** Nodes and clients of one version, with default settings. */

@@ -28,7 +28,7 @@ export interface ReleasedSoftware {
 }
 
 /** Unpacks the program of a release into a folder. */
-export async function unpackSoftware({ directory }: Release, to: string): Promise<ReleasedSoftware> {
+export async function unpackSoftware({ directory }: Pick<Release, 'directory'>, to: string): Promise<ReleasedSoftware> {
   const tarball = join(directory, 'software.tgz')
   const root = join(to, 'node_modules/cipherlog')
   await mkdir(root, { recursive: true })
