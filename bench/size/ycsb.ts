@@ -38,13 +38,16 @@ export const ycsb: Bench = {
   rows: Object.keys(workloads),
   rounds: 3,
   async run(context) {
-    const { choices, quick, rounds, say } = context
-    const [records, ms] = [choices.entries ?? (quick ? 1000 : 100_000), quick ? 300 : 8000]
+    const { choices, quick, say } = context
+    const records = choices.entries ?? (quick ? 1000 : 100_000)
     const chosen = (choices.only ?? Object.keys(workloads)).map((name) => workloads[name]!)
     const { plain, early, others } = await startSides(context, records, new Set(chosen.map(({ scans }) => scans)))
     const pids = [plain, ...others].flatMap((side) => side.pids)
     const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
     for (const workload of chosen) {
+      // A host's speed drifts by more than two versions differ. Puts need no warm caches, so they can alternate more often.
+      const slices = workload.writes === 1 && !quick ? 8 : 1
+      const [rounds, ms] = [context.rounds * slices, quick ? 300 : 8000 / slices]
       // Only a get of a new value waits for a checkpoint.
       const own = workload.writes % 1 > 0 && !workload.scans ? [plain, early] : [plain]
       const results = new Map([...own, ...others].map((side) => [side, [] as Figures[]]))
@@ -71,6 +74,7 @@ export const ycsb: Bench = {
         rows: rates,
         notes: [
           "Each window has a new client, with 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
+          'A round of puts consists of eight windows of one second.',
         ],
       },
       {
