@@ -29,6 +29,7 @@ import { load } from './load.ts'
 import { describeMachine } from './machine.ts'
 import { memory } from './memory/memory.ts'
 import { placement } from './groups/placement.ts'
+import { parsersBench } from './parsers.ts'
 import { profile } from './profile.ts'
 import { proofs } from './proofs.ts'
 import { toJson, toMarkdown, type Report } from './report.ts'
@@ -49,6 +50,7 @@ import { year } from './year.ts'
 
 const benches: readonly Bench[] = [
   codec,
+  parsersBench,
   client,
   cold,
   agent,

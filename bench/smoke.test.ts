@@ -62,6 +62,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   const longBenches: typeof benches = [
     ['placement', 1],
     ['wal', 1],
+    ['parsers', 1],
     ['client', 1],
     ['cold', 1],
     ['agent', 1],

@@ -15,6 +15,8 @@ export const envelopeContentType = 'application/connect+proto'
 const headBytes = 5
 /** The message ends the stream, and is JSON. */
 const endFlag = 0b10
+/** Shorter pieces are joined as they arrive. A sender could otherwise make each byte cost an object and a receive buffer. */
+const pieceBytesMin = 1024
 
 export interface EnvelopeMessage {
   readonly isEnd: boolean
@@ -46,7 +48,8 @@ export class EnvelopeReader {
   /** @throws DecodeError `ERR_DECODE_ENVELOPE` */
   *read(piece: Uint8Array): Generator<EnvelopeMessage> {
     // Sockets deliver Buffers, which some encoders treat differently from Uint8Arrays.
-    this.#pieces.push(plainBytes(piece))
+    const isShort = (this.#pieces.at(-1)?.length ?? Infinity) < pieceBytesMin
+    this.#pieces.push(isShort ? concatBytes(this.#pieces.pop()!, piece) : plainBytes(piece))
     this.#length += piece.length
     while (this.#length >= this.#wanted) {
       const bytes = this.#pieces.length === 1 ? this.#pieces[0]! : concatBytes(...this.#pieces)

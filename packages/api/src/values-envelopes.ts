@@ -26,6 +26,8 @@ import {
 export const valuesStreamPath = '/cipherlog.v1.CipherlogService/GetValuesStream'
 /** The requests that a replica works on for one stream. Further ones wait until one of these is answered. */
 export const valuesInFlightMax = 64
+/** Far more leaves or commands than an answer has. Each costs its sender two bytes, and its reader a hundred. */
+const partsMax = 65_536
 
 /** A request on the stream, without its tag. Without `query`, `list` and `leaves`, it only checks that the stream works. */
 export interface StreamedValuesQuery {
@@ -215,6 +217,8 @@ function readPage(bytes: Uint8Array): ListValuesResponse {
 function readFound(bytes: Uint8Array): ProvenCommands {
   const found: ProvenCommands = { $typeName: 'cipherlog.v1.ProvenCommands', checkpoints: [], leaves: [], commands: [] }
   eachField(bytes, (reader, field) => {
+    if (found.checkpoints.length + found.leaves.length + found.commands.length >= partsMax)
+      throw new RangeError(`an answer has more than ${partsMax} parts`)
     if (field === 1) found.checkpoints.push(reader.string(true))
     else if (field === 2) found.leaves.push(readLeaf(reader.bytes()))
     else if (field === 3) found.commands.push(readCommand(reader.bytes()))
