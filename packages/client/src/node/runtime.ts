@@ -19,6 +19,6 @@ export const importClusterFolder = () => import('./cluster-folder.ts')
 export const importCeremonyTransfer = () => import('./ceremony-transfer.ts')
 export const importProvingThreads = () => import('./proving-threads.ts')
 
-/** esbuild bundles a program without this optional package only if the import has a `catch` of its own. */
+/** To bundle a program without this optional package, esbuild needs the `catch`, and Next.js needs the comment. */
 export const importProver = (): Promise<ProverPackage> =>
-  import('@cipherlog/prover').catch((error: Error) => Promise.reject(error))
+  import(/* turbopackOptional: true */ '@cipherlog/prover').catch((error: Error) => Promise.reject(error))

@@ -1,0 +1,176 @@
+/**
+ * One program with the packed package in each runtime of the table in docs/coding/runtimes.md, and in Next.js. Firefox is Debian's
+ * (`apt-get install firefox-esr`). The others are installed from npm into the application alone.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFile, mkdir, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { eventually } from '@cipherlog/testkit/eventually'
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { freePorts } from '../../packages/server/src/host/net/listen.ts'
+import { createApplication, type Application } from '../support/application.ts'
+
+const program = `import { Cipherlog } from 'cipherlog'
+export async function tour(secret) {
+  const log = await Cipherlog.fromSecret(secret)
+  const [orders, name] = [log.kv('orders'), crypto.randomUUID()]
+  const done = await orders.put(name, 1)
+  const receipt = (await done.receipt()).position === done.position
+  const watch = log.watch({ namespace: 'orders', after: done.position })
+  const next = watch.next()
+  await log.transaction(async (tx) => tx.put(orders, name, (await tx.get(orders, name)).value + 1))
+  const watched = (await next).value.value
+  await watch.return()
+  const { value } = await orders.get(name)
+  const counter = log.counter('revenue')
+  const sum = await counter.add(7n, { cell: name }).then(() => counter.read({ cell: name })).then((read) => Number(read.value), (error) => error.code)
+  await log.close()
+  return JSON.stringify({ receipt, watched, value, sum })
+}`
+const expected = { receipt: true, watched: 2, value: 2, sum: 7 }
+
+let application: Application
+const shell = (lines: string): Promise<string> => application.shell(lines)
+
+async function write(name: string, code: string): Promise<void> {
+  await mkdir(dirname(join(application.app, name)), { recursive: true })
+  await writeFile(join(application.app, name), code)
+}
+
+async function newSecret(label: string): Promise<void> {
+  const printed = await shell(`npx cipherlog clients add ${label} --secret --read --grant orders --grant revenue`)
+  application.env['CIPHERLOG_SECRET'] = printed.trim()
+}
+
+/** Starts a server, and returns its answer to a POST. */
+async function askServer(command: (port: number) => string, path: string): Promise<unknown> {
+  const [port] = await freePorts(1)
+  const { app: cwd, env } = application
+  const server = spawn('sh', ['-c', `exec node_modules/.bin/${command(port!)}`], {
+    cwd,
+    env,
+    stdio: ['ignore', 'ignore', 'inherit'],
+    detached: true,
+  })
+  const exited = once(server, 'exit')
+  onTestFinished(async () => void (process.kill(-server.pid!, 'SIGKILL') && (await exited)))
+  return (await eventually(() => fetch(`http://127.0.0.1:${port!}${path}`, { method: 'POST' }))).json()
+}
+
+beforeAll(async () => {
+  application = await createApplication()
+  const { app, env } = application
+  const quiet = { DENO_NO_UPDATE_CHECK: '1', NEXT_TELEMETRY_DISABLED: '1', DO_NOT_TRACK: '1' }
+  Object.assign(env, quiet, { CIPHERLOG_PASSPHRASE: 'correct-horse', DENO_DIR: join(app, '../deno') })
+  await application.pack()
+  await write('package.json', '{ "type": "module" }')
+  await shell(`npm install --no-audit --no-fund ../cipherlog/cipherlog-[0-9]*.tgz \\
+      bun@1 deno@2 workerd@1 next@16 react@19 react-dom@19 esbuild@0.28 puppeteer-core@24
+    npx cipherlog up --detach --base-port 0
+    npx cipherlog namespaces create orders --machine kv
+    npx cipherlog namespaces create revenue --machine counter`)
+  await write('tour.js', program)
+  await write('script.js', `import { tour } from './tour.js'\nconsole.log(await tour())`)
+  await newSecret('pinned')
+  return application.remove
+}, 900_000)
+
+const scripts = [
+  ['Deno', 'npx deno run --allow-net --allow-env --allow-read script.js'],
+  ['Bun', 'npx bun script.js'],
+]
+
+test.each(scripts)('%s runs the program with pinned keys', async (_name, command) => {
+  expect(JSON.parse(await shell(command))).toEqual(expected)
+})
+
+test('Next.js builds a route and a client component without settings, and the route runs the program', async () => {
+  await write(
+    'app/tour/route.js',
+    `import { tour } from '../../tour.js'\nexport const POST = async () => new Response(await tour())`,
+  )
+  await write(
+    'app/layout.js',
+    'export default function Layout({ children }) { return <html><body>{children}</body></html> }',
+  )
+  await write(
+    'app/page.js',
+    `'use client'
+    import { tour } from '../tour.js'
+    export default function Page() { return <button onClick={() => tour(prompt())}>Run</button> }`,
+  )
+  await shell('npx next build')
+  expect(await askServer((port) => `next start --hostname 127.0.0.1 --port ${port}`, '/tour')).toEqual(expected)
+}, 600_000)
+
+describe('with certificates from a CA', () => {
+  beforeAll(async () => {
+    const { app } = application
+    await shell(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout api.key -out api.crt \\
+        -subj /CN=node -addext subjectAltName=IP:127.0.0.1
+      npx cipherlog down`)
+    for (const node of ['1', '2', '3'])
+      await appendFile(
+        join(app, '.cipherlog/nodes', node, 'node.toml'),
+        `\n[tls]\ncert_file = "${app}/api.crt"\nkey_file = "${app}/api.key"\n`,
+      )
+    await shell('npx cipherlog up --detach')
+    await appendFile(join(app, '.cipherlog/cipherlog.toml'), `ca = "${app}/api.crt"\n`)
+    await newSecret('certified')
+  })
+
+  test.each(scripts)('%s runs the program', async (_name, command) => {
+    expect(JSON.parse(await shell(command))).toEqual(expected)
+  })
+
+  test('workerd runs the program, and refuses counters with a code', async () => {
+    await write(
+      'worker.js',
+      `import { tour } from './tour.js'\nexport default { fetch: async (_request, env) => new Response(await tour(env.SECRET)) }`,
+    )
+    await write(
+      'worker.capnp',
+      `using Workerd = import "/workerd/workerd.capnp";
+      const config :Workerd.Config = (
+        services = [
+          (name = "main", worker = (
+            modules = [(name = "worker", esModule = embed "out/worker.js")],
+            bindings = [(name = "SECRET", fromEnvironment = "CIPHERLOG_SECRET")],
+            compatibilityDate = "2026-01-01")),
+          (name = "internet", network = (allow = ["local"], tlsOptions = (trustedCertificates = [embed "api.crt"]))),
+        ],
+        sockets = [(name = "http", http = (), service = "main")]);`,
+    )
+    await shell('npx esbuild worker.js --bundle --format=esm --outdir=out')
+    const answer = await askServer((port) => `workerd serve worker.capnp --socket-addr http=127.0.0.1:${port}`, '/')
+    expect(answer).toEqual({ ...expected, sum: 'ERR_UNSUPPORTED_RUNTIME' })
+  })
+
+  test('Firefox runs the program', async () => {
+    await write(
+      'firefox.js',
+      `import { once } from 'node:events'
+      import { readFileSync } from 'node:fs'
+      import { createServer } from 'node:http'
+      import { launch } from 'puppeteer-core'
+      const server = createServer(({ url }, response) => {
+        if (url === '/tour.js') response.setHeader('content-type', 'text/javascript').end(readFileSync('out/tour.js'))
+        else response.setHeader('content-type', 'text/html').end('<script type=module>import { tour } from "/tour.js"; self.tour = tour</script>')
+      })
+      await once(server.listen(0, '127.0.0.1'), 'listening')
+      const browser = await launch({ browser: 'firefox', executablePath: process.argv[2], acceptInsecureCerts: true, timeout: 0 })
+      try {
+        const page = await browser.newPage()
+        await page.goto('http://127.0.0.1:' + server.address().port, { timeout: 0 })
+        console.log(await page.evaluate((secret) => self.tour(secret), process.env.CIPHERLOG_SECRET))
+      } finally {
+        await browser.close()
+        server.close()
+      }`,
+    )
+    const printed = await shell(`npx esbuild tour.js --bundle --format=esm --outdir=out
+      node firefox.js "$(command -v firefox-esr || command -v firefox)"`)
+    expect(JSON.parse(printed)).toEqual(expected)
+  })
+})
