@@ -32,6 +32,7 @@ const promises = Object.values({
   'released groups': 'slow/released-groups',
   'the manual': 'slow/coding-guide',
   polls: 'slow/polls',
+  proxies: 'slow/proxies',
   'the status page': 'slow/page',
   'a vote in a browser': 'slow/browser',
   'all features together': 'slow/model',

@@ -150,7 +150,12 @@ export function fromConnectError(error: unknown): CipherlogError {
     'ERR_INTERNAL',
     'The endpoint answered with an error that does not come from a replica; check its address.',
   ]
-  return new CipherlogError(code, message, {
+  // A replica gives its own errors a detail.
+  const status =
+    /^HTTP \d{3}$/.test(connectError.rawMessage) && code !== 'ERR_UNIMPLEMENTED'
+      ? ` A proxy or a forwarding node answered ${connectError.rawMessage}.`
+      : ''
+  return new CipherlogError(code, message + status, {
     cause: connectError,
     details: { reason: connectError.rawMessage.slice(0, textLengthMax) },
   })

@@ -109,6 +109,7 @@ export {
 export {
   followedHeader,
   groupHeader,
+  replicaHeader,
   witnessedHeader,
   knownLeavesMax,
   valuesMax,

@@ -365,7 +365,16 @@ export class Cipherlog {
     const { registryMaxAgeMs = 60_000, readMsMax = readMsMaxDefault } = options
     const witnessed = trustPolicy.witnessesRequired > 0
     const dial = options.dial ?? defaultDial(options.tls, { witnessed })
-    const replicas = new Replicas({ endpoints, dial, clock, random, readMsMax, onConnection: options.onConnection })
+    const routes = options.dial === undefined ? 'own' : undefined
+    const replicas = new Replicas({
+      endpoints,
+      dial,
+      routes,
+      clock,
+      random,
+      readMsMax,
+      onConnection: options.onConnection,
+    })
     const view = new RegistryView({
       replicas,
       random,
@@ -714,8 +723,9 @@ export class Cipherlog {
         return undefined
       }
     }
+    await this.replicas.routes?.settled
     const replicas = await Promise.all(
-      this.replicas.addresses.map(async (endpoint) => ({ endpoint, status: await statusOf(endpoint) })),
+      this.replicas.nodeAddresses.map(async (endpoint) => ({ endpoint, status: await statusOf(endpoint) })),
     )
     return {
       origin: this.origin,

@@ -9,7 +9,7 @@ import type { Readiness } from './node-api.ts'
  */
 export const problemCodes = [
   // This replica in its group.
-  ...['joining', 'removed', 'in-doubt', 'stopped', 'applying-paused', 'applying-behind', 'replaying'],
+  ...['joining', 'removed', 'in-doubt', 'stopped', 'applying-paused', 'applying-behind', 'replaying', 'catching-up'],
   ...['no-leader', 'publishing-stalled', 'trail-incomplete', 'log-damaged', 'follower-behind', 'other-root'],
   // The members of groups.
   ...['state-missing', 'history-missing', 'member-gone'],

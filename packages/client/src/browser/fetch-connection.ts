@@ -3,15 +3,13 @@
  * (docs/reference/threat-model.md "Browsers and functions"). Each proposal is a call, because `fetch` has no streams in
  * both directions.
  */
-import { ConnectError, type Transport } from '@connectrpc/connect'
+import { type Transport } from '@connectrpc/connect'
 import { type UniversalClientFn } from '@connectrpc/connect/protocol'
 import { createTransport } from '@connectrpc/connect/protocol-connect'
-import { ErrorDetailSchema } from '@cipherlog/api'
-import type * as api from '@cipherlog/api'
-import { CipherlogError, concatBytes, ProposalOutcomeUnknownError, systemClock } from '@cipherlog/core'
+import { replicaHeader } from '@cipherlog/api'
+import { CipherlogError, concatBytes, systemClock } from '@cipherlog/core'
 import { type Dial } from '../transport/connection.ts'
 import {
-  copyOf,
   headersOf,
   readTile,
   RpcConnection,
@@ -22,14 +20,16 @@ import {
 } from '../transport/rpc-connection.ts'
 
 export function fetchDial(options: DialOptions = {}, send: typeof fetch = (...request) => fetch(...request)): Dial {
-  return (address, _checkPeerKey, onSynced = () => undefined) => {
+  return (route, _checkPeerKey, onSynced = () => undefined) => {
+    const [address, replica] = route.split('#') as [string, string?]
+    const headers = { ...headersOf(options), ...(replica && { [replicaHeader]: replica }) }
     const httpClient = httpClientOf(address, send)
     // The transport of connect-web does not limit the size of an answer.
     const transport = createTransport({
       ...{ httpClient, baseUrl: address, useBinaryFormat: true, interceptors: [] },
       ...{ ...transportLimits, sendCompression: null, compressMinBytes: 0 },
     })
-    return new FetchConnection({ address, httpClient, transport }, headersOf(options), onSynced)
+    return new FetchConnection({ address, httpClient, transport }, headers, onSynced)
   }
 }
 
@@ -50,22 +50,6 @@ class FetchConnection extends RpcConnection {
 
   protected withHeaders(headers: RequestHeaders): RpcConnection {
     return new FetchConnection(this.#route, headers, this.onSynced)
-  }
-
-  async propose({ kind, signed, body, receipt, traceparent }: api.Proposal): Promise<api.ProposalAnswer> {
-    const { outcome } = await this.call((options) =>
-      this.client.propose({ kind, signed, body, receipt, traceparent }, options).catch((error: unknown) => {
-        // `fetch` does not tell whether a request that failed was sent. Only a replica can say that it was not appended.
-        throw ConnectError.from(error).findDetails(ErrorDetailSchema).length > 0
-          ? error
-          : new ProposalOutcomeUnknownError()
-      }),
-    )
-    if (outcome.case !== 'answer') throw new ProposalOutcomeUnknownError()
-    const { applied, duplicate } = outcome.value
-    const followed = outcome.value.followed === undefined ? undefined : Number(outcome.value.followed)
-    if (followed !== undefined) this.onSynced(followed)
-    return { applied: copyOf(applied), duplicate, followed }
   }
 
   async tile(path: string): Promise<Uint8Array | undefined> {
@@ -118,8 +102,13 @@ function httpClientOf(address: string, send: typeof fetch): UniversalClientFn {
       signal,
       cache: 'no-store',
       credentials: 'omit',
-      redirect: 'error',
+      // workerd refuses `error`.
+      redirect: 'manual',
     }).catch(fail)
+    if (response.type === 'opaqueredirect' || (response.status >= 300 && response.status < 400)) {
+      const message = `${address} redirects the request, which a replica never does. Check the address, and the proxy.`
+      throw new CipherlogError('ERR_UNAVAILABLE', message, { details: { address } })
+    }
     const header = new Headers(response.headers)
     // `fetch` has already undone the compression of a proxy.
     header.delete('content-encoding')

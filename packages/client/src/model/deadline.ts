@@ -18,6 +18,19 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined
 }
 
+interface Fault {
+  readonly address: string
+  readonly error: CipherlogError
+}
+
+/** By the clock of a handle, which is its own. Its calls share bundles and requests, so a fault belongs to no single call. */
+const lastFaults = new WeakMap<TimedClock, Fault>()
+
+/** Notes a fault that is retried, so that the calls which time out meanwhile can name it. */
+export function noteFault(clock: TimedClock, address: string, error: CipherlogError): void {
+  lastFaults.set(clock, { address, error })
+}
+
 /** Ends one call when its timeout expires or its caller's signal aborts. */
 export class Deadline {
   readonly #ended = new AbortController()
@@ -62,9 +75,14 @@ async function limited<T>(
   if (!(timeoutMs > 0)) throw new RangeError('timeoutMs must be a number of milliseconds above 0')
   if (signal?.aborted === true) throw aborted(signal.reason)
   const limits = new Deadline()
+  const faultBefore = lastFaults.get(clock)
+  const expire = (): void => {
+    const fault = lastFaults.get(clock)
+    limits.end(late(timeoutMs, fault === faultBefore ? undefined : fault))
+  }
   const abort = (): void => limits.end(aborted(signal!.reason))
   signal?.addEventListener('abort', abort, { once: true })
-  const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, () => limits.end(late(timeoutMs)))
+  const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, expire)
   try {
     return await new Promise<T>((resolve, reject) => {
       limits.signal.addEventListener('abort', () => {
@@ -139,6 +157,13 @@ function aborted(cause: unknown): CipherlogError {
   return new CipherlogError('ERR_ABORTED', 'The call was aborted by its signal.', { cause })
 }
 
-function late(ms: number): CipherlogError {
-  return new CipherlogError('ERR_TIMEOUT', `The call timed out after ${ms} ms.`)
+function late(ms: number, fault: Fault | undefined): CipherlogError {
+  const message = `The call timed out after ${ms} ms.`
+  if (fault === undefined) return new CipherlogError('ERR_TIMEOUT', message)
+  const { address, error: cause } = fault
+  return new CipherlogError(
+    'ERR_TIMEOUT',
+    `${message} The last error was ${cause.code} at ${address}: ${cause.message}`,
+    { cause },
+  )
 }

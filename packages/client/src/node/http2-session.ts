@@ -5,6 +5,8 @@
  * listed on the log. So by default only such certificates are requested (TLS 1.3, signature algorithm ed25519), and the
  * key is compared before the first byte of HTTP is sent. For clusters whose operators have configured certificates from
  * a CA, Node's usual verification applies instead.
+ *
+ * With a route `endpoint#peerId`, the endpoint forwards to that replica: each request or, if keys are pinned, the whole TLS connection.
  */
 import {
   connect as connectHttp2,
@@ -15,6 +17,7 @@ import {
 } from 'node:http2'
 import { isIP, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls'
+import { replicaHeader } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import { watchForSilence } from './silence.ts'
 
@@ -50,6 +53,11 @@ export class Http2Session {
   /** The last attempt to connect that has succeeded. */
   #established: Promise<ClientHttp2Session> | undefined
   #peerKey: Uint8Array | undefined
+  /** Names the replica that must answer, if the address is a route. */
+  readonly #routeHeader: OutgoingHttpHeaders | undefined
+  /** The connection that carries the tunnel to that replica. */
+  readonly #outer: Http2Session | undefined
+  #cancelHandshake: (() => void) | undefined
   #closed = false
 
   constructor(
@@ -63,6 +71,9 @@ export class Http2Session {
     this.authority = this.#url.origin
     this.#trust = trust
     this.#checkPeerKey = checkPeerKey
+    if (this.#url.hash === '') return
+    if (trust.kind === 'pinned') this.#outer = new Http2Session(address, { kind: 'any' }, checkPeerKey, tunnel)
+    else this.#routeHeader = { [replicaHeader]: this.#url.hash.slice(1) }
   }
 
   get peerKey(): Uint8Array | undefined {
@@ -88,7 +99,8 @@ export class Http2Session {
   ): Promise<ClientHttp2Stream> {
     const connected = this.#connected()
     const session = await connected
-    const stream = session.request({ ...headers, ':method': method, ':path': path }, options)
+    const target = method === 'CONNECT' ? { ':authority': path } : { ':path': path }
+    const stream = session.request({ ...headers, ...this.#routeHeader, ':method': method, ...target }, options)
     stream.on('close', () => {
       if (stream.rstCode !== constants.NGHTTP2_ENHANCE_YOUR_CALM) return
       // The replica may refuse every further stream. Running ones may end.
@@ -103,11 +115,13 @@ export class Http2Session {
 
   close(): void {
     this.#closed = true
+    this.#cancelHandshake?.()
     this.#session?.then(
       (session) => session.destroy(),
       () => undefined,
     )
     this.#session = undefined
+    this.#outer?.close()
   }
 
   #connected(): Promise<ClientHttp2Session> {
@@ -163,10 +177,11 @@ export class Http2Session {
     const { hostname } = this.#url
     const port = this.#url.port === '' ? 443 : Number(this.#url.port)
     const host = hostname.replace(/^\[|\]$/g, '')
+    const tunnel = this.#outer === undefined ? this.#tunnel?.(host, port) : this.#outer.#openTunnel()
     const common: ConnectionOptions = {
       host,
       port,
-      ...(this.#tunnel && { socket: await this.#tunnel(host, port) }),
+      ...(tunnel && { socket: await tunnel }),
       ALPNProtocols: ['h2'],
       ...(isIP(host) === 0 ? { servername: host } : {}),
     }
@@ -178,6 +193,7 @@ export class Http2Session {
         reject(error)
       }
       const timer = setTimeout(() => fail(unavailable(this.authority, 'it does not answer')), connectMsMax)
+      this.#cancelHandshake = () => fail(unavailable(this.authority, 'this client is closed'))
       const onError = (cause: NodeJS.ErrnoException): void => {
         const lacksKey =
           this.#trust.kind === 'pinned' && /ALERT_(HANDSHAKE_FAILURE|PROTOCOL_VERSION)/.test(cause.code ?? '')
@@ -186,6 +202,7 @@ export class Http2Session {
       socket.once('error', onError)
       socket.once('secureConnect', () => {
         clearTimeout(timer)
+        this.#cancelHandshake = undefined
         socket.off('error', onError)
         const problem = this.#problemOf(socket)
         if (problem !== undefined) return fail(problem)
@@ -193,6 +210,21 @@ export class Http2Session {
         resolve(socket)
       })
     })
+  }
+
+  async #openTunnel(): Promise<ClientHttp2Stream> {
+    const stream = await this.request('CONNECT', 'replica', {}, {})
+    // The TLS connection inside reports it.
+    stream.on('error', () => undefined)
+    const timer = setTimeout(() => stream.destroy(), connectMsMax)
+    const status = await new Promise((resolve) => {
+      stream.once('response', (headers) => resolve(headers[':status']))
+      stream.once('close', resolve)
+    })
+    clearTimeout(timer)
+    if (status === 200) return stream
+    stream.destroy()
+    throw unavailable(this.authority, `it cannot forward to replica ${this.#url.hash.slice(1)}`)
   }
 
   #problemOf(socket: TLSSocket): CipherlogError | undefined {

@@ -36,6 +36,7 @@ export class ValuesStream {
   readonly #options: ValuesStreamOptions
   #stream: Stream | undefined
   #isProbed = false
+  #streamsPass = false
   #servesOnlyValues = false
   /** Whether a read was sent since the last check for idleness. */
   #wasUsed = false
@@ -83,6 +84,12 @@ export class ValuesStream {
     })
   }
 
+  /** Whether streams are known to pass in both directions. If not, one is opened to find out. */
+  probe(): boolean {
+    if (!this.#streamsPass && this.#stream?.ended !== false) this.#open()
+    return this.#streamsPass
+  }
+
   close(): void {
     clearInterval(this.#idleTimer)
     this.#stream?.close()
@@ -101,10 +108,11 @@ export class ValuesStream {
     const probe = (tag: bigint) => writeValuesRequest(tag, {})
     stream.send(probe, (response) => {
       if (typeof response === 'string') {
+        this.#streamsPass = false
         this.#retryAt = systemClock.monotonic() + retryMs
         return stream.abort()
       }
-      this.#isProbed = true
+      this.#isProbed = this.#streamsPass = true
       this.#idleTimer = setInterval(() => {
         if (!this.#wasUsed && stream.inFlight === 0) this.close()
         this.#wasUsed = false

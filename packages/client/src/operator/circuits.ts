@@ -42,5 +42,5 @@ export async function registerCircuit(
   const event = known === undefined ? await operator.submit({ type: 'setRules', rulesVersion, circuits }) : undefined
   if (!upload) return { id, event, problems: [] }
   const { giveToAll } = await importCeremonyTransfer()
-  return { id, event, problems: await giveToAll(replicas.addresses, file, onUpload) }
+  return { id, event, problems: await giveToAll(replicas.nodeRoutes, file, onUpload) }
 }

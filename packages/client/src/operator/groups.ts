@@ -7,6 +7,7 @@ import { CipherlogError, toHex } from '@cipherlog/core'
 import { type GroupEntry, type KeyOperation, type PlacementLimits } from '@cipherlog/format'
 import { type Registry } from '@cipherlog/registry'
 import { withDeadline } from '../model/deadline.ts'
+import { memberAt } from '../transport/quorum-read.ts'
 import { type Cipherlog } from '../cipherlog.ts'
 import { noResult } from '../model/errors.ts'
 import { type ReplicaStatus } from '../transport/connection.ts'
@@ -94,14 +95,16 @@ export async function setPlacement(
  * @throws CipherlogError `ERR_UNIMPLEMENTED` that names the replicas.
  */
 async function requireSupport({ view, replicas }: Cipherlog): Promise<void> {
-  const wanted = new Set(view.signers.members.map(({ tlsKey }) => toHex(tlsKey)))
+  const wanted = new Set(view.signers.members.map(({ peerId }) => toHex(peerId)))
   const problems: string[] = []
-  for (const address of replicas.addresses) {
+  await replicas.routes?.settled
+  for (const address of replicas.nodeAddresses) {
     const connection = replicas.connection(address)
     try {
       if (connection.groups === undefined) throw new CipherlogError('ERR_UNIMPLEMENTED', 'knows one log only')
       await connection.groups()
-      if (connection.peerKey !== undefined) wanted.delete(toHex(connection.peerKey))
+      const member = await memberAt(connection, view.signers)
+      if (member !== undefined) wanted.delete(member)
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
       problems.push(`${address} ${error.code === 'ERR_UNIMPLEMENTED' ? 'knows one log only' : `(${error.code})`}`)

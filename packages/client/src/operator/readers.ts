@@ -119,7 +119,7 @@ export function invitationContentOf(
   return {
     client,
     name: view.current.registry.genesis.name,
-    endpoints: [...replicas.addresses],
+    endpoints: replicas.endpoints,
     trustPolicy,
     nameKeys: keyring.usedNameKeys(cluster).map(({ version, key }) => [version, key]),
     keysets,

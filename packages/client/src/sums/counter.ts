@@ -305,7 +305,7 @@ export class Counter {
     } as const
     // A development cluster has no ceremony, and uses the proving keys of this release.
     const sha256 = accepted?.ceremony
-    const ceremony = sha256 && (async () => (await importCeremonyTransfer()).ceremonyFile(replicas.addresses, sha256))
+    const ceremony = sha256 && (async () => (await importCeremonyTransfer()).ceremonyFile(replicas.nodeRoutes, sha256))
     const proof = await cancellable(limits, async (signal) =>
       (await prover.get()).proveSealedAmount(witness, { onProgress, signal, ceremony }),
     )

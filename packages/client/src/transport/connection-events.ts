@@ -17,6 +17,8 @@ const noAnswer: ReadonlySet<string> = new Set([
   ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_OUTCOME_UNKNOWN'],
 ])
 
+type OnFailed = (endpoint: string, error: CipherlogError) => void
+
 export class ConnectionEvents {
   readonly #notify: (event: ConnectionEvent) => void
   /** Endpoints whose last call got no answer. */
@@ -24,14 +26,21 @@ export class ConnectionEvents {
   /** Endpoints that showed a key which is not listed, as after the replacement of a node. */
   readonly #unlisted = new Set<string>()
   readonly #onExhausted: (() => void) | undefined
+  readonly #onFailed: OnFailed | undefined
   #isConnected = false
   #leader: string | undefined
 
   /** @param onExhausted - called after each failure that leaves no endpoint which can serve. */
-  constructor(onEvent: ((event: ConnectionEvent) => void) | undefined, onExhausted?: () => void) {
+  constructor(onEvent: ((event: ConnectionEvent) => void) | undefined, onExhausted?: () => void, onFailed?: OnFailed) {
+    this.#onFailed = onFailed
     this.#onExhausted = onExhausted
     // The callback is deferred, so that an error in it cannot fail a call of the SDK.
     this.#notify = (event) => onEvent && queueMicrotask(() => onEvent(event))
+  }
+
+  /** Whether the last call to an endpoint got no answer. */
+  isLost(endpoint: string): boolean {
+    return this.#lost.has(endpoint)
   }
 
   answered(endpoint: string): void {
@@ -46,7 +55,8 @@ export class ConnectionEvents {
     if (!(error instanceof CipherlogError) || error.code === 'ERR_CLOSED') return
     if (error.code === 'ERR_POLICY_ENDPOINT') this.#unlisted.add(endpoint)
     else if (noAnswer.has(error.code)) this.#lost.add(endpoint)
-    else return this.answered(endpoint)
+    else this.answered(endpoint)
+    this.#onFailed?.(endpoint, error)
     if (endpoints.every((each) => this.#lost.has(each) || this.#unlisted.has(each))) this.#onExhausted?.()
     if (!this.#isConnected || !endpoints.every((each) => this.#lost.has(each))) return
     this.#isConnected = false

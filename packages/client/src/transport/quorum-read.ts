@@ -51,9 +51,10 @@ export async function quorumRead<T>(
   /** Addresses without a valid answer. */
   const invalid = new Set<string>()
   let last: unknown
+  await replicas.routes?.settled
   try {
     while (found.size < needed) {
-      for (const address of replicas.addresses) {
+      for (const address of replicas.nodeAddresses) {
         if (!asked.has(address)) answers.add(address, askUntilAnswered(address))
         asked.add(address)
       }

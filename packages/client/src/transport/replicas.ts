@@ -19,9 +19,12 @@ import {
   type TimedClock,
 } from '@cipherlog/core'
 import { type ReadSigner } from '../keys/read-signer.ts'
+import { noteFault } from '../model/deadline.ts'
+import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import { type Connection, type Dial, type ReplicaStatus } from './connection.ts'
 import { Answers, HedgeDelay, SignsOfLife } from './hedged-request.ts'
+import { NodeRoutes, type NamedNode } from './node-routes.ts'
 import { signing } from './signed-connection.ts'
 
 /** The maximum number of known addresses: seven replicas, those from before a membership change, and some to spare. */
@@ -58,6 +61,8 @@ export interface ReplicasOptions {
   readonly onConnection?: ((event: ConnectionEvent) => void) | undefined
   /** Called whenever all known addresses have failed, so that the owner can look for others. */
   readonly onExhausted?: () => void
+  /** `own` if `dial` takes routes; for a group, those of the root log. Default: no request is forwarded. */
+  readonly routes?: 'own' | NodeRoutes | undefined
 }
 
 /** The replica answers correctly but lags. Wait, or ask another one. */
@@ -77,6 +82,7 @@ type Ask<T> = (connection: Connection, address: string) => Promise<T>
 export class Replicas {
   /** Code that calls a replica without going through this class reports the outcome here. */
   readonly events: ConnectionEvents
+  readonly routes: NodeRoutes | undefined
   readonly #options: ReplicasOptions
   readonly #addresses: string[]
   readonly #connections = new Map<string, Connection>()
@@ -98,9 +104,39 @@ export class Replicas {
 
   constructor(options: ReplicasOptions) {
     this.#options = options
-    this.events = new ConnectionEvents(options.onConnection, options.onExhausted)
-    this.#addresses = [...new Set(options.endpoints.map(checkedAddress))]
+    this.events = new ConnectionEvents(options.onConnection, options.onExhausted, (address, error) => {
+      if (faultOf(error) === 'transient') noteFault(options.clock, address, error)
+      if (this.events.isLost(address)) this.routes?.lost(address)
+    })
+    const shared = options.routes === 'own' ? undefined : options.routes
+    this.#addresses = [
+      ...new Set(options.endpoints.map((each) => (shared?.isForwarded(each) ? each : checkedAddress(each)))),
+    ]
     if (this.#addresses.length === 0) throw new TypeError('name at least one endpoint, such as https://127.0.0.1:7001')
+    this.routes = options.routes === 'own' ? this.#createRoutes() : shared
+  }
+
+  #createRoutes(): NodeRoutes {
+    const routes = new NodeRoutes({
+      endpoints: [...this.#addresses],
+      clock: this.clock,
+      connection: (address) => this.connection(address),
+      dial: (route) => {
+        this.#requireOpen()
+        return this.#options.dial(route, (key) => this.#problemOfKey(route, key))
+      },
+      onChanged: (address) => {
+        this.#connections.get(address)?.close()
+        this.#connections.delete(address)
+        this.learn([address])
+      },
+    })
+    this.closed.addEventListener('abort', () => routes.close())
+    return routes
+  }
+
+  #requireOpen(): void {
+    if (this.#closed.signal.aborted) throw new CipherlogError('ERR_CLOSED', 'This log handle is closed; connect again.')
   }
 
   get clock(): TimedClock {
@@ -118,6 +154,31 @@ export class Replicas {
 
   get addresses(): readonly string[] {
     return this.#addresses
+  }
+
+  /** The addresses at which always the same node answers. */
+  get nodeAddresses(): readonly string[] {
+    return this.#addresses.filter((address) => this.routes?.isBalancer(address) !== true)
+  }
+
+  /** The addresses to give to another client in the same network. */
+  get endpoints(): string[] {
+    return this.#addresses.filter((address) => this.routes?.isForwarded(address) !== true)
+  }
+
+  /** The routes to all nodes, for transfers that open their own connections. */
+  get nodeRoutes(): string[] {
+    return this.nodeAddresses.map((address) => this.routes?.routeTo(address) ?? address)
+  }
+
+  /** The address to dial. */
+  #routeTo(address: string): string {
+    return this.#options.routes === 'own' ? this.routes!.routeTo(address) : address
+  }
+
+  /** The address under which this client knows a node that a replica has named. */
+  addressOf(node: NamedNode): string {
+    return this.routes?.addressOf(node) ?? node.apiAddress
   }
 
   /** The number of the newest key event that any group has synced, as replicas claim. 0 if none has reported one. */
@@ -141,11 +202,12 @@ export class Replicas {
   }
 
   connection(address: string = this.preferred): Connection {
-    if (this.#closed.signal.aborted) throw new CipherlogError('ERR_CLOSED', 'This log handle is closed; connect again.')
+    this.#requireOpen()
+    this.routes?.used(address)
     let connection = this.#connections.get(address)
     if (connection === undefined) {
       const dialled = this.#options.dial(
-        address,
+        this.#routeTo(address),
         (key) => {
           const problem = this.#problemOfKey(address, key)
           // The replica may have joined after the keys were pinned. Meanwhile the caller continues with the next one.
@@ -188,8 +250,11 @@ export class Replicas {
   async #askAddresses(peersMax: number): Promise<void> {
     this.#addressesAsked = true
     try {
-      const { peerId: self, peers } = await this.connection().status()
-      for (const { peerId, apiAddress } of peers.slice(0, peersMax)) if (peerId !== self) this.#indexOf(apiAddress)
+      const address = this.preferred
+      const asking = this.connection(address).status()
+      this.routes?.survey(address, asking)
+      const { peerId: self, peers } = await asking
+      for (const peer of peers.slice(0, peersMax)) if (peer.peerId !== self) this.#indexOf(this.addressOf(peer))
     } catch {
       this.#addressesAsked = false
     }
@@ -202,8 +267,9 @@ export class Replicas {
 
   /** The index of an address, which is added if it is new. -1 if it is invalid or the list is full. */
   #indexOf(address: string): number {
-    if (!isAddress(address)) return -1
-    const { origin } = new URL(address)
+    const isForwarded = this.routes?.isForwarded(address) === true
+    if (!isForwarded && !isAddress(address)) return -1
+    const origin = isForwarded ? address : new URL(address).origin
     const at = this.#addresses.indexOf(origin)
     return at === -1 && this.#addresses.length < addressesMax ? this.#addresses.push(origin) - 1 : at
   }
@@ -235,9 +301,13 @@ export class Replicas {
       if (!(error instanceof CipherlogError)) throw error
       return this.next(from)
     }
-    const address = status.peers.find(({ peerId }) => peerId === leaderId)?.apiAddress
-    const at = address === undefined ? -1 : this.#indexOf(address)
-    if (at === -1 || this.#addresses[at] === from) return this.next(from)
+    await this.routes?.settled
+    const leader = status.peers.find(({ peerId }) => peerId === leaderId)
+    const at = leader === undefined ? -1 : this.#indexOf(this.addressOf(leader))
+    const address = this.#addresses[at] ?? from
+    const isShared = status.peers.some((peer) => peer !== leader && peer.connected && this.addressOf(peer) === address)
+    // Another address may then be the leader's proxy, so each gets its turn.
+    if (address === from || isShared || this.events.isLost(address)) return this.next(from)
     this.#preferred = at
   }
 
@@ -381,7 +451,7 @@ export class Replicas {
         return await ask(connection, address)
       } catch (error) {
         if (!(error instanceof CipherlogError) || error.code !== 'ERR_POLICY_ENDPOINT') throw error
-        const other = this.#options.dial(address, () => undefined)
+        const other = this.#options.dial(this.#routeTo(address), () => undefined)
         try {
           return await ask(other, address)
         } finally {
@@ -571,17 +641,4 @@ export function faultOf(error: unknown): 'transient' | 'invalid' | 'final' {
   if (error.code === 'ERR_NOT_FOUND' || error.code === 'ERR_GROUP_ENDED') return 'invalid'
   const isInvalid = error instanceof DecodeError || error instanceof VerificationError || error instanceof PolicyError
   return isInvalid ? 'invalid' : 'final'
-}
-
-function isAddress(address: string): boolean {
-  if (!URL.canParse(address)) return false
-  const { protocol, username, password, pathname, search, hash } = new URL(address)
-  return protocol === 'https:' && username + password + search + hash === '' && (pathname === '/' || pathname === '')
-}
-
-function checkedAddress(address: string): string {
-  if (!isAddress(address)) {
-    throw new TypeError(`an endpoint must be https://host:port, not ${JSON.stringify(address)}`)
-  }
-  return new URL(address).origin
 }

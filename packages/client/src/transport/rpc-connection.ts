@@ -1,10 +1,11 @@
 /**
  * A replica over Connect: the calls that are the same in every runtime. A subclass brings the transport, and decides how
- * proposals and tiles travel.
+ * tiles travel. It may also have streams for proposals and values.
  */
-import { createClient, type CallOptions, type Client, type Transport } from '@connectrpc/connect'
+import { ConnectError, createClient, type CallOptions, type Client, type Transport } from '@connectrpc/connect'
 import {
   CipherlogService,
+  ErrorDetailSchema,
   fromConnectError,
   followedHeader,
   fromProvenCommands,
@@ -13,7 +14,14 @@ import {
 } from '@cipherlog/api'
 import type * as api from '@cipherlog/api'
 import { tracing } from '@cipherlog/api/tracing'
-import { CipherlogError, DecodeError, emptyBytes, plainBytes, toHex } from '@cipherlog/core'
+import {
+  CipherlogError,
+  DecodeError,
+  emptyBytes,
+  plainBytes,
+  ProposalOutcomeUnknownError,
+  toHex,
+} from '@cipherlog/core'
 import type {
   Connection,
   DiskStatus,
@@ -23,6 +31,7 @@ import type {
   SignRead,
   WatchQuery,
 } from './connection.ts'
+import { quietMs, watchQuietStream } from './quiet-stream.ts'
 
 export const unaryMsMax = 20_000
 /** Time beyond the wait for a receipt at the replica. */
@@ -66,7 +75,6 @@ export abstract class RpcConnection implements Connection {
   }
 
   abstract readonly peerKey: Uint8Array | undefined
-  abstract propose(proposal: api.Proposal): Promise<api.ProposalAnswer>
   abstract tile(path: string): Promise<Uint8Array | undefined>
   /** A connection that shares the transport of this one. */
   protected abstract withHeaders(headers: RequestHeaders): RpcConnection
@@ -99,6 +107,22 @@ export abstract class RpcConnection implements Connection {
       this.#groups.set(name, connection)
     }
     return connection
+  }
+
+  async propose({ kind, signed, body, receipt, traceparent }: api.Proposal): Promise<api.ProposalAnswer> {
+    const { outcome } = await this.call((options) =>
+      this.client.propose({ kind, signed, body, receipt, traceparent }, options).catch((error: unknown) => {
+        // A request that has failed may have been sent. Only a replica can say that it was not appended.
+        throw ConnectError.from(error).findDetails(ErrorDetailSchema).length > 0
+          ? error
+          : new ProposalOutcomeUnknownError(`The proposal got no answer. ${errorOf(error).message}`)
+      }),
+    )
+    if (outcome.case !== 'answer') throw new ProposalOutcomeUnknownError()
+    const { applied, duplicate } = outcome.value
+    const followed = outcome.value.followed === undefined ? undefined : Number(outcome.value.followed)
+    if (followed !== undefined) this.onSynced(followed)
+    return { applied: copyOf(applied), duplicate, followed }
   }
 
   async groups(): Promise<api.PublishedGroups> {
@@ -353,8 +377,16 @@ export abstract class RpcConnection implements Connection {
     // A reader that stops early must end the stream, which the library would keep open.
     const left = new AbortController()
     const either = AbortSignal.any([signal, this.closed, left.signal])
+    const quiet = watchQuietStream(
+      // A connection that shows a replica's key ends at that replica, and has pings.
+      async () => this.peerKey ?? this.call((options) => this.client.status({}, options), quietMs),
+      (error) => left.abort(error),
+    )
+    either.addEventListener('abort', quiet.stop)
+    if (either.aborted) quiet.stop()
     try {
       for await (const leaf of await open({ timeoutMs: 0, signal: either, headers: this.headers })) {
+        quiet.received()
         if (leaf.followed !== undefined) this.onSynced(safeNumber(leaf.followed))
         yield {
           leaf: safeNumber(leaf.leaf),
@@ -366,7 +398,7 @@ export abstract class RpcConnection implements Connection {
       }
     } catch (error) {
       if (signal.aborted) return
-      throw errorOf(error)
+      throw errorOf(left.signal.aborted ? left.signal.reason : error)
     } finally {
       left.abort()
     }

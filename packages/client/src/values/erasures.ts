@@ -122,8 +122,9 @@ async function statusOf(context: ErasureContext, position: string): Promise<Repl
 async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number): Promise<ReplicaErasure[]> {
   const log = await view.logs.of(id)
   const answers = new Map<string, ReplicaErasures>()
+  await log.replicas.routes?.settled
   await Promise.all(
-    log.replicas.addresses.map(async (address) => {
+    log.replicas.nodeAddresses.map(async (address) => {
       const ask = async (): Promise<void> => {
         const connection = log.replicas.connection(address)
         // In this order, because the connection has the key of a replaced node until it is used again.

@@ -97,7 +97,7 @@ export class ProvenPuts {
     const witness = { circuit, verificationKey, context, parameter: namespace.parameter ?? 0, value, old }
     const file = async () => {
       const { ceremonyFile } = await importCeremonyTransfer()
-      return decodeCircuitFile(await ceremonyFile(reader.context.replicas.addresses, rule!.file, 'circuits register'))
+      return decodeCircuitFile(await ceremonyFile(reader.context.replicas.nodeRoutes, rule!.file, 'circuits register'))
     }
     const proof = await cancellable(limits, async (signal) => {
       const prover = await this.#options.prover.get()

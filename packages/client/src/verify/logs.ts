@@ -290,7 +290,7 @@ export class Logs {
       .then((directory) => {
         this.#directory = directory
         this.#ended = undefined
-        for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(directory, entry))
+        for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(directory, entry, ofGroup))
         return directory
       })
       .finally(() => (this.#renewing = undefined))
@@ -366,10 +366,17 @@ export class Logs {
       }),
     )
     const trusted = await this.#trustedStateOf(entry)
-    const addresses = addressesOf(this.#directory!, entry)
+    const { routes } = ofRoot
+    await routes?.settled
+    const addresses = addressesOf(this.#directory!, entry, ofRoot)
     const endpoints = addresses.length === 0 ? ofRoot.addresses : addresses
     const replicas = new Replicas({
-      ...{ endpoints, dial: dialGroup(ofRoot, entry.group), clock, random, readMsMax },
+      endpoints,
+      dial: dialGroup(ofRoot, entry.group),
+      routes,
+      clock,
+      random,
+      readMsMax,
       // The group may have moved. If the root log does not answer either, the waiting calls report their own errors.
       onExhausted: () => void this.renew().catch(() => undefined),
     })
@@ -403,10 +410,13 @@ function once<T>(results: Map<string, Promise<T>>, { group }: GroupEntry, work: 
 }
 
 /** The addresses of a group's members and of its successors' members, who answer for it after its own have left. */
-function addressesOf(directory: Directory, log: GroupEntry): string[] {
+function addressesOf(directory: Directory, log: GroupEntry, replicas: Replicas): string[] {
   const entry = directory.of(log) ?? log
   const members = [entry, ...directory.successorsOf(entry)].flatMap((each) => each.members.members)
-  return members.flatMap(({ peerId }) => directory.addresses.get(toHex(peerId)) ?? [])
+  return members
+    .map((member) => toHex(member.peerId))
+    .map((peerId) => replicas.addressOf({ peerId, apiAddress: directory.addresses.get(peerId) ?? '' }))
+    .filter((address) => address !== '')
 }
 
 const acceptNewest = async (view: LogView, connection: Connection): Promise<unknown> =>

@@ -509,9 +509,10 @@ function forEachUnit(
 
 /** The outcome of the session's opening is unknown. The commands are sent only after its answer. */
 function notSent(cause: ProposalOutcomeUnknownError): CipherlogError {
+  const last = cause.cause instanceof Error ? ` The last error was: ${cause.cause.message}` : ''
   return new CipherlogError(
     'ERR_UNAVAILABLE',
-    'No replica answered in time to the opening of a session; the command was not sent. Try again.',
+    `No replica answered in time to the opening of a session; the command was not sent. Try again.${last}`,
     { cause },
   )
 }

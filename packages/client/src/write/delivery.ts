@@ -229,7 +229,8 @@ function wrongAnswer(answer: Uint8Array, what: string, cause?: unknown): Verific
 }
 
 export function outcomeUnknown(last: CipherlogError): ProposalOutcomeUnknownError {
-  return new ProposalOutcomeUnknownError(
-    `The proposal may have been appended, but no replica could confirm it (${last.code}). Look it up in the trail, or resend the same bytes.`,
+  const error = new ProposalOutcomeUnknownError(
+    `The proposal may have been appended, but no replica could confirm it (${last.code}). Look it up in the trail, or resend the same bytes. The last error was: ${last.message}`,
   )
+  return Object.assign(error, { cause: last })
 }

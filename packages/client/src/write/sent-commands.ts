@@ -73,7 +73,9 @@ export class SentCommands {
   /** @param command - its index among the commands that were enqueued together. */
   errorOf({ bundle: { signed, body }, firstCommand, cause }: BundleOutcomeUnknownError, command: number) {
     const bytes = encode(sentCommand, { version: 1, signed, body, command: firstCommand + command })
-    return Object.assign(this.#errorOf(bytes), { cause })
+    const error = this.#errorOf(bytes)
+    if (cause instanceof Error) error.message += ` Cause: ${cause.message}`
+    return Object.assign(error, { cause })
   }
 
   #errorOf(bytes: Uint8Array): CommandOutcomeUnknownError {

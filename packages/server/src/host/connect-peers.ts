@@ -1,5 +1,6 @@
 /** Connects a member to its peers, and to the operators that administrate its cluster. */
 import { join } from 'node:path'
+import type { TLSSocket } from 'node:tls'
 import { equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { otherMembers } from '../pipeline/membership/members.ts'
@@ -9,6 +10,7 @@ import { BackupAge } from './backup/backup-age.ts'
 import { BackupSource } from './backup/backup-source.ts'
 import { createClusterServer } from './admin/cluster-service.ts'
 import { type Address } from './config/config.ts'
+import { Forwarder } from './forwarding/forwarder.ts'
 import { Introductions } from './peers/introductions.ts'
 import {
   administratorKeys,
@@ -28,6 +30,9 @@ import { ReplicaClocks } from './health/replica-clocks.ts'
 export interface ConnectedPeers {
   /** The address on which this replica listens for its peers. */
   readonly address: Address
+  readonly forwarder: Forwarder
+  /** Sets the receiver of the connections on which peers forward requests. Until then these are refused. */
+  acceptForwarding(accept: (socket: TLSSocket) => void): void
   /** Must be called at each tick of the member. */
   tick(): void
 }
@@ -86,8 +91,15 @@ export async function connectPeers(
     logger,
   })
   const introductions = new Introductions({ registry: () => member.ledger.registry, commitIndex, logger })
+  const members = () => transportMembers(member, context, introductions.members())
+  const forwarder = new Forwarder({
+    keys: context.keys,
+    find: (peerId) => (network.connected(peerId) ? members().find((each) => each.peerId === peerId) : undefined),
+  })
+  let onForwarding = (socket: TLSSocket): void => void socket.destroy()
   const address = await network.start({
-    members: () => transportMembers(member, context, introductions.members()),
+    members,
+    onForwarding: (socket) => onForwarding(socket),
     listed: () => listedReplicas(member),
     notMember: () => ({ type: 'notMember', group: group0, index: commitIndex() }),
     introduction: () => introductionOf(member, context),
@@ -111,13 +123,19 @@ export async function connectPeers(
         else throw error
       }
     },
-    onStateChange: (peer, connected) => router.peerStateChanged(peer, connected),
+    onStateChange: (peer, connected) => {
+      if (!connected) forwarder.disconnect(peer)
+      router.peerStateChanged(peer, connected)
+    },
   })
   context.bound.peers = address
   opened.add(network)
   opened.add(administrators)
+  opened.defer(async () => forwarder.close())
   return {
     address,
+    forwarder,
+    acceptForwarding: (accept) => void (onForwarding = accept),
     tick() {
       clocks.tick()
       reach.tick()

@@ -41,7 +41,7 @@ import { Findings } from './health/findings.ts'
 import { openData, openDisk, type NodeData, type NodeDisk } from './data/open-data.ts'
 import { memberOptions, raftSettings, type MemberSource } from './open-member.ts'
 import { Disposables } from './disposables.ts'
-import { advertisedApi, localUrl, missingAddresses } from './config/own-addresses.ts'
+import { advertisedApi, localOf, localUrl, missingAddresses } from './config/own-addresses.ts'
 import { PeerTraces } from './telemetry/peer-traces.ts'
 import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
 import { changedSettings, commonSettings, reloaded, type SettingsChange } from './config/reload.ts'
@@ -161,7 +161,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     for (const copier of copiers) opened.defer(() => copier.stop())
     await pipeline.start()
     opened.add(witnessMember(context, member, onFatal))
-    const { http, api } = await serveClients(context, pipeline, expiries, opened)
+    const { http, api } = await serveClients(context, pipeline, { peers, expiries }, opened)
     for (const missing of missingAddresses(config)) logger.warn({}, missing)
     if (faults.length > 0) throw faults[0]
     isUp = true
@@ -293,7 +293,12 @@ function monitorHost({ selfId, clock, config, findings }: NodeContext): void {
 }
 
 /** Starts the API server. @throws CipherlogError `ERR_LISTEN_*` */
-async function serveClients(context: NodeContext, pipeline: NodePipeline, expiries: Expiries, opened: Disposables) {
+async function serveClients(
+  context: NodeContext,
+  pipeline: NodePipeline,
+  { peers, expiries }: { readonly peers: ConnectedPeers; readonly expiries: Expiries },
+  opened: Disposables,
+) {
   const { config, keys, logger, metrics, findings, load, history, namespaces } = context
   const { root: member, groups } = pipeline
   const trailOfRoot = trailOfLog(member, member.olderTrails)
@@ -319,6 +324,7 @@ async function serveClients(context: NodeContext, pipeline: NodePipeline, expiri
       groups.members.map((other) => trailOfLog(other, new Map())(log)).find((trail) => trail) ??
       trailOfGroup(groups, log),
     ceremonies,
+    forwarding: { selfId: context.selfId, forwarder: peers.forwarder, ownApi: () => localOf(context.bound.api!) },
     statistics: new Map<string, () => object>([
       ['/history', () => history.answer()],
       ['/namespaces', () => namespaces.answer(trailsOfNode(groups))],
@@ -332,6 +338,7 @@ async function serveClients(context: NodeContext, pipeline: NodePipeline, expiri
   })
   const api = await http.start()
   context.bound.api = api
+  peers.acceptForwarding((socket) => http.acceptForwarding(socket))
   // The server closes first, so that requests in flight still get their answers.
   opened.add(http)
   return { http, api }

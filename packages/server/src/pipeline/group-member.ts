@@ -23,6 +23,7 @@ import { erasuresAnswer } from './erase/statement.ts'
 import { type GroupEndpoint, type GroupHeader } from './groups/group-router.ts'
 import { cleanUpState } from './groups/range-cleanup.ts'
 import { createInstaller, createReplicator, type GroupMemberOptions, type NodeLinks } from './member-options.ts'
+import { CatchUp } from './membership/catch-up.ts'
 import { ClusterControl } from './membership/cluster-control.ts'
 import { GroupMove } from './membership/group-move.ts'
 import { LagMonitor } from './membership/lag-monitor.ts'
@@ -68,6 +69,7 @@ export class GroupMember implements GroupEndpoint {
   readonly #eraser: Eraser
   readonly #publishing: PublishingMonitor
   readonly #lag: LagMonitor
+  readonly #catchUp: CatchUp
   /** Undefined for the root log itself. */
   readonly #rootSync: RootSync | undefined
   readonly #unlocker: Unlocker | undefined
@@ -133,6 +135,11 @@ export class GroupMember implements GroupEndpoint {
       onFatal,
     })
     this.#lag = new LagMonitor({ status, monotonic })
+    const isFollowing = (): boolean | undefined => {
+      const { leaderId } = replicator.status()
+      return leaderId === undefined || this.ledger.hasEnded ? undefined : leaderId !== selfId
+    }
+    this.#catchUp = new CatchUp({ selfId, isFollowing, caughtUp: () => this.#replica.caughtUp(), monotonic, onFatal })
     const trailFromOf = (peerId: string) => this.trailFromOf(peerId)
     this.cluster = new ClusterControl({ selfId, replicator, ledger, status, trailFromOf, clock })
     this.#rootSync = role.root && this.#createRootSync(role.root)
@@ -434,7 +441,7 @@ export class GroupMember implements GroupEndpoint {
   }
 
   problems(): readonly Problem[] {
-    return [...this.#replica.problems(), ...this.#publishing.problems(), ...this.#lag.problems()]
+    return [this.#replica, this.#publishing, this.#lag, this.#catchUp].flatMap((part) => part.problems())
   }
 
   /** Addresses that the log names. */
@@ -474,6 +481,7 @@ export class GroupMember implements GroupEndpoint {
     this.#sharing.backfill.tick()
     this.#publishing.tick()
     this.#lag.tick()
+    this.#catchUp.tick()
     this.#eraser.tick()
   }
 

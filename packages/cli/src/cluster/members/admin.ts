@@ -266,7 +266,7 @@ export class ClusterAdmin {
 }
 
 function silent(addresses: readonly string[]): CipherlogError {
-  const message = `None of ${addresses.join(', ')} answers this administrator; check that the replicas are running, that these addresses are reachable from here, and that the log lists the key in use.`
+  const message = `None of ${addresses.join(', ')} answers this administrator; check that the replicas are running, that these addresses are reachable from here, and that the log lists the key in use. Administration needs the peer port of each node, which a proxy or load balancer does not provide.`
   return new CipherlogError('ERR_UNAVAILABLE', message, { details: { addresses: [...addresses] } })
 }
 

@@ -150,7 +150,7 @@ async function register(context: Context, name: string, options: RegisterOptions
     if (!upload || transcript === undefined) return registered
     // Anybody can then verify the ceremony.
     const { giveToAll } = await import('@cipherlog/client/ceremony')
-    const more = await giveToAll(replicas.addresses, transcript, onUpload)
+    const more = await giveToAll(replicas.nodeRoutes, transcript, onUpload)
     return { ...registered, problems: [...new Set([...registered.problems, ...more])] }
   })
   output.result(

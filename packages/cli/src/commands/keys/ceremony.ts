@@ -229,7 +229,7 @@ async function register(context: Context, file: string, options: TrustOptions): 
       return { event: applied, missing: [] }
     }
     const onUpload = (address: string) => output.progress(`Giving the keys to ${address} …`)
-    return { event: applied, missing: await giveToAll(log.replicas.addresses, content, onUpload) }
+    return { event: applied, missing: await giveToAll(log.replicas.nodeRoutes, content, onUpload) }
   })
   output.result(
     { ceremony: sha256, registered: event !== undefined, ...event, problems: missing },

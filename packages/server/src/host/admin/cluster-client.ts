@@ -5,9 +5,7 @@
  * caller accepts.
  */
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2'
-import { type Socket } from 'node:net'
 import { PassThrough, pipeline } from 'node:stream'
-import { connect as connectTls, type TLSSocket } from 'node:tls'
 import { createClient } from '@connectrpc/connect'
 import { createConnectTransport } from '@connectrpc/connect-node'
 import {
@@ -17,29 +15,17 @@ import {
   type GetPlacementResponse,
   type StatusResponse,
 } from '@cipherlog/api'
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type NodeKeys } from '@cipherlog/format'
+import { CipherlogError } from '@cipherlog/core'
 import { type RequestedChange } from '../../node-api.ts'
-import { type Address } from '../config/config.ts'
 import { endWhenGone } from '../net/keepalive.ts'
-import { peerTlsKey, peerTlsOptions, pinnedTlsIdentity } from '../net/tls.ts'
+import { connectToPeerPort, unavailable, type PeerPortOptions } from '../net/peer-port.ts'
 
-const connectMsMax = 5_000
 /** A change waits until a joint configuration is left. */
 const callMsMax = 30_000
 /** Bytes of a backup that may be under way. */
 const windowBytes = 4_194_304
 
-export interface ClusterClientOptions {
-  /** The address at which the replica listens for others. */
-  readonly address: Address
-  /** The keys of a replica that the log lists, as `cipherlog-node keygen` wrote them. */
-  readonly keys: Pick<NodeKeys, 'peerId' | 'tls'>
-  /** TLS keys, 32 bytes each, that the other side may show: those of the cosigner sets. */
-  readonly accept: readonly Uint8Array[]
-  /** Opens the connection if this machine cannot reach the address directly. TLS still ends at the replica. */
-  readonly tunnel?: ((host: string, port: number) => Promise<Socket>) | undefined
-}
+export type ClusterClientOptions = PeerPortOptions
 
 /** Peer ids, 16 bytes each. */
 export interface ExchangedNodes {
@@ -96,7 +82,7 @@ export interface BackupAnswer {
  * @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_PEER_KEY`: nothing was sent.
  */
 export async function connectCluster(options: ClusterClientOptions): Promise<ClusterClient> {
-  const socket = await handshake(options)
+  const socket = await connectToPeerPort(options, 'h2')
   const session = connectHttp2('https://replica', {
     createConnection: () => socket,
     settings: { initialWindowSize: windowBytes },
@@ -205,39 +191,4 @@ function managerOf(session: ClientHttp2Session) {
       Promise.resolve(session.request({ ...headers, ':method': method, ':path': path }, options)),
     notifyResponseByteRead(): void {},
   }
-}
-
-async function handshake({ address: { host, port }, keys, accept, tunnel }: ClusterClientOptions): Promise<TLSSocket> {
-  const tunnelled = tunnel && { socket: await tunnel(host, port) }
-  const identity = pinnedTlsIdentity(keys.tls, `cipherlog-admin-${toHex(keys.peerId)}`)
-  return new Promise((resolve, reject) => {
-    const socket = connectTls({ ...peerTlsOptions(identity), ALPNProtocols: ['h2'], host, port, ...tunnelled })
-    const fail = (error: CipherlogError): void => {
-      clearTimeout(timer)
-      socket.destroy()
-      reject(error)
-    }
-    const timer = setTimeout(() => fail(unavailable('it does not answer')), connectMsMax)
-    const onError = (error: Error): void => fail(unavailable(error.message, error))
-    socket.once('error', onError)
-    socket.once('secureConnect', () => {
-      clearTimeout(timer)
-      socket.off('error', onError)
-      const key = peerTlsKey(socket)
-      if (key === undefined || !accept.some((listed) => equalBytes(listed, key))) {
-        fail(
-          new CipherlogError('ERR_PEER_KEY', 'The address answers with a TLS key that is not listed; check it.', {
-            details: { key: key === undefined ? 'none' : toHex(key) },
-          }),
-        )
-        return
-      }
-      if (socket.alpnProtocol !== 'h2') fail(unavailable('it is not a replica of this version'))
-      else resolve(socket)
-    })
-  })
-}
-
-function unavailable(why: string, cause?: unknown): CipherlogError {
-  return new CipherlogError('ERR_UNAVAILABLE', `The replica cannot be reached (${why}); try another one.`, { cause })
 }

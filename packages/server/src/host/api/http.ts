@@ -4,10 +4,11 @@
  * Anybody may connect, and no client is trusted. The numbers of connections and of calls are bounded, and no error
  * leaves the handler of its request.
  */
-import { createSecureServer, type ServerHttp2Session } from 'node:http2'
+import { createSecureServer, createServer, type ServerHttp2Session } from 'node:http2'
 import { type Socket } from 'node:net'
 import { Code, ConnectError } from '@connectrpc/connect'
 import { type Address } from '../config/config.ts'
+import { forwardedCallsMax, forwardedMbMax } from '../forwarding/forwarder.ts'
 import { endWhenGone, pingIntervalMs } from '../net/keepalive.ts'
 import { listen } from '../net/listen.ts'
 import { apiTlsOptions, type TlsIdentity } from '../net/tls.ts'
@@ -47,6 +48,8 @@ export interface ApiServerOptions extends RoutesOptions {
 export interface ApiServer {
   /** Listens, and returns the bound address. @throws CipherlogError `ERR_LISTEN_*` */
   start(): Promise<Address>
+  /** Serves the requests that a member forwards on this connection, as it serves those of any client. */
+  acceptForwarding(socket: Socket): void
   /** Uses these certificates for new connections. */
   setTls(identities: readonly TlsIdentity[]): void
   /**
@@ -76,9 +79,19 @@ export function createApiServer(options: ApiServerOptions): ApiServer {
     connections.take(socket, socket.remoteAddress)
     socket.on('close', () => connections.give(socket))
   })
-  server.on('session', (session) => setUpSession(session, options))
   server.on('tlsClientError', (error) => logger.debug({ error }, 'A TLS handshake of a client failed.'))
-  server.on('request', oneAtATime(onRequest))
+  const forwarded = createServer({
+    settings: { maxConcurrentStreams: forwardedCallsMax },
+    maxSessionMemory: forwardedMbMax,
+  })
+  for (const each of [server, forwarded]) {
+    each.on('session', (session: ServerHttp2Session) => setUpSession(session, options))
+    each.on('request', oneAtATime(onRequest))
+    each.on('connect', (request: Request, response: Response) => {
+      if ('stream' in request) onRequest(request, response)
+      else request.socket.destroy()
+    })
+  }
 
   function onRequest(request: Request, response: Response): void {
     request.on('error', (error) => logger.debug({ error }, 'A client request was interrupted.'))
@@ -97,6 +110,7 @@ export function createApiServer(options: ApiServerOptions): ApiServer {
 
   return {
     start: () => listen(server, options.listen),
+    acceptForwarding: (socket) => void forwarded.emit('connection', socket.setNoDelay(true)),
     setTls: (identities) => void server.setSecureContext(apiTlsOptions(identities)),
     async close() {
       draining.abort()

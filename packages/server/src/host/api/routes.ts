@@ -20,6 +20,7 @@ import {
   proposeStreamPath,
   readProposeRequest,
   readValuesRequest,
+  replicaHeader,
   toConnectError,
   valuesStreamPath,
   witnessedHeader,
@@ -28,6 +29,9 @@ import {
 } from '@cipherlog/api'
 import { RefusedError, type Logger } from '@cipherlog/core'
 import { type NodeApi } from '../../node-api.ts'
+import type { Address } from '../config/config.ts'
+import type { Forwarder } from '../forwarding/forwarder.ts'
+import { serveTunnel } from '../forwarding/tunnel.ts'
 import { type Metrics } from '../telemetry/metrics.ts'
 import { AnswerBudget, unreadAnswerKey, type AnswerLimits } from './answer-budget.ts'
 import { createApiService, createPropose, type Propose } from './api-service.ts'
@@ -76,6 +80,8 @@ export interface RoutesOptions {
   /** Without it, only the current log has URLs. */
   readonly trailOfLog?: TrailOfLog
   readonly ceremonies?: CeremonyFiles
+  /** Without it, this node answers every request itself. */
+  readonly forwarding?: { readonly selfId: string; readonly forwarder: Forwarder; readonly ownApi: () => Address }
   /** The JSON answers of `/history` and `/namespaces`, by path. */
   readonly statistics?: ReadonlyMap<string, () => object>
   /** The settings that `/findings` reports. */
@@ -124,6 +130,12 @@ export class Routes {
       if (!allowed.includes(origin) && !allowed.includes('*')) {
         return refuseOrigin(origin, request, response, this.#options.metrics)
       }
+    }
+    const { forwarding } = this.#options
+    if (forwarding !== undefined) {
+      const replica = request.headers[replicaHeader]?.toString() ?? forwarding.selfId
+      if (replica !== forwarding.selfId) return forwarding.forwarder.forward(replica, request, response)
+      if (request.method === 'CONNECT') return serveTunnel(request, response, forwarding.ownApi())
     }
     if ('stream' in request && isPlainCall(request)) {
       if (path === proposeStreamPath) return this.#handleProposals(request, response)
@@ -198,6 +210,8 @@ export class Routes {
     if ('stream' in request && isUnary) {
       request.stream.setTimeout(unaryMsMax, () => request.stream.close(constants.NGHTTP2_CANCEL))
     }
+    // nginx would hold back the messages of a stream until its buffer is full.
+    if (!isUnary) response.setHeader('x-accel-buffering', 'no')
     const undecoded = new UndecodedBytes(this.#requests)
     response.on('close', () => undecoded.settle())
     const unread = unreadAnswer(this.#answers, request, response)
@@ -307,6 +321,7 @@ function answerPreflight(response: Response): void {
       'range',
       'traceparent',
       groupHeader,
+      replicaHeader,
       witnessedHeader,
     ].join(),
     'access-control-max-age': '7200',

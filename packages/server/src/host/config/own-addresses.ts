@@ -32,7 +32,7 @@ export function advertisedPeers({ advertise }: Settings, { peers }: BoundAddress
 /** The URL at which this host itself reaches an address that it listens on. */
 export const localUrl = (address: Address): string => urlOf(localOf(address))
 
-function localOf({ host, port }: Address): Address {
+export function localOf({ host, port }: Address): Address {
   if (!isWildcard(host)) return { host, port }
   return { host: host.includes(':') ? '::1' : '127.0.0.1', port }
 }

@@ -13,6 +13,7 @@ import { CipherlogError, equalBytes, InvariantViolation, toHex } from '@cipherlo
 import { encodePeerFrameHead, peerFrameBytesMax, PeerFrameReader, type PeerHeader } from '@cipherlog/format/peer-frame'
 import { type Address } from '../config/config.ts'
 import { listen } from '../net/listen.ts'
+import { forwardingProtocol } from '../net/peer-port.ts'
 import {
   checkHello,
   shortFrameBytesMax,
@@ -53,6 +54,8 @@ export interface PeerListenerOptions extends Pick<
   readonly introduced: (peerId: string, tlsKey: Uint8Array, said: Introduction) => boolean
   /** Called with a connection of ALPN `h2` and its Ed25519 key. It comes from an administrator, and not from a peer. */
   readonly onAdmin: (socket: TLSSocket, key: Uint8Array) => void
+  /** Called with a connection on which a member forwards requests of clients. Default: it is refused. */
+  readonly onForwarding?: ((socket: TLSSocket) => void) | undefined
   readonly listen: Address
   readonly onFrame: (from: string, header: PeerMessageHeader, bodies: Uint8Array) => void
 }
@@ -70,7 +73,7 @@ export class PeerListener {
     this.#server = createServer({
       ...peerTlsOptions(identity),
       // Connections between peers use no ALPN.
-      ALPNProtocols: ['h2'],
+      ALPNProtocols: ['h2', forwardingProtocol],
       handshakeTimeout: timing.handshakeMsMax,
     })
     this.#server.maxConnections = connectionsMax
@@ -114,7 +117,7 @@ export class PeerListener {
   }
 
   #accept(socket: TLSSocket): void {
-    const { members, listed, introduced, hello, timing, logger, onAdmin } = this.#options
+    const { members, listed, introduced, hello, timing, logger, onAdmin, onForwarding } = this.#options
     let peerId: string | undefined
     const fail = (error: CipherlogError): void => {
       logger.warn({ peer: peerId, address: socket.remoteAddress, error }, `Closed a connection: ${error.message}`)
@@ -131,6 +134,11 @@ export class PeerListener {
     }
     if (key === undefined) {
       fail(strangerWith(key))
+      return
+    }
+    if (socket.alpnProtocol === forwardingProtocol) {
+      if (onForwarding !== undefined && members().some(({ tlsKey }) => equalBytes(tlsKey, key))) onForwarding(socket)
+      else fail(strangerWith(key))
       return
     }
     const peerIds = [...members(), ...listed()].flatMap((member) =>

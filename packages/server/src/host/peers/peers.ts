@@ -71,6 +71,8 @@ export interface PeerHandlers {
    * connections are refused.
    */
   readonly onAdmin?: (socket: TLSSocket, key: Uint8Array) => void
+  /** Called with a connection on which a member forwards requests of clients. Without it, these are refused. */
+  readonly onForwarding?: (socket: TLSSocket) => void
   /**
    * Called with a frame of an authenticated peer. `bodies` are the payloads of an append's entries in order, else
    * empty. If it throws a `CipherlogError`, the connection ends; any other error is not caught.
@@ -133,6 +135,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
         return true
       },
       onAdmin: handlers.onAdmin ?? ((socket) => socket.destroy()),
+      onForwarding: handlers.onForwarding,
       listen: options.listen,
       timing,
       onFrame: handlers.onFrame,

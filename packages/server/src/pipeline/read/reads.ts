@@ -228,6 +228,17 @@ export class Reads {
     return { trail, note, checkpoint }
   }
 
+  /** Precedes the answer that something is missing. Behind a load balancer, the client may know it from a replica that is ahead. */
+  async #catchUp(): Promise<void> {
+    const { ledger, caughtUp } = this.#options
+    try {
+      if (!ledger.hasEnded) await caughtUp()
+    } catch (error) {
+      // Without a quorum, the answer is about what this replica has.
+      if (!(error instanceof CipherlogError)) throw error
+    }
+  }
+
   #requireLeaf(leaf: number, { size }: TrailStore = this.#options.trail): void {
     if (leaf < size) return
     throw new CipherlogError('ERR_NOT_FOUND', `There is no leaf ${leaf} yet.`, { details: { leaf } })
@@ -238,6 +249,7 @@ export class Reads {
     const { publisher, root } = this.#proofs
     const ended = this.#endedLog(generation)
     if (ended !== undefined) return this.#receiptOfEnded(ended, leaf)
+    if (leaf >= trail.size) await this.#catchUp()
     this.#requireLeaf(leaf)
     // The leaf may be in a closed batch that waits for a mark.
     if (leaf >= publisher.publishedSize) wantMark()
@@ -280,6 +292,7 @@ export class Reads {
     const asked = { call: readCalls.leaf, leaf: index, ...(generation === undefined ? {} : { generation }) }
     const asker = await this.#permission.identify(reader, asked)
     const trail = this.#endedLog(generation)?.trail ?? this.#options.trail
+    if (index >= trail.size) await this.#catchUp()
     this.#requireLeaf(index, trail)
     return this.#semaphore.take(async () => {
       const { record, signed, bundle } = await readLeaf(trail, index)
@@ -409,6 +422,7 @@ export class Reads {
   ): Promise<{ readonly fixed: Uint8Array; readonly wraps: Uint8Array }> {
     const { ledger } = this.#options
     const asker = await this.#permission.identify(reader, { call: readCalls.envelope, envelope: id })
+    if (ledger.reads.envelope(id) === undefined) await this.#catchUp()
     const stored = ledger.reads.envelope(id)
     if (stored === undefined) throw new CipherlogError('ERR_NOT_FOUND', 'There is no such key envelope.')
     if (!this.#permission.mayReadKeyset(asker, stored.envelope.keyset)) throw notGranted('The key envelope', asker)

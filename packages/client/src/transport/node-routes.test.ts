@@ -1,0 +1,63 @@
+import { setImmediate } from 'node:timers/promises'
+import { CipherlogError, timed } from '@cipherlog/core'
+import { expect, test } from 'vitest'
+import type { ReplicaStatus } from './connection.ts'
+import { NodeRoutes } from './node-routes.ts'
+
+const nodes = ['a', 'b', 'c'].map((name) => ({ peerId: name.repeat(32), apiAddress: `https://${name}` }))
+const [a, b, c] = nodes.map(({ apiAddress }) => apiAddress) as [string, string, string]
+const alias = 'https://alias'
+
+/** Three nodes. The alias leads to the first. */
+async function network(endpoints: string[], blocked: string[] = [], forwards = true) {
+  const world = { ms: 0, blocked, down: '', dialled: [] as string[] }
+  const status = async (route: string) => {
+    const [address, peerId] = route.split('#') as [string, string?]
+    const node =
+      nodes.find((each) => (peerId && forwards ? each.peerId === peerId : each.apiAddress === address)) ?? nodes[0]!
+    if (world.blocked.includes(address) || node.apiAddress === world.down)
+      throw new CipherlogError('ERR_UNAVAILABLE', 'No answer.')
+    const peers = nodes.map((each) => ({ ...each, connected: each.apiAddress !== world.down }))
+    return { peerId: node.peerId, peers } as unknown as ReplicaStatus
+  }
+  const routes: NodeRoutes = new NodeRoutes({
+    endpoints,
+    clock: timed({ now: () => 0, monotonic: () => world.ms }),
+    connection: (address) => ({ status: () => status(routes.routeTo(address)) }),
+    dial(route) {
+      world.dialled.push(route)
+      return { status: () => status(route), close() {} }
+    },
+    onChanged() {},
+  })
+  routes.survey(endpoints[0]!, status(endpoints[0]!))
+  await routes.settled
+  return { world, routes, all: () => setImmediate().then(() => [a, b, c].map((address) => routes.routeTo(address))) }
+}
+
+test('a node that is down costs the others no new connection', async () => {
+  const { world, routes, all } = await network([a, b, c])
+  world.down = b
+  routes.lost(b)
+  expect([await all(), world.dialled]).toEqual([[a, b, c], []])
+})
+
+test('a node that is cut off is reached through another one, until it answers directly again', async () => {
+  const { world, routes, all } = await network([a, b, c], [b])
+  routes.lost(b)
+  expect(await all()).toEqual([a, `${a}#${nodes[1]!.peerId}`, c])
+  Object.assign(world, { ms: 60_000, blocked: [] })
+  routes.used(b)
+  expect(await all()).toEqual([a, b, c])
+})
+
+test('an alias of a node forwards only if the advertised addresses fail', async () => {
+  expect(await (await network([alias])).all()).toEqual([a, b, c])
+  expect(await (await network([alias], [a, b, c])).all()).toEqual(nodes.map(({ peerId }) => `${alias}#${peerId}`))
+})
+
+test('a node of an earlier release, which answers in place of the named one, is not used to forward', async () => {
+  const { routes, all } = await network([alias], [a, b, c], false)
+  routes.lost(b)
+  expect(await all()).toEqual([a, b, c])
+})
