@@ -196,3 +196,34 @@ test('credentials and certificates come from the environment, and no secret is p
     expect(await expectEnd(start(broker, 'bridge in SAFE inbox --once', env), code, text)).not.toContain('secret-')
   }
 })
+
+test('three subjects of one stream each get every entry, and another stream gets a warning', async () => {
+  const [broker, other] = [await startNats(), await startNats()]
+  for (const each of [broker, other])
+    await manage(each, ({ streams }) => streams.add({ name: 'FAN', subjects: ['fan.*'] }))
+  for (const name of ['fanned', 'fan-offsets']) await createKv(cluster, name)
+  for (const n of [1, 2, 3]) await cluster.log.kv('fanned').put('n', n)
+  const feed = (to: NatsServer, subject: string) => start(to, `bridge out fanned fan.${subject} --offsets fan-offsets`)
+  const feeds = ['a', 'b', 'c'].map((subject) => feed(broker, subject))
+  const counts = () =>
+    manage(broker, async ({ streams }) => (await streams.info('FAN', { subjects_filter: '>' })).state.subjects)
+  await expect.poll(counts).toEqual({ 'fan.a': 3, 'fan.b': 3, 'fan.c': 3 })
+  for (const each of feeds) await each.stop()
+  const moved = feed(other, 'a')
+  await expect.poll(moved.out).toContain('It gets only the newer ones')
+  await moved.stop()
+})
+
+test('a bridge that runs from a secret leaves no consumer behind', async () => {
+  const broker = await startNats()
+  await manage(broker, ({ streams }) => streams.add({ name: 'ONE', subjects: ['one'], max_consumers: 1 }))
+  const printed = await expectEnd(start(broker, 'clients add sidecar --secret --read --grant inbox'), 0, '')
+  const env = {
+    CIPHERLOG_DIR: join(cluster.directory, 'none'),
+    CIPHERLOG_SECRET: /cipherlog-secret:\S+/.exec(printed)![0],
+  }
+  for (const count of [1, 2]) {
+    await publish(broker, 'one', count)
+    await expectEnd(start(broker, 'bridge in ONE inbox --once', env), 0, `Messages sealed: ${count}`)
+  }
+})

@@ -254,3 +254,30 @@ longTest('a running agent follows a new key, groups and a restore', async () => 
   await expect.poll(async () => (await agent.call('GET', '/v1/kv/orders/kept')).json).toBe(1)
   expect(await put(3)).toBe(200)
 })
+
+test('a watch that has had no entry continues from the id of caught-up', async () => {
+  await createKv(cluster, 'quiet')
+  const first = async (headers = {}) => {
+    for await (const event of agent.events('/v1/watch?namespace=quiet&since=0s', headers)) return event
+  }
+  const { id } = (await first())!
+  await cluster.log.kv('quiet').put('missed', 1)
+  expect(await first({ 'last-event-id': id })).toMatchObject({ data: { name: 'missed' } })
+})
+
+test('a condition of a transaction takes an ETag, and refuses text that is no position', async () => {
+  const { etag } = (await agent.call('PUT', '/v1/kv/orders/tagged', { body: 1 })).headers
+  const named = { namespace: 'orders', name: 'tagged' }
+  const statuses = []
+  for (const position of [`W/${etag!}`, '17', etag, etag]) {
+    const body = { conditions: [{ ...named, position }], writes: [{ op: 'delete', ...named }] }
+    statuses.push((await agent.call('POST', '/v1/transactions', { body })).status)
+  }
+  expect(statuses).toEqual([400, 400, 200, 412])
+})
+
+test('forty small bodies in chunks are accepted at once', async () => {
+  const sent = { body: 1, headers: { 'transfer-encoding': 'chunked' } }
+  const answers = await Promise.all(Array.from({ length: 40 }, () => agent.call('POST', '/v1/logs/events', sent)))
+  expect(new Set(answers.map(({ status }) => status))).toEqual(new Set([200]))
+})

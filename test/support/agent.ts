@@ -70,7 +70,7 @@ export async function startAgent(directory: string, ...flags: string[]) {
         for await (const line of createInterface({ input: response })) {
           const [, name, value] = /^(\w+): (.*)$/.exec(line) ?? []
           if (name !== undefined) fields[name] = value!
-          else {
+          else if (line === '') {
             const data = JSON.parse(fields['data']!) as Record<string, unknown>
             if (fields['event'] === 'entry') schema.parse(data)
             yield { event: fields['event'], id: fields['id'], data }
@@ -101,5 +101,5 @@ function schemaOf(method: string, path: string, { statusCode, headers }: Incomin
   }
   const type = headers['content-type']!.split(';')[0]!
   expect(Object.keys(content)).toContain(type)
-  return z.fromJSONSchema(content[type]!.schema ?? content[type]!['x-data-schema'] ?? {})
+  return z.fromJSONSchema(content[type]!['x-data-schema'] ?? content[type]!.schema ?? {})
 }

@@ -2,6 +2,7 @@
  * Connects for one command and closes afterwards. Only commands that need the SDK load it, so that help and usage
  * errors appear at once.
  */
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
@@ -87,6 +88,18 @@ export async function withReadOnlyLog<T>(
     await connectAs(profile, await context.passphrase(), { registryMaxAgeMs, bundleStore, readOnly: true }),
     use,
   )
+}
+
+/** The secret from which a sidecar connects. A cluster directory comes first, because a shell may hold an application's secret. */
+export function sidecarSecret({ directory, env }: Context): string | undefined {
+  return existsSync(join(directory, 'cipherlog.toml')) ? undefined : env['CIPHERLOG_SECRET']
+}
+
+/** As {@link withReadOnlyLog}, or from {@link sidecarSecret}. */
+export async function withSidecarLog<T>(context: Context, use: (log: Cipherlog) => Promise<T>): Promise<T> {
+  const secret = sidecarSecret(context)
+  if (secret === undefined) return withReadOnlyLog(context, use)
+  return using(await (await import('@cipherlog/client')).Cipherlog.fromSecret(secret), use)
 }
 
 /** For commands that must connect although nothing is being published. */

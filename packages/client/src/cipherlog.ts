@@ -121,6 +121,8 @@ export interface ConnectOptions {
   readonly bundleCacheBytesMax?: number | undefined
   /** Keeps all verified bundles, for a handle that lists more values than its cache holds. Each read takes one more request. */
   readonly bundleStore?: BundleStore | undefined
+  /** Is called with the size of each value before it is opened. If it throws, the read fails, so a server can bound its memory. */
+  readonly admitValue?: ((bytes: number) => void) | undefined
   /**
    * With `quorum`, gets and lists do not wait for the checkpoint of a new value: see the option `early` of `get`. With false,
    * even the reads of updates and transactions wait for it. Default: only those reads are early.
@@ -260,6 +262,7 @@ export class Cipherlog {
       earlyReads: new EarlyReads(trustPolicy, options.early),
       bundleCacheBytesMax: options.bundleCacheBytesMax,
       bundleStore: options.bundleStore,
+      admitValue: options.admitValue,
     })
     const done = {
       view,

@@ -65,6 +65,7 @@ const connecting = kindsOf<Omit<OpenOptions, 'passphrase' | 'passphraseFile'>>({
   early,
   bundleCacheBytesMax: number,
   bundleStore: object,
+  admitValue: callback,
   tls: object,
   onConnection: callback,
   onKeyDue: callback,

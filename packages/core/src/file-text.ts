@@ -46,8 +46,13 @@ export function decodeFileText(bytes: Uint8Array): FileText {
 
 /** The line and column at which the text after `before` starts; both count from 1, columns in characters. */
 export function lineAndColumnOf(before: string): { readonly line: number; readonly column: number } {
-  const lines = before.split(/\r\n|\r|\n/)
-  return { line: lines.length, column: Array.from(lines.at(-1)!).length + 1 }
+  let [line, column, previous] = [1, 1, '']
+  for (const character of before) {
+    if (character === '\r' || (character === '\n' && previous !== '\r')) line++
+    column = character === '\r' || character === '\n' ? 1 : column + 1
+    previous = character
+  }
+  return { line, column }
 }
 
 /**

@@ -8,17 +8,38 @@ import { hash, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
-import type { Cipherlog } from '@cipherlog/client'
+import type { Cipherlog, ConnectOptions } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { toStrictJson } from '../arguments/exact-json.ts'
 import { toJson } from '../terminal/output.ts'
 import { failureOf, RequestError } from './errors.ts'
+import { OutOfRoom, type MemoryGuard } from './memory-guard.ts'
 import { routes } from './openapi.ts'
-import { announcedBytes, bodyOf, checked, decoded, mediaTypeOf, mediaTypes, queryOf, valueOf } from './request.ts'
+import {
+  announcedBytes,
+  bodyOf,
+  checked,
+  decoded,
+  mediaTypeOf,
+  mediaTypes,
+  parsedBytesOf,
+  queryOf,
+  valueOf,
+} from './request.ts'
 import { anyValue, requestHeaders, type Answer, type HeaderName, type Route, type ServerEvent } from './route.ts'
 
 /** The bodies of all calls in progress. The SDK holds a few copies of each. */
-export const heldBytesMax = 128 * 2 ** 20
+export const heldBytesMax = 32 * 2 ** 20
+/** The copies that sealing, or opening and answering, makes of a value. */
+const copies = 4
+const connectionsMax = 2048
+/** A connection to a node carries 256 calls, and others must still find room. */
+const watchesMax = 128
+/** When memory is short, a caller that has left its answer unread for this long loses it. */
+const unreadMsMax = 1000
+const sweepMs = 50
+/** The HTML standard advises a comment about this often, against proxies and clients that end idle streams. */
+const commentMs = 15_000
 /** The id of an event names a position in each group. */
 const headerBytesMax = 64 * 1024
 
@@ -27,7 +48,8 @@ const afterRestore: ReadonlySet<unknown> = new Set(['ERR_POLICY_GENERATION', 'ER
 
 export interface AgentOptions {
   /** Is called at the start, and again after a restore of the cluster. */
-  readonly connect: () => Promise<Cipherlog>
+  readonly connect: (options: Pick<ConnectOptions, 'admitValue'>) => Promise<Cipherlog>
+  readonly memory: Pick<MemoryGuard, 'hasRoom'>
   /** If set, each request must show it. */
   readonly token?: string | undefined
   /** Receives internal errors, of which callers learn nothing. */
@@ -41,19 +63,29 @@ const patterns = routes.map((route) => {
 const headerNames = Object.keys(requestHeaders) as HeaderName[]
 const digestOf = (text: string): Buffer => hash('sha256', text, 'buffer')
 
+function requireRoom({ memory }: AgentOptions, bytes = 0): void {
+  if (!memory.hasRoom(bytes)) throw new OutOfRoom()
+}
+
+const connect = (options: AgentOptions) =>
+  options.connect({ admitValue: (bytes) => requireRoom(options, copies * bytes) })
+
 export class Agent {
   /** It does not listen yet. */
   readonly server: Server
   readonly #options: AgentOptions
   readonly #token: Buffer | undefined
-  readonly #watches = new Set<AbortController>()
+  readonly #watches = new Map<ServerResponse, AbortController>()
+  /** The answers to reads that are being sent, each with the time from which it may be cut off. */
+  readonly #sending = new Map<ServerResponse, number>()
+  #sweeping: NodeJS.Timeout | undefined
   #log: Cipherlog
   #reconnecting: Promise<void> | undefined
   #heldBytes = 0
   #isStopping = false
 
   static async start(options: AgentOptions): Promise<Agent> {
-    return new Agent(options, await options.connect())
+    return new Agent(options, await connect(options))
   }
 
   private constructor(options: AgentOptions, log: Cipherlog) {
@@ -64,13 +96,14 @@ export class Agent {
     this.server = createServer({ maxHeaderSize: headerBytesMax, requireHostHeader: false }, serve)
     // A client that reuses a connection just as it is closed cannot tell whether its write has arrived.
     this.server.keepAliveTimeout = 0
+    this.server.maxConnections = connectionsMax
     this.server.on('checkContinue', serve).on('clientError', refuseMalformed)
   }
 
   /** Ends the watches, and gives the other calls `graceMs` to finish. */
   async stop(graceMs: number): Promise<void> {
     this.#isStopping = true
-    for (const watch of this.#watches) watch.abort()
+    for (const watch of this.#watches.values()) watch.abort()
     const late = setTimeout(() => this.server.closeAllConnections(), graceMs)
     await new Promise((resolve) => this.server.close(resolve))
     clearTimeout(late)
@@ -97,17 +130,41 @@ export class Agent {
     const { route, namespace, name } = routeOf(request.method!, path)
     const query = checked(route.query, queryOf(queryText), 'The query')
     const headers = headersOf(request, route)
-    const bytes = announcedBytes(request)
-    if (this.#heldBytes + bytes > heldBytesMax)
-      throw new CipherlogError('ERR_BUSY', `Other calls hold ${heldBytesMax} bytes of bodies; try again.`)
-    this.#heldBytes += bytes
+    let bytes = 0
+    const hold = (length: number): void => {
+      requireRoom(this.#options)
+      if (length <= bytes) return
+      if (this.#heldBytes + length - bytes > heldBytesMax)
+        throw new CipherlogError('ERR_BUSY', `Other calls hold ${heldBytesMax} bytes of bodies; try again.`)
+      this.#heldBytes += length - bytes
+      bytes = length
+    }
     try {
-      const body = route.body && checked(route.body, await readValue(request, response, route), 'The body')
+      hold(announcedBytes(request))
+      const body = route.body && checked(route.body, await this.#readValue(response, route, hold), 'The body')
       const untilLeft = () => this.#untilLeft(response)
       return await route.handle({ log: this.#log, namespace, name, query, headers, body, untilLeft })
     } finally {
       this.#heldBytes -= bytes
     }
+  }
+
+  async #readValue(response: ServerResponse, route: Route, hold: (length: number) => void): Promise<unknown> {
+    const { req: request } = response
+    const mediaType = mediaTypeOf(request, route.body === anyValue ? Object.values(mediaTypes) : [mediaTypes.json])
+    if (request.headers.expect !== undefined) response.writeContinue()
+    const body = await bodyOf(request, hold)
+    requireRoom(this.#options, copies * body.length + (mediaType === mediaTypes.json ? parsedBytesOf(body) : 0))
+    return valueOf(body, mediaType)
+  }
+
+  /** Cuts off the callers that do not read, while memory is short. The node keeps sending to a watch that nobody reads. */
+  #sweep(): void {
+    const now = performance.now()
+    const unread = [...this.#sending].filter(([response, from]) => from <= now && response.writableLength > 0)
+    if (unread.length > 0 && !this.#options.memory.hasRoom(heldBytesMax))
+      for (const [response] of unread) response.destroy()
+    this.#sweeping = this.#sending.size === 0 ? undefined : this.#sweeping!.refresh()
   }
 
   #checkToken({ headers }: IncomingMessage): void {
@@ -119,10 +176,18 @@ export class Agent {
   }
 
   #untilLeft(response: ServerResponse): AbortSignal {
+    const known = this.#watches.get(response)
+    if (known !== undefined) return known.signal
+    if (response.closed) return AbortSignal.abort()
+    if (this.#watches.size >= watchesMax)
+      throw new CipherlogError(
+        'ERR_BUSY',
+        `An agent serves ${watchesMax} watches at a time; end one, or start another agent.`,
+      )
     const watch = new AbortController()
-    this.#watches.add(watch)
+    this.#watches.set(response, watch)
     response.once('close', () => {
-      this.#watches.delete(watch)
+      this.#watches.delete(response)
       watch.abort()
     })
     if (this.#isStopping) watch.abort()
@@ -130,6 +195,13 @@ export class Agent {
   }
 
   async #send(answer: Answer, request: IncomingMessage, response: ServerResponse): Promise<void> {
+    // The answer to a write must not look like a refusal.
+    if (request.method === 'GET' && !response.closed) {
+      requireRoom(this.#options)
+      this.#sending.set(response, performance.now() + ('events' in answer ? 0 : unreadMsMax))
+      response.once('close', () => this.#sending.delete(response))
+      this.#sweeping ??= setTimeout(() => this.#sweep(), sweepMs).unref()
+    }
     if ('events' in answer) return sendEvents(answer.events, response, this.#untilLeft(response))
     const value = 'json' in answer ? answer.json : answer.value
     const etag = answer.position !== undefined && { etag: `"${answer.position}"` }
@@ -151,7 +223,7 @@ export class Agent {
       const old = this.#log
       const code = await old.view.refresh().then(() => undefined, errorCode)
       if (!afterRestore.has(code) || this.#isStopping) return
-      this.#log = await this.#options.connect()
+      this.#log = await connect(this.#options)
       await old.close()
     }
     return (this.#reconnecting ??= replace()
@@ -184,15 +256,14 @@ function headersOf(request: IncomingMessage, route: Route): Partial<Record<Heade
   return headers
 }
 
-async function readValue(request: IncomingMessage, response: ServerResponse, { body }: Route): Promise<unknown> {
-  const mediaType = mediaTypeOf(request, body === anyValue ? Object.values(mediaTypes) : [mediaTypes.json])
-  if (request.headers.expect !== undefined) response.writeContinue()
-  return valueOf(await bodyOf(request), mediaType)
-}
-
 /** The status waits for the first event, so that a wrong namespace or position is an ordinary error. */
 async function sendEvents(events: AsyncIterable<ServerEvent>, response: ServerResponse, signal: AbortSignal) {
   const begin = () => response.headersSent || response.writeHead(200, { 'content-type': 'text/event-stream' })
+  const comments = setInterval(() => {
+    if (signal.aborted || response.writableEnded) clearInterval(comments)
+    // No empty line follows, so that a simple parser sees no empty event.
+    else if (response.headersSent) response.write(':\n')
+  }, commentMs).unref()
   for await (const { event, id, data } of events) {
     begin()
     if (response.write(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${toStrictJson(data)}\n\n`))

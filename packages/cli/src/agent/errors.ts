@@ -1,6 +1,7 @@
 /** The errors of the agent as HTTP answers (docs/coding/agent.md "Errors"). */
 import { CipherlogError } from '@cipherlog/core'
 import { exitCodeOf, exitCodes, UsageError } from '../exit-codes.ts'
+import { OutOfRoom } from './memory-guard.ts'
 
 /** The agent cannot use a request, and has sent nothing to the cluster. */
 export class RequestError extends CipherlogError {
@@ -40,6 +41,7 @@ export interface Failure {
 }
 
 export function failureOf(thrown: unknown): Failure {
+  if (thrown instanceof OutOfRoom) return failureOf(new CipherlogError('ERR_BUSY', thrown.message))
   const cause = isWrongArgument(thrown) ? new RequestError(400, asSentence(thrown.message)) : thrown
   if (!(cause instanceof CipherlogError)) {
     const message = 'The agent has an internal error, which it has printed. Report it.'

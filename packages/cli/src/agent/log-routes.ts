@@ -117,7 +117,7 @@ const watch = route({
 
 async function* eventsOf(entries: AsyncIterable<WatchEntry | CaughtUp>): AsyncGenerator<ServerEvent> {
   for await (const entry of entries) {
-    if (entry.caughtUp) yield { event: 'caught-up', data: {} }
+    if (entry.caughtUp) yield { event: 'caught-up', id: entry.position, data: {} }
     else if (entry.verdictName === 'applied') {
       const { namespace, op, name, partition, position, logTime, transaction, problem } = entry
       const about = { position, client: toHex(entry.client), logTime, transaction, problem }

@@ -3,7 +3,7 @@ import type { Value } from '@cipherlog/client'
 import { z } from 'zod'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
-import { anyValue, requestHeaders, route, type Route } from './route.ts'
+import { anyValue, requestHeaders, route, written, type Route } from './route.ts'
 import { valueRoutes } from './value-routes.ts'
 
 export const routes: readonly Route[] = [
@@ -30,7 +30,7 @@ const failure = z.strictObject({
 
 const pathParameters: Readonly<Record<string, string>> = {
   namespace: 'The namespace. Write a slash in it as %2F.',
-  name: 'The name, percent-encoded. Its slashes may stay.',
+  name: 'The name, percent-encoded. Write a slash as %2F, because HTTP clients resolve `../` in a path.',
 }
 
 function schemaOf(schema: z.ZodType, io: 'input' | 'output'): object {
@@ -39,17 +39,25 @@ function schemaOf(schema: z.ZodType, io: 'input' | 'output'): object {
 }
 
 function contentOf(schema: Route['answer'], io: 'input' | 'output'): object {
-  if ('events' in schema) return { 'text/event-stream': { 'x-data-schema': schemaOf(schema.events, io) } }
+  if ('events' in schema) {
+    const anyEvent = z.union([schema.events, z.strictObject({}), failure])
+    return { 'text/event-stream': { schema: schemaOf(anyEvent, io), 'x-data-schema': schemaOf(schema.events, io) } }
+  }
   const json = { [mediaTypes.json]: { schema: schemaOf(schema, io) } }
   return schema === anyValue
-    ? { ...json, [mediaTypes.text]: { schema: { type: 'string' } }, [mediaTypes.bytes]: {} }
+    ? {
+        ...json,
+        [mediaTypes.text]: { schema: { type: 'string' } },
+        [mediaTypes.bytes]: { schema: { type: 'string', format: 'binary' } },
+      }
     : json
 }
 
 function operationOf({ id, path, summary, query, headers = [], body, answer }: Route): object {
   const text = { type: 'string' }
+  const etag = { description: 'The position of the value, in quotes.', schema: text }
   const inPath = Object.entries(pathParameters).filter(([name]) => path.includes(`{${name}}`))
-  const { properties } = schemaOf(query, 'input') as { properties: Record<string, { description: string }> }
+  const { properties } = schemaOf(query, 'output') as { properties: Record<string, { description: string }> }
   return {
     operationId: id,
     summary,
@@ -65,7 +73,11 @@ function operationOf({ id, path, summary, query, headers = [], body, answer }: R
     ],
     ...(body && { requestBody: { required: true, content: contentOf(body, 'input') } }),
     responses: {
-      200: { description: 'The call has succeeded.', content: contentOf(answer, 'output') },
+      200: {
+        description: 'The call has succeeded.',
+        ...((answer === anyValue || answer === written) && { headers: { ETag: etag } }),
+        content: contentOf(answer, 'output'),
+      },
       default: { $ref: '#/components/responses/Error' },
     },
   }

@@ -41,9 +41,9 @@ export function checked<T>(schema: z.ZodType<T>, input: unknown, where: string):
   throw new RequestError(400, `${where} is not valid${path.length === 0 ? '' : ` at ${path.join('.')}`}: ${message}.`)
 }
 
-/** The most bytes that the body can have. @throws RequestError if it announces too many. */
+/** 0 for a body in chunks. @throws RequestError if it announces too many bytes. */
 export function announcedBytes({ headers }: IncomingMessage): number {
-  const bytes = headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : bodyBytesMax
+  const bytes = Number(headers['content-length'] ?? 0)
   if (bytes > bodyBytesMax) throw tooLarge()
   return bytes
 }
@@ -64,23 +64,49 @@ export function mediaTypeOf({ headers }: IncomingMessage, accepted: readonly str
   throw new RequestError(415, `Text must be UTF-8, not ${charset}. Convert it, or send it as ${mediaTypes.bytes}.`)
 }
 
-/** The rest of a body that is too large is dropped as it arrives, so that its sender gets to read the error. */
-export function bodyOf(request: IncomingMessage): Promise<Uint8Array> {
+/**
+ * The rest of a body that is refused is dropped as it arrives, so that its sender gets to read the error.
+ * @param admit - gets the length so far, and may throw.
+ */
+export function bodyOf(request: IncomingMessage, admit: (bytes: number) => void): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    let chunks: Buffer[] = []
+    const chunks: Buffer[] = []
     let bytes = 0
-    request.on('data', (chunk: Buffer) => {
-      const hadRoom = bytes <= bodyBytesMax
-      bytes += chunk.length
-      if (bytes <= bodyBytesMax) chunks.push(chunk)
-      else if (hadRoom) {
-        chunks = []
-        reject(tooLarge())
+    request.on('data', function take(chunk: Buffer) {
+      try {
+        if ((bytes += chunk.length) > bodyBytesMax) throw tooLarge()
+        admit(bytes)
+        chunks.push(chunk)
+      } catch (error) {
+        chunks.length = 0
+        request.off('data', take).resume()
+        reject(error as Error)
       }
     })
-    request.on('end', () => resolve(plainBytes(Buffer.concat(chunks))))
+    request.on('end', () => resolve(plainBytes(Buffer.concat(chunks.splice(0)))))
     request.on('error', () => reject(new RequestError(400, 'The connection ended before the body did.')))
   })
+}
+
+const [quote, backslash, comma, colon, bracket, brace] = Buffer.from('"\\,:[{')
+/** The memory of a parsed object or array, of a name in an object, and of any further item. */
+const [containerBytes, nameBytes, itemBytes] = [96, 64, 24]
+const parsedBytesMax = 64 * 2 ** 20
+
+/** Estimates the memory of the objects in a JSON text, without parsing it. @throws RequestError if that is too much. */
+export function parsedBytesOf(json: Uint8Array): number {
+  let bytes = 0
+  for (let [at, isInText] = [0, false]; at < json.length; at++) {
+    const byte = json[at]
+    if (byte === backslash) at++
+    else if (byte === quote) isInText = !isInText
+    else if (isInText) continue
+    else if (byte === bracket || byte === brace) bytes += containerBytes
+    else if (byte === colon) bytes += nameBytes
+    else if (byte === comma) bytes += itemBytes
+  }
+  if (bytes <= parsedBytesMax) return bytes
+  throw new RequestError(413, `The JSON has too many parts. Divide the value, or send it as ${mediaTypes.text}.`)
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })

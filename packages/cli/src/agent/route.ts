@@ -61,7 +61,7 @@ export const wholeNumber = (max: number) =>
     .string()
     .regex(/^[1-9]\d*$/, 'expected a whole number above 0')
     .transform(Number)
-    .pipe(z.number().max(max))
+    .pipe(z.int().min(1).max(max))
     .optional()
 
 export const callQuery = {

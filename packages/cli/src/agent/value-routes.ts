@@ -1,7 +1,8 @@
 /** The agent's calls on `kv` namespaces. */
-import type { Cipherlog, NameWriteOptions, Transaction } from '@cipherlog/client'
-import { CipherlogError, fromBase64 } from '@cipherlog/core'
+import type { Cipherlog, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
+import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
 import { z } from 'zod'
+import { toStrictJson } from '../arguments/exact-json.ts'
 import { RequestError } from './errors.ts'
 import {
   answerTo,
@@ -10,7 +11,6 @@ import {
   fieldsOf,
   flag,
   position,
-  present,
   problemAfterWrite,
   route,
   valueFields,
@@ -37,8 +37,23 @@ function conditionOf({ headers }: Pick<Call<unknown, unknown>, 'headers'>): Name
     throw new RequestError(400, 'If-None-Match takes only *, and cannot be combined with If-Match.')
   if (noneMatch !== undefined) return { idempotencyKey, ifAbsent: true }
   // To the SDK, `ifPosition: undefined` is a condition too.
-  return match === undefined ? { idempotencyKey } : { idempotencyKey, ifPosition: match.replace(/^"(.*)"$/, '$1') }
+  return match === undefined ? { idempotencyKey } : { idempotencyKey, ifPosition: positionIn(match) }
 }
+
+/** A position, or the ETag that quotes it. Any other text would fail as a condition forever. */
+function positionIn(text: string): string {
+  const bare = text.replace(/^"(.*)"$/, '$1')
+  if (/^[^\s"]+#(0|[1-9]\d*)\.(0|[1-9]\d*)$/.test(bare)) return bare
+  throw new RequestError(
+    400,
+    `${JSON.stringify(text.slice(0, 300))} is not a position; send the ETag of a read or a write.`,
+  )
+}
+
+/** A page ends once its JSON has this length. */
+const pageLengthMax = 4 * 2 ** 20
+/** Each list holds two answers of a node before it opens their values, so further lists wait. */
+const lists = new Semaphore(4)
 
 const get = route({
   id: 'get',
@@ -98,7 +113,9 @@ const list = route({
     from: z.string().optional().describe('In an ordered namespace: the first name.'),
     to: z.string().optional().describe('In an ordered namespace: the name before which the list ends.'),
     after: z.string().optional().describe('The `next` of the previous page.'),
-    limit: wholeNumber(10_000).describe('The number of entries, at most 10,000. Default: 256.'),
+    limit: wholeNumber(10_000).describe(
+      'The number of entries, at most 10,000. Default: 256. A page also ends after 4 MiB.',
+    ),
     confirmed,
     early,
     ...callQuery,
@@ -107,17 +124,30 @@ const list = route({
     entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
     next: z.string().optional().describe('Absent on the last page.'),
   }),
-  async handle({ log, namespace, query: { partition, ...options } }) {
-    const page = await log.kv(namespace, { partition }).page(options)
-    const entries = page.entries.map(({ name, value, position }) => ({ name, ...fieldsOf(value), position }))
-    return { json: present({ entries, next: page.next }) }
-  },
+  handle: ({ log, namespace, query: { partition, limit = 256, ...options } }) =>
+    lists.take(async (): Promise<Answer> => {
+      const entries: Value[] = []
+      let length = 0
+      for await (const { name, value, position, cursor } of log
+        .kv(namespace, { partition })
+        .list({ ...options, limit })) {
+        entries.push({ name, ...fieldsOf(value), position })
+        length += toStrictJson(entries.at(-1)!).length
+        if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: cursor } }
+      }
+      return { json: { entries } }
+    }),
 })
 
 const named = { namespace: z.string(), partition, name: z.string() }
 const transactionBody = z.strictObject({
   conditions: z
-    .array(z.strictObject({ ...named, position: position.nullable().describe('Null: the name has no value.') }))
+    .array(
+      z.strictObject({
+        ...named,
+        position: position.nullable().describe('A position or an ETag. Null: the name has no value.'),
+      }),
+    )
     .max(256)
     .default([]),
   writes: z
@@ -134,8 +164,9 @@ const transactionBody = z.strictObject({
 
 async function run(tx: Transaction, log: Cipherlog, { conditions, writes }: z.infer<typeof transactionBody>) {
   const kvOf = ({ namespace, partition }: z.infer<z.ZodObject<typeof named>>) => log.kv(namespace, { partition })
+  const expected = conditions.map(({ position }) => (position === null ? undefined : positionIn(position)))
   const reads = await Promise.all(conditions.map((condition) => tx.get(kvOf(condition), condition.name)))
-  const failed = conditions.findIndex(({ position }, i) => position !== (reads[i]?.position ?? null))
+  const failed = expected.findIndex((position, i) => position !== reads[i]?.position)
   if (failed !== -1) {
     throw new CipherlogError(
       'ERR_REJECTED_CHANGED',

@@ -150,7 +150,10 @@ const shortened = (source: string): string => (source.length > 40 ? `${source.sl
 function decimalOf(source: string): string {
   const [, whole, fraction = '', exponent = '0'] = /^-?(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/.exec(source)!
   const digits = `${whole}${fraction}`.replace(/^0+/, '')
-  const significant = digits.replace(/0+$/, '')
+  // A pattern that ends in `0+$` would take quadratic time.
+  let end = digits.length
+  while (digits[end - 1] === '0') end--
+  const significant = digits.slice(0, end)
   return significant === ''
     ? '0'
     : `${significant}e${Number(exponent) - fraction.length + digits.length - significant.length}`

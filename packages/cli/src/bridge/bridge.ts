@@ -1,15 +1,15 @@
 /** `cipherlog bridge`: seals a NATS JetStream stream into a namespace, or feeds a namespace to a stream. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
-import { aborted, CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { formatDuration, parseDuration, parseMoment } from '../arguments/units.ts'
 import type { CliCommand, Context } from '../context.ts'
 import { exitCodeOf, exitCodes, UsageError } from '../exit-codes.ts'
-import { withReadOnlyLog } from '../session.ts'
+import { withSidecarLog } from '../session.ts'
 import type { Broker } from './nats.ts'
 
-/** The pause after a failure, or after another bridge was faster. */
-const pauseMs = 1000
+/** The pause after a failure, or after another bridge was faster. It grows while no message passes, because an attempt can cost a write. */
+const [pauseMsMin, pauseMsMax] = [1000, 60_000]
 /** A busy bridge prints its progress at most this often. */
 const reportMs = 5000
 
@@ -66,6 +66,7 @@ async function bridgeIn(context: Context, name: string, namespace: string, optio
       ...{ namespace, partition, since, expiresIn, skipGaps, once, signal },
       onSealed: ({ count, sequence, pending }) =>
         progress.add(count, { sequence, pending }, `, up to number ${sequence}; ${pending} pending`),
+      onWarning: (message) => progress.warn(message),
       onGap: ({ first, last }) =>
         output.result({ event: 'gap', first, last }, `Messages ${first} to ${last} were deleted, and are not sealed.`),
     })
@@ -90,7 +91,13 @@ async function bridgeOut(context: Context, namespace: string, subject: string, o
       if (problem === undefined) return
       context.output.result({ event: 'problem', position, problem }, `${position} has no value: ${problem}`)
     }
-    await feedStream(log, publisher, { namespace, offsets, signal, onPublished })
+    await feedStream(log, publisher, {
+      namespace,
+      offsets,
+      signal,
+      onPublished,
+      onWarning: (message) => progress.warn(message),
+    })
   })
 }
 
@@ -103,23 +110,29 @@ async function keepRunning(
 ): Promise<void> {
   const { connectionOptions, withBroker } = await import('./nats.ts')
   await connectionOptions(server, context.env)
-  await withReadOnlyLog(context, async (log) => {
+  await withSidecarLog(context, async (log) => {
     const signal = context.stopSignal()
     try {
-      while (!signal.aborted) {
+      for (let pauseMs = 0; !signal.aborted;) {
+        const before = progress.count
+        let hasConnected = false
         try {
           // The files are read again, so that renewed credentials need no restart.
-          return await withBroker(await connectionOptions(server, context.env), (broker) =>
-            attempt(log, broker, signal),
-          )
+          return await withBroker(await connectionOptions(server, context.env), (broker) => {
+            hasConnected = true
+            return attempt(log, broker, signal)
+          })
         } catch (error) {
           const isDown = exitCodeOf(error) === exitCodes.unavailable || errorCode(error) === 'ERR_KEY_UNPROVEN'
           if (signal.aborted && (isDown || errorCode(error) === 'ERR_ABORTED')) return
           const hasLostRace = errorCode(error) === 'ERR_REJECTED_CHANGED'
           if (!(error instanceof CipherlogError) || !(hasLostRace || (isDown && !once))) throw error
           progress.retrying(error.code, hasLostRace ? 'Another bridge has moved the offset.' : error.message)
+          const isStuck = hasConnected && !hasLostRace && progress.count === before
+          pauseMs = Math.min(pauseMsMax, Math.max(pauseMsMin, isStuck ? 2 * pauseMs : 0))
         }
-        await Promise.race([sleep(pauseMs), aborted(signal)])
+        // An abort ends the pause, and then the loop.
+        await sleep(pauseMs, undefined, { signal }).catch(() => undefined)
       }
     } finally {
       progress.report('stopped')
@@ -140,6 +153,14 @@ class Progress {
   constructor({ output }: Context, verb: 'sealed' | 'published') {
     this.#output = output
     this.#verb = verb
+  }
+
+  get count(): number {
+    return this.#count
+  }
+
+  warn(message: string): void {
+    this.#output.result({ event: 'warning', message }, message)
   }
 
   connected(fields: object, text: string): void {

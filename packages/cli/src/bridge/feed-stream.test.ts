@@ -21,8 +21,14 @@ test('a feed repeats the entry that failed, leaves out rejected ones, and announ
     if (sent.push([id, JSON.parse(utf8ToString(data)) as object]) === 2) throw new Error('no answer')
     if (id === large.position) stop.abort()
   }
-  const options = { namespace: 'orders', offsets: 'offsets', signal: stop.signal, onPublished: () => {} }
-  const feed = () => feedStream(log, { subject: 'out', dataBytesMax: 500, publish }, options)
+  const options = {
+    namespace: 'orders',
+    offsets: 'offsets',
+    signal: stop.signal,
+    onPublished: () => {},
+    onWarning: () => expect.unreachable(),
+  }
+  const feed = () => feedStream(log, { subject: 'out', identity: 'OUT', dataBytesMax: 500, publish }, options)
   await expect(feed()).rejects.toThrow('no answer')
   await feed()
   expect(sent).toMatchObject([

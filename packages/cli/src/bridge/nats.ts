@@ -4,7 +4,8 @@
  * A connection never reconnects by itself. After any failure the bridge starts over from its offset, so there is one way to
  * recover. Reading uses a temporary consumer without acknowledgements, because the log holds the only offset.
  */
-import { CipherlogError } from '@cipherlog/core'
+import { hash } from 'node:crypto'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import * as js from '@nats-io/jetstream'
 import * as nats from '@nats-io/transport-node'
 import type { Io } from '../context.ts'
@@ -81,7 +82,7 @@ async function streamOf(manager: js.JetStreamManager, name: string, payloadBytes
   if (config.retention !== js.RetentionPolicy.Limits) {
     throw new CipherlogError(
       'ERR_BROKER',
-      `Stream ${name} has the retention policy ${config.retention}, which deletes messages that others have consumed. Bridge a stream with the policy limits, such as one that has ${name} as its source.`,
+      `Stream ${name} has the retention policy ${config.retention}, which deletes messages that others have consumed. Publish to a stream with the policy limits instead, bridge that one, and make it the source of ${name}.`,
     )
   }
   const ask = <T>(request: () => Promise<T>): Promise<T> => asked(request, `stream ${name}`)
@@ -89,43 +90,48 @@ async function streamOf(manager: js.JetStreamManager, name: string, payloadBytes
     name,
     async state() {
       const { created, state } = await ask(() => manager.streams.info(name))
-      return { created, lastSequence: state.last_seq }
+      return { created, firstSequence: state.first_seq, lastSequence: state.last_seq }
     },
     timeOf: async (seq) => (await ask(() => manager.streams.getMessage(name, { seq })))?.time,
     async *read(from) {
-      const info = await ask(() => manager.consumers.add(name, consumerFrom(from)))
+      const info = await ask(() => manager.consumers.add(name, consumerFrom(from, config)))
       const consumer = manager.jetstream().consumers.getConsumerFromInfo(info)
-      const fetchMax = Math.max(1, Math.floor(fetchBytesMax / payloadBytesMax))
-      let [pending, delivered] = [info.num_pending, 0]
-      for (;;) {
-        const messages: Message[] = []
-        let bytes = 0
-        do {
-          // A request returns only when it is full or has expired, so it asks for no more than there is.
-          const count = Math.min(Math.max(1, pending), fetchMax, batchMessagesMax - messages.length)
-          const fetched = await ask(() => fetchFrom(consumer, count))
-          for (const message of fetched) {
-            if (message.info.deliverySequence !== ++delivered) throw unavailable('a delivery was lost')
-            messages.push(messageOf(message))
-            bytes += message.data.length
-          }
-          // Only the broker can tell an idle stream from a consumer that has died.
-          pending = fetched.at(-1)?.info.pending ?? (await ask(() => pendingOf(consumer, delivered)))
-          if (fetched.length === 0) break
-        } while (pending > 0 && messages.length < batchMessagesMax && bytes < batchBytes)
-        yield { messages, pending }
+      try {
+        const fetchMax = Math.max(1, Math.floor(fetchBytesMax / payloadBytesMax))
+        let [pending, delivered] = [info.num_pending, 0]
+        for (;;) {
+          const messages: Message[] = []
+          let bytes = 0
+          do {
+            // A request returns only when it is full or has expired, so it asks for no more than there is.
+            const count = Math.min(Math.max(1, pending), fetchMax, batchMessagesMax - messages.length)
+            const fetched = await ask(() => fetchFrom(consumer, count))
+            for (const message of fetched) {
+              if (message.info.deliverySequence !== ++delivered) throw unavailable('a delivery was lost')
+              messages.push(messageOf(message))
+              bytes += message.data.length
+            }
+            // Only the broker can tell an idle stream from a consumer that has died.
+            pending = fetched.at(-1)?.info.pending ?? (await ask(() => pendingOf(consumer, delivered)))
+            if (fetched.length === 0) break
+          } while (pending > 0 && messages.length < batchMessagesMax && bytes < batchBytes)
+          yield { messages, pending }
+        }
+      } finally {
+        // A stream may allow few consumers. If this fails, the broker removes the consumer once it is idle.
+        await consumer.delete().catch(() => undefined)
       }
     },
   }
 }
 
-function consumerFrom(from: number | Date): Partial<js.ConsumerConfig> {
+function consumerFrom(from: number | Date, { consumer_limits: limits }: js.StreamConfig): Partial<js.ConsumerConfig> {
   return {
     ...(typeof from === 'number'
       ? { deliver_policy: js.DeliverPolicy.StartSequence, opt_start_seq: from }
       : { deliver_policy: js.DeliverPolicy.StartTime, opt_start_time: from.toISOString() }),
     ack_policy: js.AckPolicy.None,
-    inactive_threshold: nats.nanos(consumerIdleMs),
+    inactive_threshold: Math.min(nats.nanos(consumerIdleMs), limits?.inactive_threshold || Infinity),
     mem_storage: true,
     num_replicas: 1,
   }
@@ -160,15 +166,27 @@ function headersOf(message: js.JsMsg): Message['headers'] {
 }
 
 async function publisherOf(manager: js.JetStreamManager, subject: string, payloadBytesMax: number) {
-  const { config } = await manager.streams.info(await manager.streams.find(subject))
+  const { config, created } = await manager.streams.info(await manager.streams.find(subject))
   const client = manager.jetstream()
+  const ask = <T>(request: () => Promise<T>): Promise<T> => asked(request, `subject ${subject}`)
+  const hasSubject = async (seq: number): Promise<boolean> => {
+    const stored = await ask(() => manager.streams.getMessage(config.name, { seq })).catch((error: unknown) => {
+      // The credentials may not allow a look at the message.
+      if (errorCode(error) !== 'ERR_BROKER') throw error
+    })
+    return stored ? stored.subject === subject : config.subjects.every((each) => each === subject)
+  }
   return {
     subject,
     stream: config.name,
+    identity: `${config.name} of ${created}`,
     duplicateWindowMs: nats.millis(config.duplicate_window),
     dataBytesMax: Math.min(payloadBytesMax, config.max_msg_size > 0 ? config.max_msg_size : Infinity) - headerBytes,
     async publish(msgID: string, data: Uint8Array) {
-      await asked(() => client.publish(subject, data, { msgID }), `subject ${subject}`)
+      const { duplicate, seq } = await ask(() => client.publish(subject, data, { msgID }))
+      if (!duplicate || (await hasSubject(seq))) return
+      // JetStream drops a repeated id in the whole stream, also if another subject has used it.
+      await ask(() => client.publish(subject, data, { msgID: `${msgID} ${hash('sha256', subject).slice(0, 16)}` }))
     },
   }
 }
@@ -191,7 +209,10 @@ async function asked<T>(request: () => Promise<T>, what = 'the connection'): Pro
 
 function isLasting(error: NodeJS.ErrnoException): boolean {
   if (error instanceof js.JetStreamApiError) {
-    return error.status < 500 && error.code !== js.JetStreamApiCodes.ConsumerNotFound
+    // 409: the same message is being stored. 429: the stream has too many requests.
+    return (
+      error.status < 500 && ![409, 429].includes(error.status) && error.code !== js.JetStreamApiCodes.ConsumerNotFound
+    )
   }
   return (
     /^(?:Authorization|PermissionViolation|UserAuthenticationExpired|NKeys|Invalid(?:Name|Subject|Argument))Error$/.test(

@@ -23,7 +23,12 @@ class MemoryStream implements Stream {
     this.messages = this.messages.filter(({ sequence }) => !sequences.includes(sequence))
   }
 
-  state = () => Promise.resolve({ created: this.created, lastSequence: this.lastSequence })
+  state = () =>
+    Promise.resolve({
+      created: this.created,
+      firstSequence: this.messages[0]?.sequence ?? this.lastSequence + 1,
+      lastSequence: this.lastSequence,
+    })
   timeOf = (wanted: number) => Promise.resolve(this.messages.find(({ sequence }) => sequence === wanted)?.time)
 
   async *read(from: number | Date) {
@@ -51,7 +56,11 @@ afterEach(() => log.close())
 
 function seal(options: Partial<SealOptions> = {}): Promise<void> {
   const { signal } = new AbortController()
-  const events = { onSealed: () => {}, onGap: (gap: unknown) => gaps.push(gap) }
+  const events = {
+    onSealed: () => {},
+    onWarning: (message: string) => gaps.push(message),
+    onGap: (gap: unknown) => gaps.push(gap),
+  }
   return sealStream(log, stream, { namespace: 'orders', partition: 'p', once: true, signal, ...events, ...options })
 }
 
@@ -105,7 +114,7 @@ test('a gap stops the bridge after the messages before it, and is recorded if it
 test.each([
   ['has lost its tail', 2, 0, 'monday', []],
   ['has lost its tail and grown again', 2, 4, 'monday', []],
-  ['was recreated, and has deleted the number of the offset', 0, 6, 'tuesday', [1, 2, 3]],
+  ['was recreated, and has deleted the number of the offset', 0, 6, 'tuesday', [1, 2, 3, 4]],
 ])('a stream that %s stops the bridge, which says how to continue', async (_, kept, added, created, deleted) => {
   stream.add(3)
   await seal()
@@ -154,4 +163,20 @@ test('an offset that was deleted or overwritten doubles nothing', async () => {
   await kv.put('offset', 'something else')
   await expect(seal()).rejects.toMatchObject({ code: 'ERR_BRIDGE_OFFSET', details: { name: 'offset' } })
   expect(await sequences()).toEqual([1, 2])
+})
+
+test('a stream with a new creation time that begins right after the offset continues, with one warning', async () => {
+  stream.add(2)
+  await seal()
+  stream.created = 'tuesday'
+  stream.add(6)
+  stream.delete(1, 2)
+  await seal()
+  expect([await sequences(), gaps]).toEqual([[1, 2, 3, 4, 5, 6, 7, 8], [expect.stringContaining('creation time')]])
+})
+
+test('a header that was not UTF-8 is reported', async () => {
+  stream.add(1, { headers: { City: ['K\ufffdln'] } })
+  await seal()
+  expect(gaps).toEqual([expect.stringContaining('message 1 is not UTF-8')])
 })

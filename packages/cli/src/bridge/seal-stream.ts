@@ -25,7 +25,7 @@ export interface Message {
 
 export interface Stream {
   readonly name: string
-  state(): Promise<{ readonly created: string; readonly lastSequence: number }>
+  state(): Promise<{ readonly created: string; readonly firstSequence: number; readonly lastSequence: number }>
   /** Undefined if the stream does not have this message. */
   timeOf(sequence: number): Promise<Date | undefined>
   /**
@@ -48,6 +48,7 @@ export interface SealOptions {
   readonly onSealed: (sealed: { readonly count: number; readonly sequence: number; readonly pending: number }) => void
   /** The stream has deleted these messages, and the bridge continues without them. */
   readonly onGap: (gap: { readonly first: number; readonly last: number }) => void
+  readonly onWarning: (message: string) => void
 }
 
 /** The last sealed message, and the creation time of its stream. */
@@ -118,6 +119,14 @@ class Sealer {
     if (found === undefined) {
       const now = await this.#stream.state()
       if (now.created === created && now.lastSequence >= sequence) return
+      // NATS can change this time when a stream is edited (https://github.com/nats-io/nats-server/issues/8470).
+      if (now.firstSequence === sequence + 1) {
+        this.#options.onWarning(
+          `Stream ${this.#stream.name} has another creation time, but begins right after message ${sequence}, so the bridge continues. If it was recreated, its messages up to that number are not sealed.`,
+        )
+        this.#offset = { ...this.#offset, created: (this.#created = now.created) }
+        return
+      }
     }
     const since = new Date(time.getTime() + 1).toISOString()
     throw new CipherlogError(
@@ -147,6 +156,12 @@ class Sealer {
       return this.#sealInTwo(messages, messages.length >> 1, pending)
     }
     if (first.sequence > expected) this.#options.onGap({ first: expected, last: first.sequence - 1 })
+    for (const { sequence, headers } of messages) {
+      if (JSON.stringify(headers).includes('\ufffd'))
+        this.#options.onWarning(
+          `A header of message ${sequence} is not UTF-8, and is sealed with U+FFFD for those bytes.`,
+        )
+    }
     this.#options.onSealed({ count: messages.length, sequence: messages.at(-1)!.sequence, pending })
   }
 

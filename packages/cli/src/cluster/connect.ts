@@ -82,6 +82,11 @@ export async function connectAsGuest(profile: Profile, options: GuestOptions = {
   })
 }
 
+/** Undefined if the nodes are reached directly. */
+export async function dialOf(profile: Profile): Promise<ConnectOptions['dial']> {
+  return (await routeOf(profile, await tlsOf(profile), await readTrustPolicy(profile.trustPolicyFile))).dial
+}
+
 /** The nodes of a Helm release are reached through kubectl, and all others directly. */
 async function routeOf(
   { directory }: Profile,

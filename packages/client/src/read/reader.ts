@@ -39,6 +39,7 @@ export interface ReaderOptions {
   readonly earlyReads: EarlyReads
   readonly bundleCacheBytesMax?: number | undefined
   readonly bundleStore?: BundleStore | undefined
+  readonly admitValue?: ((bytes: number) => void) | undefined
 }
 
 /** The context of reads that return many values. */
@@ -154,17 +155,7 @@ export class Reader {
     if (log.view === this.#options.view) return this
     let reader = this.#others.get(log)
     if (reader === undefined) {
-      const { cluster, keyring, envelopes, earlyReads, bundleCacheBytesMax, bundleStore } = this.#options
-      reader = new Reader({
-        cluster,
-        keyring,
-        envelopes,
-        earlyReads,
-        bundleCacheBytesMax,
-        bundleStore,
-        view: log.view,
-        replicas: log.replicas,
-      })
+      reader = new Reader({ ...this.#options, view: log.view, replicas: log.replicas })
       this.#others.set(log, reader)
     }
     return reader
@@ -354,6 +345,7 @@ export class Reader {
     if (head.envelope === undefined) throw keyMissing('anything to open a command without an envelope')
     const { key: contentKey, subject } =
       this.envelopes.known(head.envelope) ?? (await this.#openEnvelope(head, head.envelope))
+    this.#options.admitValue?.(ciphertext.length)
     const context = contextOf(cluster, client, head)
     const opened = openValue({ contentKey, context, sealed: ciphertext })
     const content =

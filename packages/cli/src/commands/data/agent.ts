@@ -1,10 +1,13 @@
 /** `cipherlog agent`: offers the log to programs in other languages. */
 import { once } from 'node:events'
 import { join, resolve } from 'node:path'
+import { readProfile } from '@cipherlog/client/profile'
+import type { AgentOptions } from '../../agent/agent.ts'
 import { integer } from '../../arguments/arguments.ts'
-import type { CliCommand } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
+import { sidecarSecret } from '../../session.ts'
 import { printError } from '../../terminal/output.ts'
 
 interface AgentFlags {
@@ -20,7 +23,9 @@ export function addAgent(program: CliCommand): void {
   program
     .command('agent')
     .summary('serve plain HTTP and JSON to a local program')
-    .description('hold the keys of this folder, and serve plain HTTP and JSON to a local program, until Ctrl-C')
+    .description(
+      'hold the keys of this folder or of $CIPHERLOG_SECRET, and serve plain HTTP and JSON to a local program, until Ctrl-C',
+    )
     .option(
       '--socket <path>',
       'the Unix socket, which only its owner can use; default: agent.sock in the cluster directory',
@@ -35,17 +40,22 @@ export function addAgent(program: CliCommand): void {
           `Every user of this machine can reach a port, so --port requires --token-file. ${howToMake}`,
         )
       const token = tokenFile === undefined ? undefined : await readToken(tokenFile)
-      const [{ Cipherlog }, { readProfile }, { Agent }, { listenOnPort, listenOnSocket }] = await Promise.all([
-        import('@cipherlog/client'),
-        import('@cipherlog/client/profile'),
+      if (sidecarSecret(context) !== undefined && (socket ?? port) === undefined)
+        throw new UsageError(
+          'With CIPHERLOG_SECRET there is no cluster directory for the socket. Give --socket or --port.',
+        )
+      const [{ Agent }, { listenOnPort, listenOnSocket }, { MemoryGuard }] = await Promise.all([
         import('../../agent/agent.ts'),
         import('../../agent/listen.ts'),
+        import('../../agent/memory-guard.ts'),
       ])
-      // A wrong folder is reported before the prompt.
-      await readProfile(directory)
-      const passphrase = await context.passphrase()
-      const connect = () => Cipherlog.open(directory, { passphrase })
-      const agent = await Agent.start({ connect, token, onError: (error) => printError(error, output.json, context) })
+      const onError = (error: unknown) => printError(error, output.json, context)
+      const agent = await Agent.start({
+        connect: await connectorOf(context),
+        memory: new MemoryGuard(),
+        token,
+        onError,
+      })
       try {
         const stop = context.stopSignal()
         if (port === undefined) {
@@ -61,6 +71,17 @@ export function addAgent(program: CliCommand): void {
         await agent.stop(graceMs)
       }
     })
+}
+
+async function connectorOf(context: Context): Promise<AgentOptions['connect']> {
+  const { Cipherlog } = await import('@cipherlog/client')
+  const secret = sidecarSecret(context)
+  if (secret !== undefined) return (options) => Cipherlog.fromSecret(secret, options)
+  const { dialOf } = await import('../../cluster/connect.ts')
+  // A wrong folder is reported before the prompt.
+  const dial = await dialOf(await readProfile(context.directory))
+  const passphrase = await context.passphrase()
+  return (options) => Cipherlog.open(context.directory, { ...options, passphrase, dial })
 }
 
 const howToMake = 'Make one with `(umask 077; openssl rand -hex 32 > agent.token)`.'
