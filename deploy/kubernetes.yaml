@@ -27,6 +27,8 @@ spec:
   replicas: 3
   # A replica is ready only once it has a quorum, so none waits for the one before it.
   podManagementPolicy: Parallel
+  # A node is ready once it has caught up. A rollout waits this much longer, so that clients find it again.
+  minReadySeconds: 10
   selector: { matchLabels: { app: cipherlog } }
   template:
     metadata: { labels: { app: cipherlog } }

@@ -142,3 +142,23 @@ tests:
         eval_time: 1m
         exp_samples:
           - { labels: '{alertname="CipherlogBackupLate", job="cipherlog"}', value: 1 }
+
+  - name: a node that is no target, then no targets at all
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cipherlog",instance="a"}', values: '1x10 stale' }
+      - { series: 'cipherlog_finding{job="cipherlog",code="node-down",subject="replica bb"}', values: '1x10 stale' }
+    promql_expr_test:
+      - expr: &firing group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="CipherlogNodeMissing"}', value: 1 }]
+      - { expr: *firing, eval_time: 20m, exp_samples: [{ labels: '{alertname="CipherlogNoTargets"}', value: 1 }] }
+
+  - name: a backup that never ran
+    interval: 4m
+    input_series:
+      - { series: 'up{job="cipherlog",instance="a"}', values: '1x420' }
+      - { series: 'cipherlog_backup_timestamp_seconds{job="cipherlog",instance="a"}', values: '0x420' }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 25h, exp_samples: [] }
+      - { expr: *firing, eval_time: 27h, exp_samples: [{ labels: '{alertname="CipherlogNoBackup"}', value: 1 }] }

@@ -12,6 +12,24 @@ groups:
           summary: 'Node {{ $labels.instance }} does not answer.'
           action: 'Start it. If its disk is lost: `cipherlog cluster replace`.'
 
+      - alert: CipherlogNodeMissing
+        # A pod without an address is no target, so it has no `up`. The other nodes still miss it.
+        expr: |
+          max by (job, subject) (cipherlog_finding{code="node-down"}) unless on (job) up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The other nodes cannot reach {{ $labels.subject }}.'
+          action: 'Find out why it does not run. If its disk is lost: `cipherlog cluster replace`.'
+
+      - alert: CipherlogNoTargets
+        expr: absent(up{job="cipherlog"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Prometheus finds no node of {{ $labels.job }}.'
+          action: 'Check that the nodes run, and that the scrape job has this name.'
+
       - alert: CipherlogNoQuorum
         expr: max by (job) (cipherlog_has_leader) == 0
         for: 30s
@@ -129,3 +147,13 @@ groups:
         annotations:
           summary: 'The regular backups of {{ $labels.job }} have stopped.'
           action: 'Check the log of the job that runs `cipherlog backup`: `journalctl -u cipherlog-backup`.'
+
+      - alert: CipherlogNoBackup
+        # `backup-late` learns the schedule from two backups, so it misses a job that has worked once or never.
+        expr: |
+          time() - max by (job) (cipherlog_backup_timestamp_seconds) > 31 * 86400 or max by (job) (cipherlog_backup_timestamp_seconds) == 0
+        for: 26h
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} has no backup, or none from the last month.'
+          action: 'Check that the job that runs `cipherlog backup` starts, and read its log.'

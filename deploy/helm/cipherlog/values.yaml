@@ -24,11 +24,22 @@ resources:
 env: []
 nodeSelector: {}
 tolerations: []
+podAnnotations: {}
+# The user and group of the pods, or `auto` where the platform assigns them. Set it before the installation.
+userId: 1000
+minReadySeconds: 10
+# Files for the nodes and the backup job, such as a certificate, credentials of a bucket, or state machines.
+extraVolumes: []
+extraVolumeMounts: []
 
 backup:
   enabled: true
   schedule: '17 3 * * *'
   keep: 14
+  # A job that has not ended after this time fails, so that the next one can start.
+  deadlineSeconds: 72000
+  # Variables of the job, such as CIPHERLOG_MACHINES_DIR.
+  env: []
   # Public keys of age. Each backup is encrypted to them.
   encryptTo: []
   size: 100Gi

@@ -24,9 +24,12 @@ spec:
       labels: {{- include "cipherlog.labels" (list . "backup") | nindent 8 }}
     spec:
       backoffLimit: 2
+      # A job that can never be scheduled would block all later ones.
+      activeDeadlineSeconds: {{ .Values.backup.deadlineSeconds | default 72000 | int }}
       template:
         metadata:
           labels: {{- include "cipherlog.labels" (list . "backup") | nindent 12 }}
+          annotations: {{ .Values.podAnnotations | default dict | toJson }}
         spec:
           {{- include "cipherlog.pod" . | nindent 10 }}
           restartPolicy: Never
@@ -40,7 +43,11 @@ spec:
             - name: backup
               {{- include "cipherlog.container" . | nindent 14 }}
               workingDir: /scratch
-              env: [{ name: TMPDIR, value: /scratch }]
+              env:
+                - { name: TMPDIR, value: /scratch }
+                {{- range .Values.backup.env }}
+                - {{ toJson . }}
+                {{- end }}
               command: [sh, -ec]
               # The node listens on all addresses, which `--node` would take for this pod's own.
               args:
@@ -55,10 +62,16 @@ spec:
                 - { name: data, mountPath: /data, readOnly: true }
                 - { name: backups, mountPath: /backups }
                 - { name: scratch, mountPath: /scratch }
+                {{- range .Values.extraVolumeMounts }}
+                - {{ toJson . }}
+                {{- end }}
           volumes:
             - { name: data, persistentVolumeClaim: { claimName: data-{{ .Release.Name }}-0 } }
             - { name: backups, persistentVolumeClaim: { claimName: {{ $claim }} } }
             - { name: scratch, emptyDir: {} }
+            {{- range .Values.extraVolumes }}
+            - {{ toJson . }}
+            {{- end }}
 {{- end }}
 {{- if .Values.backup.reader }}
 ---

@@ -27,7 +27,8 @@ metadata:
 {{- $rules := .Files.Get "alerts.yaml" | fromYaml }}
 {{- range $rules.groups }}
 {{- range .rules }}
-{{- $_ := set . "expr" (printf "(%s) and on (job) up{job=%q}" (trim .expr | replace "job=\"cipherlog\"" (printf "job=%q" $job)) $job) }}
+{{- $expr := trim .expr | replace "job=\"cipherlog\"" (printf "job=%q" $job) }}
+{{- $_ := set . "expr" (hasPrefix "absent(" $expr | ternary $expr (printf "(%s) and on (job) up{job=%q}" $expr $job)) }}
 {{- end }}
 {{- end }}
 spec: {{- toYaml $rules | nindent 2 }}

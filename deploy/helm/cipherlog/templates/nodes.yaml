@@ -34,13 +34,15 @@ spec:
   replicas: {{ .Values.nodes }}
   # A node is ready only once it has a quorum, so none waits for the one before it.
   podManagementPolicy: Parallel
+  # A node is ready once it has caught up. A rollout waits this much longer, so that clients find it again.
+  minReadySeconds: {{ dig "minReadySeconds" 10 .Values.AsMap }}
   selector:
     matchLabels: {{- include "cipherlog.labels" (list . "node") | nindent 6 }}
   # Nothing in the template depends on `nodes`, so growing restarts no pod.
   template:
     metadata:
       labels: {{- include "cipherlog.labels" (list . "node") | nindent 8 }}
-      annotations: { kubectl.kubernetes.io/default-container: node }
+      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "node") (.Values.podAnnotations | default dict) | toJson }}
     spec:
       {{- include "cipherlog.pod" . | nindent 6 }}
       # A stopping node needs time to flush its data.
@@ -104,7 +106,12 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
-          volumeMounts: [{ name: data, mountPath: /data }]
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+      volumes: {{ .Values.extraVolumes | default list | toJson }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec: {{- include "cipherlog.claim" .Values.storage | nindent 8 }}

@@ -98,3 +98,9 @@ test('a node that is behind its mirror replaces no file', async () => {
   expect(written).toEqual(['logs.json'])
   await expectWhole()
 })
+
+test('a bucket that refuses deletions stays up to date', async () => {
+  const mirror = new TrailMirror({ ...bucket, remove: () => Promise.reject(new Error('locked')) })
+  for (const size of [10, 300, 520, 600]) await update(mirror, size)
+  await expectWhole()
+})

@@ -53,6 +53,9 @@ export class TrailMirror {
 
   /** Calls must not overlap. After a failure, the next call continues with the tile that failed. */
   async update({ root, older, groups }: MirroredLogs): Promise<void> {
+    const replaced = [...this.#copies].flatMap(([folder, { partials, size }]) =>
+      [...partials].filter(([, fullAt]) => fullAt <= size).map(([path]) => ({ folder, path, partials })),
+    )
     const copyAll = async (logs: readonly MirroredLog[]) => {
       const notes = []
       for (const log of logs) notes.push(await this.#copy(log))
@@ -65,6 +68,12 @@ export class TrailMirror {
       groups: await copyAll(groups),
     }
     await this.#writeText('logs.json', JSON.stringify(index))
+    // A full tile replaces its partial ones. They have stayed for one more update, for readers that just missed the full one.
+    for (const { folder, path, partials } of replaced) {
+      partials.delete(path)
+      // A bucket with Object Lock refuses. The tile is still correct, and only takes space.
+      await this.#bucket.remove(`${folder}/${path}`).catch(() => undefined)
+    }
   }
 
   /** @returns the notes that the bucket has afterwards. */
@@ -81,7 +90,6 @@ export class TrailMirror {
     // After a restore or a repair the bucket can be ahead. Its packs must not be replaced by shorter ones.
     if (size < copy.size && copy.checkpoint === undefined) throw new Error(`this node has lost leaves of ${folder}`)
     if (size < copy.size) return { checkpoint: copy.checkpoint }
-    await this.#removePartials(folder, copy)
     while (copy.size < size) {
       const next = Math.min(size, (Math.floor(copy.size / tileWidthMax) + 1) * tileWidthMax)
       for (const path of fullTiles(copy.size, next)) await write(path)
@@ -114,15 +122,6 @@ export class TrailMirror {
     if (bytes === undefined) return { size: 0, checkpoint: undefined, partials: new Map() }
     const checkpoint = utf8ToString(await this.#bucket.read(path, 0, Math.min(bytes, noteBytesMax)))
     return { size: checkpointOf(checkpoint).size, checkpoint, partials: new Map() }
-  }
-
-  /** A full tile replaces its partial ones. They stay for one more update, for readers that have just missed the full one. */
-  async #removePartials(folder: string, { partials, size }: Copy): Promise<void> {
-    for (const [path, fullAt] of partials) {
-      if (fullAt > size) continue
-      await this.#bucket.remove(`${folder}/${path}`)
-      partials.delete(path)
-    }
   }
 
   #writeText(path: string, text: string): Promise<void> {

@@ -2,6 +2,8 @@
  * Requests to a bucket. Each has a limit on its time and on the size of its answer, and is repeated after an error that
  * usually passes (https://docs.aws.amazon.com/AmazonS3/latest/userguide/ErrorBestPractices.html).
  */
+import { hash } from 'node:crypto'
+import { unescape } from 'node:querystring'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type S3Credentials } from './credentials.ts'
 import { signedHeaders, uriEncode } from './signature.ts'
@@ -66,7 +68,13 @@ export async function send(options: S3Options, request: S3Request): Promise<S3An
 
 async function sendOnce(options: S3Options, { method, path, query = {}, range, body }: S3Request): Promise<S3Answer> {
   const { credentials, signal, answerMsMax = defaultAnswerMsMax } = options
-  const url = new URL(`${options.url.replace(/\/+$/, '')}/${path.split('/').map(uriEncode).join('/')}`)
+  const url = new URL(options.url)
+  // A URL leaves characters such as `=` in the prefix as they are, but the signature needs them escaped.
+  const prefix = url.pathname
+    .replace(/\/+$/, '')
+    .split('/')
+    .map((part) => unescape(part))
+  url.pathname = [...prefix, ...path.split('/')].map(uriEncode).join('/')
   url.search = Object.keys(query)
     .sort()
     .map((name) => `${name}=${uriEncode(query[name]!)}`)
@@ -75,6 +83,8 @@ async function sendOnce(options: S3Options, { method, path, query = {}, range, b
     range === undefined ? {} : { range: `bytes=${range.start}-${range.start + range.length - 1}` }
   if (options.cacheControl !== undefined && (method === 'PUT' || method === 'POST'))
     own['cache-control'] = options.cacheControl
+  // A bucket with Object Lock requires a checksum.
+  if (body !== undefined) own['content-md5'] = hash('md5', body, 'base64')
   const headers = signedHeaders({ method, url, headers: own }, await credentials(), new Date())
   const late = new AbortController()
   const allow = (bytes: number) =>

@@ -14,7 +14,7 @@ export interface UnsignedRequest {
 export const uriEncode = (text: string): string =>
   encodeURIComponent(text).replace(/[!'()*]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`)
 
-/** The headers to send. The body is not signed unless `x-amz-content-sha256` is given: each upload is read back instead. */
+/** The headers to send. The body is not signed unless `x-amz-content-sha256` is given. An upload has a signed `content-md5` instead. */
 export function signedHeaders(
   { method, url, headers: given }: UnsignedRequest,
   { region, accessKeyId, secretAccessKey, sessionToken }: S3Credentials,
