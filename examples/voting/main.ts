@@ -52,17 +52,14 @@ const options = ['pasta', 'curry', 'salad']
 // One ballot is enough here, so that you can try it alone. A real poll demands more, because a result can show votes.
 await operator.createPoll({ name: 'lunch', keyset, question: 'What do we eat?', options, closesAt, ballotsMin: 1 })
 
-/** Two tabs may send the same request at once, and only the first may register the client. */
-let joining: Promise<unknown> = Promise.resolve()
-
 function api(...[request, response, next]: Parameters<Connect.NextHandleFunction>): void {
   if (request.url === '/endpoints') response.end(JSON.stringify(endpoints))
   else if (request.url === '/trust-policy.cbor') response.end(encodeTrustPolicy(trustPolicy))
   else if (request.url === '/join' && request.method === 'POST') {
     // Everybody may vote here. A real server checks the login, and accepts one client for each person.
     const grants = [{ namespaces: 'lunch', operations: ['vote'] }]
-    joining = Promise.all([text(request), joining])
-      .then(([line]) => operator.invite(line, { grants, reads: false }))
+    text(request)
+      .then((line) => operator.invite(line, { grants, reads: false }))
       .then(
         () => response.end(),
         (error: Error) => response.writeHead(400).end(error.message),

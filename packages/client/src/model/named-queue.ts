@@ -17,4 +17,18 @@ export class NamedQueue {
       if (this.#last.get(name) === promise) this.#last.delete(name)
     }
   }
+
+  /** Runs `work` when it is first at all these names. It joins their queues at one moment, so two tasks cannot wait for each other. */
+  async runAtAll<T>(names: ReadonlySet<string>, work: () => Promise<T>): Promise<T> {
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>()
+    const turnAt = (name: string) =>
+      new Promise<void>((resolve) => {
+        void this.run(name, () => {
+          resolve()
+          return ended
+        })
+      })
+    await Promise.all([...names].map(turnAt))
+    return work().finally(end)
+  }
 }

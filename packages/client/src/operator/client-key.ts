@@ -5,7 +5,6 @@
  * the new one is proven to be in effect. So a crash at any point loses no key, and another call finishes what the first
  * began.
  */
-import { errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
@@ -14,9 +13,7 @@ import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'
 import { Operator, type AppliedEvent } from './operator.ts'
-
-/** The maximum number of attempts if other events take the event's number first. */
-const attemptsMax = 5
+import { inTurn } from './event-turns.ts'
 
 /**
  * Creates the next signing key, and the operation with which the current key names it. Returns undefined if the change
@@ -47,20 +44,15 @@ export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | unde
 
 /** As `Cipherlog.changeKey`. */
 export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<AppliedEvent | undefined> {
-  return withDeadline(log.clock, options, async () => {
+  return withDeadline(log.clock, options, async (limits) => {
     const operator = new Operator(log, { signers: [] })
-    let event: AppliedEvent | undefined
-    for (let attempt = 1; event === undefined; attempt++) {
+    const event = await inTurn(log, async () => {
+      limits?.signal.throwIfAborted()
       const operation = await nextClientKey(log)
-      if (operation === undefined) break
+      if (operation === undefined) return undefined
       const { secretKey } = log.identity!
-      try {
-        event = await operator.propose(signAsClient(await operator.build(operation), secretKey))
-      } catch (error) {
-        const overtaken = ['ERR_REGISTRY_NUMBER', 'ERR_REGISTRY_PREVIOUS'].includes(errorCode(error) ?? '')
-        if (!overtaken || attempt >= attemptsMax) throw error
-      }
-    }
+      return operator.propose(signAsClient(await operator.build(operation), secretKey))
+    })
     await checkMayWrite(log.identity!, log.view)
     await log.keyring.save()
     return event

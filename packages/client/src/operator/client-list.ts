@@ -4,7 +4,7 @@
  * Invariant: the caller brings each client's id and key, and the registry alone says what is left to do. So a call that is
  * repeated adds no client twice, and gives back no right that was taken away.
  */
-import { CipherlogError, encode, equalBytes, errorCode, pollUntil, sleep, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, equalBytes, errorCode, sleep, toHex, utf8 } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { grant, roles, type Grant } from '@cipherlog/format'
 import { possessionOf, type Registry } from '@cipherlog/registry'
@@ -15,6 +15,7 @@ import { checkRequest } from './check-request.ts'
 import { type EventSender } from './event-sender.ts'
 import { openRequest, sealInvitation, type OpenedRequest } from './invitation.ts'
 import { invitationContentOf } from './readers.ts'
+import { inTurn } from './event-turns.ts'
 
 /** A client for {@link Operator.addClients}: the line of its join request, or an id and key that the caller has stored. */
 export type ListedClient = ({ readonly request: string } | Identity) & {
@@ -50,8 +51,6 @@ interface Candidate extends Pick<OpenedRequest, 'client' | 'publicKey' | 'posses
 
 /** The events of a chain are published, and synced by all groups, before the next chain begins. */
 const chainLengthMax = 256
-/** The maximum number of chains in a row that other events overtake before any client is added. */
-const attemptsMax = 10
 const labelBytesMax = 64
 /** Connections and deadlines get their turn after this many clients. */
 const clientsPerTurn = 64
@@ -77,25 +76,18 @@ export async function addClients(
   await view.refresh()
   let missing = findMissing(events.registry, candidates, grants)
   const added = new Set(missing)
-  for (let attempt = 1; missing.length > 0; attempt++) {
-    const [left, { number }] = [missing.length, events.registry.head]
+  const addChain = async (): Promise<void> => {
+    missing = findMissing(events.registry, candidates, grants)
+    const left = missing.length
     const chain = missing.slice(0, chainLengthMax).map(({ client, publicKey, possession, label }) => ({
       ...{ type: 'addClient' as const, client, publicKey, possession, grants: [...grants] },
       ...(label === undefined ? {} : { label }),
     }))
     let applied = 0
-    try {
-      await events.submitChain(chain, () => onProgress?.({ step: 'add', done: total - left + ++applied, total }))
-    } catch (error) {
-      const isOvertaken = ['ERR_REGISTRY_NUMBER', 'ERR_REGISTRY_PREVIOUS'].includes(errorCode(error) ?? '')
-      if (!isOvertaken || attempt >= attemptsMax) throw error
-      // The event that came first is applied a moment before it is published.
-      const isPublished = async () => (await view.refresh()).registry.head.number > number + applied
-      await pollUntil(clock, { msMax: 5000, pollMs: 50 }, isPublished)
-    }
-    missing = findMissing(events.registry, candidates, grants)
-    if (missing.length < left) attempt = 0
+    await events.submitChain(chain, () => onProgress?.({ step: 'add', done: total - left + ++applied, total }))
+    missing = missing.slice(chain.length)
   }
+  while (missing.length > 0) await inTurn(log, addChain)
   const entries = entriesOf(events.registry)
   const results: RegisteredClient[] = []
   for (const candidate of candidates) {

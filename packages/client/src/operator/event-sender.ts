@@ -3,7 +3,7 @@
  *
  * Invariant: the sender of a call with a deadline sends nothing after that call has ended.
  */
-import { CipherlogError, errorCode, pollUntil, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { entryKinds, roles, type KeyOperation } from '@cipherlog/format'
 import {
   buildKeyEvent,
@@ -26,6 +26,7 @@ import { eventMsMax } from '../verify/key-ages.ts'
 import { type OpenLog } from '../verify/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
+import { inTurn } from './event-turns.ts'
 import { type AppliedEvent, type SubmitOptions, type WaitOptions } from './operator.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
 import { EventDraft } from './signing-requests.ts'
@@ -35,9 +36,6 @@ import { EventDraft } from './signing-requests.ts'
  * name for 30 days.
  */
 const draftMs = 7 * 86_400_000
-/** The maximum number of attempts if other operators take the event's number first. */
-const attemptsMax = 3
-const publishing = { msMax: 5000, pollMs: 50 }
 
 /** The signed bytes of an operator's log entry, and its kind. */
 interface SignedEntry {
@@ -138,7 +136,11 @@ export class EventSender {
     }
   }
 
-  async #propose(signed: Uint8Array, options: Omit<WaitOptions, keyof CallOptions>): Promise<AppliedEvent> {
+  async #propose(
+    signed: Uint8Array,
+    options: Omit<WaitOptions, keyof CallOptions>,
+    onProven?: () => void,
+  ): Promise<AppliedEvent> {
     const { published = true, inGroups = true, onGroup } = options
     const { view } = this.log
     const { event, digest } = decodeKeyEvent(signed)
@@ -146,6 +148,7 @@ export class EventSender {
     const applied = { number: event.number, leaf, digest }
     if (!published) return applied
     await view.past(leaf)
+    onProven?.()
     if (!inGroups) return applied
     const openGroups: string[] = []
     for await (const group of groupsSynced(this.log, applied, { signal: this.#ended })) {
@@ -176,21 +179,13 @@ export class EventSender {
     }
     const role = options.byRecovery === true ? roles.recovery : roles.operator
     const signers = this.#signersFor(role)
-    for (let attempt = 1; ; attempt++) {
+    return inTurn(this.log, async (release) => {
+      this.#ended?.throwIfAborted()
       const made = typeof operation === 'function' ? await operation() : operation
       const signed = signKeyEvent(await this.build(made), signers, role)
-      const { view, clock } = this.log
-      const { number } = view.current.registry.head
-      try {
-        return await this.propose(signed, options)
-      } catch (error) {
-        const code = errorCode(error)
-        const overtaken = code === 'ERR_REGISTRY_NUMBER' || code === 'ERR_REGISTRY_PREVIOUS'
-        if (!overtaken || attempt >= attemptsMax) throw error
-        // The event that came first is applied a moment before it is published.
-        await pollUntil(clock, publishing, async () => (await view.refresh()).registry.head.number > number)
-      }
-    }
+      this.log.view.current.registry.checkUnplaced(signed)
+      return this.#propose(signed, options, release)
+    })
   }
 
   /** As {@link Operator.quarantine}. */

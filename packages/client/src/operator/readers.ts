@@ -126,8 +126,24 @@ export function invitationContentOf(
   }
 }
 
+const invitationAttemptsMax = 100
+
 /** Adds the client of a request and makes its invitation. {@link Operator.invite} describes it. */
-export async function invite(
+export async function invite(...[operator, log, ...rest]: Parameters<typeof inviteOnce>): Promise<Invited> {
+  for (let attempt = 1; ; attempt++) {
+    const { number } = log.view.current.registry.head
+    try {
+      return await inviteOnce(operator, log, ...rest)
+    } catch (error) {
+      // Another call may have added the same client or reader meanwhile, or rotated a key. Each step is safe to repeat.
+      const isOutdated =
+        errorCode(error)?.startsWith('ERR_REGISTRY_') === true && log.view.current.registry.head.number > number
+      if (!isOutdated || attempt === invitationAttemptsMax) throw error
+    }
+  }
+}
+
+async function inviteOnce(
   operator: Pick<Operator, 'submit'>,
   log: Cipherlog,
   line: string,
@@ -171,9 +187,10 @@ export async function invite(
   const keysets: InvitationContent['keysets'] = []
   const lacking: LackingKeyset[] = []
   for (const { id, suite } of reads ? readableKeysets(registry, granted) : []) {
-    const secrets = await secretsOf(keyring, registry, id)
-    const why = secrets.length === 0 ? 'notReader' : await addReader(operator, log, id, reader)
-    if (why === undefined) keysets.push({ keyset: id, suite, secrets })
+    const readSecrets = () => secretsOf(keyring, view.current.registry, id)
+    const why = (await readSecrets()).length === 0 ? 'notReader' : await addReader(operator, log, id, reader)
+    // A rotation may have come before the new reader.
+    if (why === undefined) keysets.push({ keyset: id, suite, secrets: await readSecrets() })
     else lacking.push({ keyset: id, why })
   }
   return {

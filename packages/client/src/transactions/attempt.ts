@@ -79,18 +79,19 @@ export class Attempt {
   #isOver = false
   /** The calls of `get` that have not returned. */
   #reading = 0
+  /** The error of a `get` that failed before it had an entry. */
+  #wrongRead: Error | undefined
 
   /** The argument of the callback. Its methods need no `this`. */
   readonly transaction: Transaction = {
     get: async <T>(kv: Kv<T>, name: string, options: object = {}) => {
-      checkOptions('get', options, optionKinds.none)
-      const entry = this.#entryOf(kv, name)
+      const entry = this.#entryToRead(kv, name, options)
       const { write } = entry
       if (write?.op === 'delete') return undefined
       this.#reading++
       try {
         const read = write === undefined || keepsAnything(write) ? await this.#read(entry) : undefined
-        if (write === undefined) return read && transactionRead(read as Read<T>)
+        if (write === undefined) return read && transactionRead({ ...read, value: structuredClone(read.value) as T })
         const kept = subjectAndExpiryAfter(read, write.options)
         const subject = subjectOfWrite(this.#writer, kept)
         return transactionRead({
@@ -129,6 +130,14 @@ export class Attempt {
     return this.#reading > 0
   }
 
+  /** Identifies the names that this attempt has written, and the one at which it met a conflict. */
+  namesAt(conflict: Pick<AtomicWrite, 'namespace' | 'name'> | undefined): Set<string> {
+    const isMet = ({ kv, name }: Entry): boolean => kv.namespace === conflict?.namespace && name === conflict.name
+    return new Set(
+      [...this.#entries].filter(([, entry]) => entry.write !== undefined || isMet(entry)).map(([id]) => id),
+    )
+  }
+
   /** Refuses further calls of the callback. */
   end(): void {
     this.#isOver = true
@@ -136,6 +145,7 @@ export class Attempt {
 
   /** Waits for all reads. @throws the error of a read, even if the callback has caught it: that read cannot be checked. */
   async readsEnded(): Promise<void> {
+    if (this.#wrongRead !== undefined) throw this.#wrongRead
     await Promise.all([...this.#entries.values()].flatMap(({ read }) => read ?? []))
   }
 
@@ -178,9 +188,17 @@ export class Attempt {
     })
     const checks = this.#checksOf([...this.#entries.values()].filter(({ write }) => write === undefined))
     const own = await Promise.all([...writes, ...checks])
-    const deletions = written.flatMap(({ kv, name, found, write }) =>
-      write!.op === 'delete' ? Kv.deletionsOfOtherForms(kv, name, subjectOfDeletion(found, write!.options)) : [],
-    )
+    const deletionsOf = (entries: readonly Entry[]) =>
+      entries.flatMap(({ kv, name, found, write }) =>
+        Kv.deletionsOfOtherForms(kv, name, subjectOfDeletion(found, write!.options)),
+      )
+    const deleted = written.filter(({ write }) => write!.op === 'delete')
+    let deletions = deletionsOf(deleted)
+    if (own.length + deletions.length > namesMax) {
+      // Only the first release wrote other Unicode forms, so there are hardly ever any. Finding that out costs reads.
+      const areStored = await Promise.all(deleted.map(({ kv, name }) => Kv.hasOtherForms(kv, name, this.#ofReads)))
+      deletions = deletionsOf(deleted.filter((_, i) => areStored[i]))
+    }
     return { all: [...own, ...deletions], writeCount: writes.length }
   }
 
@@ -204,6 +222,16 @@ export class Attempt {
     const before = entry.write?.op === 'delete' ? { subject: null, expiresAt: null } : entry.write?.options
     entry.write = { op, content, options: over((op === 'put' ? before : entry.write?.options) ?? {}, given) }
     this.#written.add(entry)
+  }
+
+  #entryToRead<T>(kv: Kv<T>, name: string, options: object): Entry {
+    try {
+      checkOptions('get', options, optionKinds.none)
+      return this.#entryOf(kv, name)
+    } catch (error) {
+      this.#wrongRead ??= error as Error
+      throw error
+    }
   }
 
   #entryOf<T>(kv: Kv<T>, name: string): Entry {

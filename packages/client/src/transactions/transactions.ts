@@ -7,6 +7,7 @@ import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { transactionsSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
 import { withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { NamedQueue } from '../model/named-queue.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { type EarlyReads } from '../verify/early/early-reads.ts'
 import { requireRules } from '../verify/namespaces.ts'
@@ -46,6 +47,8 @@ export class Transactions {
   readonly #writer: Writer
   readonly #earlyReads: EarlyReads
   readonly #committer: Committer
+  /** After a conflict, transactions take turns at its names. Otherwise all but one would fail in every round. */
+  readonly #turns = new NamedQueue()
 
   constructor(writer: Writer, earlyReads: EarlyReads) {
     this.#earlyReads = earlyReads
@@ -62,18 +65,20 @@ export class Transactions {
       if (view.current.registry.rulesVersion < transactionsSince) {
         await contexts.beforeSending(limits, () => requireRules(view, transactionsSince, 'transactions'))
       }
+      let contended = new Set<string>()
       for (let attempts = 1; ; attempts++) {
         const attempt = new Attempt(this.#writer, this.#earlyReads, {
           timeoutMs: options.timeoutMs,
           signal: limits?.signal,
         })
-        const outcome = await this.#attempt(
-          attempt,
-          () => this.#call(callback, attempt, options),
-          limits,
-          attempts === 1,
-        )
+        const call = () => {
+          limits?.signal.throwIfAborted()
+          return this.#call(callback, attempt, options)
+        }
+        const run = () => this.#attempt(attempt, call, limits, attempts === 1)
+        const outcome = await (contended.size === 0 ? run() : this.#turns.runAtAll(contended, run))
         if (!(outcome instanceof Conflict)) return this.#doneOf(outcome.value, attempts, outcome.committed)
+        contended = attempt.namesAt(outcome.write)
         const pauseMs = conflictPauseMs(attempts, random)
         if (attempts === attemptsMax || clock.monotonic() + pauseMs >= end) throw gaveUp(attempts, outcome)
         await sleep(clock, pauseMs)

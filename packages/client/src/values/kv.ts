@@ -372,6 +372,14 @@ export class Kv<T = Value> {
     return kv.#otherForms(name).map((form) => kv.#writeOf('delete', name, form, kv.#deletionOf(form), given))
   }
 
+  /** Whether {@link Kv.deletionsOfOtherForms} would delete a value. */
+  static async hasOtherForms(kv: Kv<unknown>, name: string, limits: CallOptions): Promise<boolean> {
+    const read = () => kv.#reader.newestUnderEach(kv, kv.#otherForms(name), { linearizable: true, replicas: 'one' })
+    return (await readWithDeadline(kv.#reader.context.replicas, limits, read)).some(
+      ({ put }) => put.ciphertext.length > 0,
+    )
+  }
+
   /** Only earlier releases wrote other Unicode forms of a name, and they had no partitions. */
   #otherForms(name: string): string[] {
     return this.#reader.hasOlderForms(this) ? storedForms(name).filter((form) => form !== checkedName(name)) : []

@@ -178,6 +178,7 @@ function askAll(
   return new Promise((resolve, reject) => {
     let [open, left, answered] = [false, addresses.length, false]
     const unused = new Set<string>()
+    let forgotten = 0
     let error: CipherlogError | undefined
     const end = (resolved?: SequenceOutcome): void => {
       cancel()
@@ -194,6 +195,9 @@ function askAll(
           const replica = replicaAt(address, replicas)
           if (isUnused && replica !== notFrom) unused.add(replica)
           if (unused.size >= claimsNeeded) end({ outcome: 'unused' })
+          // That answer never changes, so asking again would only use up the caller's time.
+          if (maybeOld && claim?.outcome === 'forgotten' && ++forgotten === addresses.length)
+            end({ outcome: 'unknown' })
           if (claim?.outcome === 'open') open = true
         })
         .catch((thrown: unknown) => {
