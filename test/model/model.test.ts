@@ -26,6 +26,9 @@ const tour: readonly Step[] = [
     { op: 'measure', by, cell: 'acme', sample: 2 },
   ],
   ...[{ op: 'addTickets' }, { op: 'ticket', by, call: 'raise', name: 'ada' }],
+  { op: 'slip', by, kind: 'clock', name: 'ada', isSent: true },
+  { op: 'agentWrite', ...ada, method: 'PUT' },
+  { op: 'agentRead', ...ada },
   ...[{ op: 'newPoll', voter: 'ana', choice: 'pasta' }],
   ...[
     { op: 'addRule' },

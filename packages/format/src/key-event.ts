@@ -108,11 +108,18 @@ export const vectorLimits = record('vector-limits', {
 export const readPolicies = { public: 1, granted: 2 } as const
 
 /** An application's own state machine. Every replica and auditor must run exactly this code. */
-export const applicationMachine = record('application-machine', {
-  version: [1, uint(0xffff_ffff, 1)],
-  /** SHA-256 by which the application identifies its code, for example that of the published module. */
-  code: [2, digest],
-})
+export const applicationMachine = record(
+  'application-machine',
+  {
+    version: [1, uint(0xffff_ffff, 1)],
+    /** SHA-256 by which the application identifies its code, for example that of the published module. */
+    code: [2, digest],
+  },
+  {
+    /** Rules 5: if true, the module runs in QuickJS, with a budget, and without a clock, randomness or lasting variables. */
+    isolated: [3, boolean()],
+  },
+)
 export type ApplicationMachine = TypeOf<typeof applicationMachine>
 
 /**

@@ -124,6 +124,7 @@ export {
   rekeySince,
   claimsSince,
   erasureWithoutKeySince,
+  isolatedMachinesSince,
   noDeleteSince,
   retentionFromEndSince,
   lastingQuarantinesSince,
@@ -208,6 +209,9 @@ export {
   machineCall,
   runCall,
   runCallOrThrow,
+  runnerFor,
+  type MachineRunners,
+  type CallResult,
   toJson,
   type CallFacts,
   type DefinedMachine,
@@ -216,3 +220,4 @@ export {
   type MachineOutcome,
   type MachineRecord,
 } from './model/own-machines.ts'
+export { lossInJson, refusingLoss } from './model/json-loss.ts'

@@ -2,7 +2,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import { emptyBytes, encode, fromHex } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
-import { machineCall, runCall, toJson, type MachineDefinition, type MachineRecord } from '@cipherlog/registry'
+import {
+  lossInJson,
+  machineCall,
+  runCall,
+  toJson,
+  type MachineDefinition,
+  type MachineRecord,
+} from '@cipherlog/registry'
 
 export interface SampleCall {
   readonly op: string
@@ -34,8 +41,8 @@ const sources: readonly Source[] = [
 
 /**
  * Applies the calls to one name in order, and then runs each again on the same state, in reverse order. It reports calls
- * that use a clock, randomness, the locale or the time zone, and calls whose two outcomes differ. It sees only the code
- * that these calls reach.
+ * that use a clock, randomness, the locale or the time zone, calls whose two outcomes differ, and states that JSON changes.
+ * It sees only the code that these calls reach.
  * @returns a sentence for each problem.
  * @throws RangeError if a call names no operation of the machine.
  */
@@ -48,7 +55,15 @@ export function findNondeterminism(definition: MachineDefinition, calls: readonl
     const sealed = definition.operations[op]!.seals === true ? new Uint8Array(32) : record[1]
     const head = { op, args: encode(machineCall, [record, toJson(args), sealed]) }
     const report = (problem: string) => void problems.add(`Call ${i + 1} (${op}) ${problem}.`)
-    const run = () => watched(() => runCall(definition, head, fromHex(client), time), report)
+    const operation = definition.operations[op]!
+    const apply: typeof operation.apply = (...inputs) => {
+      const outcome = operation.apply(...inputs)
+      const loss = 'state' in outcome ? lossInJson(outcome.state, 'state') : undefined
+      if (loss !== undefined) report(`returns what JSON cannot hold: ${loss}`)
+      return outcome
+    }
+    const checked = { ...definition, operations: { [op]: { ...operation, apply } } }
+    const run = () => watched(() => runCall(checked, head, fromHex(client), time), report)
     const first = run()
     if (first.verdict === verdicts.applied) record = first.record ?? none
     return { run, first, report }

@@ -1,4 +1,5 @@
 /** All operations, by the names that steps have. */
+import { agent } from './agent.ts'
 import { backups } from './backups.ts'
 import { cluster } from './cluster.ts'
 import { custody } from './custody.ts'
@@ -17,7 +18,7 @@ import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
-const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, machines]
+const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, machines, agent]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(

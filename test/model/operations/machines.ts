@@ -30,6 +30,32 @@ export const machines = {
     await callMachine(scene, await scene.handle(step.by), step.call, step.name)
   }),
 
+  /** With `isSent`, a client with a harmless definition passes its own trial, so that the replicas meet the slip. */
+  slip: operation(
+    'write',
+    6,
+    { by, kind: oneOf('clock', 'random', 'loop', 'throw', 'variable'), name, isSent: oneOf(true, false) },
+    async (scene, step) => {
+      const log = await scene.handle(step.by)
+      if (scene.model.stored.tickets === undefined) return skipped
+      await checkTickets(scene, log)
+      if (log.view.current.registry.namespace(namespace)!.application!.isolated !== true) return skipped
+      const { definition, code } = machine
+      const harmless = {
+        ...definition,
+        operations: { ...definition.operations, slip: { apply: () => ({ state: 0 }) } },
+      }
+      const tickets = step.isSent
+        ? log.machine<typeof Tickets>(namespace, { definition: harmless, code })
+        : ticketsOf(log)
+      const isInvalid = !step.isSent && ['clock', 'random'].includes(step.kind)
+      await assert.rejects(tickets.call('slip', step.name, { args: step.kind }), {
+        code: isInvalid ? 'ERR_MACHINE_INVALID' : 'ERR_REJECTED_COMMAND',
+      })
+      await checkTickets(scene, log)
+    },
+  ),
+
   tickets: operation('read', 4, { by }, async (scene, step) => checkTickets(scene, await scene.handle(step.by))),
 }
 

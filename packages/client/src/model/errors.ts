@@ -15,7 +15,7 @@ export const logEnded = 'ERR_GROUP_ENDED'
 export class RejectedError extends CipherlogError {
   override readonly name = 'RejectedError'
   readonly verdict: Verdict
-  /** `origin#leaf.command`; for a session opening `origin#leaf`. */
+  /** `origin#leaf.command`; for a session opening `origin#leaf`. Empty for a call of a machine that failed before it was sent. */
   readonly position: string
 
   /**

@@ -14,7 +14,7 @@ import {
   type PlacementLimits,
   type Suite,
 } from '@cipherlog/format'
-import { type OperatorSigner } from '@cipherlog/registry'
+import { isolatedMachinesSince, type OperatorSigner } from '@cipherlog/registry'
 import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
 import { type Cipherlog } from '../cipherlog.ts'
 import { type Identity } from '../keys/identity.ts'
@@ -394,6 +394,14 @@ export class Operator {
   ): Promise<AppliedEvent> {
     checkOptions('createNamespace', definition, namespaceFields)
     const operation = { type: 'createNamespace', readPolicy: readPolicies.public, ...definition } as const
+    const { application } = definition
+    if (application !== undefined && application.isolated === undefined) {
+      return this.submit(async () => {
+        await this.#log.view.fresh()
+        const canIsolate = this.#events.registry.rulesVersion >= isolatedMachinesSince
+        return canIsolate ? { ...operation, application: { ...application, isolated: true } } : operation
+      }, options)
+    }
     if (definition.circuit !== undefined || !['counter', 'tally'].includes(definition.machine)) {
       return this.submit(operation, options)
     }

@@ -14,13 +14,14 @@ import {
   toHex,
 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { verdicts } from '@cipherlog/format'
+import { verdicts, type NamespaceDefinition } from '@cipherlog/format'
 import {
   firstRefusal,
   fromJson,
+  lossInJson,
   machineCall,
   runCall,
-  runCallOrThrow,
+  runnerFor,
   toJson,
   type DefinedMachine,
   type MachineDefinition,
@@ -39,6 +40,7 @@ import { readEachWithDeadline, readWithDeadline } from '../transport/read-retrie
 import { findNamespace } from '../verify/namespaces.ts'
 import { type Done } from '../write/done.ts'
 import { type Writer } from '../write/writer.ts'
+import { tryCall } from './machine-trial.ts'
 
 /** Each retry of a call means that another call has changed the name in between. */
 const attemptsMax = 100
@@ -74,6 +76,15 @@ export interface MachineEntry<State, T> {
 
 export type MachineListOptions = Pick<ListOptions, keyof CallOptions | 'after' | 'onProblem'>
 
+interface PendingCall {
+  readonly op: string
+  readonly name: string
+  readonly args: Uint8Array
+  readonly salted: Uint8Array | undefined
+  /** The position of the state from which the last attempt started. */
+  triedFrom?: string | undefined
+}
+
 /** The newest call of a name, the reader of its log, and the record that it has left. */
 interface Newest {
   readonly put: ProvenPut
@@ -101,7 +112,8 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
   /**
    * Calls an operation on a name. It reads the name first, and repeats the call if another one comes in between.
    * @throws TypeError, RangeError on an unknown operation, or on arguments or a value that do not fit. Nothing is sent then.
-   * @throws RejectedError `ERR_REJECTED_COMMAND` if the operation throws or returns no valid outcome, with the reason in `cause`;
+   * @throws CipherlogError `ERR_MACHINE_INVALID` if the machine is not deterministic, or returns what JSON cannot hold.
+   * @throws RejectedError `ERR_REJECTED_COMMAND` if the operation throws, loops or returns no valid outcome, with the reason in `cause`;
    *   `ERR_REJECTED_CHANGED` after a hundred conflicts; otherwise as {@link Machine.get} and `Kv.put`.
    */
   async call<Op extends OperationOf<D>>(
@@ -124,7 +136,9 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     const writer = this.#writer
     const salted =
       value === undefined ? undefined : concatBytes(writer.random.bytes(saltBytes), writer.encode('', value as Value))
-    const call = { op, name: stored, args: toJson(args), salted }
+    const loss = lossInJson(args, 'args', true)
+    if (loss !== undefined) throw new TypeError(`JSON cannot hold the arguments: ${loss}`)
+    const call: PendingCall = { op, name: stored, args: toJson(args), salted }
     return withDeadline(writer.clock, others, (limits) =>
       writer.queue.run(JSON.stringify(['call', this.namespace, stored]), async () => {
         for (let attempt = 1; ; attempt++) {
@@ -189,36 +203,43 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     }
   }
 
-  async #attempt(
-    call: { op: string; name: string; args: Uint8Array; salted: Uint8Array | undefined },
-    limits: Deadline | undefined,
-  ): Promise<Done> {
-    const { key, before, salted } = await this.#writer.contexts.beforeSending(limits, async () => {
+  async #attempt(call: PendingCall, limits: Deadline | undefined): Promise<Done> {
+    const { key, before, salted, from } = await this.#writer.contexts.beforeSending(limits, async () => {
       await this.#checkNamespace()
       const key = this.#keyOf(call.name)
       const newest = await this.#newest(key)
       const before: MachineRecord = newest?.record ?? [emptyBytes, emptyBytes]
-      return { key, before, salted: call.salted ?? (newest && (await this.#open(newest)).salted) ?? emptyBytes }
+      return {
+        key,
+        before,
+        from: newest && positionOf(newest.put),
+        salted: call.salted ?? (newest && (await this.#open(newest)).salted) ?? emptyBytes,
+      }
     })
+    if (from !== undefined && from === call.triedFrom) {
+      throw new CipherlogError(
+        'ERR_MACHINE_INVALID',
+        `The call at ${from} gives another state here than on the replicas: the machine is not deterministic. Test it with findNondeterminism.`,
+      )
+    }
+    call.triedFrom = from
     const target = { namespace: this.namespace, machine: 'application', op: call.op, key, limits } as const
     const args = encode(machineCall, [before, call.args, digestOf(salted)])
-    try {
-      return await this.#writer.writeCall(target, this.#writer.encode(call.name, salted), args)
-    } catch (error) {
-      if (error instanceof RejectedError && error.verdict === verdicts.command) this.#addReason(error, call.op, args)
-      throw error
-    }
+    const { identity, clock, view } = this.#writer
+    const isIsolated = this.#definition.application!.isolated === true
+    const failure = tryCall(
+      this.#machine,
+      isIsolated,
+      { op: call.op, args },
+      identity.client,
+      Math.max(clock.now(), view.logTime),
+    )
+    if (failure !== undefined) throw notSent(call.op, failure.cause)
+    return this.#writer.writeCall(target, this.#writer.encode(call.name, salted), args)
   }
 
-  /** The log records only the verdict, so the call runs again here, with this clock in place of the log time. */
-  #addReason(error: RejectedError, op: string, args: Uint8Array): void {
-    const { identity, clock } = this.#writer
-    try {
-      runCallOrThrow(this.#machine.definition, { op, args }, identity.client, clock.now())
-    } catch (cause) {
-      error.cause = cause
-      if (cause instanceof Error) error.message += ` On this client, ${op} fails with ${String(cause)}`
-    }
+  get #definition(): NamespaceDefinition {
+    return this.#writer.view.current.registry.namespace(this.namespace)!
   }
 
   async #checkNamespace(): Promise<void> {
@@ -247,7 +268,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
 
   /** Returns undefined if the call has removed the name. */
   #replay(put: ProvenPut, reader: Reader): Newest | undefined {
-    const { verdict, record } = runCall(this.#machine.definition, put.head, put.client, put.logTime)
+    const { verdict, record } = runCall(runnerFor(this.#machine, this.#definition), put.head, put.client, put.logTime)
     if (verdict !== verdicts.applied) {
       throw new CipherlogError(
         'ERR_MACHINE_INVALID',
@@ -281,3 +302,8 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
 const digestOf = (salted: Uint8Array): Uint8Array => (salted.length === 0 ? emptyBytes : sha256(salted))
 
 const positionOf = ({ origin, leaf, command }: ProvenPut): string => `${origin}#${leaf}.${command}`
+
+function notSent(op: string, cause: unknown): RejectedError {
+  const message = `The call was not sent, because replicas would reject it. On this client, ${op} fails with ${String(cause)}`
+  return Object.assign(new RejectedError(verdicts.command, ''), { message, cause })
+}

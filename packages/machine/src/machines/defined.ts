@@ -8,6 +8,7 @@ import {
   digestOfRecord,
   machineCall,
   runCall,
+  runnerFor,
   type DefinedMachine,
   type MachineDefinition,
   type MachineRecord,
@@ -27,10 +28,12 @@ const noRecord = digestOfRecord([new Uint8Array(0), new Uint8Array(0)])
 export function machineOf<Definition extends MachineDefinition>(
   definition: Definition,
   code: Uint8Array,
+  runners?: DefinedMachine['runners'],
 ): LoadedMachine<Definition> {
   return {
     definition,
     code,
+    runners,
     name: definition.name,
     version: definition.version,
     operations: Object.keys(definition.operations),
@@ -47,7 +50,7 @@ export function machineOf<Definition extends MachineDefinition>(
       const stored = readStored(state, key, storedValue)?.commitment ?? noRecord
       // An operation trusts its state, so it must never run on one that a client has made up.
       if (!equalBytes(stored, digestOfRecord(before))) return verdicts.changed
-      const { verdict, record } = runCall(definition, head, client!, logTime)
+      const { verdict, record } = runCall(runnerFor({ definition, code, runners }, namespace), head, client!, logTime)
       if (verdict !== verdicts.applied) return verdict
       if (record === undefined) state.delete(key)
       else state.put(key, encode(storedValue, { ...positionOf(context), commitment: digestOfRecord(record) }))

@@ -17,6 +17,7 @@ import { refuse } from '../model/refusal.ts'
 import { type RegistryState, type Operation } from '../registry-state.ts'
 import {
   applicationMachinesSince,
+  isolatedMachinesSince,
   noDeleteSince,
   orderedNamespacesSince,
   rangeCircuits,
@@ -60,6 +61,8 @@ export function checkCreateNamespace(state: RegistryState, definition: Namespace
       `The keyset is for ${suiteNames[keysetEntry.suite]}, the namespace for ${suiteNames[suite as Suite]}; use one suite.`,
     )
   }
+  if (definition.application?.isolated !== undefined)
+    requireRules(state, isolatedMachinesSince, 'know no isolated machines', 'ERR_REGISTRY_NAMESPACE')
   // Applications could name their own machines `poll` before it was built in, and they still can.
   const isPoll =
     definition.poll !== undefined || (definition.machine === 'poll' && definition.application === undefined)

@@ -7,7 +7,7 @@
  */
 import { bytes, decode, encode, equalBytes, toHex, tuple, utf8, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { verdicts, type CommandHead, type Verdict } from '@cipherlog/format'
+import { verdicts, type CommandHead, type NamespaceDefinition, type Verdict } from '@cipherlog/format'
 
 /** The facts of a call that the log supplies. */
 export interface CallFacts {
@@ -44,6 +44,24 @@ export interface MachineDefinition<State = unknown> {
 export interface DefinedMachine<Definition extends MachineDefinition = MachineDefinition> {
   readonly definition: Definition
   readonly code: Uint8Array
+  /** Only `loadMachine` gives these. Without them, a client runs the definition as it is. */
+  readonly runners?: MachineRunners | undefined
+}
+
+/** A definition as it runs in an isolated namespace, and in any other. A caller's trials also have a time limit. */
+export interface MachineRunners extends Readonly<
+  Record<'isolated' | 'isolatedTrial' | 'direct' | 'directTrial', MachineDefinition>
+> {
+  /** Why the module cannot run in isolation at all. */
+  readonly problem: Error | undefined
+}
+
+/** The definition that decides the calls of a namespace. */
+export function runnerFor(
+  { definition, runners }: DefinedMachine,
+  { application }: NamespaceDefinition,
+): MachineDefinition {
+  return runners?.[application?.isolated === true ? 'isolated' : 'direct'] ?? definition
 }
 
 /** The size limit of a state, and of the arguments of a call, as JSON. A head has room for both. */

@@ -95,6 +95,9 @@ export const unerasedConditionsSince = 5
 /** First rules under which a namespace can forbid deletion. */
 export const noDeleteSince = 5
 
+/** First rules under which an application's state machine can run in isolation. */
+export const isolatedMachinesSince = 5
+
 /** First rules that only software knows which counts retention from the end of a value, and not from its write. */
 export const retentionFromEndSince = 5
 

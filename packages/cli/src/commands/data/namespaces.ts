@@ -32,6 +32,7 @@ interface CreateOptions {
   readonly delete?: boolean
   readonly parameter?: number
   readonly keep?: string
+  readonly isolation?: boolean
 }
 
 const machines = ['kv', 'log', 'counter', 'vector'] as const
@@ -122,6 +123,7 @@ export function addNamespaces(program: CliCommand): void {
       integer(0, 10 ** 15 - 1),
     )
     .option('--ordered', 'kv: store names in plaintext and in order; servers see them')
+    .option('--no-isolation', 'run your own machine with all rights of the nodes, and without a budget')
     .option('--no-delete', 'kv: values cannot be deleted or expire, so a name never begins anew under its rule')
     .option('--keep <time>', 'kv, log: how long old content is kept: a duration such as 30d, newest, or all', 'all')
     .addHelpText('after', aboutGranted + aboutOrdered + aboutKeep + aboutOwnMachine)
@@ -146,9 +148,12 @@ export function addNamespaces(program: CliCommand): void {
         requireCreatable(log, name)
         if (machine === 'kv') await requireRule(log, parts)
         if (options.delete === false) await requireNoDeleteRules(log)
+        const isolated = own && (await isolationOf(log, own, options.isolation !== false))
         const chosen = await chooseKeyset(log, operator, { name, machine, keyset, vector: parts.vector })
         const runs =
-          own === undefined ? { machine } : { machine: own.name, application: { version: own.version, code: own.code } }
+          own === undefined
+            ? { machine }
+            : { machine: own.name, application: { version: own.version, code: own.code, isolated } }
         const definition = { name, ...runs, ...chosen, ...(circuit === undefined ? {} : { circuit }), ...parts }
         await grantToOwnClient(log, operator, name, [
           ...(parts.readPolicy === readPolicies.granted ? ['read'] : []),
@@ -207,6 +212,20 @@ export function addNamespaces(program: CliCommand): void {
         table(['namespace', 'machine', 'suite', 'keyset', 'ciphertext', 'keeps'], rows),
       )
     })
+}
+
+/** Undefined under rules that isolate no machine. */
+async function isolationOf(
+  { view }: Cipherlog,
+  { runners }: LoadedMachine,
+  isWanted: boolean,
+): Promise<boolean | undefined> {
+  const { isolatedMachinesSince } = await import('@cipherlog/registry')
+  if (view.current.registry.rulesVersion < isolatedMachinesSince) return undefined
+  if (!isWanted || runners?.problem === undefined) return isWanted
+  throw new UsageError(
+    `${runners.problem.message.replace(/\.?$/, '.')} If it is deterministic and needs Node, add --no-isolation.`,
+  )
 }
 
 /** Parses `--machine`: the name of a built-in machine, or the file of an application's own. */

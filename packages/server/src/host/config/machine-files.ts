@@ -18,7 +18,7 @@ const importsCode =
   /^\s*import(?:\s+(?!type\s)|[{*'"])|^\s*export\s+(?:\*|\{[^}]*\})\s*from\b|\b(?:import|require)\s*\(/m
 
 /**
- * Runs a module, and returns its default export as a machine. The module has all rights of this process.
+ * Runs a module, and returns its default export as a machine. While it is loaded, the module has all rights of this process.
  * @param options.code - the SHA-256 that the file must have, or else it is not run.
  * @throws CipherlogError `ERR_MACHINE_INVALID` if the file cannot be run, imports code or defines no machine.
  */
@@ -36,18 +36,23 @@ export async function loadMachine<Definition extends MachineDefinition = Machine
   }
   const code = sha256(source)
   if (options.code !== undefined && !equalBytes(code, options.code)) throw unusable(path, 'it has another hash')
-  const module = (await run(source.toString(), path).catch(fail)) as { default?: Definition }
+  const { script, module } = await run<Definition>(source.toString(), path).catch(fail)
   if (!module.default) throw unusable(path, 'it needs a name and operations in `export default { ... }`')
   const problem = problemOf(module.default)
   if (problem !== undefined) throw unusable(path, problem)
-  return machineOf(module.default, code)
+  // Loaded here, so that a program without machines does not load QuickJS.
+  const { runnersOf } = await import('../machines/runners.ts')
+  return machineOf(module.default, code, await runnersOf(module.default, script))
 }
 
 /** Runs the text that was hashed. An import of the path would read the file again, and it may have changed by then. */
-async function run(source: string, path: string): Promise<unknown> {
+async function run<Definition>(source: string, path: string) {
   const script = /\.m?ts$/.test(path) ? withoutTypes(source) : source
   const named = `${script}\n//# sourceURL=${pathToFileURL(path).href}`
-  return import(`data:text/javascript;base64,${Buffer.from(named).toString('base64')}`)
+  const module = (await import(`data:text/javascript;base64,${Buffer.from(named).toString('base64')}`)) as {
+    default?: Definition
+  }
+  return { script, module }
 }
 
 /** Node warns that its function is experimental, which users cannot act on. The call is synchronous, so no other warning is lost. */

@@ -1,0 +1,88 @@
+/**
+ * QuickJS in WebAssembly, with a fixed memory that can be reset, a counted budget, and no clock.
+ *
+ * Invariant: a result depends only on the code and its input. The version of the library and the limits here decide verdicts, so
+ * they belong to the rules and must not change.
+ */
+import { readFile } from 'node:fs/promises'
+import { createRequire } from 'node:module'
+import releaseBuild from '@jitl/quickjs-wasmfile-release-sync'
+import {
+  newQuickJSWASMModuleFromVariant,
+  newVariant,
+  type QuickJSContext,
+  type QuickJSSyncVariant,
+} from 'quickjs-emscripten-core'
+
+/** 16 MiB, of which about 10 are the heap. */
+const pages = 256
+const pageBytes = 65_536
+/** About 300 calls. QuickJS must reach this limit before the host's stack ends, whose depth differs between processes. */
+const stackBytesMax = 65_536
+
+export interface Engine {
+  readonly context: QuickJSContext
+  /** Saves the memory. The returned function brings it back, also after a run that broke off. */
+  save(): (hasBrokenOff: boolean) => void
+}
+
+let compiled: Promise<WebAssembly.Module> | undefined
+
+/** @param onHostUse - is called when the code asks for the time or the time zone. */
+export async function createEngine(onHostUse: (what: string) => void): Promise<Engine> {
+  const path = createRequire(import.meta.url).resolve('@jitl/quickjs-wasmfile-release-sync/wasm')
+  const module = await (compiled ??= readFile(path).then((bytes) => WebAssembly.compile(bytes)))
+  const wasmMemory = new WebAssembly.Memory({ initial: pages, maximum: pages })
+  let instance: WebAssembly.Instance
+  let instantiate: () => void
+  const instantiateWasm = (imports: WebAssembly.Imports, done: (instance: WebAssembly.Instance) => void) => {
+    for (const functions of Object.values(imports)) replaceClocks(functions, onHostUse)
+    instantiate = () => void (instance = new WebAssembly.Instance(module, imports))
+    instantiate()
+    // A run that breaks off leaves the stack pointer wrong, and only a new instance resets it.
+    const delegates = Object.entries(instance.exports).map(([name, value]) => [
+      name,
+      typeof value === 'function'
+        ? (...args: unknown[]) => Reflect.apply(instance.exports[name] as () => unknown, undefined, args)
+        : value,
+    ])
+    const exports = Object.fromEntries(delegates) as WebAssembly.Exports
+    done({ exports })
+    return exports
+  }
+  // The package declares the types of its CommonJS build.
+  const variant = newVariant(releaseBuild as unknown as QuickJSSyncVariant, {
+    wasmMemory,
+    emscriptenModule: { instantiateWasm },
+  })
+  const context = (await newQuickJSWASMModuleFromVariant(variant))
+    .newRuntime({ maxStackSizeBytes: stackBytesMax })
+    .newContext()
+  return {
+    context,
+    save() {
+      const memory = Buffer.from(wasmMemory.buffer)
+      const zeros = Buffer.alloc(pageBytes)
+      // The allocator marks the end of its heap, and assumes nothing about the bytes beyond it.
+      let end = memory.length
+      while (memory.subarray(end - pageBytes, end).equals(zeros)) end -= pageBytes
+      const saved = Buffer.from(memory.subarray(0, end))
+      return (hasBrokenOff) => {
+        if (hasBrokenOff) instantiate()
+        memory.set(saved)
+      }
+    },
+  }
+}
+
+/** The build has shortened the names of its imports, so they are recognised by their code. */
+function replaceClocks(functions: WebAssembly.ModuleImports, onHostUse: (what: string) => void): void {
+  for (const [name, value] of Object.entries(functions)) {
+    const code = typeof value === 'function' ? value.toString() : ''
+    if (!code.includes('Date')) continue
+    functions[name] = () => {
+      onHostUse(code.includes('Date.now') ? 'Date.now() or new Date()' : 'the time zone')
+      return 0
+    }
+  }
+}
