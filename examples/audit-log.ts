@@ -27,7 +27,7 @@ const { entries } = await log.read({ namespace: 'audit', since: lunch })
 for (const { value } of entries) console.log('since lunch:', value)
 
 // The newest export, found from the end, with a receipt that an auditor can check offline.
-const { entries: newest } = await log.read({ namespace: 'audit', backwards: true, limit: 100 })
-const found = newest.find(({ value }) => (value as unknown as Event).action === 'export')!
+const { entries: newest } = await log.read<Event>({ namespace: 'audit', backwards: true, limit: 100 })
+const found = newest.find(({ value }) => value?.action === 'export')!
 const { position } = await found.receipt()
 console.log('the last export is proven:', position === found.position)

@@ -6,6 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { openOwnLog } from './own-log.ts'
+import { CipherlogError } from 'cipherlog'
 
 interface Seat {
   readonly guest: string
@@ -22,7 +23,7 @@ const reserve = async (seat: string, guest: string, expiresIn = '15m'): Promise<
   try {
     return (await friday.put(seat, { guest }, { ifAbsent: true, expiresIn })).position
   } catch (error) {
-    if ((error as { code?: string }).code !== 'ERR_REJECTED_CHANGED') throw error
+    if (!(error instanceof CipherlogError) || error.code !== 'ERR_REJECTED_CHANGED') throw error
     return 'taken'
   }
 }

@@ -6,7 +6,7 @@
  */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { Cipherlog } from 'cipherlog'
+import { Cipherlog, CipherlogError } from 'cipherlog'
 import { openOwnLog } from './own-log.ts'
 
 interface Contact {
@@ -40,5 +40,5 @@ const error: unknown = await alice
   .kv('contacts')
   .get('contact-new')
   .catch((reason: unknown) => reason)
-console.log('the lost laptop gets', (error as { code: string }).code)
+console.log('the lost laptop gets', error instanceof CipherlogError ? error.code : error)
 await alice.close()

@@ -38,7 +38,7 @@ async function start(): Promise<void> {
   form.hidden = false
   form.addEventListener('submit', (event) => {
     event.preventDefault()
-    vote(poll, new FormData(form).get('choice') as string, trustPolicy).catch(showError)
+    vote(poll, find<HTMLInputElement>('input:checked').value, trustPolicy).catch(showError)
   })
   await showResult(poll, closesAt)
 }

@@ -239,22 +239,6 @@ describe('access', () => {
   })
 })
 
-longTest('a running agent follows a new key, groups and a restore', async () => {
-  const put = async (value: number) => (await agent.call('PUT', '/v1/kv/orders/kept', { body: value })).status
-  await cipherlog('keys', 'rotate', 'orders')
-  await cipherlog('cluster', 'groups', 'on', '--yes')
-  expect(await put(1)).toBe(200)
-  await cipherlog('backup', join(folder, 'backup'))
-  expect(await put(2)).toBe(200)
-  await cluster.stopNodes()
-  expect(await agent.call('GET', '/v1/kv/orders/kept?timeoutMs=300')).toMatchObject({ status: 503 })
-  await cipherlog('restore', join(folder, 'backup'))
-  await cipherlog('up', '--detach')
-  onTestFinished(() => cipherlog('down'))
-  await expect.poll(async () => (await agent.call('GET', '/v1/kv/orders/kept')).json).toBe(1)
-  expect(await put(3)).toBe(200)
-})
-
 test('a watch that has had no entry continues from the id of caught-up', async () => {
   await createKv(cluster, 'quiet')
   const first = async (headers = {}) => {
@@ -280,4 +264,20 @@ test('forty small bodies in chunks are accepted at once', async () => {
   const sent = { body: 1, headers: { 'transfer-encoding': 'chunked' } }
   const answers = await Promise.all(Array.from({ length: 40 }, () => agent.call('POST', '/v1/logs/events', sent)))
   expect(new Set(answers.map(({ status }) => status))).toEqual(new Set([200]))
+})
+
+longTest('a running agent follows a new key, groups and a restore', async () => {
+  const put = async (value: number) => (await agent.call('PUT', '/v1/kv/orders/kept', { body: value })).status
+  await cipherlog('keys', 'rotate', 'orders')
+  await cipherlog('cluster', 'groups', 'on', '--yes')
+  expect(await put(1)).toBe(200)
+  await cipherlog('backup', join(folder, 'backup'))
+  expect(await put(2)).toBe(200)
+  await cluster.stopNodes()
+  expect(await agent.call('GET', '/v1/kv/orders/kept?timeoutMs=300')).toMatchObject({ status: 503 })
+  await cipherlog('restore', join(folder, 'backup'))
+  await cipherlog('up', '--detach')
+  onTestFinished(() => cipherlog('down'))
+  await expect.poll(async () => (await agent.call('GET', '/v1/kv/orders/kept')).json).toBe(1)
+  expect(await put(3)).toBe(200)
 })

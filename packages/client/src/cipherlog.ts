@@ -571,8 +571,8 @@ export class Cipherlog {
    * @param options.caughtUp - also yields one {@link CaughtUp} among the entries, as soon as every command that was
    *   acknowledged before this call has been yielded.
    */
-  watch(options: WatchOptions & { readonly caughtUp: true }): AsyncGenerator<WatchEntry | CaughtUp>
-  watch(options?: WatchOptions): AsyncGenerator<WatchEntry>
+  watch<T = Value>(options: WatchOptions & { readonly caughtUp: true }): AsyncGenerator<WatchEntry<T> | CaughtUp>
+  watch<T = Value>(options?: WatchOptions): AsyncGenerator<WatchEntry<T>>
   watch(options: WatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<WatchEntry | CaughtUp> {
     checkOptions('watch', options, optionKinds.watch)
     return watch(this.#log, options)
@@ -586,6 +586,7 @@ export class Cipherlog {
    *   entries.
    * @param options.offsets - the `kv` namespace that stores the offsets of consumers. Requires rules 3.
    */
+  consume<T = Value>(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry<T>>
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
     checkArgument('the name of the consumer', name, 'string')
     checkOptions('consume', options, optionKinds.consume)
@@ -600,6 +601,7 @@ export class Cipherlog {
    * @throws RangeError, TypeError on invalid options; PolicyError `ERR_POLICY_NAMESPACE`; CipherlogError
    *   `ERR_UNAVAILABLE` if no replica answers in time.
    */
+  read<T = Value>(options?: ReadOptions): Promise<LogPage<T>>
   async read(options: ReadOptions = {}): Promise<LogPage> {
     checkOptions('read', options, optionKinds.read)
     const { readMsMax = readMsMaxDefault } = this.#options
@@ -761,6 +763,11 @@ export class Cipherlog {
     await this.view.logs.close()
     await this.view.trusted.flush()
     earlyReads.requireNoFork()
+  }
+
+  /** Closes the connection at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
   }
 }
 

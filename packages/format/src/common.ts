@@ -25,7 +25,11 @@ export const timeMsMax = 8_640_000_000_000_000
 /** Milliseconds since the Unix epoch. */
 export const timeMs = uint(timeMsMax)
 /** Namespace names. Servers can read them, so choose names that reveal nothing. */
-export const namespaceName = text(128, /^[a-z0-9][a-z0-9._-]*(\/[a-z0-9][a-z0-9._-]*)*$/)
+export const namespaceName = text(
+  128,
+  /^[a-z0-9][a-z0-9._-]*(\/[a-z0-9][a-z0-9._-]*)*$/,
+  'cannot name a namespace; use lowercase letters, digits, dots, dashes and underscores, as in fleet/vehicle-registrations',
+)
 /** Operation names of a state machine. */
 export const operationName = text(32, /^[a-z][a-z0-9-]*$/)
 /** Circuit ids, such as `sealed-amount-32`. */

@@ -20,5 +20,5 @@ export { ceremonyBytesMax, type CeremonyCircuit, type OnCeremonyProgress } from 
 export { type Contribution } from './ceremony/sections.ts'
 export { buildCircuit, type BuiltCircuit } from './rules/build.ts'
 export { type Field, type RuleSource } from './rules/frame.ts'
-export { testCircuit, type CaseResult, type TestedCircuit } from './rules/test-circuit.ts'
+export { testCircuit, verifySource, type CaseResult, type TestedCircuit } from './rules/test-circuit.ts'
 export { type Opening, type TransitionOptions, type TransitionWitness } from './rules/transition.ts'

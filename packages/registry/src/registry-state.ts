@@ -70,6 +70,10 @@ export interface RegistryState {
   /** By hex of the id. */
   readonly keysets: ReadonlyMap<string, KeysetEntry>
   readonly namespaces: ReadonlyMap<string, NamespaceDefinition>
+  /** The number of the event that created each poll. */
+  readonly pollEvents: ReadonlyMap<string, number>
+  /** The number of the event that ended each of a client's `earlierKeys`, by hex, and `earlierVoteGrants`, by client and index. */
+  readonly endEvents: ReadonlyMap<string, number>
   readonly operators: OperatorSet
   readonly rulesVersion: number
   /** Accepted circuits: those of the genesis, and later additions. */
@@ -98,6 +102,8 @@ export interface MutableRegistryState extends RegistryState {
   readonly clients: Map<string, ClientEntry>
   readonly keysets: Map<string, KeysetEntry>
   readonly namespaces: Map<string, NamespaceDefinition>
+  readonly pollEvents: Map<string, number>
+  readonly endEvents: Map<string, number>
   operators: OperatorSet
   rulesVersion: number
   readonly circuits: Circuit[]
@@ -120,6 +126,8 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
     clients: new Map(),
     keysets: new Map(),
     namespaces: new Map(),
+    pollEvents: new Map(),
+    endEvents: new Map(),
     operators: operatorsOfGenesis(genesis),
     rulesVersion: genesis.rulesVersion,
     circuits: [...genesis.circuits],
@@ -144,6 +152,8 @@ export function copyOfState(state: MutableRegistryState): MutableRegistryState {
     clients: new Map(state.clients),
     keysets: new Map(state.keysets),
     namespaces: new Map(state.namespaces),
+    pollEvents: new Map(state.pollEvents),
+    endEvents: new Map(state.endEvents),
     circuits: [...state.circuits],
     cosignerSets: [...state.cosignerSets],
     nodes: new Map(state.nodes),
@@ -183,11 +193,15 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     case 'setGrants': {
       const entry = state.clients.get(toHex(operation.client))!
       const { grants, reader = entry.reader, kemKey = entry.kemKey } = operation
-      state.clients.set(toHex(entry.id), { ...withGrants(entry, grants), reader, kemKey })
+      const next = { ...withGrants(entry, grants), reader, kemKey }
+      for (let i = entry.earlierVoteGrants?.length ?? 0; i < (next.earlierVoteGrants?.length ?? 0); i++)
+        state.endEvents.set(`${toHex(entry.id)} ${i}`, stamp.number)
+      state.clients.set(toHex(entry.id), next)
       return claimReaders(state, reader === undefined ? [] : [reader])
     }
     case 'changeClientKey': {
       const entry = state.clients.get(toHex(operation.client))!
+      state.endEvents.set(toHex(entry.publicKey), stamp.number)
       state.clients.set(toHex(entry.id), withKey(entry, operation.publicKey, stamp))
       return claimKeys(state, [useOfClient(entry.id, operation.publicKey)])
     }
@@ -234,6 +248,7 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     case 'createNamespace': {
       const { type: _, ...definition } = operation
       state.namespaces.set(definition.name, definition)
+      if (definition.poll !== undefined) state.pollEvents.set(definition.name, stamp.number)
       const nameKey = state.nameKeys.at(-1)
       if (nameKey !== undefined) state.firstNameKeys.set(definition.name, nameKey.version)
       return

@@ -351,6 +351,20 @@ export class Registry {
     return this.#state.namespaces.get(name)
   }
 
+  /** A client without the keys and the grants to vote that had ended before a poll was created. */
+  clientInPoll(entry: ClientEntry, poll: string): ClientEntry {
+    const { pollEvents, endEvents } = this.#state
+    const lasted = (end = Infinity): boolean => end > (pollEvents.get(poll) ?? 0)
+    if (!lasted(entry.revoked?.number)) return { ...entry, grants: [], earlierVoteGrants: [] }
+    return {
+      ...entry,
+      earlierKeys: (entry.earlierKeys ?? []).filter((key) => lasted(endEvents.get(toHex(key)))),
+      earlierVoteGrants: (entry.earlierVoteGrants ?? []).filter((_, i) =>
+        lasted(endEvents.get(`${toHex(entry.id)} ${i}`)),
+      ),
+    }
+  }
+
   namespaces(): readonly NamespaceDefinition[] {
     return [...this.#state.namespaces.values()]
   }

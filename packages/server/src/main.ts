@@ -13,6 +13,7 @@ import { nodeVersion, startNode, type RunningNode } from './host/node.ts'
 import { tellServiceManager } from './host/service-manager.ts'
 import { useSignatureTables } from './host/signature-tables.ts'
 import { addReloadCommand } from './reload-command.ts'
+import { hasFastProofs } from '@cipherlog/crypto/zk'
 
 // The terminal or pipe was closed. The node continues.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined)
@@ -42,6 +43,11 @@ run.action(async () => {
   const { config, warnings } = await read()
   const logger = createLogger(config.log)
   for (const warning of warnings) logger.warn({}, warning)
+  if (!hasFastProofs())
+    logger.warn(
+      {},
+      'WebAssembly has no SIMD here, so amounts and ballots are verified slowly: use a processor with SSE4.1',
+    )
   useSignatureTables(config, logger, exitAtOnce)
   const starting = startNode(config, { logger, processMetrics: true, onFatal: exitAtOnce })
   // Set as early as possible, since the signal would otherwise end the process. Reloads run one after the other.

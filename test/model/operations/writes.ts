@@ -181,7 +181,8 @@ export function record(scene: Scene, step: Sender, all: readonly Write[], done: 
   for (const [i, write] of applied) {
     scene.model.apply(write, done[i]!.position)
     // A receipt needs the handle, and only these stay open. The agent's answers have none.
-    if ((step.by === 'veteran' || step.by === 'admin') && 'receipt' in done[i]!) scene.kept.writes.set(done[i]!.position, done[i]!)
+    if ((step.by === 'veteran' || step.by === 'admin') && 'receipt' in done[i]!)
+      scene.kept.writes.set(done[i]!.position, done[i]!)
     // With several writes at once, or one that was sealed again, it is not known which bytes belong to which.
     const isKnown = ciphertexts.length === 1
     const ownKeys = write.subject !== undefined && all.every((each) => each.subject === write.subject) ? wraps : []

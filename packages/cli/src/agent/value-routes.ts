@@ -52,8 +52,8 @@ function positionIn(text: string): string {
 
 /** A page ends once its JSON has this length. */
 const pageLengthMax = 4 * 2 ** 20
-/** Each list holds two answers of a node before it opens their values, so further lists wait. */
-const lists = new Semaphore(4)
+/** Each list holds an answer of a node before it opens the values, so further lists wait. */
+const lists = new Semaphore(2)
 
 const get = route({
   id: 'get',

@@ -1,7 +1,7 @@
 /** Finds clients, namespaces, nodes and groups by what a person types: an id, a label or a node number. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
-import { CipherlogError, PolicyError, toHex } from '@cipherlog/core'
+import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
 import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
@@ -15,13 +15,17 @@ import { nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
 export async function clientNamed(context: Context, text: string, orRevoked = false): Promise<Uint8Array> {
   if (/^[0-9a-fA-F]{32}$/.test(text)) return id(text, 'client')
   const clients = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
-  const named = clients.filter(({ label, revoked }) => label === text && revoked === undefined)
+  const named = namedLike(
+    clients.filter(({ revoked }) => revoked === undefined),
+    text,
+    ({ label }) => label,
+  )
   if (named.length > 1) {
     const ids = named.map((client) => toHex(client.id)).join(', ')
     throw new UsageError(`${named.length} clients have the label ${text}; name one by its id: ${ids}.`)
   }
   if (named.length === 0) {
-    const [last] = clients.filter(({ label }) => label === text).sort((a, b) => b.revoked!.number - a.revoked!.number)
+    const [last] = namedLike(clients, text, ({ label }) => label).sort((a, b) => b.revoked!.number - a.revoked!.number)
     if (orRevoked && last !== undefined) return last.id
     throw new CipherlogError('ERR_REGISTRY_UNKNOWN', `No active client has the label ${text}; see \`clients list\`.`)
   }

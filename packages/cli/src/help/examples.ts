@@ -167,7 +167,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
 
   'cipherlog receipt': ['cipherlog receipt verify order.receipt'],
-  'cipherlog receipt verify': ['cipherlog receipt verify order.receipt --bundle order.receipt.bundle --command 0'],
+  'cipherlog receipt verify': ['cipherlog receipt verify order.receipt --bundle order.receipt.bundle'],
   'cipherlog audit': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit verify': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit policy': ['cipherlog audit policy'],

@@ -321,6 +321,7 @@ function badContent(cause?: unknown): CipherlogError {
 /**
  * `T` itself if all of it can be sealed: an `interface` as well as a `type`, with fields that may be `undefined`. A field
  * that cannot be sealed, such as a `Map` or a method, becomes `never`, so that the compiler names it.
+ * What is `unknown` is checked when it is sealed.
  */
 export type Sealable<T> = T extends Value
   ? T
@@ -330,7 +331,10 @@ export type Sealable<T> = T extends Value
       ? { [K in keyof T]: Sealable<T[K]> }
       : T extends object
         ? { [K in keyof T]: SealableField<T[K]> }
-        : never
+        : Exclude<T, symbol | void>
 
 /** An `undefined` field is left out. */
 type SealableField<T> = T extends undefined ? T : Sealable<T>
+
+/** What a write takes. The compiler cannot resolve {@link Sealable} for a type parameter, even one that extends `Value`. */
+export type WrittenValue<T> = Sealable<T> | (T & Value)

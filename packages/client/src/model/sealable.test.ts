@@ -1,5 +1,8 @@
-import { expectTypeOf, test } from 'vitest'
+import { expect, expectTypeOf, test } from 'vitest'
 import type { AppendLog, Cipherlog, Kv, Value } from '../index.ts'
+import { type Kv } from '../values/kv.ts'
+import { type Value } from './content.ts'
+import { testWorld } from '../fixtures/test-world.fixture.ts'
 
 /** An interface, which stands for no dictionary, with everything that applications have in theirs. */
 interface Order {
@@ -31,4 +34,14 @@ test('a field that cannot be sealed is refused by the compiler', () => {
 test('without a type a handle takes every value', () => {
   expectTypeOf<Kv['put']>().parameter(1).toEqualTypeOf<Value>()
   expectTypeOf<AppendLog['append']>().parameter(0).toEqualTypeOf<Value>()
+})
+
+test('generic code, unknown fields and typed reads need no casts', async () => {
+  const copy = async <T extends Value>(kv: Kv<T>) => kv.put('copy', (await kv.get('first'))!.value)
+  await using log = await (await testWorld()).connect()
+  const details: Record<string, unknown> = { by: 'ana' }
+  await log.kv<{ details: typeof details }>('orders').put('first', { details })
+  await copy(log.kv('orders'))
+  const { entries } = await log.read<{ details: { by: string } }>({ namespace: 'orders' })
+  expect(entries.at(-1)?.value?.details.by).toBe('ana')
 })

@@ -240,7 +240,7 @@ export class EventSender {
     const what = role === roles.operator ? 'operator keys' : 'keys of the recovery set'
     if (keys === undefined) throw keyMissing(`${what}: this cluster has none`)
     if (signers.length < keys.threshold) {
-      const message = `${keys.threshold} ${what} of this cluster must sign, and this keyring has ${signers.length} of them. Create a request for the others to sign: \`--request FILE\` of this command, or \`Operator.draft\`.`
+      const message = `${keys.threshold} ${keys.threshold === 1 ? what.replace('keys', 'key') : what} of this cluster must sign, and this keyring has ${signers.length} of them. Create a request for the others to sign: \`--request FILE\` of this command, or \`Operator.draft\`.`
       throw new CipherlogError('ERR_KEY_MISSING', message)
     }
     return signers

@@ -31,3 +31,4 @@ export { Operator, type AppliedEvent, type OperatorOptions } from './operator.ts
 export { makeKeyVersion, memberOf, readerOf, readersMax, type LocalReader } from './reader-keys.ts'
 export { secretOfVersion, sealShare, type SharedVersion } from '../keys/key-shares.ts'
 export { type RegisterCircuitOptions, type RegisteredCircuit } from './circuits.ts'
+export { type Grant, type NamespaceDefinition } from '@cipherlog/format'

@@ -1,12 +1,13 @@
 /** Creates polls (docs/reference/protocol.md "Polls"). */
 import { suites, readPolicies } from '@cipherlog/format'
 import { pollOptionsMax } from '@cipherlog/format/poll'
-import { pollsSince } from '@cipherlog/registry'
+import { pollKeyOf, pollsSince, trusteesOf, type Registry } from '@cipherlog/registry'
 import { type Cipherlog } from '../cipherlog.ts'
 import { checkArgument } from '../model/arguments.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { millisecondsOf } from '../watch/log-time.ts'
 import { type AppliedEvent, type Operator } from './operator.ts'
+import { visibleName, RefusedError } from '@cipherlog/core'
 
 /** A poll opens this long before it is created, because the log time of a group may lag behind that of the root log. */
 const leadMs = 60_000
@@ -46,13 +47,14 @@ export async function createPoll(operator: Operator, { view, clock }: Cipherlog,
   if (closesAt <= clock.now()) throw new RangeError('the poll would be closed already; choose a later close')
   await requireRules(view, pollsSince, 'polls')
   const { logTime } = (await view.fresh()).batchRecord
+  requireLiveTrustees(view.current.registry, keyset)
   const opensAt = Math.ceil(millisecondsOf('opensAt', poll.opensAt ?? logTime - leadMs))
   return operator.submit({
     ...{ type: 'createNamespace', name, machine: 'poll', suite: suites.elgamalBjj, keyset },
     readPolicy: readPolicies.public,
     poll: {
       question,
-      options: options.map((option) => option.normalize()),
+      options: options.map(visibleName),
       least,
       most,
       opensAt,
@@ -60,6 +62,20 @@ export async function createPoll(operator: Operator, { view, clock }: Cipherlog,
       ballotsMin,
     },
   })
+}
+
+function requireLiveTrustees(registry: Registry, keyset: Uint8Array): void {
+  // The log itself refuses other keysets.
+  if (registry.keyset(keyset)?.current.version.trustees === undefined) return
+  const { threshold } = pollKeyOf(registry, { keyset })
+  const trustees = trusteesOf(registry, { keyset })
+  const revoked = trustees.filter((client) => client?.revoked !== undefined).length
+  if (trustees.length - revoked >= threshold && revoked < threshold) return
+  const harm = revoked < threshold ? 'Nobody could open the result' : 'Their keyrings could open every ballot'
+  throw new RefusedError(
+    'ERR_REGISTRY_RULES',
+    `This key needs ${threshold} of ${trustees.length} trustees, and operators have revoked ${revoked}. ${harm}, so make a new key for the poll.`,
+  )
 }
 
 function requireCount(what: string, count: number, least: number, most: number): void {

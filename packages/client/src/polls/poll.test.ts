@@ -191,3 +191,36 @@ test('after a restore has lost a ballot, a trustee does not open the poll a seco
   await expect((await again(ben)).poll(name).open()).rejects.toMatchObject({ code: 'ERR_POLL_OPENED' })
   expect(sharesSent(restored, name)).toBe(1)
 })
+
+test('options and choices match as they look', async () => {
+  const { name } = await pollWith([['tea'], [' coffee\t']], { options: ['\ufefftea ', 'coffee\r\n'] })
+  expect((await guest.poll(name).info()).options).toEqual(['tea', 'coffee'])
+  await expect(pollWith([], { options: ['tea', 'tea '] })).rejects.toThrow(/option/)
+})
+
+test('revoked trustees are marked, and too many of them get no new poll', async () => {
+  const own = await testTrustees()
+  const key = await own.operator.createTrusteesKeyset(await contributed(own, [0, 1, 2, 0, 1]))
+  const poll = { keyset: key.keyset, options: ['a'], closesAt: own.testLog.clock.time + 60_000, ballotsMin: 1 }
+  await own.operator.revokeClient(own.people[2].identity!.client, 'has left')
+  await own.operator.createPoll({ ...poll, name: 'first' })
+  const { trustees } = await own.guest.poll('first').info()
+  expect(trustees.map(({ revoked }) => revoked)).toEqual([undefined, undefined, true])
+  await own.operator.revokeClient(own.people[0].identity!.client, 'has left')
+  await expect(own.operator.createPoll({ ...poll, name: 'second' })).rejects.toThrow('have revoked 2')
+})
+
+test('a key or a grant counts for a poll only if it ended after the poll was created', async () => {
+  const keyring = new Keyring()
+  const { client } = await operator.addClient({ grants: [{ namespaces: '*', operations: ['vote'] }], keyring })
+  const voter = await testLog.connect({ keyring })
+  const before = await pollWith([])
+  await voter.changeKey()
+  await operator.setGrants(client, [])
+  const after = await pollWith([])
+  const { registry } = await guest.view.refresh()
+  const counts = [before, after]
+    .map(({ name }) => registry.clientInPoll(registry.client(client)!, name))
+    .map(({ earlierKeys, earlierVoteGrants }) => `${earlierKeys!.length} ${earlierVoteGrants!.length}`)
+  expect(counts).toEqual(['1 1', '0 0'])
+})

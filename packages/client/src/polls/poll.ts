@@ -2,7 +2,7 @@
  * `poll`: each voter has one encrypted ballot, with a proof that it is a valid choice. After the close, trustees open the
  * sums and nothing else. Anyone can verify the result.
  */
-import { CipherlogError, PolicyError } from '@cipherlog/core'
+import { CipherlogError, counted, namedLike, PolicyError } from '@cipherlog/core'
 import { babyJubjub, proveBallot } from '@cipherlog/crypto/zk'
 import { type NamespaceDefinition } from '@cipherlog/format'
 import { type PollDefinition } from '@cipherlog/format/poll'
@@ -33,6 +33,8 @@ export interface PollTrustee {
   /** The client with the trustee's reader key, 16 bytes. Undefined if no client has it. */
   readonly client: Uint8Array | undefined
   readonly label: string | undefined
+  /** A revoked trustee cannot open the poll, but whoever has its keyring still has its share. */
+  readonly revoked?: true
 }
 
 /** The definition of a poll, from the proven registry. */
@@ -179,7 +181,11 @@ export class Poll {
 function pollInfoOf(registry: Registry, namespace: NamespaceDefinition): PollInfo {
   const { question, options, least, most, opensAt, closesAt, ballotsMin } = namespace.poll!
   const { threshold } = pollKeyOf(registry, namespace)
-  const trustees = trusteesOf(registry, namespace).map((client) => ({ client: client?.id, label: client?.label }))
+  const trustees = trusteesOf(registry, namespace).map((client) => ({
+    client: client?.id,
+    label: client?.label,
+    ...(client?.revoked && { revoked: true as const }),
+  }))
   return {
     name: namespace.name,
     question,
@@ -195,7 +201,10 @@ function pollInfoOf(registry: Registry, namespace: NamespaceDefinition): PollInf
 
 /** 1 for each chosen option, and 0 for the others. Errors do not repeat a valid choice, because errors are logged. */
 function votesOf({ options, least, most }: PollDefinition, choices: readonly string[]): number[] {
-  const chosen = choices.map((choice) => choice.normalize())
+  const chosen = choices.map((choice) => {
+    const alike = namedLike(options, choice, (option) => option)
+    return (alike.length === 1 ? alike[0]! : choice).normalize()
+  })
   const votes = options.map((option) => chosen.reduce((sum, choice) => sum + Number(choice === option.normalize()), 0))
   if (votes.reduce((sum, vote) => sum + vote) !== chosen.length) {
     throw new RangeError(
@@ -217,7 +226,7 @@ function notOpened(info: PollInfo, ballots: number, sharesMissing: number, now: 
     now < closesAt
       ? `it runs until ${new Date(closesAt).toISOString()}`
       : ballots < ballotsMin
-        ? `it needed ${ballotsMin} ballots to be opened`
+        ? `it needed ${counted(ballotsMin, 'ballot')} to be opened`
         : `${sharesMissing} more of its trustees must open it`
   return new CipherlogError(
     'ERR_POLL_NOT_OPENED',

@@ -1,10 +1,11 @@
 /** Reads the commands of a poll from the log, and verifies them with a `PollReplay`. */
-import { errorCode } from '@cipherlog/core'
-import { verdicts, type NamespaceDefinition } from '@cipherlog/format'
-import { openingOf } from '@cipherlog/registry'
+import { decode, errorCode, VerificationError } from '@cipherlog/core'
+import { signedCommandBundle, verdicts, type NamespaceDefinition } from '@cipherlog/format'
+import { hasSigned, openingOf, type Registry } from '@cipherlog/registry'
 import { PollReplay, type ReplayedPoll } from '@cipherlog/registry/poll-replay'
 import { type LogContext, type StoredEntry } from '../watch/log-entry.ts'
 import { follow } from '../watch/watch.ts'
+import { labels } from '@cipherlog/crypto/hash'
 
 export interface ReadPoll extends ReplayedPoll {
   /** The command with which each trustee has given its shares. */
@@ -63,6 +64,7 @@ async function readOnce(
     if (each.caughtUp === true) break
     if (each.verdict !== verdicts.applied) continue
     const entry = each as StoredEntry
+    requireKeyOfPoll(view.current.registry, poll.name, entry)
     replay.add({ ...entry.stored, client: view.current.registry.client(entry.client)!, position: entry.position })
     const trustee = openingOf(entry.stored.head)?.trustee
     if (trustee !== undefined) openings.set(trustee, entry)
@@ -73,4 +75,17 @@ async function readOnce(
   signal?.throwIfAborted()
   replicas.connection()
   return { ...replay.finish(), openings }
+}
+
+/** The bundle is signed by some key of its client, but one that was replaced before the poll existed does not count. */
+function requireKeyOfPoll(registry: Registry, poll: string, { client, stored, position }: StoredEntry): void {
+  const entry = registry.client(client)!
+  if (entry.earlierKeys === undefined) return
+  const [bundle, signature] = decode(signedCommandBundle, stored.signed)
+  if (hasSigned(registry.clientInPoll(entry, poll), labels.bundle, bundle, signature)) return
+  throw new VerificationError(
+    'ERR_VERIFY_POLL',
+    `The poll ${poll} does not verify: the command at ${position} is signed with a key that ended before the poll. Ask another replica; if all answer so, audit the log.`,
+    { details: { poll, position } },
+  )
 }

@@ -45,12 +45,28 @@ export async function openCommitted(
     throw errorCode(error) === 'ERR_RULE_BROKEN' ? wrong(error) : error
   }
   if (!equalBytes(opening.commitment, transition.commitment)) throw wrong()
-  const { name, partition } = content
+  checkName(names, client, head, content)
+  onOpening?.(opening)
+  return content
+}
+
+/** Opens a command without a proof. Under a rule that is a deletion, whose writer could seal any name and value into it. */
+export function openUnproven(names: Names, client: Uint8Array, head: CommandHead, opened: Uint8Array): Content {
+  const content = decodeContent(opened)
+  checkName(names, client, head, content)
+  return { ...content, value: null }
+}
+
+function checkName(
+  names: Names,
+  client: Uint8Array,
+  { namespace, key }: CommandHead,
+  { name, partition }: Content,
+): void {
   // Throws without the name key, whose lack must not look like a fault of the writer.
   if (!names.isOrdered(namespace)) names.nameKey(names.versionsOf(namespace).first)
   // Another Unicode form has another chain, and would look like the same name or partition.
   const isComposed = [name, partition ?? ''].every((text) => text === composed(text))
-  if (!isComposed || !names.isKeyOf({ namespace, partition }, name, key)) throw wrongName({ client })
-  onOpening?.(opening)
-  return content
+  if (!isComposed || key === undefined || !names.isKeyOf({ namespace, partition }, name, key))
+    throw wrongName({ client })
 }

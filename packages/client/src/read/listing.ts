@@ -172,7 +172,8 @@ async function* listUnder(
     const next =
       end !== undefined && page.next !== undefined && compareBytes(page.next, end) >= 0 ? undefined : page.next
     // The next page is prefetched while this one is opened, unless this one may be enough.
-    reading = next !== undefined && puts.length < left ? pageAfter(next, left - puts.length) : undefined
+    reading =
+      next !== undefined && puts.length < left && reader.mayPrefetch ? pageAfter(next, left - puts.length) : undefined
     const openOne = async (put: ProvenPut): Promise<Opened | undefined> => {
       const entry = await openEntry(reader, scope, put, { allPartitions, confirmed, onProblem })
       if (entry?.name.startsWith(wanted) !== true) return undefined

@@ -25,7 +25,7 @@ import { findNamespace } from '../verify/namespaces.ts'
 import { endOfLeaf, isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
 import { type BundleStore } from '../verify/stored-leaves.ts'
-import { openCommitted } from './committed-value.ts'
+import { openCommitted, openUnproven } from './committed-value.ts'
 import { ConfirmedKeys } from './confirmed/confirmed-keys.ts'
 import { newestValue } from './quorum-value.ts'
 import { ValueBatches, type ValueQuery } from './value-batches.ts'
@@ -349,10 +349,17 @@ export class Reader {
     const context = contextOf(cluster, client, head)
     const opened = openValue({ contentKey, context, sealed: ciphertext })
     const content =
-      head.circuit === undefined
-        ? decodeContent(opened)
-        : await openCommitted({ view, names: this.names }, { client, head }, opened, onOpening)
+      head.circuit !== undefined
+        ? await openCommitted({ view, names: this.names }, { client, head }, opened, onOpening)
+        : head.op === 'delete' && hasRule(view.current.registry.namespace(head.namespace))
+          ? openUnproven(this.names, client, head, opened)
+          : decodeContent(opened)
     return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
+  }
+
+  /** A program that limits its memory must not be sent pages that it has not asked for. */
+  get mayPrefetch(): boolean {
+    return this.#options.admitValue === undefined
   }
 
   /** Returns undefined if the value's subject was erased after a replica had returned the value. */

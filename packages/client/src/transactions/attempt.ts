@@ -6,7 +6,7 @@
  */
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
-import { checkedName, decodeContent, type Sealable, type Value } from '../model/content.ts'
+import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import { type CallOptions } from '../model/deadline.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { optionKinds } from '../option-kinds.ts'
@@ -48,7 +48,7 @@ export interface Transaction {
    * Writes a value when the transaction commits. The name is read for its subject and expiry, unless `options` gives both.
    * @throws TypeError, RangeError on a name or value that cannot be sealed.
    */
-  put<T>(kv: Kv<T>, name: string, value: Sealable<T>, options?: TransactionPutOptions): void
+  put<T>(kv: Kv<T>, name: string, value: WrittenValue<T>, options?: TransactionPutOptions): void
   /** Deletes a name when the transaction commits. The deletion has the subject of the value, unless `options` names one. */
   delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions): void
 }

@@ -1,7 +1,7 @@
 /** `log`: sealed records in order. They are read with `watch`. */
 import { erasuresSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
-import { type Sealable, type Value } from '../model/content.ts'
+import { type WrittenValue, type Value } from '../model/content.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { type Done } from '../write/done.ts'
@@ -27,7 +27,7 @@ export class AppendLog<T = Value> {
    * @param options.subject - the person or thing that the record is about, so that it can be erased: see
    *   {@link SubjectOptions}.
    */
-  async append(value: Sealable<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
+  async append(value: WrittenValue<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
     checkOptions('append', options, optionKinds.append)
     const content = this.#writer.encode('', value as Value)
     const subject = subjectOfWrite(this.#writer, options)

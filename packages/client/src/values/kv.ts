@@ -4,7 +4,7 @@ import { type Condition, type Expiry } from '@cipherlog/format'
 import { erasuresSince, hasRule, idempotencyKeysSince } from '@cipherlog/registry'
 import { type StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { checkedName, checkedPartition, type Sealable, type Value } from '../model/content.ts'
+import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
 import { optionKinds } from '../option-kinds.ts'
@@ -127,7 +127,7 @@ export class Kv<T = Value> {
    * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
    */
-  async put(name: string, value: Sealable<T>, options: PutOptions = {}): Promise<Done> {
+  async put(name: string, value: WrittenValue<T>, options: PutOptions = {}): Promise<Done> {
     checkOptions('put', options, optionKinds.put)
     return await withDeadline(this.#writer.clock, options, (limits) =>
       this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
@@ -212,7 +212,7 @@ export class Kv<T = Value> {
    */
   async update(
     name: string,
-    change: (value: T | undefined) => Sealable<T> | undefined | Promise<Sealable<T> | undefined>,
+    change: (value: T | undefined) => WrittenValue<T> | undefined | Promise<WrittenValue<T> | undefined>,
     options: UpdateOptions = {},
   ): Promise<Done | undefined> {
     checkArgument('the change of update()', change, 'function')
@@ -226,7 +226,7 @@ export class Kv<T = Value> {
         for (let attempt = 1; ; attempt++) {
           const ofRead = { timeoutMs: options.timeoutMs, signal: limits?.signal }
           const read = await this.get(name, { ...ofRead, early: earlyReads.beforeWrite })
-          let value: Sealable<T> | undefined
+          let value: WrittenValue<T> | undefined
           try {
             const changed = change(read?.value)
             value = await Promise.resolve(changed).finally(this.#writer.clock.after(changeMsMax, release))
@@ -312,12 +312,12 @@ export class Kv<T = Value> {
   }
 
   /** Prepares a {@link Kv.put} for `log.atomic`. Nothing is sent yet. */
-  toPut(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
+  toPut(name: string, value: WrittenValue<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
     checkOptions('toPut', options, optionKinds.toPut)
     return this.#putOf(name, value, options)
   }
 
-  #putOf(name: string, value: Sealable<T>, options: ValueOptions & ExpiryOptions): KvWrite {
+  #putOf(name: string, value: WrittenValue<T>, options: ValueOptions & ExpiryOptions): KvWrite {
     const stored = checkedName(name)
     return this.#writeOf(
       'put',

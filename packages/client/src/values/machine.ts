@@ -28,7 +28,7 @@ import {
   type MachineRecord,
 } from '@cipherlog/registry'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { checkedName, decodeContent, type Sealable, type Value } from '../model/content.ts'
+import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import { withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
@@ -54,7 +54,7 @@ export interface MachineCallOptions<Args, T> extends CallOptions {
   /** The arguments of the operation, as JSON of at most 1,920 bytes. Servers see them. */
   readonly args?: Args
   /** The sealed value, for exactly those operations that have `seals`. */
-  readonly value?: Sealable<T>
+  readonly value?: WrittenValue<T>
 }
 
 /** A call was applied, or the machine has refused it for one of its `refusals`. */

@@ -11,7 +11,8 @@ import { endLocksBeforeReads } from '../fixtures/test-bank.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
-import { type Value } from '../model/content.ts'
+import { encodeContent, type Value } from '../model/content.ts'
+import { sealContent } from '../keys/seal-command.ts'
 
 const opened: Cipherlog[] = []
 afterEach(() => Promise.all(opened.splice(0).map((log) => log.close())))
@@ -203,4 +204,21 @@ test('a reader without the name key gets no value, and does not blame the writer
   opened.push(reader)
   const { entries } = await reader.read({ namespace: 'stock' })
   expect(entries).toMatchObject([{ value: undefined, problem: 'ERR_KEY_MISSING' }])
+})
+
+test('a deletion under a rule shows neither a value nor another name', async () => {
+  const { log, stock } = await started()
+  await stock.put('gone', { n: 1 })
+  const { cluster, identity, keyring, lowLevel, random } = log
+  for (const name of ['gone', 'another']) {
+    const head = { ...(await lowLevel.sealPut('stock', 'gone', null)).at(-1)!.head, op: 'delete' }
+    const [contentKey, content] = [keyring.contentKey(cluster, head.envelope!)!, encodeContent(name, { n: 77 }, 4)]
+    const deletion = sealContent({ cluster, client: identity!.client, head, contentKey, content, random })
+    await lowLevel.proposeBundle(await lowLevel.sealBundle([deletion]))
+  }
+  const { entries } = await log.read({ namespace: 'stock' })
+  const shown = entries
+    .filter(({ op }) => op === 'delete')
+    .map(({ name, value, problem }) => problem ?? [name, value ?? null])
+  expect(shown).toEqual([['gone', null], 'ERR_VERIFY_NAME'])
 })

@@ -29,7 +29,7 @@ const erased = 'ERR_ERASED'
 const notGranted = 'ERR_POLICY_READ'
 
 /** One command. Checks, prepares, and commands that put key envelopes on the log are left out. */
-export interface WatchEntry {
+export interface WatchEntry<T = Value> {
   /** `origin#leaf.command`. */
   readonly position: string
   /**
@@ -54,7 +54,7 @@ export interface WatchEntry {
   readonly name: string | undefined
   /** Present only if the name is in a partition. */
   readonly partition?: string
-  readonly value: Value | undefined
+  readonly value: T | undefined
   /** As `subjectId` of a read. Present only if the value was opened and has a subject. */
   readonly subjectId?: string
   /** Present only if a transaction across groups has written the command: its id, 32 hex digits. */
@@ -75,7 +75,11 @@ export interface WatchEntry {
 /** An entry of a context `withStored`. */
 export interface StoredEntry extends WatchEntry {
   /** The head is signed by the client. The bodies are not checked against it, and are undefined if the replica sent none. */
-  readonly stored: { readonly head: CommandHead; readonly bodies: CommandBodies | undefined }
+  readonly stored: {
+    readonly head: CommandHead
+    readonly bodies: CommandBodies | undefined
+    readonly signed: Uint8Array
+  }
 }
 
 export interface LogContext extends ReadContext {
@@ -134,7 +138,11 @@ export async function entriesOf(
     }
     const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
     const entry = await entryOf(context, leaf, stored, command, ciphertext)
-    entries.push(context.withStored ? Object.assign(entry, { stored: { head, bodies: bodies?.[command] } }) : entry)
+    entries.push(
+      context.withStored
+        ? Object.assign(entry, { stored: { head, bodies: bodies?.[command], signed: leaf.signed } })
+        : entry,
+    )
   }
   // Older software silently omits the whole body of a bundle in which one command is not public.
   if (!isLastResort && entries.some(({ problem }) => problem === 'ERR_DECODE_BODY')) {

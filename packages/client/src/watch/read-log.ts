@@ -9,6 +9,7 @@ import { type LogContext, type WatchEntry } from './log-entry.ts'
 import { type Moment } from './log-time.ts'
 import { readBackwards, type PageOptions } from './read-backwards.ts'
 import { follow } from './watch.ts'
+import { type Value } from '../model/content.ts'
 
 /** Entries are in memory together, each with its value. */
 const limitMax = 10_000
@@ -49,8 +50,8 @@ export interface ReadOptions extends LogRange, CallOptions {
   readonly cursor?: string | undefined
 }
 
-export interface LogPage {
-  readonly entries: readonly WatchEntry[]
+export interface LogPage<T = Value> {
+  readonly entries: readonly WatchEntry<T>[]
   /** Pass this as `cursor` to get the next page. Undefined at the end of the range. */
   readonly cursor: string | undefined
 }

@@ -10,6 +10,7 @@ import {
   rekeyBatch,
 } from '../evaluate/elgamal/index.ts'
 import { elgamalSecretScalar, randomScalar, secretMultiple } from './elgamal.ts'
+import { hedged } from '../hash/hedged.ts'
 
 const { Point } = babyjubjub
 const { Fn } = Point
@@ -51,7 +52,7 @@ export function rekeyElgamal(input: {
   )
   const keys = concatBytes(...[from, to].map((secret) => encodeElgamalPoint(Point.BASE.multiply(secret).toAffine())))
   const { a, challenge } = rekeyBatch({ keys, context, shifts })
-  const k = randomScalar(random)
+  const k = randomScalar(hedged(random, 'rekey', context, shifts, input.from, input.to))
   const e = challenge(Point.BASE.multiply(k), secretMultiple(a, k))
   return { shifts, proof: encodeRekeyProof(e, (k + e * difference) % babyJubjubOrder) }
 }

@@ -12,6 +12,7 @@ import {
   encodeElgamalCiphertext,
   encodeElgamalPoint,
 } from '../evaluate/elgamal/index.ts'
+import { hedged } from '../hash/hedged.ts'
 
 const { Point } = babyjubjub
 
@@ -57,7 +58,7 @@ export function elgamalPop(input: {
 }): Uint8Array {
   const { cluster, keyset, keyEpoch } = input
   const sk = elgamalSecretScalar(input.secretKey)
-  const k = randomScalar(input.random)
+  const k = randomScalar(hedged(input.random, `possession ${keyEpoch}`, cluster, keyset, input.secretKey))
   const commitment = multipleOfG(k)
   const e = elgamalPopChallenge({ cluster, keyset, keyEpoch, publicKey: multipleOfG(sk) }, commitment)
   return concatBytes(commitment, bigintToBytes((k + e * sk) % babyJubjubOrder, 32))
@@ -78,7 +79,7 @@ export function encryptElgamal(input: {
   const { amount } = input
   if (amount < 0n || amount > elgamalAmountMax) throw new RangeError('an amount is 0 to 2^32 - 1')
   const publicKey = Point.fromAffine(checkElgamalPublicKey(input.publicKey))
-  const r = randomBelow(input.random, 2n ** 250n)
+  const r = randomBelow(hedged(input.random, 'elgamal', input.publicKey, bigintToBytes(amount, 4)), 2n ** 250n)
   const message = amount === 0n ? Point.ZERO : Point.BASE.multiply(amount)
   const ciphertext = encodeElgamalCiphertext({
     c1: Point.BASE.multiply(r).toAffine(),

@@ -13,6 +13,7 @@ import { fromBase64, Semaphore, sleep, systemClock } from '@cipherlog/core'
 import { program } from './find-sum-program.ts'
 import { fieldBytes, montgomeryForms, timesG, writeField, writePoint } from './montgomery-form.ts'
 import { type SumRange, SumWalks } from './sum-walks.ts'
+import { refuseRuntime } from '../unsupported-runtime.ts'
 
 const { Point } = babyjubjub
 
@@ -63,7 +64,7 @@ class SumFinder {
   }
 
   static async create(windows: number): Promise<SumFinder> {
-    const { instance } = await WebAssembly.instantiate(new Uint8Array(fromBase64(program)))
+    const { instance } = await WebAssembly.instantiate(new Uint8Array(fromBase64(program))).catch(refuseRuntime)
     const finder = new SumFinder(instance.exports as unknown as Program, windows)
     await finder.#fillTable(windows)
     return finder

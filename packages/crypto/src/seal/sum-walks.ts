@@ -13,6 +13,7 @@ import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { fromBase64, sleep, systemClock } from '@cipherlog/core'
 import { fieldBytes, montgomeryForms, timesG, writePoint } from './montgomery-form.ts'
+import { refuseRuntime } from '../unsupported-runtime.ts'
 
 const { Point } = babyjubjub
 
@@ -96,7 +97,7 @@ export class SumWalks {
   /** @param table - default the one that is made for it. */
   static async create(table?: SumTable): Promise<SumWalks> {
     const { program } = await import('./sum-walks-program.ts')
-    const { instance } = await WebAssembly.instantiate(new Uint8Array(fromBase64(program)))
+    const { instance } = await WebAssembly.instantiate(new Uint8Array(fromBase64(program))).catch(refuseRuntime)
     return new SumWalks(instance.exports as unknown as Program, table ?? (await import('./sum-table.ts')))
   }
 

@@ -24,6 +24,7 @@ import { proveLinear } from '../zk/linear.ts'
 import { type Secret } from '../zk/secret.ts'
 import { writeStated } from '../zk/stated-points.ts'
 import { ProofWriter } from '../zk/transcript.ts'
+import { hedged } from '../hash/hedged.ts'
 
 export interface DealtKey {
   /** Feldman commitments to the coefficients, the constant first; 64 bytes each. */
@@ -41,13 +42,14 @@ export function dealKey(
   random: Random,
 ): DealtKey {
   const { secrets } = babyJubjub()
-  const coefficients = Array.from({ length: threshold }, () => secrets.random(random))
+  const bound = hedged(random, `dealing ${threshold} ${trustees} ${dealer.keyEpoch}`, dealer.cluster, dealer.keyset)
+  const coefficients = Array.from({ length: threshold }, () => secrets.random(bound))
   const commitments = coefficients.map(multipleOfG)
   const shares = Array.from({ length: trustees }, (_, trustee) => {
     const x = secrets.of(BigInt(trustee + 1))
     return coefficients.reduceRight((value, coefficient) => value.times(x).plus(coefficient)).toBytes()
   })
-  const nonce = secrets.random(random)
+  const nonce = secrets.random(bound)
   const commitment = multipleOfG(nonce)
   const challenge = secrets.of(elgamalPopChallenge({ ...dealer, publicKey: commitments[0]! }, commitment))
   const possession = concatBytes(commitment, nonce.plus(challenge.times(coefficients[0]!)).toBytes())
@@ -75,7 +77,8 @@ export function proveShares(statement: SharesStatement, share: Uint8Array, rando
   const group = babyJubjub()
   const secret = group.secrets.fromBytes(share)
   const bases = firstPointsOf(statement.sums).map((c1) => babyjubjub.Point.fromAffine(decodeElgamalPoint(c1)))
-  const out = new ProofWriter(group, sharesTranscript(group, statement), random)
+  const bound = hedged(random, 'shares', statement.context, statement.publicShare, statement.sums, share)
+  const out = new ProofWriter(group, sharesTranscript(group, statement), bound)
   for (const base of bases) out.point('c1', [[1n, base]])
   const shares = concatBytes(...bases.map((base) => writeStated(out, 'share', [[secret, base]])))
   proveLinear(out, equalLogarithms(group, bases), [secret])

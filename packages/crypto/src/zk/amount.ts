@@ -13,6 +13,7 @@ import { proveLinear, readLinear, type Relation } from './linear.ts'
 import { proveRange, readRange } from './range-proof.ts'
 import { readCiphertext, writeCiphertext } from './stated-points.ts'
 import { ProofReader, ProofWriter, scalarBytes, transcriptOf, type Transcript } from './transcript.ts'
+import { hedged } from '../hash/hedged.ts'
 
 /** The public inputs of a proof, apart from the ciphertext. */
 export interface AmountStatement {
@@ -44,7 +45,9 @@ export function proveAmount(group: Group, statement: AmountStatement, amount: nu
     throw new RangeError(`an amount is 0 to 2^${bits} - 1`)
   }
   const key = registeredPoint(statement.publicKey)
-  const out = new ProofWriter(group, amountTranscript(group, statement), random)
+  const witness = group.secrets.ofSmall(amount).toBytes()
+  const bound = hedged(random, `range-${bits}`, statement.context, statement.publicKey, witness)
+  const out = new ProofWriter(group, amountTranscript(group, statement), bound)
   const [m, r, gamma] = [group.secrets.ofSmall(amount), out.randomSecret(), out.randomSecret()]
   const ciphertext = writeCiphertext(out, key, m, r)
   out.secretPoint('V', [

@@ -17,6 +17,7 @@ import { labelledHash, labels } from '../hash/index.ts'
 import { type Group, type Point, type Term } from './group.ts'
 import { PointSums } from './point-sums.ts'
 import { SecretField } from './secret.ts'
+import { refuseRuntime } from '../unsupported-runtime.ts'
 
 const Curve = babyjubjub.Point
 const { Fn, Fp } = Curve
@@ -35,14 +36,28 @@ export const babyJubjubOnNoble: Group = groupWith({
   secretSum: (terms) => sumOnNoble(terms.map(([factor, point]) => [factor.reveal(), point])),
 })
 
-let inWebAssembly: Group | undefined
+let started: { readonly group: Group; readonly isFast: boolean } | undefined
 
-/** The group for provers and replicas. The first call in a thread starts the program. */
+function start(): NonNullable<typeof started> {
+  let sums: PointSums
+  try {
+    sums = new PointSums((point) => fixed.has(point))
+  } catch (cause) {
+    // A replica must reach the verdict of the others on any processor. A prover would show its secrets in noble's time.
+    return { group: groupWith({ sum: sumOnNoble, secretSum: () => refuseRuntime(cause) }), isFast: false }
+  }
+  const group = groupWith({ sum: (terms) => sums.sum(terms), secretSum: (terms) => sums.secretSum(terms) })
+  return { group, isFast: true }
+}
+
+/** The group for provers and replicas. The first call in a thread starts the program. Without it, the group only verifies. */
 export function babyJubjub(): Group {
-  if (inWebAssembly !== undefined) return inWebAssembly
-  const sums = new PointSums((point) => fixed.has(point))
-  inWebAssembly = groupWith({ sum: (terms) => sums.sum(terms), secretSum: (terms) => sums.secretSum(terms) })
-  return inWebAssembly
+  return (started ??= start()).group
+}
+
+/** False where WebAssembly or its SIMD instructions are missing. */
+export function hasFastProofs(): boolean {
+  return (started ??= start()).isFast
 }
 
 /**

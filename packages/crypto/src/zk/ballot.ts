@@ -11,6 +11,7 @@ import { proveOneOf, readOneOf, type Choices } from './one-of.ts'
 import { type Secret } from './secret.ts'
 import { readCiphertext, writeCiphertext } from './stated-points.ts'
 import { demand, ProofReader, ProofWriter, scalarBytes, transcriptOf, type Transcript } from './transcript.ts'
+import { hedged } from '../hash/hedged.ts'
 
 /** The public inputs of a proof, apart from the ciphertexts. `least` and `most` bound the number of chosen options. */
 export interface BallotStatement extends Choices {
@@ -45,7 +46,9 @@ export function proveBallot(
   random: Random,
 ): Ballot {
   const key = registeredPoint(statement.publicKey)
-  const out = new ProofWriter(group, ballotTranscript(group, statement, votes.length), random)
+  const { least, most, context, publicKey } = statement
+  const bound = hedged(random, `ballot ${least} ${most}`, context, publicKey, Uint8Array.from(votes))
+  const out = new ProofWriter(group, ballotTranscript(group, statement, votes.length), bound)
   const [ms, rs] = [votes.map((vote) => group.secrets.ofSmall(vote)), votes.map(() => out.randomSecret())]
   const ciphertext = concatBytes(...ms.map((m, i) => writeCiphertext(out, key, m, rs[i]!)))
   for (const [i, m] of ms.entries()) proveOneOf(out, key, bit, m, rs[i]!)

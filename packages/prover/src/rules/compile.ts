@@ -70,5 +70,10 @@ function notCompiled(cause: { readonly stderr?: string; readonly killed?: boolea
     .join('')
     .trim()
   const why = cause.killed === true ? `circom did not finish in ${compileMsMax / 60_000} minutes.` : errors
-  return new CipherlogError('ERR_CIRCUIT_SOURCE', `The template does not compile; correct it.\n${why}`, { cause })
+  const hint = /to be included/.test(why)
+    ? '\nA template can include only circomlib, as in "circomlib/circuits/comparators.circom".'
+    : ''
+  return new CipherlogError('ERR_CIRCUIT_SOURCE', `The template does not compile; correct it.\n${why}${hint}`, {
+    cause,
+  })
 }

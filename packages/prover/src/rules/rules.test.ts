@@ -10,7 +10,7 @@ import { brokenRule, unconstrainedLines } from './broken-rule.ts'
 import { buildCircuit } from './build.ts'
 import { compile, withoutChecks } from './compile.ts'
 import { brokenConstraints, readR1cs, readWitness } from './r1cs.ts'
-import { testCircuit } from './test-circuit.ts'
+import { testCircuit, verifySource } from './test-circuit.ts'
 import { transitionInput, type Transition } from './transition.ts'
 
 const stock = await readFile(new URL('../../../../examples/stock/stock.circom', import.meta.url), 'utf8')
@@ -132,4 +132,14 @@ longTest('a template that does not compile or is too large is refused with the r
   expect(await failure(rule('for (var i = 0; i < 20; i++) Fits(200)(value[0] + i);'))).toContain(
     'at most 4000 are allowed',
   )
+})
+
+longTest("a copy of IsZero without its second constraint is a flaw, and circomlib's beside it is none", async () => {
+  const source = `include "circomlib/circuits/comparators.circom";
+    template Zero() { signal input in; signal output out; signal inv <-- in != 0 ? 1 / in : 0; out <== 1 - in * inv; }
+    ${rule('component own = Zero(); own.in <== value[0]; own.out === 1;\nsignal b <== IsZero()(value[1]); b === 1;')}`
+  const circuit = { id: 'zero', source, fields, ...(await compile({ source, fields })) }
+  const [result] = await testCircuit(circuit, [transition(undefined, [0, 0])])
+  expect(result!.flaw).toMatch(/^A writer can change \S*own\.inv without/)
+  await expect(verifySource({ ...circuit, source: stock })).rejects.toMatchObject({ code: 'ERR_CIRCUIT_FILE' })
 })

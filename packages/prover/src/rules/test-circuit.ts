@@ -35,7 +35,11 @@ export interface CaseResult {
 const changes = [1n, -1n, 0x1234_5678_9abc_def1n]
 
 /** @throws CipherlogError `ERR_CIRCUIT_FILE` if the constraints are not those of the source; `ERR_CIRCUIT_SOURCE`. */
-export async function testCircuit(circuit: TestedCircuit, cases: readonly Transition[]): Promise<CaseResult[]> {
+export async function verifySource(circuit: TestedCircuit): Promise<void> {
+  await compileAgain(circuit)
+}
+
+async function compileAgain(circuit: TestedCircuit): Promise<Compiled> {
   const compiled = await compile(circuit)
   if (!equalBytes(compiled.r1cs, circuit.r1cs)) {
     throw new CipherlogError(
@@ -43,13 +47,29 @@ export async function testCircuit(circuit: TestedCircuit, cases: readonly Transi
       `The constraints in the file of ${circuit.id} are not those that this version compiles from its source; build it again.`,
     )
   }
+  return compiled
+}
+
+/**
+ * The names of the wires, among which only those of circomlib end in `.inv`. A symbol does not name its template, so the
+ * author's own `inv` gets a `$`, which keeps the order of names.
+ */
+async function symbolsOf(circuit: TestedCircuit, compiled: Compiled): Promise<string> {
+  const source = circuit.source.replace(/(?<![\w$])inv\$*(?![\w$])/g, (name) => `${name}$`)
+  return (source === circuit.source ? compiled : await compile({ ...circuit, source })).symbols
+}
+
+/** @throws as {@link verifySource}. */
+export async function testCircuit(circuit: TestedCircuit, cases: readonly Transition[]): Promise<CaseResult[]> {
+  const compiled = await compileAgain(circuit)
+  const symbols = await symbolsOf(circuit, compiled)
   const [r1cs, unchecked] = [readR1cs(compiled.r1cs), withoutChecks(compiled.witnessProgram)]
   const results: CaseResult[] = []
   for (const transition of cases) {
     const { input } = transitionInput(transition)
     const honest = await witnessOf(circuit, circuit.witnessProgram, input)
     if (!(honest instanceof CipherlogError)) {
-      results.push({ refusal: undefined, flaw: freeWires(r1cs, honest, compiled) })
+      results.push({ refusal: undefined, flaw: freeWires(r1cs, honest, symbols) })
       continue
     }
     const forced = await witnessOf(circuit, unchecked, input)
@@ -85,12 +105,14 @@ async function witnessOf(
   }
 }
 
-function freeWires(r1cs: R1cs, witness: readonly bigint[], { symbols }: Compiled): string | undefined {
+function freeWires(r1cs: R1cs, witness: readonly bigint[], symbols: string): string | undefined {
   const free = new Set(changes.flatMap((change) => mutate(r1cs, witness, change).freeWires))
   const names = symbols.split('\n').flatMap((line) => {
     const [, wire, , name] = line.split(',')
     // The inverse in circomlib's IsZero is free for the input 0, and changes nothing.
-    return name !== undefined && free.has(Number(wire)) && !name.endsWith('.inv') ? name.replace(/^main\./, '') : []
+    return name !== undefined && free.has(Number(wire)) && !name.endsWith('.inv')
+      ? name.replace(/^main\.|(?<=\.inv)\$/g, '')
+      : []
   })
   if (names.length === 0) return undefined
   const more = names.length > 3 ? ` and ${names.length - 3} more` : ''

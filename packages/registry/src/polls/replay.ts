@@ -32,7 +32,7 @@ export interface PollCommand {
 
 export class PollReplay {
   readonly key: PollKey
-  readonly #cluster: Uint8Array
+  readonly #registry: Registry
   readonly #name: string
   readonly #poll: PollDefinition
   #tally: PollTally
@@ -45,7 +45,7 @@ export class PollReplay {
   /** @param namespace - a poll of the registry. */
   constructor(registry: Registry, namespace: NamespaceDefinition) {
     this.key = pollKeyOf(registry, namespace)
-    this.#cluster = registry.cluster
+    this.#registry = registry
     this.#name = namespace.name
     this.#poll = namespace.poll!
     this.#tally = emptyTally(this.#poll)
@@ -64,7 +64,7 @@ export class PollReplay {
       if (body !== undefined && digest !== undefined && equalBytes(sha256(body), digest)) return body
       throw this.#invalid(position, `lacks the ${part} that its client has signed`)
     }) as [Uint8Array, Uint8Array]
-    const context = labelledHash(labels.context, contextBytes(this.#cluster, client.id, head))
+    const context = labelledHash(labels.context, contextBytes(this.#registry.cluster, client.id, head))
     const proven = { position, context, ciphertext, proof }
     if (opening === undefined) this.#addBallot(client, proven)
     else this.#addShares(opening.trustee!, proven)
@@ -72,7 +72,8 @@ export class PollReplay {
   }
 
   #addBallot(voter: ClientEntry, { position, context, ciphertext, proof }: ProvenBodies): void {
-    if (!wasVoter(voter, this.#name)) throw this.#invalid(position, 'is of a client that was never allowed to vote')
+    if (!wasVoter(this.#registry.clientInPoll(voter, this.#name), this.#name))
+      throw this.#invalid(position, 'is of a client that was never allowed to vote')
     if (this.#voters.has(toHex(voter.id))) throw this.#invalid(position, 'is the second ballot of its voter')
     if (this.#shares.size > 0) throw this.#invalid(position, 'is a ballot that follows an opening')
     const statement = ballotStatementOf(this.key.publicKey, this.#poll, context)

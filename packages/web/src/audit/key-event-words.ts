@@ -37,7 +37,7 @@ const words: Words = {
   restoreGroup: ({ members }) => `Restores a group that lost its majority, on ${count(members.length, 'node')}.`,
   listErasures: ({ erasures: { names, subjects } }) =>
     `Lists ${count(names.length + subjects.length, 'erasure')} for a group that is being restored.`,
-  addReader: ({ keyset }, nameOf) => `Adds a reader to ${nameOf(keyset)}.`,
+  addReader: ({ keyset, reader }, nameOf) => `Adds the reader ${nameOf(reader.signingKey)} to ${nameOf(keyset)}.`,
   setOperators: ({ operators }) => `Replaces the operators: ${quorumInWords(operators)} must sign.`,
   announceOperators: ({ operators }) =>
     `The recovery keys announce new operators: ${quorumInWords(operators)}. The current operators can refuse them.`,

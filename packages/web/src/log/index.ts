@@ -80,6 +80,12 @@ function holdersOf({ nodes }: ClusterWatch, { members }: KnownLog) {
 }
 
 function labelsOf(registry: Registry): Labels {
-  const named = [...registry.clients(), ...registry.keysets()]
+  // A keyset without a label goes by its first namespace, and a reader by its client.
+  const sealed = registry
+    .namespaces()
+    .map(({ keyset, name }) => ({ id: keyset, label: name }))
+    .reverse()
+  const readers = registry.clients().flatMap(({ reader, label }) => (reader ? { id: reader.signingKey, label } : []))
+  const named = [...sealed, ...readers, ...registry.clients(), ...registry.keysets()]
   return new Map(named.flatMap(({ id, label }) => (label === undefined ? [] : [[toHex(id), label] as const])))
 }

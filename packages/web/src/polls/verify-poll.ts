@@ -85,10 +85,14 @@ function appliedIn(registry: Registry, poll: string, leaf: LeafOfNode): Map<numb
   const [bytes, signature] = decode(signedCommandBundle, leaf.signed)
   const { client: id, heads } = decode(commandBundle, bytes)
   const client = registry.client(id)
-  if (client === undefined || !hasSigned(client, labels.bundle, bytes, signature)) {
+  const { verdicts: reported = [] } = decode(leafRecord, leaf.record)
+  const isOfPoll = heads.some(({ namespace }, i) => namespace === poll && reported[i] === verdicts.applied)
+  if (
+    client === undefined ||
+    !hasSigned(isOfPoll ? registry.clientInPoll(client, poll) : client, labels.bundle, bytes, signature)
+  ) {
     throw invalid(leaf, 'is not signed by a client')
   }
-  const { verdicts: reported = [] } = decode(leafRecord, leaf.record)
   const applied = [...heads.entries()].filter(
     ([i, head]) => head.namespace === poll && reported[i] === verdicts.applied,
   )

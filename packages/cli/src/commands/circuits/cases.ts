@@ -73,7 +73,7 @@ export function parseCases(text: string, path: string): Case[] {
 function transitionOf({ fields }: CircuitFile, { name, old, value, parameter }: Case) {
   const commit = (given: unknown) => {
     try {
-      return commitTo(given, fields, bytesToBigint(systemRandom.bytes(commitmentSaltBytes)))
+      return commitTo(numbersOf(given, fields, name), fields, bytesToBigint(systemRandom.bytes(commitmentSaltBytes)))
     } catch (error) {
       if (errorCode(error) !== 'ERR_RULE_BROKEN') throw error
       return error as CipherlogError
@@ -85,4 +85,18 @@ function transitionOf({ fields }: CircuitFile, { name, old, value, parameter }: 
   }
   if (after instanceof CipherlogError) return after
   return { context: systemRandom.bytes(32), parameter, value: after, old: before }
+}
+
+/** Users of circom often put numbers in quotes. Any other text would be refused without reaching the rule, and so test nothing. */
+export function numbersOf(given: unknown, fields: CircuitFile['fields'], ofCase: string): Record<string, unknown> {
+  const entries = new Map<string, unknown>(Object.entries(given ?? {}))
+  return Object.fromEntries(
+    fields.map(({ name }) => {
+      const field = entries.get(name)
+      if (typeof field === 'bigint' || typeof field === 'number') return [name, field]
+      if (typeof field === 'string' && /^-?\d{1,100}$/.test(field)) return [name, BigInt(field)]
+      const problem = field === undefined ? 'is missing' : 'is not a number'
+      throw new UsageError(`The case ${JSON.stringify(ofCase)} never reaches the rule: its field ${name} ${problem}.`)
+    }),
+  )
 }

@@ -1,10 +1,16 @@
 /** `cipherlog circuits`: builds, tests and registers an application's own circuit. Only `register` and `list` need a cluster. */
 import { basename } from 'node:path'
-import { CipherlogError, encode, RefusedError, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, errorCode, RefusedError, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { modes } from '@cipherlog/format'
 import { circuitId } from '@cipherlog/format/common'
-import { circuitSourceBytesMax, encodeCircuitFile, type ProvenField } from '@cipherlog/format/own-circuit'
+import {
+  circuitSourceBytesMax,
+  decodeCircuitFile,
+  encodeCircuitFile,
+  type CircuitFile,
+  type ProvenField,
+} from '@cipherlog/format/own-circuit'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent } from '../../files.ts'
@@ -142,6 +148,9 @@ async function register(context: Context, name: string, options: RegisterOptions
         `A production cluster refuses development keys. Make keys with \`cipherlog ceremony begin keys.ceremony --circuit ${name}\`, and give that file with --ceremony.`,
       )
     }
+    const circuit = decodeCircuitFile(file)
+    // A later compiler may give other constraints, and a registered file must still reach new nodes.
+    if (view.current.registry.circuit(circuit.id) === undefined) await verifySource(context, circuit)
     const upload = requestFile === undefined
     const onUpload = (address: string) => output.progress(`Giving the circuit to ${address} …`)
     const registered = await operator.registerCircuit(file, { upload, onUpload })
@@ -164,11 +173,20 @@ async function register(context: Context, name: string, options: RegisterOptions
   )
 }
 
+async function verifySource({ output }: Context, circuit: CircuitFile): Promise<void> {
+  try {
+    await (await loadProver('Compiling')).verifySource(circuit)
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_PROVER_MISSING') throw error
+    output.warn('Without @cipherlog/prover, it could not be checked that the constraints are those of the source.')
+  }
+}
+
 /** The circuit's file with the keys of a ceremony in place of the development keys. The same inputs give the same bytes. */
 async function withKeysOfCeremony(context: Context, name: string, ceremony: string, options: TrustOptions) {
   const { hash, trustPowers } = options
   const { circuit } = await readCircuit(name)
-  const { content, result, listing } = await verifiedCeremony(context, ceremony, { hash, trustPowers, circuit: name })
+  const { content, result, listing } = await verifiedCeremony(context, ceremony, { hash, trustPowers }, [circuit])
   context.output.note(listing)
   const [provingKey] = (await loadProver('A ceremony')).provingKeysOf(content, [circuit])
   const keys = { provingKey: provingKey!, verificationKey: result.circuits[0]!.verificationKey }

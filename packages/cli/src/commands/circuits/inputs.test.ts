@@ -1,8 +1,10 @@
 import { utf8 } from '@cipherlog/core'
 import { decodeCircuitFile, encodeCircuitFile } from '@cipherlog/format/own-circuit'
 import { expect, test } from 'vitest'
-import { parseCases } from './cases.ts'
+import { numbersOf, parseCases } from './cases.ts'
 import { formatFields, parseFields } from './fields.ts'
+import { compareCircuits } from './registered-keys.ts'
+import { sha256 } from '@cipherlog/crypto/hash'
 
 test('fields are read as they are printed', () => {
   expect(formatFields(parseFields('inStock:u32, is_open:u1,total:u64'))).toBe('inStock:u32,is_open:u1,total:u64')
@@ -51,4 +53,26 @@ test('a circuit file with any byte changed, or cut anywhere, is refused', () => 
       expect(() => decodeCircuitFile(wrong)).toThrow('The circuit file is damaged')
     }
   }
+})
+
+test('digits in quotes are a number, and a case that cannot reach the rule is an error', () => {
+  const fields = [{ name: 'age', bits: 8 }]
+  expect(numbersOf({ age: '300' }, fields, 'old')).toEqual({ age: 300n })
+  for (const value of [{ Age: 3 }, { age: '3 years' }, { age: null }, null, 3])
+    expect(() => numbersOf(value, fields, 'young')).toThrow('"young" never reaches the rule: its field age')
+})
+
+test('a registered circuit must equal its ceremony in every part', () => {
+  const [hash, other] = [sha256(utf8('source')), sha256(utf8('other'))]
+  const own = { source: 'source', fields: [{ name: 'age', bits: 8 }] }
+  const rule = { fields: own.fields, source: hash, file: hash }
+  const made = { id: 'adult', r1cs: hash, verificationKey: hash }
+  const compare = (change: object) =>
+    compareCircuits([{ ...made, rule, ceremony: hash, ...change }], { sha256: hash, circuits: [made] }, own)
+  expect([compare({}), compare({ ceremony: undefined })]).toEqual([['adult'], []])
+  expect(() => compare({ id: 'child' })).toThrow('in: name.')
+  expect(() => compare({ verificationKey: other, r1cs: other })).toThrow('in: verification key, constraints.')
+  expect(() => compare({ rule: { ...rule, source: other, fields: [{ name: 'iq', bits: 8 }] } })).toThrow(
+    'in: source, fields.',
+  )
 })

@@ -6,7 +6,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
-import { toHex } from '@cipherlog/core'
+import { toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import type { Command } from 'commander'
 import { hexBytes } from '../../arguments/arguments.ts'
@@ -96,7 +96,7 @@ export function addAddClient(clients: Command, io: Io): void {
       const words = [...(name === undefined ? [] : [name]), ...rest]
       const at = words.findIndex((word) => word.includes(requestPrefix))
       const request = at === -1 ? undefined : words.slice(at).join('')
-      const label = options.label ?? (words.slice(0, at === -1 ? words.length : at).join(' ') || undefined)
+      const label = visibleName(options.label ?? words.slice(0, at === -1 ? words.length : at).join(' ')) || undefined
       const { read: reads = false } = options
       const grants = grantsOf(options.grant, reads)
       await checkGrants(context, grants)

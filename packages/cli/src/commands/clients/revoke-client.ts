@@ -1,7 +1,7 @@
 /** `cipherlog clients revoke`: ends a client, says what it can still read, and replaces the keys that it has. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { AppliedEvent, FollowingGroup } from '@cipherlog/client/operator'
-import { toHex } from '@cipherlog/core'
+import { counted, toHex } from '@cipherlog/core'
 import { clientNamed } from '../../arguments/lookups.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand } from '../../context.ts'
@@ -26,7 +26,7 @@ export function addRevokeClient(clients: CliCommand): void {
     .handle(async (context, name: string, { reason, yes = false }: { reason: string; yes?: boolean }) => {
       const { output } = context
       const client = await clientNamed(context, name, true)
-      const { event, groups, opens, rotated } = await withOperator(context, async (operator, log) => {
+      const { event, groups, opens, rotated, shares } = await withOperator(context, async (operator, log) => {
         const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
@@ -41,7 +41,13 @@ export function addRevokeClient(clients: CliCommand): void {
           output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
         const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
-        return { event, groups, opens, rotated: replace ? (await operator.removeReader(client)).rotated : [] }
+        return {
+          event,
+          groups,
+          opens,
+          shares: await sharesOf(log, client),
+          rotated: replace ? (await operator.removeReader(client)).rotated : [],
+        }
       })
       const replaced = rotated.length === 0 ? '' : ` It opens nothing that is written from now on.`
       const left = opens.filter(({ keyset }) => !rotated.some((other) => toHex(other.keyset) === toHex(keyset)))
@@ -50,10 +56,23 @@ export function addRevokeClient(clients: CliCommand): void {
           ? `${name} was revoked already.`
           : `Revoked ${name}: nothing it signs is applied ${whereEnded(event, groups)}.`
       output.result(
-        { client, ...event, ...(groups.length === 0 ? {} : { groups }), opens, rotated },
+        {
+          client,
+          ...event,
+          ...(groups.length === 0 ? {} : { groups }),
+          opens,
+          rotated,
+          ...(shares.length > 0 && { shares }),
+        },
         `${done}${left.length === 0 ? replaced : ''}`,
       )
-      if (opens.length === 0 && event !== undefined) {
+      for (const { keyset, label = toHex(keyset), polls } of shares) {
+        const used = polls.length === 0 ? '' : `, which seals the ballots of ${polls.join(', ')}`
+        output.warn(
+          `${name} is a trustee of the key ${label}${used}. Its share cannot be withdrawn, so make a new key for new polls.`,
+        )
+      }
+      if (opens.length === 0 && shares.length === 0 && event !== undefined) {
         output.note(
           'If it was given keys, they still open what is sealed for them. `cipherlog keys rotate KEYSET` gives new values another key.',
         )
@@ -76,8 +95,8 @@ function whereEnded({ leaf }: AppliedEvent, groups: readonly FollowingGroup[]): 
   if (groups.length === 0) return `after leaf ${leaf}`
   const open = groups.filter(({ follows }) => !follows).length
   return open === 0
-    ? `any more, in any of ${groups.length} groups`
-    : `any more in ${groups.length - open} of ${groups.length} groups`
+    ? `any more, in any of ${counted(groups.length, 'group')}`
+    : `any more in ${groups.length - open} of ${counted(groups.length, 'group')}`
 }
 
 /** Keysets that the log knows the client to open, with their namespaces. */
@@ -91,4 +110,16 @@ async function openedBy(
   const reader = registry.client(client)?.reader
   if (reader === undefined) return []
   return keysetsOf(registry, reader).map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
+}
+
+/** The keys of which the client is a trustee, with their polls. */
+async function sharesOf({ view }: Cipherlog, client: Uint8Array) {
+  const { trusteesOf } = await import('@cipherlog/registry')
+  const { namespacesOf } = await import('../../arguments/keysets.ts')
+  const { registry } = view.current
+  return registry
+    .keysets()
+    .filter(({ current }) => current.version.trustees !== undefined)
+    .filter(({ id }) => trusteesOf(registry, { keyset: id }).includes(registry.client(client)))
+    .map(({ id, label }) => ({ keyset: id, label, polls: namespacesOf(registry, id) }))
 }

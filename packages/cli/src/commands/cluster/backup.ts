@@ -5,7 +5,7 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve, sep } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, counted } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { integer } from '../../arguments/arguments.ts'
@@ -277,7 +277,7 @@ function showBackup(
     { folder, ...contents },
     `Backed up ${treeSize} leaves and the wraps of ${envelopes} envelopes to ${shown(folder)}.${fetched}`,
   )
-  if (groups !== undefined) output.note(`It has ${groups.copied.length} groups.`)
+  if (groups !== undefined) output.note(`It has ${counted(groups.copied.length, 'group')}.`)
   if (contents.hasCaughtUp === false) {
     output.note(
       'No quorum confirmed that this replica is up to date, so the backup may lack the newest writes. Check `cipherlog cluster status`, and back up again.',

@@ -3,7 +3,7 @@ import { createWriteStream } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv, WatchOptions } from '@cipherlog/client'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -81,13 +81,16 @@ export function addExport(program: CliCommand): void {
       const found = await withBundleStore((bundleStore) => withReadOnlyLog(context, write, { bundleStore }))
       const { records, last, unreadable, erased } = found
       if (out !== undefined) {
-        context.output.result({ file: out, records, unreadable, erased, last }, `${records} records written to ${out}`)
+        context.output.result(
+          { file: out, records, unreadable, erased, last },
+          `${counted(records, 'record')} written to ${out}`,
+        )
       }
       if (unreadable > 0) {
-        context.output.note(`${unreadable} records are left out, because this client cannot open them.`)
+        context.output.note(`The export leaves out ${counted(unreadable, 'record')} that this client cannot open.`)
       }
       if (erased !== undefined && erased > 0) {
-        context.output.note(`${erased} records are left out, because they are erased or past their retention.`)
+        context.output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
       }
       if (last !== undefined)
         context.output.note(
@@ -134,7 +137,7 @@ function complete(read: ReadRows, { skipUnreadable }: ExportOptions, signal: Abo
     if (unreadable === 0 || skipUnreadable === true) return
     throw new CipherlogError(
       'ERR_EXPORT_INCOMPLETE',
-      `The export is not complete: this client cannot open ${unreadable} of ${records + unreadable} records. Use a client that has their keys and the grant read, or leave them out with --skip-unreadable.`,
+      `The export is not complete: this client cannot open ${unreadable} of ${counted(records + unreadable, 'record')}. Use a client that has their keys and the grant read, or leave them out with --skip-unreadable.`,
       { details: { records, unreadable } },
     )
   }

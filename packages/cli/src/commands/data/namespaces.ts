@@ -53,7 +53,7 @@ const aboutGranted = `
 With --read granted, replicas serve the ciphertext of this namespace only to
 clients with a grant such as orders:read. You get that grant;
 \`cipherlog clients add\` and \`clients grant\` give it to others. To decrypt, they
-also need the keys: see \`cipherlog keys share\`. The choice is permanent, and has
+also need the keys: add them with --read. The choice is permanent, and has
 these limits:
 
   - Hosts of replicas, backups and copies of a node's trail still hold the

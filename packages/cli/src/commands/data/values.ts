@@ -1,6 +1,6 @@
 /** `cipherlog put | get | delete | append`: sealed values by name, and sealed records in order. */
 import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../arguments/lookups.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
@@ -232,7 +232,7 @@ async function appendLines(context: Context, namespace: string, source: string, 
   })
   output.result(
     { records: written, duplicates, last },
-    `${written} records applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
+    `${counted(written, 'record')} applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
   )
   if (duplicates > 0) output.note(`${duplicates} were already on the log, and were skipped.`)
   if (written > 0) output.note(`Sealed as ${isJson ? 'JSON' : 'text'}, one record per line.`)

@@ -12,6 +12,7 @@ import { asUsageError, UsageError } from '../../exit-codes.ts'
 import { readBytes, replaceContent, requireWritable } from '../../files.ts'
 import { withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
+import { compareWithCluster } from '../circuits/registered-keys.ts'
 
 const aboutCeremony = `
 Several people contribute in turn, each on their own machine. No network is
@@ -98,7 +99,8 @@ export function addCeremony(program: CliCommand): void {
     .argument('<file>', 'a complete ceremony')
     .handle(async (context, file: string, options: CeremonyOptions) => {
       const { result, listing } = await verifiedCeremony(context, file, options)
-      context.output.result(result, listing)
+      const compared = await compareWithCluster(context, result, options.circuit)
+      context.output.result({ ...result, compared }, listing)
       context.output.note(
         `The ceremony is valid. Its hash is ${toHex(result.sha256)}. The keys are safe if at least one of these people has discarded their secret and finds their hashes here.`,
       )
@@ -132,9 +134,11 @@ function withPowers(command: CliCommand): CliCommand {
 }
 
 async function circuitsOf({ circuit }: CeremonyOptions): Promise<CeremonyCircuit[]> {
-  return circuit === undefined
-    ? (await loadProver('A ceremony')).ceremonyCircuits()
-    : [(await readCircuit(circuit)).circuit]
+  const prover = await loadProver('A ceremony')
+  if (circuit === undefined) return prover.ceremonyCircuits()
+  const file = await readCircuit(circuit)
+  await prover.verifySource(file.circuit)
+  return [file.circuit]
 }
 
 /** Adds the options of {@link TrustOptions}. */
@@ -241,11 +245,20 @@ async function register(context: Context, file: string, options: TrustOptions): 
 }
 
 /** Reads and verifies a complete ceremony. `listing` is the table of its contributions. */
-export async function verifiedCeremony(context: Context, file: string, given: CeremonyOptions) {
+export async function verifiedCeremony(
+  context: Context,
+  file: string,
+  given: CeremonyOptions,
+  circuits?: CeremonyCircuit[],
+) {
   const { hash = [], trustPowers } = given
   const prover = await loadProver('A ceremony')
   const content = await readBytes(file, prover.ceremonyBytesMax)
-  const options = { circuits: await circuitsOf(given), trustedPowers: trustPowers, onProgress: progressOf(context) }
+  const options = {
+    circuits: circuits ?? (await circuitsOf(given)),
+    trustedPowers: trustPowers,
+    onProgress: progressOf(context),
+  }
   const record = await CeremonyRecord.open(file)
   record.check(prover.ceremonyState(content, options.circuits), hash)
   if (record.isEmpty && hash.length === 0) {

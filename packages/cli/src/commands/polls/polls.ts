@@ -1,7 +1,7 @@
 /** `cipherlog polls`: creates polls, votes, opens them as a trustee, and verifies their results. */
-import { text as readAll } from 'node:stream/consumers'
+import { buffer } from 'node:stream/consumers'
 import type { Cipherlog, PollInfo, PollResult, PollTrustee } from '@cipherlog/client'
-import { toHex } from '@cipherlog/core'
+import { counted, decodeFileText, toHex } from '@cipherlog/core'
 import { collect, integer } from '../../arguments/arguments.ts'
 import { requireMachine } from '../../arguments/lookups.ts'
 import { shortPosition } from '../../arguments/positions.ts'
@@ -67,8 +67,8 @@ export function addPolls(program: CliCommand): void {
     .option('--blank', 'choose no option, if the poll allows that')
     .option('--receipt <file>', 'wait for the receipt, and write it to this file and its bundle to FILE.bundle')
     .handle(async (context, name: string, given: readonly string[], options: VoteOptions) => {
-      const lines = options.stdin === true ? (await readAll(context.stdin)).split(/\r?\n/) : []
-      const choices = [...given, ...lines.filter((line) => line !== '')]
+      const lines = options.stdin === true ? decodeFileText(await buffer(context.stdin)).text.split(/[\r\n]/) : []
+      const choices = [...given, ...lines.filter((line) => line.trim() !== '')]
       // A ballot cannot be taken back, so an empty one must be meant.
       if ((choices.length === 0) !== (options.blank === true)) {
         throw new UsageError('Name your choices, or give --blank for none; `cipherlog polls list` shows the options.')
@@ -83,7 +83,10 @@ export function addPolls(program: CliCommand): void {
     .handle(async (context, name: string) => {
       const opened = await withLog(context, (log) => pollOf(log, name).open(progressOn(context.output)))
       const { position, ballots, sharesMissing } = opened
-      context.output.result(opened, `Verified ${ballots} ballots. Your shares are at ${shortPosition(position)}.`)
+      context.output.result(
+        opened,
+        `Verified ${counted(ballots, 'ballot')}. Your shares are at ${shortPosition(position)}.`,
+      )
       context.output.note(
         sharesMissing === 0
           ? `The poll is open: \`cipherlog polls result ${name}\`.`
@@ -102,7 +105,7 @@ export function addPolls(program: CliCommand): void {
       context.output.result(result, countsOf(result))
       const { ballots, openedBy, position, treeSize } = result
       context.output.note(
-        `Verified ${ballots} ballots and the shares of ${namesOf(openedBy)}. A checkpoint of ${treeSize} leaves proves the last shares at ${shortPosition(position)}.`,
+        `Verified ${counted(ballots, 'ballot')} and the shares of ${namesOf(openedBy)}. A checkpoint of ${treeSize} leaves proves the last shares at ${shortPosition(position)}.`,
       )
     })
 }
@@ -178,7 +181,12 @@ function progressOn(output: Output): { readonly onProgress: (ballots: number) =>
 }
 
 function namesOf(trustees: readonly PollTrustee[]): string {
-  return trustees.map(({ client, label }) => onOneLine(label ?? (client ? toHex(client) : 'no client'))).join(', ')
+  return trustees
+    .map(
+      ({ client, label, revoked }) =>
+        `${onOneLine(label ?? (client ? toHex(client) : 'no client'))}${revoked ? ' (revoked)' : ''}`,
+    )
+    .join(', ')
 }
 
 function describe({
@@ -197,7 +205,7 @@ function describe({
     question === undefined ? name : `${name}: ${onOneLine(question)}`,
     ...options.map((option) => `  - ${onOneLine(option)}`),
     `  Choose ${choices}, from ${new Date(opensAt).toISOString()} until ${new Date(closesAt).toISOString()}.`,
-    `  With at least ${ballotsMin} ballots, it is opened by ${threshold} of ${namesOf(trustees)}.`,
+    `  With at least ${counted(ballotsMin, 'ballot')}, it is opened by ${threshold} of ${namesOf(trustees)}.`,
   ].join('\n')
 }
 

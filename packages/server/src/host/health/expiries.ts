@@ -151,7 +151,11 @@ function earliest(times: readonly (number | undefined)[]): number | undefined {
  *   part.
  * @param now - the host's time in milliseconds, because the log's time does not advance while nobody writes.
  */
-export function keyProblems(registry: Pick<Registry, 'keysets'>, uses: readonly UsedVersion[], now: number): Problem[] {
+export function keyProblems(
+  registry: Pick<Registry, 'keysets' | 'namespaces'>,
+  uses: readonly UsedVersion[],
+  now: number,
+): Problem[] {
   const usesOf = Map.groupBy(uses, ({ keyset }) => toHex(keyset))
   return registry.keysets().flatMap((keyset) => {
     const active = activeVersionOf(keyset)
@@ -159,7 +163,9 @@ export function keyProblems(registry: Pick<Registry, 'keysets'>, uses: readonly 
     const id = toHex(keyset.id)
     const found = byUse(keyset, active, usesOf.get(id) ?? []) ?? byAge(keyset, active, now)
     if (found === undefined) return []
-    const name = keyset.label === undefined ? id : `${id} (${keyset.label})`
+    const sealed = registry.namespaces().filter((namespace) => toHex(namespace.keyset) === id)
+    const label = keyset.label ?? sealed[0]?.name
+    const name = label === undefined ? id : `${id} (${label})`
     return [
       {
         code: 'key-due',
