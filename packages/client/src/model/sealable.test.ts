@@ -1,7 +1,5 @@
 import { expect, expectTypeOf, test } from 'vitest'
 import type { AppendLog, Cipherlog, Kv, Value } from '../index.ts'
-import { type Kv } from '../values/kv.ts'
-import { type Value } from './content.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 
 /** An interface, which stands for no dictionary, with everything that applications have in theirs. */
@@ -18,8 +16,8 @@ interface Order {
 
 test('a handle takes and gives the types of an application, interfaces included', () => {
   expectTypeOf<Cipherlog['kv']>().toBeCallableWith('orders')
-  expectTypeOf<Kv<Order>['put']>().parameter(1).toEqualTypeOf<Order>()
-  expectTypeOf<AppendLog<Order>['append']>().parameter(0).toEqualTypeOf<Order>()
+  expectTypeOf<Kv<Order>['put']>().parameter(1).toEqualTypeOf<Order | (Order & Value)>()
+  expectTypeOf<AppendLog<Order>['append']>().parameter(0).toEqualTypeOf<Order | (Order & Value)>()
   expectTypeOf<NonNullable<Awaited<ReturnType<Kv<Order>['get']>>>['value']>().toEqualTypeOf<Order>()
 })
 

@@ -231,7 +231,8 @@ export class LeafVerifier {
     leaf: Pick<ProvenLeaf, 'record' | 'signed'>,
     log: LogId,
   ): Promise<Omit<VerifiedLeaf, 'checkpoint'> | undefined> {
-    const stored = await openBundle(this.#view, leaf, log)
+    // The decoded record is cached, and a view would keep the whole answer with its values in memory.
+    const stored = await openBundle(this.#view, { record: new Uint8Array(leaf.record), signed: leaf.signed }, log)
     if (stored === undefined) return undefined
     const heads = new BundleHeads(decode(signedCommandBundle, leaf.signed)[0])
     return { record: stored.record, heads, client: stored.bundle.client.slice() }

@@ -35,12 +35,12 @@ test('without WebAssembly, proofs are verified alike, and a prover names the cau
   vi.spyOn(WebAssembly, 'Module').mockImplementation(function () {
     throw new WebAssembly.CompileError('Wasm SIMD unsupported')
   })
-  vi.resetModules()
-  const zk = await import('./index.ts')
+  // A second instance of the module has not started its program yet.
+  const again = './baby-jubjub.ts?again'
+  const zk = { ...(await import('./index.ts')), ...((await import(again)) as object) }
   const group = zk.babyJubjub()
   const holds = (n: number) =>
     zk.allHold(group, [zk.readProof(() => zk.readBallot(group, { ...statement, context: filled(n) }, ballot))])
   expect([zk.hasFastProofs(), holds(0), holds(1)]).toEqual([false, true, false])
   expect(() => zk.proveAmount(group, statement, 1, systemRandom)).toThrow('SSE4.1')
-  vi.resetModules()
 })

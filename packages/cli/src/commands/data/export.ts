@@ -289,7 +289,7 @@ async function writeTexts({ stdout, output }: Context, out: string | undefined, 
     return
   }
   let count = 0
-  const counted = async function* (): AsyncGenerator<string> {
+  const withProgress = async function* (): AsyncGenerator<string> {
     for await (const text of texts) {
       yield text
       if (++count % 100 === 0) output.progress(`${count} records`)
@@ -297,7 +297,7 @@ async function writeTexts({ stdout, output }: Context, out: string | undefined, 
   }
   const part = `${out}.part`
   try {
-    await pipeline(counted, createWriteStream(part, { flush: true }))
+    await pipeline(withProgress, createWriteStream(part, { flush: true }))
     await rename(part, out)
   } catch (error) {
     await rm(part, { force: true })

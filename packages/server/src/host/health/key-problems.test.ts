@@ -6,10 +6,10 @@ import { keyProblems } from './expiries.ts'
 const day = 86_400_000
 const begun = Date.UTC(2026, 0, 1)
 
-function registryWith(rules: object | undefined, version: object = {}): Pick<Registry, 'keysets'> {
+function registryWith(rules: object | undefined, version: object = {}): Pick<Registry, 'keysets' | 'namespaces'> {
   const active = { keyEpoch: 1, activatedBy: 2, activatedAt: begun, ...version }
   const keyset = { id: new Uint8Array(16).fill(1), label: 'orders', rules, versions: new Map([[1, active]]) }
-  return { keysets: () => [keyset as never] }
+  return { keysets: () => [keyset as never], namespaces: () => [] }
 }
 
 test('a finding warns from the day on which a key is due, and says when writes end', () => {
@@ -59,6 +59,6 @@ test('a look at many keysets takes each use once, because a node looks every sec
       return 1
     },
   }))
-  expect(keyProblems({ keysets: () => keysets as never }, uses, begun)).toEqual([])
+  expect(keyProblems({ keysets: () => keysets as never, namespaces: () => [] }, uses, begun)).toEqual([])
   expect(reads).toBe(200)
 })
