@@ -214,7 +214,9 @@ export class Agent {
   }
 
   #end(response: ServerResponse, status: number, headers: Record<string, string>, body: string | Uint8Array): void {
-    response.writeHead(status, { ...headers, 'content-length': Buffer.byteLength(body) }).end(body)
+    // A socket would keep the text, and a copy that no statistic counts, until the caller has read it.
+    const bytes = typeof body === 'string' ? Buffer.from(body) : body
+    response.writeHead(status, { ...headers, 'content-length': bytes.length }).end(bytes)
   }
 
   /** A caller can cause the same error by a position that it has made up, so the connection itself is asked first. */
@@ -266,7 +268,11 @@ async function sendEvents(events: AsyncIterable<ServerEvent>, response: ServerRe
   }, commentMs).unref()
   for await (const { event, id, data } of events) {
     begin()
-    if (response.write(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${toStrictJson(data)}\n\n`))
+    if (
+      response.write(
+        Buffer.from(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${toStrictJson(data)}\n\n`),
+      )
+    )
       continue
     // The log is read no faster than the caller reads. An abort ends the wait, and then the events.
     await once(response, 'drain', { signal }).catch(() => undefined)

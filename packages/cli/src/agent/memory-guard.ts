@@ -6,7 +6,7 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
 /** Growth since the start. The rest of 512 MB is for the program, for one step past the limit, and for the allocator's waste. */
-export const memoryBytesMax = 160 * 2 ** 20
+export const memoryBytesMax = 128 * 2 ** 20
 /** Refusals in a row share one collection, unless memory has grown by this much, or this much time has passed. */
 const [regrowthBytes, collectionPauseMs] = [8 * 2 ** 20, 100]
 
@@ -28,6 +28,8 @@ export class MemoryGuard {
   constructor() {
     // V8 sizes its heap by the machine, and would let garbage grow far past the limit.
     setFlagsFromString('--expose-gc')
+    // The young generation would grow to 128 MB, of which the statistics count only the used part.
+    setFlagsFromString('--semi-space-growth-factor=1')
     this.#collect = runInNewContext('gc') as () => void
   }
 

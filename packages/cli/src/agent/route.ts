@@ -1,6 +1,6 @@
 /** The description of one call of the agent. The server checks requests against it, and the OpenAPI file is made from it. */
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
-import { errorCode, toBase64 } from '@cipherlog/core'
+import { errorCode } from '@cipherlog/core'
 import { z } from 'zod'
 
 export interface Call<Query, Body> {
@@ -87,7 +87,9 @@ export const valueFields = {
 
 export function fieldsOf(value: Value | undefined): { readonly value?: Value; readonly bytes?: string } {
   if (value === undefined) return {}
-  return value instanceof Uint8Array ? { bytes: toBase64(value) } : { value }
+  return value instanceof Uint8Array
+    ? { bytes: Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64') }
+    : { value }
 }
 
 /** Leaves out the fields that are undefined, which JSON lacks. */
