@@ -124,13 +124,17 @@ const list = route({
     entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
     next: z.string().optional().describe('Absent on the last page.'),
   }),
-  handle: ({ log, namespace, query: { partition, limit = 256, ...options } }) =>
+  handle: ({
+    log,
+    namespace,
+    query: { partition, limit = 256, prefix, from, to, after, confirmed, early, timeoutMs },
+  }) =>
     lists.take(async (): Promise<Answer> => {
       const entries: Value[] = []
       let length = 0
       for await (const { name, value, position, cursor } of log
         .kv(namespace, { partition })
-        .list({ ...options, limit })) {
+        .list({ limit, prefix, from, to, after, confirmed, early, timeoutMs })) {
         entries.push({ name, ...fieldsOf(value), position })
         length += toStrictJson(entries.at(-1)!).length
         if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: cursor } }

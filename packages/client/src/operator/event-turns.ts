@@ -20,7 +20,8 @@ export function inTurn<T>(log: Cipherlog, send: (release: () => void) => Promise
   const { view, clock } = log
   if (!queues.has(log)) queues.set(log, new NamedQueue())
   return queues.get(log)!.run('', async (release) => {
-    for (let [fruitless, deadline] = [0, clock.monotonic() + msMax]; ;) {
+    const deadline = clock.monotonic() + msMax
+    for (let fruitless = 0; ;) {
       const { number } = view.current.registry.head
       try {
         return await send(release)

@@ -155,7 +155,18 @@ export class Reader {
     if (log.view === this.#options.view) return this
     let reader = this.#others.get(log)
     if (reader === undefined) {
-      reader = new Reader({ ...this.#options, view: log.view, replicas: log.replicas })
+      const { cluster, keyring, envelopes, earlyReads, bundleCacheBytesMax, bundleStore } = this.#options
+      reader = new Reader({
+        cluster,
+        keyring,
+        envelopes,
+        earlyReads,
+        bundleCacheBytesMax,
+        bundleStore,
+        admitValue: this.#options.admitValue,
+        view: log.view,
+        replicas: log.replicas,
+      })
       this.#others.set(log, reader)
     }
     return reader

@@ -9,6 +9,7 @@ import { addAddClient } from './add-client.ts'
 import { addImportClients } from './import-clients.ts'
 import { addRevokeClient } from './revoke-client.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
+import { onOneLine } from '../../terminal/format-value.ts'
 
 export function addClients(program: CliCommand): void {
   const clients = program.command('clients').description('add and revoke clients, and set their grants')
@@ -53,7 +54,7 @@ export function addClients(program: CliCommand): void {
       })
       const rows = list.map(({ id, label, grants, revoked, opens }) => [
         toHex(id),
-        label ?? '',
+        onOneLine(label ?? ''),
         revoked === undefined ? 'active' : `revoked: ${revoked.reason}`,
         grants.map(formatGrant).join('; '),
         opens.join(', '),

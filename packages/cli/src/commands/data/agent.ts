@@ -81,7 +81,7 @@ async function connectorOf(context: Context): Promise<AgentOptions['connect']> {
   // A wrong folder is reported before the prompt.
   const dial = await dialOf(await readProfile(context.directory))
   const passphrase = await context.passphrase()
-  return (options) => Cipherlog.open(context.directory, { ...options, passphrase, dial })
+  return ({ admitValue }) => Cipherlog.open(context.directory, { admitValue, passphrase, dial })
 }
 
 const howToMake = 'Make one with `(umask 077; openssl rand -hex 32 > agent.token)`.'
