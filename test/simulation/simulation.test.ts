@@ -42,7 +42,7 @@ describe('the whole system on virtual time', () => {
 
 describe('clusters that get many logs under faults', () => {
   // Few and short, and together they meet every kind.
-  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71]
+  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14]
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 

@@ -1,6 +1,6 @@
 /** The description of one call of the agent. The server checks requests against it, and the OpenAPI file is made from it. */
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
-import { errorCode } from '@cipherlog/core'
+import { errorCode, toBase64 } from '@cipherlog/core'
 import { z } from 'zod'
 
 export interface Call<Query, Body> {
