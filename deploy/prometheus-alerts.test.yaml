@@ -114,6 +114,7 @@ tests:
       - { series: 'cipherlog_node_info{job="cipherlog",instance="a",peer="aa"}', values: '1x80' }
       - { series: 'cipherlog_tree_size{job="cipherlog",instance="a"}', values: '100+50x80' }
       - { series: 'cipherlog_published_size{job="cipherlog",instance="a"}', values: '100+50x80' }
+      - { series: 'up{job="cipherlog",instance="old"}', values: '1x80' }
       - { series: 'cipherlog_tree_size{job="cipherlog",instance="old"}', values: '100+50x20 1100x60' }
       - { series: 'cipherlog_published_size{job="cipherlog",instance="old"}', values: '100x80' }
       - { series: 'cipherlog_log_damaged_entries{job="cipherlog",instance="old"}', values: '2x80' }

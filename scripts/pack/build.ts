@@ -61,8 +61,8 @@ export async function buildMain(out: string = dist): Promise<void> {
   const all = await sourcesOf('packages/*/src/**/*.ts')
   // The page is one bundle.
   const own = all.filter((file) => !/^packages\/(?:prover|testkit|web)\//.test(file))
-  // `cipherlog/testing` needs this file of the testkit beside its entry.
-  own.push('packages/testkit/src/determinism.ts')
+  // `cipherlog/testing` needs these files of the testkit beside its entry.
+  own.push('packages/testkit/src/determinism.ts', 'packages/testkit/src/first-client.ts')
   emit([...own, ...publicEntries.map(({ source }) => source)], out, (specifier, from) =>
     // The prover is a separate package, which may not be installed.
     specifier === '@cipherlog/prover' ? specifier : relativeImport(specifier, from),

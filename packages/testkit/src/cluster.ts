@@ -31,7 +31,7 @@ import {
   type RunningNode,
 } from '@cipherlog/server'
 
-export { connectToNewCluster } from './test-client.ts'
+export { connectToNewCluster } from './first-client.ts'
 export { findNondeterminism, type SampleCall } from './determinism.ts'
 
 type ReplicaOptions = Pick<NodeOptions, 'admit' | 'machines' | 'onLeadership' | 'onApplied'>

@@ -185,7 +185,14 @@ async function invite(
   registration: Registration,
 ): Promise<AddedClient> {
   const { event, ...invited } = await operator.invite(request, registration)
-  const { rulesVersion, readersChange } = view.current.registry
+  const { registry } = view.current
+  const { rulesVersion, readersChange } = registry
+  const { label } = registration
+  const namesakes = registry.clients().filter((client) => client.label === label && client.revoked === undefined)
+  if (label !== undefined && namesakes.length > 1)
+    output.note(
+      `${namesakes.length} active clients now have the label ${label}. If they are one person, revoke all but one.`,
+    )
   if (registration.reads && !readersChange) {
     output.note(
       `The log follows rules ${rulesVersion}: after each \`cipherlog keys rotate\` it needs a new invitation, by the same command. Once you have run \`cipherlog cluster rules 3\`, one more is enough.`,
