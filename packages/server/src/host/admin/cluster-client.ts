@@ -18,14 +18,14 @@ import {
 import { CipherlogError } from '@cipherlog/core'
 import { type RequestedChange } from '../../node-api.ts'
 import { endWhenGone } from '../net/keepalive.ts'
-import { connectToPeerPort, unavailable, type PeerPortOptions } from '../net/peer-port.ts'
+import { connectToPeerPort, unavailable, type ClusterClientOptions } from '../net/peer-port.ts'
 
 /** A change waits until a joint configuration is left. */
 const callMsMax = 30_000
 /** Bytes of a backup that may be under way. */
 const windowBytes = 4_194_304
 
-export type ClusterClientOptions = PeerPortOptions
+export type { ClusterClientOptions }
 
 /** Peer ids, 16 bytes each. */
 export interface ExchangedNodes {

@@ -10,7 +10,7 @@ const connectMsMax = 5_000
 /** The ALPN name for forwarded requests of clients. It keeps them apart from `h2`, which carries the calls of administrators. */
 export const forwardingProtocol = 'cipherlog-forward'
 
-export interface PeerPortOptions {
+export interface ClusterClientOptions {
   /** The address at which the replica listens for others. */
   readonly address: Address
   /** The keys of a replica that the log lists, as `cipherlog-node keygen` wrote them. */
@@ -23,7 +23,7 @@ export interface PeerPortOptions {
 
 /** @throws CipherlogError `ERR_UNAVAILABLE`, `ERR_PEER_KEY`: nothing was sent. */
 export async function connectToPeerPort(
-  { address: { host, port }, keys, accept, tunnel }: PeerPortOptions,
+  { address: { host, port }, keys, accept, tunnel }: ClusterClientOptions,
   protocol: 'h2' | typeof forwardingProtocol,
 ): Promise<TLSSocket> {
   const tunnelled = tunnel && { socket: await tunnel(host, port) }
