@@ -1,3 +1,4 @@
+/** The error for runtimes in which the WebAssembly programs of counters and polls cannot start. */
 import { CipherlogError } from '@cipherlog/core'
 
 /** @param cause - the error with which a WebAssembly program has failed to start. */

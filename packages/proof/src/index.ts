@@ -11,7 +11,7 @@ export {
 } from './verifier.ts'
 export type { ProofKind } from './kinds.ts'
 export { rangeCheck } from './statements/range.ts'
-export { ballotProofBytes, sharesProofBytes } from '@cipherlog/crypto/zk'
+export { ballotProofBytes, hasFastProofs, sharesProofBytes } from '@cipherlog/crypto/zk'
 export { ballotCheck, sharesCheck } from './statements/poll.ts'
 export { problemOfTransitionKey, transitionStatement, type TransitionInputs } from './statements/transition.ts'
 export { rekeyCheck } from './rekey.ts'

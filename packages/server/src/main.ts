@@ -1,6 +1,7 @@
 /** The `cipherlog-node` command. It runs one replica, or creates its keys. docs/ERRORS.md lists the exit codes. */
 import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import { openToken } from '@cipherlog/crypto/signature/token'
+import { hasFastProofs } from '@cipherlog/proof'
 import { openGenesis } from '@cipherlog/registry'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { addConfigCommand } from './config-command.ts'
@@ -13,7 +14,6 @@ import { nodeVersion, startNode, type RunningNode } from './host/node.ts'
 import { tellServiceManager } from './host/service-manager.ts'
 import { useSignatureTables } from './host/signature-tables.ts'
 import { addReloadCommand } from './reload-command.ts'
-import { hasFastProofs } from '@cipherlog/crypto/zk'
 
 // The terminal or pipe was closed. The node continues.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined)
