@@ -1,5 +1,5 @@
 /** The interface of a bench: it measures in rounds, and returns tables. */
-import { type Table } from './report.ts'
+import type { Table } from './report.ts'
 
 export interface Bench {
   readonly name: string

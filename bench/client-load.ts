@@ -2,13 +2,13 @@
  * Puts of one client whose replica does nothing but answer, in this process: only the client's own work is measured.
  * Its parent (client.ts) asks for one window after another.
  */
-import { type Proposal, type ProposalAnswer } from '@cipherlog/api'
+import type { Proposal, ProposalAnswer } from '@cipherlog/api'
 import { encode, systemRandom } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, entryKinds, signedApplied } from '@cipherlog/format'
 import { testWorld } from '../packages/client/src/fixtures/test-world.fixture.ts'
-import { type ClientWindow } from './client.ts'
+import type { ClientWindow } from './client.ts'
 import { closedLoop } from './closed-loop.ts'
 import { ownCpuSeconds } from './cpu.ts'
 import { valueBytes } from './load.ts'

@@ -2,7 +2,7 @@
  * The total cost compared with the plain baseline: a summary for the README, and the tables of
  * docs/reference/performance.md.
  */
-import { type Bench, type BenchContext } from './bench.ts'
+import type { Bench, BenchContext } from './bench.ts'
 import { loadTables, measureLoad, metrics, sidesOf, valueBytes, type LoadFigures } from './load.ts'
 import { both, measureProofs, proofTables, type ProofFigures } from './proofs.ts'
 import { median, ratio, short, type Cell, type Measured, type Table } from './report.ts'

@@ -1,5 +1,5 @@
 /** Makes many changes to the registry at once. One by one, with a proof each, a thousand would take minutes. */
-import { type Cipherlog } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { entryKinds, type KeyOperation } from '@cipherlog/format'
 import { buildKeyEvent, positionAfter, signKeyEvent, type ChainPosition } from '@cipherlog/registry'
 

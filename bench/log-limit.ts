@@ -1,6 +1,6 @@
 /** Decides when the nodes of a bench take a snapshot, by the limit on their log. */
 import { readFile, writeFile } from 'node:fs/promises'
-import { type SealedCluster } from './sealed.ts'
+import type { SealedCluster } from './sealed.ts'
 
 /** With this limit on its log, a node requests no snapshot. */
 export const logBytesUnlimited: number = 2 ** 40

@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { systemRandom } from '@cipherlog/core'
-import { type Bench } from './bench.ts'
+import type { Bench } from './bench.ts'
 import { closedLoop } from './closed-loop.ts'
 import { Identities } from './identities.ts'
 import { haveGroups } from './groups/group-cluster.ts'

@@ -5,7 +5,7 @@ import { relative, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { cpuSecondsByThread } from './cpu.ts'
 import { profileProcess, profileSelf, startInspected, type CallFrame, type CpuProfile } from './inspector.ts'
-import { type SealedCluster } from './sealed.ts'
+import type { SealedCluster } from './sealed.ts'
 
 /** For a cluster whose nodes are to be profiled. */
 export const inspected = { startWith: () => startInspected } as const

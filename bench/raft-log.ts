@@ -2,7 +2,7 @@
 import { confStateOf, type EntryRef, Raft, type RaftConfig } from '@cipherlog/raft'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { type Bench } from './bench.ts'
+import type { Bench } from './bench.ts'
 import { measured, type Table } from './report.ts'
 
 const entries = 1_000_000

@@ -17,7 +17,7 @@ import { suites } from '@cipherlog/format'
 import { sealedAmountStatement } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { startTestCluster } from '@cipherlog/testkit/cluster'
-import { type Bench, type BenchContext } from './bench.ts'
+import type { Bench, BenchContext } from './bench.ts'
 import { ownCpuSeconds } from './cpu.ts'
 import { measured, ratio, type Cell } from './report.ts'
 

@@ -1,5 +1,5 @@
 /** Tables of a bench: medians over the rounds with their spread, as Markdown and as JSON. */
-import { type Machine } from './machine.ts'
+import type { Machine } from './machine.ts'
 import { percentile } from './bench.ts'
 
 /** One quantity: its value in each round, in rounds' order; a single value if it is the same every time. */

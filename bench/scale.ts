@@ -3,7 +3,7 @@
  * first row is the smallest of its kind.
  */
 import { join } from 'node:path'
-import { type Done, type Kv } from '@cipherlog/client'
+import type { Done, Kv } from '@cipherlog/client'
 import { alone, inTurns, type Bench, type BenchContext } from './bench.ts'
 import { closedLoop, type CallFigures } from './closed-loop.ts'
 import { cpuSecondsOf } from './cpu.ts'

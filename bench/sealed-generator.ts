@@ -5,8 +5,8 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
-import { type CallFigures } from './closed-loop.ts'
-import { type SealedCluster } from './sealed.ts'
+import type { CallFigures } from './closed-loop.ts'
+import type { SealedCluster } from './sealed.ts'
 
 /** An environment variable, because every user of the machine can read arguments. */
 export const passphraseVariable = 'BENCH_PASSPHRASE'

@@ -19,7 +19,7 @@ import {
 import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites, type TrustPolicy } from '@cipherlog/format'
-import { type BenchContext } from './bench.ts'
+import type { BenchContext } from './bench.ts'
 
 export const namespace = 'bench/values'
 

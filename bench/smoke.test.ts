@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { longTest, withLongTests } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type CpuProfile } from './inspector.ts'
+import type { CpuProfile } from './inspector.ts'
 
 const runner = fileURLToPath(new URL('./run.ts', import.meta.url))
 

@@ -6,7 +6,7 @@ import { babyjubjub } from '@noble/curves/misc.js'
 import { bytesToBigint, systemRandom } from '@cipherlog/core'
 import { decodeElgamalCiphertext, encodeElgamalCiphertext } from '@cipherlog/crypto/evaluate/elgamal'
 import { encryptElgamal, generateElgamalKey, openElgamal } from '@cipherlog/crypto/seal'
-import { type Bench } from './bench.ts'
+import type { Bench } from './bench.ts'
 import { ownCpuSeconds } from './cpu.ts'
 import { measured, type Cell } from './report.ts'
 

@@ -14,7 +14,7 @@ import {
   type DeclarationReflection,
   type TypeDocOptions,
 } from 'typedoc'
-import { type PluginOptions } from 'typedoc-plugin-markdown'
+import type { PluginOptions } from 'typedoc-plugin-markdown'
 import { load as codecTypes } from './api-docs/codec-types.ts'
 import { load as publicSurface } from './api-docs/public-surface.ts'
 import { publicEntries, root } from './pack/entries.ts'

@@ -9,7 +9,7 @@ import {
   type CatalogEntry,
 } from '../test/conformance/formats/catalog.ts'
 import { goldenFile, type GoldenVector } from '../test/conformance/formats/golden.ts'
-import { type Sample } from '../test/conformance/formats/sample.ts'
+import type { Sample } from '../test/conformance/formats/sample.ts'
 import { samples } from '../test/conformance/formats/samples.ts'
 import { cddlOf, kebab, ruleNameOf } from './format-docs/cddl.ts'
 import { diagnosticOf } from './format-docs/diagnostic.ts'

@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { freePorts } from '@cipherlog/server'
 import { SkippedError } from '../bench.ts'
-import { type CallFigures } from '../closed-loop.ts'
+import type { CallFigures } from '../closed-loop.ts'
 
 /** Where Debian's packages put Go sources. */
 const goPath = '/usr/share/gocode'

@@ -6,7 +6,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
-import { type CallFigures } from '../closed-loop.ts'
+import type { CallFigures } from '../closed-loop.ts'
 import { cpuSecondsOf, settled } from '../cpu.ts'
 import { writeEtcdPlots, type PlottedFigures, type PlottedRow } from './etcd-plots.ts'
 import { buildEtcdLoad, EtcdServers, fastestOf, valuesPerList } from './etcd-servers.ts'

@@ -1,7 +1,7 @@
 /** The CPU of servers that nobody uses. Both clusters are idle at the same time, after each has served some puts. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Bench } from '../bench.ts'
+import type { Bench } from '../bench.ts'
 import { cpuSecondsOf } from '../cpu.ts'
 import { putWindow } from '../groups/group-puts.ts'
 import { valueBytes } from '../load.ts'

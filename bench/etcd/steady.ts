@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
-import { type CallFigures } from '../closed-loop.ts'
+import type { CallFigures } from '../closed-loop.ts'
 import { valueBytes } from '../load.ts'
 import { metricsPage } from '../metrics-page.ts'
 import { measured, ratio, short, type Cell } from '../report.ts'

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { systemRandom } from '@cipherlog/core'
-import { type BenchContext } from '../bench.ts'
+import type { BenchContext } from '../bench.ts'
 import { Callers } from '../callers.ts'
 import { closedLoop } from '../closed-loop.ts'
 import { haveGroups, mergeAll, placeAt, splitAt } from './group-cluster.ts'

@@ -1,6 +1,6 @@
 /** One window of puts on a cluster, with the CPU time that it takes. */
 import { systemRandom } from '@cipherlog/core'
-import { type Cipherlog, type Done } from '@cipherlog/client'
+import type { Cipherlog, Done } from '@cipherlog/client'
 import { closedLoop, type CallFigures } from '../closed-loop.ts'
 import { cpuSecondsOf, ownCpuSeconds } from '../cpu.ts'
 import { valueBytes } from '../load.ts'

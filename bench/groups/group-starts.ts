@@ -1,7 +1,7 @@
 /** How long a new client and a restarted node take to start, in a cluster with many logs and in one with one log. */
 import { join } from 'node:path'
 import { systemRandom } from '@cipherlog/core'
-import { type BenchContext } from '../bench.ts'
+import type { BenchContext } from '../bench.ts'
 import { ownCpuSeconds } from '../cpu.ts'
 import { haveGroups } from './group-cluster.ts'
 import { valueBytes } from '../load.ts'

@@ -1,8 +1,8 @@
 /** How long the placement driver takes to plan: 100 nodes and 1,000 groups, as the simulator leaves them. */
 import { Simulator } from '../../packages/placement/src/driver/simulator.fixture.ts'
 import { plan } from '../../packages/placement/src/driver/plan.ts'
-import { type ClusterView, type NodeView } from '../../packages/placement/src/driver/view.ts'
-import { type Bench } from '../bench.ts'
+import type { ClusterView, NodeView } from '../../packages/placement/src/driver/view.ts'
+import type { Bench } from '../bench.ts'
 import { measured } from '../report.ts'
 
 export const placement: Bench = {

@@ -1,7 +1,7 @@
 /** The cost of idle groups. For comparison, the same nodes without groups are idle at the same time. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type BenchContext } from '../bench.ts'
+import type { BenchContext } from '../bench.ts'
 import { cpuSecondsOf, openFiles, residentMegabytes, writtenBytes } from '../cpu.ts'
 import { haveGroups } from './group-cluster.ts'
 import { metricsPage } from '../metrics-page.ts'

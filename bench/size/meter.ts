@@ -1,7 +1,7 @@
 /** Counts what a piece of work costs the clients in this process and one node. Linux only. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readFile } from 'node:fs/promises'
-import { type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { cpuSecondsOf, ownCpuSeconds, settled } from '../cpu.ts'
 
 export const figures = [

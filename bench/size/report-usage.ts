@@ -1,7 +1,7 @@
 /** With `node --import`, makes a command end its standard error with one line of JSON about the resources that it has used. */
 import { subscribe } from 'node:diagnostics_channel'
 import { writeSync } from 'node:fs'
-import { type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { ownCpuSeconds } from '../cpu.ts'
 
 const sockets = new Set<Socket>()

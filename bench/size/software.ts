@@ -10,7 +10,7 @@ import { suites } from '@cipherlog/format'
 import { nodeVersion } from '@cipherlog/server'
 import { releases } from '../../test/released/releases.ts'
 import { unpackSoftware } from '../../test/released/software.ts'
-import { type BenchContext } from '../bench.ts'
+import type { BenchContext } from '../bench.ts'
 
 export const passphrase = 'only for a bench'
 

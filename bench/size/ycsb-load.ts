@@ -4,10 +4,10 @@
  * acknowledged before the read.
  */
 import { randomUUID } from 'node:crypto'
-import { type Kv } from '@cipherlog/client'
+import type { Kv } from '@cipherlog/client'
 import { closedLoop, type CallFigures } from '../closed-loop.ts'
 import { below, checkValue, nameOf, repeat, valueOf } from './records.ts'
-import { type Deployment } from './software.ts'
+import type { Deployment } from './software.ts'
 
 export interface Workload {
   readonly title: string

@@ -1,5 +1,5 @@
 /** Pairs of accounts in two namespaces. Each call knows what it must read, and no two callers share a pair. */
-import { type Cipherlog, type Done, type Kv } from '@cipherlog/client'
+import type { Cipherlog, Done, Kv } from '@cipherlog/client'
 import { namespace } from '../sealed.ts'
 
 /** It follows the namespace of the debited accounts, so a split can part the two. */

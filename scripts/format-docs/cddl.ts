@@ -1,7 +1,7 @@
 /** CDDL (RFC 8610) of codecs. Every rule that a page needs is on the page, so that each is complete by itself. */
-import { type Codec } from '@cipherlog/core'
+import type { Codec } from '@cipherlog/core'
 import { entryOf, isCompound } from '../../test/conformance/formats/catalog.ts'
-import { type DocComments } from './doc-comments.ts'
+import type { DocComments } from './doc-comments.ts'
 
 const safeUint = 'safe-uint'
 

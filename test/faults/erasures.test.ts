@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { type Done } from '@cipherlog/client'
+import type { Done } from '@cipherlog/client'
 import { decode } from '@cipherlog/core'
 import { commandBundle, signedCommandBundle, wraps as wrapsCodec } from '@cipherlog/format'
 import { searchFolders, type Canary } from '@cipherlog/testkit/canaries'

@@ -12,7 +12,7 @@ import {
 } from '@cipherlog/format/wal-record'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { until } from '../../packages/server/src/pipeline/replica.fixture.ts'
-import { type NodeConfig } from '../../packages/server/src/host/config/config.ts'
+import type { NodeConfig } from '../../packages/server/src/host/config/config.ts'
 import { NodeCluster, type NodePlace } from '../../packages/server/src/host/cluster.fixture.ts'
 
 interface Record {

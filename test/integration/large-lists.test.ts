@@ -1,5 +1,5 @@
 /** A list receives each bundle once, however small the cache is, and also if the bundles are from before a split. */
-import { type ListedValues } from '@cipherlog/api'
+import type { ListedValues } from '@cipherlog/api'
 import { Cipherlog, type ConnectOptions, type Dial } from '@cipherlog/client'
 import { nodeDial } from '@cipherlog/client/dial'
 import { listGroups } from '@cipherlog/client/operator'

@@ -1,7 +1,7 @@
 /** Values with one subject each: readers fetch their envelopes together, and get only those that they may read. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type EnvelopeBytes, type EnvelopesByIdQuery, type ListQuery } from '@cipherlog/api'
-import { type Cipherlog } from '@cipherlog/client'
+import type { EnvelopeBytes, EnvelopesByIdQuery, ListQuery } from '@cipherlog/api'
+import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { readPolicies, suites } from '@cipherlog/format'

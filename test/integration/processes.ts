@@ -14,7 +14,7 @@ import {
   type NodeProcess,
   type Profile,
 } from '@cipherlog/cli/cluster'
-import { type Cipherlog } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'
 

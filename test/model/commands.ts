@@ -1,6 +1,6 @@
 /** The commands of `cipherlog`, and the reasons why some of them have no step in the model. */
 import { Readable, Writable } from 'node:stream'
-import { type Command } from 'commander'
+import type { Command } from 'commander'
 import { createProgram } from '../../packages/cli/src/program.ts'
 
 const reasons: Readonly<Record<string, string>> = {

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { type AuditReport } from '@cipherlog/audit'
+import type { AuditReport } from '@cipherlog/audit'
 import { listNodes } from '@cipherlog/cli/cluster'
 import { toHex } from '@cipherlog/core'
-import { type Target } from './model.ts'
+import type { Target } from './model.ts'
 import { backUp, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
@@ -16,7 +16,7 @@ import { checkPoll } from './operations/polls.ts'
 import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
 import { checkRights } from './operations/rights.ts'
 import { writeEverywhere } from './operations/writes.ts'
-import { type Scene } from './scene.ts'
+import type { Scene } from './scene.ts'
 
 export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
   async reads(scene) {

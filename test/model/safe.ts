@@ -5,7 +5,7 @@
 import { copyFileSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { clusterFiles } from '@cipherlog/cli/cluster'
-import { type Cluster } from './world/cluster.ts'
+import type { Cluster } from './world/cluster.ts'
 
 export class Safe {
   /** The file of the kit, once the operator has made one. */

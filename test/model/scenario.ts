@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { operations } from './operations/index.ts'
 import { oneOf } from './operations/operation.ts'
-import { type Shape } from './world/cluster.ts'
+import type { Shape } from './world/cluster.ts'
 
 export interface Step {
   readonly op: string

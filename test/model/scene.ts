@@ -1,7 +1,7 @@
 /** One run: the cluster, the model, and what the application keeps from one step to the next. */
 import { join } from 'node:path'
-import { type Cipherlog, type Done, type Keyring, type WatchEntry } from '@cipherlog/client'
-import { type MergingSet } from '@cipherlog/client/merging'
+import type { Cipherlog, Done, Keyring, WatchEntry } from '@cipherlog/client'
+import type { MergingSet } from '@cipherlog/client/merging'
 import { Model, type Backup, type Command } from './model.ts'
 import { Safe } from './safe.ts'
 import { retention, type Cluster } from './world/cluster.ts'

@@ -1,7 +1,7 @@
 /** What a cluster says of what was written to it, in the form in which it is expected. */
-import { type Cipherlog } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import { type Expected } from './releases.ts'
+import type { Expected } from './releases.ts'
 import { toTagged } from './tagged.ts'
 
 type Contents = Pick<Expected, 'values' | 'counters' | 'vectors'>

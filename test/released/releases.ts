@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { freePorts } from '@cipherlog/server'
-import { type Tagged } from './tagged.ts'
+import type { Tagged } from './tagged.ts'
 
 export interface Release {
   /** Of its folder: a commit or a version. */

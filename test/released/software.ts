@@ -12,7 +12,7 @@ import { pathToFileURL } from 'node:url'
 import type * as cluster from '@cipherlog/cli/cluster'
 import type * as client from '@cipherlog/client'
 import type * as operator from '@cipherlog/client/operator'
-import { type Release } from './releases.ts'
+import type { Release } from './releases.ts'
 
 const libraries = join(import.meta.dirname, '../../node_modules')
 

@@ -1,4 +1,4 @@
-import { type Exploration } from '@cipherlog/testkit'
+import type { Exploration } from '@cipherlog/testkit'
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'

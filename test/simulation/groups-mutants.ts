@@ -2,7 +2,7 @@
  * Known bugs of clusters with many logs: each removes one rule that looks unnecessary. The whole-system simulator must
  * notice, with `--many-logs`; see mutants.ts.
  */
-import { type Mutant } from './mutants.ts'
+import type { Mutant } from './mutants.ts'
 
 const ledger = (name: string): string => `packages/machine/src/${name}.ts`
 const client = (name: string): string => `packages/client/src/${name}.ts`

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
-import { type RunReport } from './report.ts'
+import type { RunReport } from './report.ts'
 import { unitMutants } from './unit-mutants.ts'
 import { applyPatches, type Mutant, mutants } from './mutants.ts'
 

@@ -1,5 +1,5 @@
 /** Known bugs of placement drivers. The simulator of ours must notice each; see mutants.ts. */
-import { type Mutant } from './mutants.ts'
+import type { Mutant } from './mutants.ts'
 
 const driver = (name: string): string => `packages/placement/src/driver/${name}.ts`
 

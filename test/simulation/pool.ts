@@ -1,7 +1,7 @@
 /** Whole-system simulations on two processors: each of two processes takes the next seed as soon as it is idle. */
 import { fork, type ChildProcess } from 'node:child_process'
 import { join } from 'node:path'
-import { type SimulationOptions, type SimulationResult } from '@cipherlog/testkit/simulation'
+import type { SimulationOptions, SimulationResult } from '@cipherlog/testkit/simulation'
 
 const processes = 2
 const worker = join(import.meta.dirname, 'worker.ts')

@@ -6,8 +6,8 @@
  * a {@link RunReport}. `--seed S` replays one seed. Exit code 0: all is well, 1: a seed failed or a kind of fault or work
  * never happened, 2: wrong arguments.
  */
-import { type ParseArgsOptionsConfig } from 'node:util'
-import { type RunReport, type SeedFailure } from './report.ts'
+import type { ParseArgsOptionsConfig } from 'node:util'
+import type { RunReport, SeedFailure } from './report.ts'
 
 export const seedOptions = {
   seeds: { type: 'string' },

@@ -1,5 +1,5 @@
 /** The whole-system simulator over the seeds of a pull request, on two processors. */
-import { type SimulationResult } from '@cipherlog/testkit/simulation'
+import type { SimulationResult } from '@cipherlog/testkit/simulation'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { manyLogsKinds, missingKinds } from './kinds.ts'
 import { SimulationPool } from './pool.ts'

@@ -2,7 +2,7 @@
  * Known bugs of everything around the Raft core: log on disk, snapshots, pipeline, ledger, caches and signatures. The
  * whole-system simulator must notice each; see mutants.ts.
  */
-import { type Mutant } from './mutants.ts'
+import type { Mutant } from './mutants.ts'
 
 const pipeline = (name: string): string => `packages/server/src/pipeline/${name}.ts`
 const snapshotPairs = 'packages/machine/src/logs/served-pairs.ts'

@@ -2,7 +2,7 @@
  * Known bugs of transactions across groups. The whole-system simulator must notice, with `--many-logs`; see mutants.ts.
  * Rules that need a dishonest party or an exact moment have theirs in unit-mutants.ts.
  */
-import { type Mutant } from './mutants.ts'
+import type { Mutant } from './mutants.ts'
 
 const ledger = (name: string): string => `packages/machine/src/${name}.ts`
 const pipeline = (name: string): string => `packages/server/src/pipeline/${name}.ts`

@@ -2,7 +2,7 @@
  * Known bugs of transactions: each takes one rule out. They show only with a dishonest party, at a limit or at an exact moment,
  * so a unit test catches them.
  */
-import { type Patch } from './mutants.ts'
+import type { Patch } from './mutants.ts'
 
 export interface UnitMutant {
   readonly name: string

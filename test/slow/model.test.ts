@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { knownFaults } from '../model/known-faults.ts'
 import { report, runJob } from '../model/runner.ts'
-import { type Scenario, type Step } from '../model/scenario.ts'
+import type { Scenario, Step } from '../model/scenario.ts'
 
 const runMsMax = 900_000
 

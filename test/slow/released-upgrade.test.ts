@@ -2,7 +2,7 @@
  * Promise to those who upgrade: a cluster takes writes while a node changes from a release to this version and back.
  * `faults/released.test.ts` changes all nodes, in every order.
  */
-import { type Cipherlog } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { afterEach, expect, test } from 'vitest'

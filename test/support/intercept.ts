@@ -1,5 +1,5 @@
 /** The real transport with a function around each call, for tests that count requests or play a faulty replica. */
-import { type Connection, type Dial } from '@cipherlog/client'
+import type { Connection, Dial } from '@cipherlog/client'
 import { nodeDial } from '../../packages/client/src/node/node-connection.ts'
 
 export interface InterceptedCall {

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readTrustPolicy } from '@cipherlog/cli/cluster'
 import * as present from '@cipherlog/client'
-import { type Cipherlog } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { suites } from '@cipherlog/format'
 import { Prng } from '@cipherlog/testkit'
 import {

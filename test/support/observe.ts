@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { auditTrail } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { readTrustPolicy } from '@cipherlog/cli/cluster'
-import { type ReplicaStatus } from '@cipherlog/client'
+import type { ReplicaStatus } from '@cipherlog/client'
 import { expect } from 'vitest'
-import { type ProcessCluster } from '../integration/processes.ts'
+import type { ProcessCluster } from '../integration/processes.ts'
 
 /** The status of a node; undefined if it does not answer within a second. */
 export async function statusOf({ log, profile }: ProcessCluster, node: number): Promise<ReplicaStatus | undefined> {

@@ -1,7 +1,7 @@
 /** Converts commands with their proofs to and from messages. A leaf that several commands share is sent once. */
 import { concatBytes, DecodeError, emptyBytes, plainBytes } from '@cipherlog/core'
-import { type ProvenCommand, type ProvenLeaf } from './calls.ts'
-import { type ProvenCommands } from './gen/cipherlog/v1/cipherlog_pb.ts'
+import type { ProvenCommand, ProvenLeaf } from './calls.ts'
+import type { ProvenCommands } from './gen/cipherlog/v1/cipherlog_pb.ts'
 
 const hashBytes = 32
 

@@ -5,7 +5,7 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { emptyBytes, utf8 } from '@cipherlog/core'
-import { type ListQuery, type SignedReader, type ValuesQuery } from './calls.ts'
+import type { ListQuery, SignedReader, ValuesQuery } from './calls.ts'
 import { eachField, envelopeOf, packed, type Fields } from './envelopes.ts'
 import {
   ConfirmLeavesRequestSchema,

@@ -7,7 +7,7 @@
  */
 import { CipherlogError, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type VerifyBeside } from '@cipherlog/crypto/signature'
+import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { policyChain as policyChainCodec, type Seen, type TrustPolicy } from '@cipherlog/format'
 import { fillWraps, type State, type StateMachine } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
@@ -22,7 +22,7 @@ import {
   type GroupTrails,
 } from './groups/group-trails.ts'
 import { TransactionCheck } from './groups/transaction-check.ts'
-import { type Tally } from './leaf-check.ts'
+import type { Tally } from './leaf-check.ts'
 import { PolicyChainCheck } from './policy-chain-check.ts'
 import { replay, type ReplayResult } from './replay.ts'
 import type { OlderGeneration, ReplayTools } from './replay-leaf.ts'
@@ -30,7 +30,7 @@ import { Remarks, type AuditReport } from './report.ts'
 import { ReplayStore } from './store/replay-store.ts'
 import { memoryTables } from './store/tables.ts'
 import { TrailReader } from './trail-reader.ts'
-import { type TrailSource } from './trail-source.ts'
+import type { TrailSource } from './trail-source.ts'
 import { watchLog, type AuditWatchers } from './watch.ts'
 
 export interface AuditOptions extends AuditWatchers {

@@ -10,9 +10,9 @@ import { policyChain as policyChainCodec, type PolicyChainLink, type Seen, type 
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { noteBytesMax, openCheckpoint, parseNote, parseVkey, type NoteSignature } from '@cipherlog/merkle/verify'
 import { noteKeysOf, openPolicyChain, type PolicyView, type VerifiedCheckpoint } from '@cipherlog/registry'
-import { type Remarks } from './report.ts'
-import { type TrailReader } from './trail-reader.ts'
-import { type KnownRoot } from './tree-check.ts'
+import type { Remarks } from './report.ts'
+import type { TrailReader } from './trail-reader.ts'
+import type { KnownRoot } from './tree-check.ts'
 
 /** The facts that the notes of a trail prove. */
 export interface TrustedTree {

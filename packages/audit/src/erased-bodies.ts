@@ -22,7 +22,7 @@ import {
 } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
 import { checkOperation, claimOperation } from '@cipherlog/registry'
-import { type Remarks } from './report.ts'
+import type { Remarks } from './report.ts'
 import { RetentionPeriods } from './retention-periods.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
 

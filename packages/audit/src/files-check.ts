@@ -2,16 +2,16 @@
 import { decode } from '@cipherlog/core'
 import { leafKinds, leafRecord, verdicts, type LeafRecord } from '@cipherlog/format'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type TrustedTree } from './checkpoints.ts'
-import { type SeeLeaf } from './groups/transaction-check.ts'
+import type { TrustedTree } from './checkpoints.ts'
+import type { SeeLeaf } from './groups/transaction-check.ts'
 import { checkLeaf, kindOf, type Tally } from './leaf-check.ts'
-import { type PolicyChainCheck } from './policy-chain-check.ts'
-import { type FoundQuarantine } from './replay-leaf.ts'
-import { type ReplayStore } from './store/replay-store.ts'
+import type { PolicyChainCheck } from './policy-chain-check.ts'
+import type { FoundQuarantine } from './replay-leaf.ts'
+import type { ReplayStore } from './store/replay-store.ts'
 import { readLeaves } from './trail-leaves.ts'
-import { type TrailReader } from './trail-reader.ts'
+import type { TrailReader } from './trail-reader.ts'
 import { TreeCheck } from './tree-check.ts'
-import { type LogWatch } from './watch.ts'
+import type { LogWatch } from './watch.ts'
 
 export interface FilesOptions {
   readonly tally: Tally

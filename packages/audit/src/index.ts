@@ -1,12 +1,6 @@
 /** Verifies a whole trail offline, without a server or a secret. For Node and browsers. */
 export { auditTrail, rebuildState, type AuditOptions, type RebuiltGroup, type RebuiltState } from './audit-trail.ts'
-export {
-  type AuditedGroup,
-  type AuditedTransactions,
-  type AuditRemark,
-  type AuditReport,
-  type FindingCode,
-} from './report.ts'
-export { type AuditedLeaf, type AuditProgress, type AuditWatchers } from './watch.ts'
+export type { AuditedGroup, AuditedTransactions, AuditRemark, AuditReport, FindingCode } from './report.ts'
+export type { AuditedLeaf, AuditProgress, AuditWatchers } from './watch.ts'
 export { LeafReader } from './leaf-reader.ts'
 export { trailFiles, type TrailFile, type TrailSource } from './trail-source.ts'

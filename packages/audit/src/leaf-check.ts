@@ -17,9 +17,9 @@ import {
   zeroedCommands,
 } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
-import { type ErasedBodies } from './erased-bodies.ts'
-import { type Remarks } from './report.ts'
-import { type TrailLeaf } from './trail-leaves.ts'
+import type { ErasedBodies } from './erased-bodies.ts'
+import type { Remarks } from './report.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 
 const kindNames: Readonly<Record<number, string>> = {
   [leafKinds.genesis]: 'genesis',

@@ -3,9 +3,9 @@ import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { openPack, readRun, type Pack } from './packs.ts'
 import { Remarks } from './report.ts'
 import { readTile, recordRow } from './tile-files.ts'
-import { type TrailLeaf } from './trail-leaves.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 import { TrailReader } from './trail-reader.ts'
-import { type TrailSource } from './trail-source.ts'
+import type { TrailSource } from './trail-source.ts'
 
 /** The parts of a tile that were read last, because neighbours are read one after the other. */
 interface OpenTile {

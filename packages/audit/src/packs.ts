@@ -7,7 +7,7 @@
 import { DecodeError, emptyBytes, readU32 } from '@cipherlog/core'
 import { bodiesBytesMax, bundleBytesMax, keyEventBytesMax } from '@cipherlog/format'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type TrailReader } from './trail-reader.ts'
+import type { TrailReader } from './trail-reader.ts'
 
 export const packTableBytes = tileWidthMax * 8
 

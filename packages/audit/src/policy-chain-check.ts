@@ -6,8 +6,8 @@
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { leafKinds } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
-import { type TrustedTree } from './checkpoints.ts'
-import { type Remarks } from './report.ts'
+import type { TrustedTree } from './checkpoints.ts'
+import type { Remarks } from './report.ts'
 
 export class PolicyChainCheck {
   readonly #remarks: Remarks

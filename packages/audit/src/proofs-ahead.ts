@@ -8,10 +8,10 @@
 import { decode, DecodeError, VerificationError } from '@cipherlog/core'
 import { commandBundle, leafKinds, signedCommandBundle, splitBodies } from '@cipherlog/format'
 import { neededProof } from '@cipherlog/machine'
-import { type ProofCheck, type ProofVerifier } from '@cipherlog/proof'
-import { type Registry } from '@cipherlog/registry'
+import type { ProofCheck, ProofVerifier } from '@cipherlog/proof'
+import type { Registry } from '@cipherlog/registry'
 import { kindOf } from './leaf-check.ts'
-import { type TrailLeaf } from './trail-leaves.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 
 /** Answers in the verifier's cache, about 150 bytes each: more than one call produces. */
 export const proofsRemembered = 8192

@@ -8,7 +8,7 @@
  */
 import { decode, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { type VerifyBeside } from '@cipherlog/crypto/signature'
+import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import {
   batchRecord,
@@ -38,16 +38,16 @@ import {
   type Successor,
 } from '@cipherlog/machine'
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { describeDifference } from './difference.ts'
 import { announcedBodyBytes, kindOf } from './leaf-check.ts'
 import { byTheRules, LeafProblem } from './leaf-problem.ts'
 import { checksOf, proofsRemembered, verifyAhead } from './proofs-ahead.ts'
 import { rootOfBatch } from './root-of-batch.ts'
 import { verifySignaturesAhead } from './signatures-ahead.ts'
-import { type LogTables } from './store/replay-store.ts'
+import type { LogTables } from './store/replay-store.ts'
 import { copyPairs, TableMap } from './store/tables.ts'
-import { type TrailLeaf } from './trail-leaves.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 
 /** Adds vectors in this thread. */
 const evaluator: CellEvaluator = {

@@ -6,16 +6,16 @@
 import { equalBytes, fromHex, toHex } from '@cipherlog/core'
 import type { Ledger, State } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { type TrustedTree } from './checkpoints.ts'
-import { type CheckedFiles } from './files-check.ts'
+import type { TrustedTree } from './checkpoints.ts'
+import type { CheckedFiles } from './files-check.ts'
 import { LeafProblem } from './leaf-problem.ts'
 import { Replay, type ReplayStart, type ReplayTools } from './replay-leaf.ts'
-import { type TableMap } from './store/tables.ts'
+import type { TableMap } from './store/tables.ts'
 import { recordRow, readTile } from './tile-files.ts'
 import { readLeaves } from './trail-leaves.ts'
-import { type TrailReader } from './trail-reader.ts'
+import type { TrailReader } from './trail-reader.ts'
 import { wrongRoot } from './tree-check.ts'
-import { type LogWatch } from './watch.ts'
+import type { LogWatch } from './watch.ts'
 
 export interface ReplayOptions extends Omit<ReplayStart, 'quarantines'> {
   readonly files: CheckedFiles

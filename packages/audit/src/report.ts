@@ -3,7 +3,7 @@
  * that C2SP obliges verifiers to ignore or that could not be checked, and that a person should know.
  */
 import { CipherlogError } from '@cipherlog/core'
-import { type AuditWatchers } from './watch.ts'
+import type { AuditWatchers } from './watch.ts'
 
 /** Stable, like error codes. */
 export type FindingCode =

@@ -2,7 +2,7 @@
  * Decides from log times whether retention allowed a replica to drop a body. The retention of a namespace changes, so
  * the body may be gone if its time was over under any period while that was active.
  */
-import { type BatchRecord, type KeyOperation } from '@cipherlog/format'
+import type { BatchRecord, KeyOperation } from '@cipherlog/format'
 import { retentionFromEndSince } from '@cipherlog/registry'
 
 /** A group keeps to a former retention until it has synced the root log. An audit allows this long for that. */

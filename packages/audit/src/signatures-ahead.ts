@@ -8,9 +8,9 @@ import { decode, DecodeError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyAhead, type LabelledSignature, type VerifyBeside } from '@cipherlog/crypto/signature'
 import { leafKinds, leafRecord, signedCommandBundle, signedSessionOpening } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { kindOf } from './leaf-check.ts'
-import { type TrailLeaf } from './trail-leaves.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 
 export async function verifySignaturesAhead(
   registry: Registry,

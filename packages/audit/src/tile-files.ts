@@ -13,7 +13,7 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
-import { type TrailReader } from './trail-reader.ts'
+import type { TrailReader } from './trail-reader.ts'
 
 /** One row of tiles: the hashes of a level, or the leaf records. */
 export interface TileRow {

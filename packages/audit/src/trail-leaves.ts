@@ -1,7 +1,7 @@
 /** Reads the leaves of one tile: joins leaf records with signed bytes and bodies, several at a time. */
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { openPack, readRun, runsOf } from './packs.ts'
-import { type TrailReader } from './trail-reader.ts'
+import type { TrailReader } from './trail-reader.ts'
 
 /** The parts of a leaf in the trail. */
 export interface TrailLeaf {

@@ -4,7 +4,7 @@
  */
 import { CipherlogError, DecodeError } from '@cipherlog/core'
 import { parseTilePath, type TilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type Remarks } from './report.ts'
+import type { Remarks } from './report.ts'
 import { sourceError, type TrailSource } from './trail-source.ts'
 
 const topFiles: ReadonlySet<string> = new Set(['checkpoint', 'policy-chain', 'checkpoint.witnessed'])

@@ -7,9 +7,9 @@
 import { equalBytes, toHex } from '@cipherlog/core'
 import { CompactRange, tileWidth } from '@cipherlog/merkle/tree'
 import { hashBytes, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type Remarks } from './report.ts'
+import type { Remarks } from './report.ts'
 import { compareFiles, hasTile, hashRow, readTile, recordRow, type TileItems } from './tile-files.ts'
-import { type TrailReader } from './trail-reader.ts'
+import type { TrailReader } from './trail-reader.ts'
 
 /** A root that a checkpoint or another source states. */
 export interface KnownRoot {

@@ -1,6 +1,6 @@
 /** The callbacks through which a caller observes and pauses a running audit. */
-import { type AuditRemark } from './report.ts'
-import { type TrailLeaf } from './trail-leaves.ts'
+import type { AuditRemark } from './report.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
 
 export interface AuditProgress {
   /** `files`: tiles, records and digests; `replay`: rules, proofs and sums. */

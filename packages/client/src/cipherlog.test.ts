@@ -2,7 +2,7 @@ import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { CipherlogError, RefusedError, systemClock, systemRandom, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { verifyReceipt } from '@cipherlog/registry'
-import { type Connection, type Dial } from './transport/connection.ts'
+import type { Connection, Dial } from './transport/connection.ts'
 import { Keyring } from './keys/keyring.ts'
 import { testWorld, type TestWorld } from './fixtures/test-world.fixture.ts'
 

@@ -7,16 +7,16 @@
 import { entryKinds, verdictName, type CommandBodies, type CommandHead } from '@cipherlog/format'
 import { withBodies } from './keys/seal-command.ts'
 import { checkedName, type Value } from './model/content.ts'
-import { type CallOptions } from './model/deadline.ts'
+import type { CallOptions } from './model/deadline.ts'
 import { identityMissing } from './model/errors.ts'
-import { type Reader } from './read/reader.ts'
+import type { Reader } from './read/reader.ts'
 import { eraseBlinded, type BlindedErasures } from './values/erasures.ts'
 import { deliver } from './write/delivery.ts'
-import { type Done } from './write/done.ts'
+import type { Done } from './write/done.ts'
 import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './write/session.ts'
-import { type Writer } from './write/writer.ts'
+import type { Writer } from './write/writer.ts'
 
-export { type SealedBundle, type SealedCommand } from './write/session.ts'
+export type { SealedBundle, SealedCommand } from './write/session.ts'
 
 /** The log's answer to a bundle, with any verdicts. */
 export interface BundleAnswer {

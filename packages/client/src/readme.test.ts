@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { systemRandom } from '@cipherlog/core'
-import { type TrustPolicy } from '@cipherlog/format'
+import type { TrustPolicy } from '@cipherlog/format'
 import { verifyReceipt } from '@cipherlog/registry'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { Cipherlog, Keyring } from './index.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type TimedClock } from './environment.ts'
+import type { TimedClock } from './environment.ts'
 import { pollUntil } from './poll.ts'
 
 const limits = { msMax: 100, pollMs: 50 }

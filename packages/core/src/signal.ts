@@ -1,5 +1,5 @@
 /** Waiting for an event, with a timeout or an abort signal. */
-import { type TimedClock } from './environment.ts'
+import type { TimedClock } from './environment.ts'
 
 /** Wakes all callers that wait for the next event. A caller that has stopped waiting leaves nothing behind. */
 export class Signal {

@@ -7,7 +7,7 @@
  * rules 3.
  */
 import { bytes, record, tuple, uint, type TypeOf } from '@cipherlog/core'
-import { type KeyVersion } from './key-event.ts'
+import type { KeyVersion } from './key-event.ts'
 import { clusterId, digest, id16, publicKey, signature } from './common.ts'
 
 export const rewrap = record(

@@ -1,13 +1,13 @@
 /** The replicated state, as a pure function of the log. */
-export { type OpenedBundle } from './plan/open-bundle.ts'
+export type { OpenedBundle } from './plan/open-bundle.ts'
 export { groupsAtBackupPoint, groupsIn, hasDirectory, readBackupPoint } from './logs/backup-point.ts'
-export { type LogRole, type LogSigners, type Successor } from './logs/log-role.ts'
+export type { LogRole, LogSigners, Successor } from './logs/log-role.ts'
 export { handOverProposal, membersProposal } from './plan/order-answer.ts'
 export { checkpointsProposal, orderProposal } from './plan/order.ts'
 export { registryProposal } from './plan/root-sync.ts'
-export { type SplitPoint } from './logs/split-point.ts'
+export type { SplitPoint } from './logs/split-point.ts'
 export { Ledger, type BegunLedger, type LedgerOptions } from './ledger.ts'
-export { type RightGroup } from './logs/merge-states.ts'
+export type { RightGroup } from './logs/merge-states.ts'
 export { valueKeys } from './logs/successors.ts'
 export { restoredSuccessor, successorBy } from './logs/lost-group.ts'
 export { restoredErasures, takeRootRegistry } from './logs/restored-groups.ts'
@@ -16,22 +16,14 @@ export { putMemberAddresses, readMemberAddresses } from './state/member-addresse
 export { envelopeOperation, fillWraps, storedEnvelopes } from './state/envelopes.ts'
 export { rewrapIn } from './plan/rewrap.ts'
 export { erasedAtStart, eraseOperation, type BundleOfLeaf } from './state/erasures.ts'
-export { type UsedVersion } from './state/version-uses.ts'
+export type { UsedVersion } from './state/version-uses.ts'
 export { builtInMachines } from './machines/built-in.ts'
 export { neededProof } from './plan/needed-proof.ts'
-export {
-  type Admission,
-  type ClosedBatch,
-  type EntryStamp,
-  type Leaf,
-  type NeededProof,
-  type Plan,
-  type Proposal,
-} from './state/entry.ts'
-export { type StateMachine } from './machines/state-machine.ts'
+export type { Admission, ClosedBatch, EntryStamp, Leaf, NeededProof, Plan, Proposal } from './state/entry.ts'
+export type { StateMachine } from './machines/state-machine.ts'
 export { createMemoryState, type State } from './state/state.ts'
 export { cellDigest, type CellEvaluator } from './cells/cells.ts'
-export { type StoredAnswer } from './state/sessions.ts'
+export type { StoredAnswer } from './state/sessions.ts'
 export { decisionsProposal, isTooLate } from './transactions/decisions.ts'
-export { type Lock } from './transactions/locks.ts'
+export type { Lock } from './transactions/locks.ts'
 export { machineOf, type LoadedMachine } from './machines/defined.ts'

@@ -21,7 +21,7 @@ import {
   unsignedLeaf,
   type SnapshotManifest,
 } from '@cipherlog/format'
-import { type StoredCut } from '@cipherlog/format/group-state'
+import type { StoredCut } from '@cipherlog/format/group-state'
 import { leafHash } from '@cipherlog/merkle/verify'
 import {
   lastingQuarantinesSince,
@@ -37,26 +37,18 @@ import { recordTransition } from './plan/key-event.ts'
 import { checkCircuits } from './state/circuits.ts'
 import { resetBackupPoint, readBackupPoint, writeBackupPoint } from './logs/backup-point.ts'
 import { EnvelopeOwners } from './state/envelopes.ts'
-import {
-  type ClosedBatch,
-  type CloseOptions,
-  type EntryStamp,
-  type Leaf,
-  type LeafContent,
-  type Plan,
-  type Proposal,
-} from './state/entry.ts'
+import type { ClosedBatch, CloseOptions, EntryStamp, Leaf, LeafContent, Plan, Proposal } from './state/entry.ts'
 import { eraseListed, Erasures, positionOf } from './state/erasures.ts'
 import { deleteExpired, Retention } from './state/retention.ts'
-import { type Directory } from './logs/directory.ts'
+import type { Directory } from './logs/directory.ts'
 import { endGeneration, linksOf, openRegistry } from './logs/generations.ts'
 import { GroupLog } from './logs/group-log.ts'
 import { IdempotencyKeys } from './state/idempotency-keys.ts'
-import { type RightGroup } from './logs/merge-states.ts'
+import type { RightGroup } from './logs/merge-states.ts'
 import { LeafTree } from './state/leaf-tree.ts'
-import { type LogRole, type LogSigners, type Successor } from './logs/log-role.ts'
+import type { LogRole, LogSigners, Successor } from './logs/log-role.ts'
 import { Machines } from './machines/built-in.ts'
-import { type OpenedBundle } from './plan/open-bundle.ts'
+import type { OpenedBundle } from './plan/open-bundle.ts'
 import { planEntry } from './plan/plan-entry.ts'
 import { LedgerReads } from './ledger-reads.ts'
 import { checkServes, leafWithoutBody, type PlanContext } from './plan/context.ts'
@@ -70,7 +62,7 @@ import { EndedSessions } from './state/sessions.ts'
 import { snapshotPairs, outOfRangeKeys } from './logs/served-pairs.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { decodeStored, type State } from './state/state.ts'
-import { type StateMachine } from './machines/state-machine.ts'
+import type { StateMachine } from './machines/state-machine.ts'
 import { VersionUses, type UsedVersion } from './state/version-uses.ts'
 import { DecisionChain } from './transactions/decision-chain.ts'
 import { Locks } from './transactions/locks.ts'

@@ -1,7 +1,7 @@
 /** The example of the README: a replica takes one committed entry. */
 import { entryKinds } from '@cipherlog/format'
 import { Ledger, type Leaf, type LedgerOptions, type Proposal, type State } from '@cipherlog/machine'
-import { type ProofVerifier } from '@cipherlog/proof'
+import type { ProofVerifier } from '@cipherlog/proof'
 
 /** The ledger of a state store, or a new one: leaf 0 is the genesis, leaf 1 the batch record that closes it. */
 export async function openLedger(state: State, signedGenesis: Uint8Array, options: LedgerOptions): Promise<Ledger> {

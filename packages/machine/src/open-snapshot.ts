@@ -14,7 +14,7 @@ import { storedClientSessions, storedSeen, type OpenedSnapshotManifest } from '@
 import { Ledger, type LedgerOptions } from './ledger.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { recordProblem } from './logs/state-records.ts'
-import { type State } from './state/state.ts'
+import type { State } from './state/state.ts'
 
 /** Errors that say that this software lacks something or that its disk fails. They say nothing about the snapshot. */
 const otherFaults: ReadonlySet<string> = new Set([

@@ -16,7 +16,7 @@ import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { ledgerOptions, LedgerDriver } from './fixtures/ledger-driver.fixture.ts'
 import { Ledger } from './ledger.ts'
 import { builtInMachines } from './machines/built-in.ts'
-import { type StateMachine } from './machines/state-machine.ts'
+import type { StateMachine } from './machines/state-machine.ts'
 
 /** An application's machine: sealed records that nobody but it names. */
 const auctions: StateMachine = {

@@ -15,7 +15,7 @@ import { Prng } from '@cipherlog/testkit'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf } from '@cipherlog/testkit/paper-keys'
-import { type ClosedBatch } from './state/entry.ts'
+import type { ClosedBatch } from './state/entry.ts'
 import {
   contentsOf,
   copyOf,

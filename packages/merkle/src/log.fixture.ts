@@ -5,7 +5,7 @@ import { leafHashes } from './recursive-twin.fixture.ts'
 import { CompactRange } from './tree/compact-range.ts'
 import { assembleNote, cosignCheckpoint, signCheckpoint } from './tree/sign-checkpoint.ts'
 import { tileSlot } from './tree/tile-hashes.ts'
-import { type ReadTile } from './tree/tile-proofs.ts'
+import type { ReadTile } from './tree/tile-proofs.ts'
 import { type Checkpoint, formatCheckpoint } from './verify/checkpoint.ts'
 import { cosignatureKeyType, ed25519KeyType, type VerifierKey } from './verify/verifier-key.ts'
 

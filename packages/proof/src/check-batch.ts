@@ -5,7 +5,7 @@
  */
 import { allHold, babyJubjubOnNoble, readProof, type Group } from '@cipherlog/crypto/zk'
 import { confirmFailureWithNoble, refusedWrongly } from './groth16/confirm.ts'
-import { type BatchItem, type Groth16Engine } from './groth16/engine.ts'
+import type { BatchItem, Groth16Engine } from './groth16/engine.ts'
 import { nobleEngine } from './groth16/noble.ts'
 import { checkEach } from './groth16/search.ts'
 import { groupProofs, type ProofKind, type ReadCheck } from './kinds.ts'

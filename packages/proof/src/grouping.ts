@@ -1,8 +1,8 @@
 /** Splits a call's checks into groups of one kind and verification key, and puts the groups' answers back in order. */
 import { invariant, toHex } from '@cipherlog/core'
-import { type Batch } from './check-batch.ts'
-import { type BatchItem } from './groth16/engine.ts'
-import { type ProofCheck } from './verifier.ts'
+import type { Batch } from './check-batch.ts'
+import type { BatchItem } from './groth16/engine.ts'
+import type { ProofCheck } from './verifier.ts'
 
 export interface Group extends Batch {
   /** The index of each item in the call. */

@@ -1,5 +1,5 @@
 /** The kinds of proof besides Groth16, and how each one is read from the bytes of a check. */
-import { type Group, type ProofReader } from '@cipherlog/crypto/zk'
+import type { Group, ProofReader } from '@cipherlog/crypto/zk'
 import { readBallotCheck, readSharesCheck } from './statements/poll.ts'
 import { readRangeCheck } from './statements/range.ts'
 

@@ -4,8 +4,8 @@
  */
 import { concatBytes, DecodeError } from '@cipherlog/core'
 import { verifyElgamalRekey } from '@cipherlog/crypto/evaluate/elgamal'
-import { type BatchItem } from './groth16/engine.ts'
-import { type ProofCheck } from './verifier.ts'
+import type { BatchItem } from './groth16/engine.ts'
+import type { ProofCheck } from './verifier.ts'
 
 const contextBytes = 32
 

@@ -10,7 +10,7 @@ import { babyJubjubOnNoble } from '@cipherlog/crypto/zk'
 import { checkBatch, type Engines } from './check-batch.ts'
 import { groupByKey, inOrder } from './grouping.ts'
 import { nobleEngine } from './groth16/noble.ts'
-import { type ProofKind } from './kinds.ts'
+import type { ProofKind } from './kinds.ts'
 
 /** Increased with every release that could give a different answer from an earlier one. Every cache key contains it. */
 export const verifierVersion = 1

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /** The messages between the prover and its threads. */
-import { type CircuitArtifacts } from './artifacts.ts'
-import { type CircuitInput } from './sealed-amount.ts'
+import type { CircuitArtifacts } from './artifacts.ts'
+import type { CircuitInput } from './sealed-amount.ts'
 
 /** Pages of 64 KiB that a witness program starts with; snarkjs would reserve 2 GiB. */
 export const witnessMemoryPages = 64

@@ -6,7 +6,7 @@
 import { Worker } from 'node:worker_threads'
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { defaultArtifactsDirectory, loadArtifacts, provingKeyOf, type CircuitArtifacts } from './artifacts.ts'
-import { type ThreadAnswer, type ThreadJob } from './messages.ts'
+import type { ThreadAnswer, ThreadJob } from './messages.ts'
 import { brokenRule } from './rules/broken-rule.ts'
 import { transitionInput, type TransitionOptions, type TransitionWitness } from './rules/transition.ts'
 import { mismatchError, sealedAmountInput, type ProveOptions, type SealedAmountWitness } from './sealed-amount.ts'

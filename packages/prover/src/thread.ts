@@ -7,7 +7,7 @@ import { parentPort } from 'node:worker_threads'
 import { bigintToBytes, concatBytes, equalBytes } from '@cipherlog/core'
 import { proofFromSnarkjs, verifyGroth16Noble } from '@cipherlog/proof'
 import type * as Snarkjs from 'snarkjs'
-import { type CircuitArtifacts } from './artifacts.ts'
+import type { CircuitArtifacts } from './artifacts.ts'
 import { witnessMemoryPages, type ThreadAnswer, type ThreadJob } from './messages.ts'
 
 /** The offset of witness[1], the first public signal, in a wtns file over BN254: header 12, section 1 12 + 40, section 2 12. */

@@ -1,6 +1,6 @@
 /** Completes the configuration with its defaults and checks its ranges. */
 import { isPeerId } from './membership.ts'
-import { type RaftConfig } from './types.ts'
+import type { RaftConfig } from './types.ts'
 
 /** @throws {@link RangeError} if a field is out of range. */
 export function completeConfig(config: RaftConfig): Required<RaftConfig> {

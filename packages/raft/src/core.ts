@@ -8,18 +8,18 @@
 import { Election } from './election.ts'
 import { Following } from './following.ts'
 import { Leases } from './leases.ts'
-import { type HostClock } from './host-clock.ts'
-import { type RaftLog } from './log.ts'
-import { type PeerId } from './membership.ts'
+import type { HostClock } from './host-clock.ts'
+import type { RaftLog } from './log.ts'
+import type { PeerId } from './membership.ts'
 import { Outbox } from './outbox.ts'
-import { type PendingWrites } from './pending-writes.ts'
+import type { PendingWrites } from './pending-writes.ts'
 import { Proposals } from './proposals.ts'
 import { Quiescence } from './quiescence.ts'
 import { Reads } from './reads.ts'
 import { Reconfiguration } from './reconfiguration.ts'
 import { Replication } from './replication.ts'
 import { Transfer } from './transfer.ts'
-import { type RaftConfig, type Role } from './types.ts'
+import type { RaftConfig, Role } from './types.ts'
 
 export class Core {
   readonly config: Required<RaftConfig>

@@ -7,13 +7,13 @@
  */
 import { invariant } from '@cipherlog/core'
 import { isVoter } from './confchange.ts'
-import { type Core } from './core.ts'
-import { type CoreDump } from './dump.ts'
-import { type PeerId } from './membership.ts'
-import { type PreVoteMessage, type PreVoteRespMessage, type VoteMessage, type VoteRespMessage } from './messages.ts'
+import type { Core } from './core.ts'
+import type { CoreDump } from './dump.ts'
+import type { PeerId } from './membership.ts'
+import type { PreVoteMessage, PreVoteRespMessage, VoteMessage, VoteRespMessage } from './messages.ts'
 import { termMax } from './numbers.ts'
 import { jointVoteResult } from './quorum.ts'
-import { type HardState, type Role } from './types.ts'
+import type { HardState, Role } from './types.ts'
 
 export interface ElectionDump {
   readonly elapsed: number

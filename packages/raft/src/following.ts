@@ -6,9 +6,9 @@
  * configurations in the replaced log are dropped (openraft#1808).
  */
 import { invariant } from '@cipherlog/core'
-import { type Core } from './core.ts'
-import { type PeerId } from './membership.ts'
-import { type AppendMessage, type HeartbeatMessage, type SnapshotMessage } from './messages.ts'
+import type { Core } from './core.ts'
+import type { PeerId } from './membership.ts'
+import type { AppendMessage, HeartbeatMessage, SnapshotMessage } from './messages.ts'
 
 export class Following {
   readonly #core: Core

@@ -2,7 +2,7 @@
  * The host's time, which comes with its inputs. Ticks are for timeouts, the wall clock for stamps, and the monotonic clock
  * for leases. The monotonic clock keeps running while the process is paused.
  */
-import { type Input } from './types.ts'
+import type { Input } from './types.ts'
 
 export class HostClock {
   #ticks = 0

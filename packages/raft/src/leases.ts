@@ -6,8 +6,8 @@
  * a clock that keeps running while the process is paused. So after a pause the lease is over (etcd#20418). Heartbeats are
  * numbered, so an answer names its heartbeat.
  */
-import { type Core } from './core.ts'
-import { type PeerId } from './membership.ts'
+import type { Core } from './core.ts'
+import type { PeerId } from './membership.ts'
 import { jointCommittedIndex } from './quorum.ts'
 
 export interface LeasesDump {

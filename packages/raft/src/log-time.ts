@@ -7,7 +7,7 @@
  * a quorum has answered in this term, the last stamp is repeated.
  */
 import { majority } from './quorum.ts'
-import { type PeerId } from './membership.ts'
+import type { PeerId } from './membership.ts'
 
 /** The middle of `values`, the lower of two: `values` is not empty. */
 export function lowerMedian(values: readonly number[]): number {

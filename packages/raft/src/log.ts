@@ -7,7 +7,7 @@
  * see pending-writes.ts.
  */
 import { fromHex, invariant, toHex } from '@cipherlog/core'
-import { type ConfChange } from './membership.ts'
+import type { ConfChange } from './membership.ts'
 import { type EntryRef, type LogBase, membershipKind } from './types.ts'
 
 const chunkEntries = 4096

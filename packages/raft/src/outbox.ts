@@ -4,10 +4,10 @@
  * Invariant: a step truncates before it appends, if at all, so one write can carry both.
  */
 import { invariant } from '@cipherlog/core'
-import { type SnapshotMeta } from './membership.ts'
-import { type Message } from './messages.ts'
-import { type HeldMessage } from './pending-writes.ts'
-import { type Effect, type EntryRef } from './types.ts'
+import type { SnapshotMeta } from './membership.ts'
+import type { Message } from './messages.ts'
+import type { HeldMessage } from './pending-writes.ts'
+import type { Effect, EntryRef } from './types.ts'
 
 export interface NewEntry {
   readonly ref: EntryRef

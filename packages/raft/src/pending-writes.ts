@@ -7,7 +7,7 @@
  */
 import { invariant } from '@cipherlog/core'
 import { dumpSnapshot, loadSnapshot, type SnapshotDump, type SnapshotMeta } from './membership.ts'
-import { type AppendRespMessage, type VoteMessage, type VoteRespMessage } from './messages.ts'
+import type { AppendRespMessage, VoteMessage, VoteRespMessage } from './messages.ts'
 
 /** Messages that promise something that was written. */
 export type HeldMessage = VoteMessage | VoteRespMessage | AppendRespMessage

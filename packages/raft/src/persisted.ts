@@ -4,7 +4,7 @@ import { RaftLog } from './log.ts'
 import { type ConfState, isConfState, isSnapshotMeta, type SnapshotMeta } from './membership.ts'
 import { isEntryRef } from './messages.ts'
 import { isCount, isTerm } from './numbers.ts'
-import { type HardState, type PersistedState, type RaftConfig } from './types.ts'
+import type { HardState, PersistedState, RaftConfig } from './types.ts'
 
 export interface Loaded {
   /** The log, with its applied index and the highest commit index that the stored state proves. */

@@ -12,7 +12,7 @@
  */
 import { invariant } from '@cipherlog/core'
 import { Inflights, type InflightsDump } from './inflights.ts'
-import { type PeerStatus, type ProgressState } from './types.ts'
+import type { PeerStatus, ProgressState } from './types.ts'
 
 export interface InflightLimits {
   readonly maxInflightMessages: number

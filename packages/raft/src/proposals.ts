@@ -6,8 +6,8 @@
  * dropped, forwarded or lost.
  */
 import { fromHex, invariant } from '@cipherlog/core'
-import { type Core } from './core.ts'
-import { type PeerId } from './membership.ts'
+import type { Core } from './core.ts'
+import type { PeerId } from './membership.ts'
 import { isPayload, type ProposedEntry, type ProposeMessage } from './messages.ts'
 import { type DropReason, emptyDigestHex, type EntryRef, noOpKind } from './types.ts'
 

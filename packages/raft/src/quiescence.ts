@@ -7,9 +7,9 @@
  *
  * Invariant: sleep only delays. A replica that slept never votes, leads or reads because of time that it did not count.
  */
-import { type Core } from './core.ts'
-import { type QuiesceMessage } from './messages.ts'
-import { type Input } from './types.ts'
+import type { Core } from './core.ts'
+import type { QuiesceMessage } from './messages.ts'
+import type { Input } from './types.ts'
 
 export interface QuiescenceDump {
   readonly asleep: boolean

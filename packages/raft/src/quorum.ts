@@ -2,7 +2,7 @@
  * Majorities as pure functions (Raft §3.3, §3.6.2), and their joint form (Raft §4.3): a joint decision needs a majority
  * of the incoming voters *and* one of the outgoing voters. quorum.test.ts compares them with naive versions.
  */
-import { type ConfState, type PeerId } from './membership.ts'
+import type { ConfState, PeerId } from './membership.ts'
 
 export type VoteResult = 'won' | 'lost' | 'pending'
 

@@ -1,7 +1,7 @@
 /** For tests: one core driven by hand, whose disk finishes writes only when told to. */
 import { invariant } from '@cipherlog/core'
 import { type ConfChange, type ConfState, confStateOf, type PeerId, type SnapshotMeta } from './membership.ts'
-import { type Message } from './messages.ts'
+import type { Message } from './messages.ts'
 import { Raft, type RaftDump } from './raft.ts'
 import {
   type Effect,

@@ -6,7 +6,7 @@
  * the leader *after* that round began. At most one round is under way. Reads that arrive meanwhile wait for the next one,
  * so no answer to an older heartbeat serves a newer read.
  */
-import { type PeerId } from './membership.ts'
+import type { PeerId } from './membership.ts'
 
 /** The replica that requested a read, which may be this one, and its context. */
 export interface ReadRequest {

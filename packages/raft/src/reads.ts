@@ -5,12 +5,12 @@
  * confirmed it or under its lease. A follower numbers its requests and never uses a number twice, not even after a
  * restart. An answer counts only for the newest request of its context, so an answer to an old request serves no new read.
  */
-import { type Core } from './core.ts'
-import { type PeerId } from './membership.ts'
-import { type ReadIndexMessage, type ReadIndexRespMessage } from './messages.ts'
+import type { Core } from './core.ts'
+import type { PeerId } from './membership.ts'
+import type { ReadIndexMessage, ReadIndexRespMessage } from './messages.ts'
 import { isJointQuorum } from './quorum.ts'
 import { ReadOnly, type ReadOnlyDump, type ReadRequest } from './read-only.ts'
-import { type Input } from './types.ts'
+import type { Input } from './types.ts'
 
 export interface ReadsDump {
   readonly readOnly: ReadOnlyDump

@@ -10,7 +10,7 @@
  */
 import { fromHex, invariant } from '@cipherlog/core'
 import { changeConf, isJoint, isVoter, leavesJoint, membersOf } from './confchange.ts'
-import { type Core } from './core.ts'
+import type { Core } from './core.ts'
 import { type ConfChange, type ConfState, emptyConfState, leaveJoint, type PeerId } from './membership.ts'
 import { isJointQuorum } from './quorum.ts'
 import { type DropReason, emptyDigestHex, membershipKind } from './types.ts'

@@ -1,7 +1,7 @@
 // Replication: probes and the pipeline, refusals, limits, and messages that come late, early, twice or not at all.
 import { describe, expect, it } from 'vitest'
 import { RaftMessageError } from './errors.ts'
-import { type Message, type ProposedEntry } from './messages.ts'
+import type { Message, ProposedEntry } from './messages.ts'
 import { a, b, c, refOf, refsOf, TestNode } from './raft.fixture.ts'
 import { membershipKind } from './types.ts'
 

@@ -7,14 +7,14 @@
  * entry that the peer has not acknowledged. Messages of replicas that are not members change no progress.
  */
 import { invariant } from '@cipherlog/core'
-import { type Core } from './core.ts'
-import { type CoreDump } from './dump.ts'
+import type { Core } from './core.ts'
+import type { CoreDump } from './dump.ts'
 import { PeerClocks } from './log-time.ts'
 import { loadSnapshot, type PeerId, type SnapshotMeta } from './membership.ts'
-import { type AppendRespMessage, type HeartbeatRespMessage } from './messages.ts'
+import type { AppendRespMessage, HeartbeatRespMessage } from './messages.ts'
 import { Progress, type ProgressDump } from './progress.ts'
 import { isJointQuorum, jointCommittedIndex } from './quorum.ts'
-import { type EntryRef, type PeerStatus } from './types.ts'
+import type { EntryRef, PeerStatus } from './types.ts'
 
 /** Approximate bytes of a ref in a message, beside its payload. They bound messages of many small entries too. */
 const refBytes = 64

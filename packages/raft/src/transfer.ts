@@ -5,9 +5,9 @@
  * Invariant: once a leader has asked a replica to campaign, it reads by lease no more in its term, because voters grant
  * those votes while the lease still runs.
  */
-import { type Core } from './core.ts'
-import { type PeerId } from './membership.ts'
-import { type TransferFailure } from './types.ts'
+import type { Core } from './core.ts'
+import type { PeerId } from './membership.ts'
+import type { TransferFailure } from './types.ts'
 
 export interface TransferDump {
   readonly target: PeerId | null

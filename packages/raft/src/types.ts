@@ -4,8 +4,8 @@
  * The core never sees a payload, only an {@link EntryRef}. So these types show that the servers order entries that they
  * cannot read. Terms are those of the Raft dissertation (Ongaro, 2014), cited below as "Raft §", and of etcd's raft.
  */
-import { type ConfChange, type ConfState, type PeerId, type SnapshotMeta } from './membership.ts'
-import { type Message } from './messages.ts'
+import type { ConfChange, ConfState, PeerId, SnapshotMeta } from './membership.ts'
+import type { Message } from './messages.ts'
 
 /** A log entry without its payload. */
 export interface EntryRef {

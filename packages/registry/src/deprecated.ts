@@ -1,5 +1,5 @@
 /** Released names that have been replaced. */
-import { type LeafStamp, type StampedKeyEvent } from './registry.ts'
+import type { LeafStamp, StampedKeyEvent } from './registry.ts'
 import {
   openRootAttestation,
   rangeContains,

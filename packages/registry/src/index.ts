@@ -47,7 +47,7 @@ export {
   type GroupsAfter,
   type SuccessorParts,
 } from './verify/group-orders.ts'
-export { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
+export type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 export { openPolicyChain, PolicyView, type PolicySet } from './verify/policy-chain.ts'
 export { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 export {
@@ -152,9 +152,9 @@ export {
   saysReady,
   type KeyVersionClaim,
 } from './model/claims.ts'
-export { type ClientEntry } from './registry-state.ts'
+export type { ClientEntry } from './registry-state.ts'
 export { endOfUse, isDueByUse, type VersionUse } from './model/key-life.ts'
-export { type NameKeyVersions } from './events/name-keys.ts'
+export type { NameKeyVersions } from './events/name-keys.ts'
 export {
   activeVersion as activeVersionOf,
   dueAt,
@@ -185,7 +185,7 @@ export {
   type PollKey,
 } from './polls/tally.ts'
 export { covers } from './model/grants.ts'
-export { type RegistryRefusalCode } from './model/refusal.ts'
+export type { RegistryRefusalCode } from './model/refusal.ts'
 export {
   followRoot,
   openRootWord,

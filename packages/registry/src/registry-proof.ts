@@ -24,7 +24,7 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { leafHash, verifyConsistency, verifyInclusion } from '@cipherlog/merkle/verify'
-import { type VerifiedCheckpoint } from './verify/checkpoint-policy.ts'
+import type { VerifiedCheckpoint } from './verify/checkpoint-policy.ts'
 import { clusterOfSigned } from './model/genesis.ts'
 import { type ChainPosition, checkFollows, decodeKeyEvent, positionAfter } from './events/key-event.ts'
 import { changesPolicy, checkEventSignatures, operatorsAfter } from './events/operator-sets.ts'

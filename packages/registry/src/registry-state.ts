@@ -6,22 +6,22 @@
  */
 import { toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import {
-  type Circuit,
-  type CosignerSet,
-  type Genesis,
-  type Grant,
-  type GroupStart,
-  type KeyOperation,
-  type KeysetMember,
-  type KeyVersion,
-  type NamespaceDefinition,
-  type Suite,
+import type {
+  Circuit,
+  CosignerSet,
+  Genesis,
+  Grant,
+  GroupStart,
+  KeyOperation,
+  KeysetMember,
+  KeyVersion,
+  NamespaceDefinition,
+  Suite,
 } from '@cipherlog/format'
 import { withGrants, withKey } from './events/check-client.ts'
-import { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
-import { type CosignerSetEntry } from './model/cosigner-sets.ts'
-import { type NameKeyEntry } from './events/name-keys.ts'
+import type { GroupSettings, NodeEntry } from './events/check-groups.ts'
+import type { CosignerSetEntry } from './model/cosigner-sets.ts'
+import type { NameKeyEntry } from './events/name-keys.ts'
 import { operatorsAfter, operatorsOfGenesis, addedKeys, type OperatorSet } from './events/operator-sets.ts'
 import { type KeyUse, useOfClient, useOfReader, usesOfCosignerSet, usesOfGenesis } from './model/key-uses.ts'
 import {

@@ -25,11 +25,11 @@ import {
   type RegistryHead,
   type Seen,
 } from '@cipherlog/format'
-import { type TransitionEnd } from '@cipherlog/format/policy-chain'
+import type { TransitionEnd } from '@cipherlog/format/policy-chain'
 import { origin } from '@cipherlog/merkle/verify'
 import { findAnswerPossession } from './events/answer-possession.ts'
 import { checkAddClient, checkNotChangedLately, checkPossession } from './events/check-client.ts'
-import { type GroupSettings, type NodeEntry } from './events/check-groups.ts'
+import type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 import { checkOperation } from './events/check-operation.ts'
 import { type CosignerSetEntry, isTransitionSize, setsFor } from './model/cosigner-sets.ts'
 import { openGenesis, type OpenedGenesis } from './model/genesis.ts'

@@ -1,5 +1,5 @@
 /** `cipherlog-node config check`: the settings of a node, and whether it would start with them. */
-import { type Command } from 'commander'
+import type { Command } from 'commander'
 import { checkConfig, type ConfigCheck } from './host/config-check.ts'
 import { addConfigFlags } from './host/config/config.ts'
 import { exitCodeOf } from './host/exit-codes.ts'

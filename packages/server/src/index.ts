@@ -12,7 +12,7 @@ export {
   writeNodeKeys,
   type MemberDescription,
 } from './host/config/keys.ts'
-export { type ClusterApi, type NodeApi, type NodeStatus, type RequestedChange } from './node-api.ts'
+export type { ClusterApi, NodeApi, NodeStatus, RequestedChange } from './node-api.ts'
 export { freePorts, portProblem } from './host/net/listen.ts'
 export {
   connectCluster,
@@ -20,8 +20,8 @@ export {
   type ClusterClient,
   type ClusterClientOptions,
 } from './host/admin/cluster-client.ts'
-export { type BackupPlan, type PlannedLog } from './host/backup/backup-source.ts'
-export { type Replicator } from './replicator.ts'
+export type { BackupPlan, PlannedLog } from './host/backup/backup-source.ts'
+export type { Replicator } from './replicator.ts'
 export {
   addToBackup,
   backUp,
@@ -31,11 +31,11 @@ export {
   type Backup,
   type BackupContents,
 } from './host/backup/backup.ts'
-export { type CopiedGroups } from './host/backup/group-backups.ts'
+export type { CopiedGroups } from './host/backup/group-backups.ts'
 export { isDataLost } from './host/data/keys-used-marker.ts'
 export { addRestoredGroups, writeRestoredData, type RestoredGroup } from './host/backup/restored-data.ts'
 export { namedFileBytesMax, readNamedFile } from './host/backup/named-files.ts'
 export { loadMachine, loadMachines } from './host/config/machine-files.ts'
-export { type LoadedMachine } from '@cipherlog/machine'
-export { type CallFacts, type MachineDefinition, type MachineOperation, type MachineOutcome } from '@cipherlog/registry'
-export { type AppliedNotice, type LeadershipNotice, type NodeListeners } from './host/telemetry/listeners.ts'
+export type { LoadedMachine } from '@cipherlog/machine'
+export type { CallFacts, MachineDefinition, MachineOperation, MachineOutcome } from '@cipherlog/registry'
+export type { AppliedNotice, LeadershipNotice, NodeListeners } from './host/telemetry/listeners.ts'

@@ -6,38 +6,38 @@
  * `ERR_NOT_PUBLISHED`, `ERR_UNAVAILABLE`. Neither side changes byte arrays after it has passed them. The caller has
  * checked the type and size of each argument, but not its meaning.
  */
-import {
-  type CellsQuery,
-  type ClientSessions,
-  type CommandPosition,
-  type ConfirmQuery,
-  type EnvelopeBytes,
-  type EnvelopesByIdQuery,
-  type EnvelopesQuery,
-  type FoundValues,
-  type HistoryQuery,
-  type KeyHistory,
-  type KeyQuery,
-  type LeafRange,
-  type ListedCells,
-  type ListedEnvelopes,
-  type ListedValues,
-  type ListQuery,
-  type Proposal,
-  type ProposalAnswer,
-  type ProvenCell,
-  type PublishedCheckpoint,
-  type PublishedGroups,
-  type SignedReader,
-  type StatusQuery,
-  type StoredLeaf,
-  type StoredValue,
-  type ValuesQuery,
-  type WatchedLeaf,
+import type {
+  CellsQuery,
+  ClientSessions,
+  CommandPosition,
+  ConfirmQuery,
+  EnvelopeBytes,
+  EnvelopesByIdQuery,
+  EnvelopesQuery,
+  FoundValues,
+  HistoryQuery,
+  KeyHistory,
+  KeyQuery,
+  LeafRange,
+  ListedCells,
+  ListedEnvelopes,
+  ListedValues,
+  ListQuery,
+  Proposal,
+  ProposalAnswer,
+  ProvenCell,
+  PublishedCheckpoint,
+  PublishedGroups,
+  SignedReader,
+  StatusQuery,
+  StoredLeaf,
+  StoredValue,
+  ValuesQuery,
+  WatchedLeaf,
 } from '@cipherlog/api'
-import { type TrailFile } from '@cipherlog/storage'
-import { type Finding } from './problem.ts'
-import { type Configuration, type MembershipChange } from './replicator.ts'
+import type { TrailFile } from '@cipherlog/storage'
+import type { Finding } from './problem.ts'
+import type { Configuration, MembershipChange } from './replicator.ts'
 
 export type NodeRole = 'leader' | 'follower' | 'candidate' | 'pre-candidate' | 'learner'
 

@@ -3,7 +3,7 @@
  * wrong setting.
  */
 import { CipherlogError } from '@cipherlog/core'
-import { type Command } from 'commander'
+import type { Command } from 'commander'
 import { apiIdentities } from './host/api/api-identities.ts'
 import { addConfigFlags, loadConfig } from './host/config/config.ts'
 import { readNodeKeys } from './host/config/keys.ts'

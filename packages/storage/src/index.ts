@@ -9,26 +9,26 @@ export {
 } from './data-directory.ts'
 export { createFileWal, createMemoryWal } from './wal/segmented-wal.ts'
 export { createScrubber, type Scrubber, type ScrubberOptions } from './wal/scrubber.ts'
-export {
-  type Wal,
-  type WalAppend,
-  type WalBase,
-  type WalContents,
-  type WalDamage,
-  type WalDamagePolicy,
-  type WalDoubt,
-  type WalEntry,
-  type WalGroupContents,
-  type WalIdentity,
-  type WalOptions,
-  type WalRepair,
-  type WalRepairs,
-  type WalRetention,
-  type WalScrub,
-  type WalSettlement,
+export type {
+  Wal,
+  WalAppend,
+  WalBase,
+  WalContents,
+  WalDamage,
+  WalDamagePolicy,
+  WalDoubt,
+  WalEntry,
+  WalGroupContents,
+  WalIdentity,
+  WalOptions,
+  WalRepair,
+  WalRepairs,
+  WalRetention,
+  WalScrub,
+  WalSettlement,
 } from './wal/wal.ts'
 export { fsck } from './fsck/fsck.ts'
-export { type FsckGroup, type FsckOptions, type FsckProblem, type FsckReport, type FsckStore } from './fsck/report.ts'
+export type { FsckGroup, FsckOptions, FsckProblem, FsckReport, FsckStore } from './fsck/report.ts'
 export { createLevelStateStore, joinLevelStates, stateDatabase } from './state-store/level-state-store.ts'
 export { LevelTables } from './tables/level-tables.ts'
 export { withScratchTables } from './tables/scratch-tables.ts'
@@ -44,7 +44,7 @@ export {
 } from './state-store/state-store.ts'
 export { archiveMarkerPath } from './archive/archived-disk.ts'
 export { openMirror } from './archive/open-archive.ts'
-export { type MirroredLog, type MirroredLogs } from './archive/trail-mirror.ts'
+export type { MirroredLog, MirroredLogs } from './archive/trail-mirror.ts'
 export { archivedDisk, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'
 export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
@@ -54,15 +54,15 @@ export { beginFileTrail, beginTrail, fetchFileTrail, type KnownTree } from './tr
 export { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'
 export { readTrailEdge, trailEdge, type TrailEdge } from './trail/trail-edge.ts'
-export {
-  type ErasedBodies,
-  type ErasedCommands,
-  type TileHash,
-  type TrailFile,
-  type TrailLeaf,
-  type TrailPublication,
-  type TrailSource,
-  type TrailStore,
+export type {
+  ErasedBodies,
+  ErasedCommands,
+  TileHash,
+  TrailFile,
+  TrailLeaf,
+  TrailPublication,
+  TrailSource,
+  TrailStore,
 } from './trail/trail-store.ts'
 export { openFileSnapshots, openMemorySnapshots } from './snapshots/file-snapshots.ts'
 export {

@@ -1,4 +1,4 @@
-import { type MachineDefinition } from '@cipherlog/registry'
+import type { MachineDefinition } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { findNondeterminism } from './determinism.ts'
 

@@ -2,7 +2,7 @@
 import { Cipherlog, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites, type TrustPolicy } from '@cipherlog/format'
-import { type OperatorSigner } from '@cipherlog/registry'
+import type { OperatorSigner } from '@cipherlog/registry'
 
 /**
  * Creates namespaces in a new test cluster, and connects as a client that may read, write and erase all of them.

@@ -16,7 +16,7 @@ import {
   type Seen,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { type ClosedBatch, type Leaf } from '@cipherlog/machine'
+import type { ClosedBatch, Leaf } from '@cipherlog/machine'
 import { CompactRange, cosignCheckpoint, signCheckpoint, assembleNote } from '@cipherlog/merkle/tree'
 import { cosignatureKeyType, cosignerName, formatCheckpoint, formatVkey, leafHash } from '@cipherlog/merkle/verify'
 import { sealedAmountStatement } from '@cipherlog/proof'

@@ -1,6 +1,6 @@
 /** `audit watch` follows the logs of all groups that the root log names, as it follows the root log. */
 import { createServer, type Server } from 'node:http'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { GetGroupsResponseSchema } from '@cipherlog/api'
 import { encode, errorCode, toHex, utf8, utf8ToString, type CipherlogError } from '@cipherlog/core'
@@ -18,7 +18,7 @@ import {
   opening,
   pathOf,
 } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
-import { type LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import type { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { rich } from './edited-trail.ts'
 import { noteOf, plainLeaf, storeTrail, type PlainLeaf } from './rich-trail.ts'
 

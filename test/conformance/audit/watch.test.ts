@@ -1,5 +1,5 @@
 import { createServer, type Server } from 'node:http'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { errorCode, toHex, utf8, type CipherlogError } from '@cipherlog/core'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { entriesPath, leafHash } from '@cipherlog/merkle/verify'

@@ -3,7 +3,7 @@
  * the tests, the golden vectors and the pages. Files that hold no codecs (fixed layouts, numbers) are simply empty.
  */
 import { readdirSync, readFileSync } from 'node:fs'
-import { type Codec } from '@cipherlog/core'
+import type { Codec } from '@cipherlog/core'
 
 const formatFolder = new URL('../../../packages/format/src/', import.meta.url)
 

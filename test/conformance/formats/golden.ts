@@ -4,7 +4,7 @@
  */
 import { CborWriter, encode, fromHex, toHex, type Codec } from '@cipherlog/core'
 import { itemsOf, layoutOf, type Item } from './layout.ts'
-import { type Sample } from './sample.ts'
+import type { Sample } from './sample.ts'
 import { samples } from './samples.ts'
 
 /** `bytes[at, at + remove)` replaced by `insert`; not a valid encoding any more. */

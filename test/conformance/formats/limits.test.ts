@@ -1,5 +1,5 @@
 /** What travels inside another format fits the limit it has there, with every field at its own limit. */
-import { type Codec } from '@cipherlog/core'
+import type { Codec } from '@cipherlog/core'
 import * as format from '@cipherlog/format'
 import { hardState, hardStateBytesMax } from '@cipherlog/format/hard-state'
 import { expect, it } from 'vitest'

@@ -1,5 +1,5 @@
 /** Makes samples: a fixed value of an exported codec. */
-import { type Codec } from '@cipherlog/core'
+import type { Codec } from '@cipherlog/core'
 import { entryOf } from './catalog.ts'
 
 /** A value of an exported codec; `id` is the catalogue's, with the case or variant after it where there are several. */

@@ -2,7 +2,7 @@
 import { peerIdOf } from '@cipherlog/cli/cluster'
 import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
 import { rulesVersionMax } from '@cipherlog/registry'
-import { type Scene } from '../scene.ts'
+import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { failingCalls, failures } from '../world/wire.ts'
 import { hourMs, killedAfter, oneOf, operation, pick, picked, skipped, type Taken } from './operation.ts'

@@ -1,8 +1,8 @@
 /** Readers of the log: `read`, `watch` and `consume`, and the cursors that they keep. */
 import assert from 'node:assert/strict'
-import { type Cipherlog, type ReadOptions, type WatchEntry } from '@cipherlog/client'
+import type { Cipherlog, ReadOptions, WatchEntry } from '@cipherlog/client'
 import { ruledNamespace, type Command } from '../model.ts'
-import { type Scene } from '../scene.ts'
+import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation } from './operation.ts'
 import { isOwed } from './reads.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { Operator } from '@cipherlog/client/operator'
-import { type Scene } from '../scene.ts'
+import type { Scene } from '../scene.ts'
 import { eventually } from '../world/sleep.ts'
 import { codeOf, killedAfter, oneOf, operation, skipped } from './operation.ts'
 

@@ -1,11 +1,11 @@
 /** The namespace of an application's own state machine (../machines/tickets.ts). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { type Cipherlog } from '@cipherlog/client'
+import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { loadMachine } from '@cipherlog/server'
 import type Tickets from '../machines/tickets.ts'
-import { type Scene } from '../scene.ts'
+import type { Scene } from '../scene.ts'
 import { machinesFolder } from '../world/hosts.ts'
 import { name, names, oneOf, operation, skipped } from './operation.ts'
 

@@ -3,9 +3,9 @@
  * touch the same data.
  */
 import fc from 'fast-check'
-import { type Cipherlog, type Kv } from '@cipherlog/client'
-import { type Target } from '../model.ts'
-import { type Handle, type Scene } from '../scene.ts'
+import type { Cipherlog, Kv } from '@cipherlog/client'
+import type { Target } from '../model.ts'
+import type { Handle, Scene } from '../scene.ts'
 
 /**
  * `read` and `write` are calls of an application. A `change` is an operator's and changes nothing in the model, so it may run

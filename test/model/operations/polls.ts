@@ -4,7 +4,7 @@ import { Cipherlog, Keyring } from '@cipherlog/client'
 import { beginTrusteesKey, contributeToTrusteesKey, Operator, requestToJoin } from '@cipherlog/client/operator'
 import { pollsSince } from '@cipherlog/registry'
 import { ballotsMin, pollOptions, threshold } from '../poll-model.ts'
-import { type Handle, type Scene } from '../scene.ts'
+import type { Handle, Scene } from '../scene.ts'
 import { cluster } from './cluster.ts'
 import { codeOf, hourMs, oneOf, operation, skipped, type Taken } from './operation.ts'
 

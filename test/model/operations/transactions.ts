@@ -1,10 +1,10 @@
 /** Transactions. The model knows no groups, so the same steps run in one log or across groups, as the splits have it. */
 import assert from 'node:assert/strict'
-import { type Cipherlog, type Transaction, type Value } from '@cipherlog/client'
+import type { Cipherlog, Transaction, Value } from '@cipherlog/client'
 import { transactionsSince } from '@cipherlog/registry'
 import fc from 'fast-check'
 import { isSameName, targetOf, type Target, type Write } from '../model.ts'
-import { type Handle, type Scene } from '../scene.ts'
+import type { Handle, Scene } from '../scene.ts'
 import { by, hourMs, kvOf, oneOf, operation, subject, target, skipped, type Taken } from './operation.ts'
 import { record, send, writes } from './writes.ts'
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { CommandOutcomeUnknownError, type Cipherlog, type Done, type Value } from '@cipherlog/client'
 import { set, sync, type MergingSet } from '@cipherlog/client/merging'
 import { subjectOfSet, targetOf, type Keyed, type Target, type Write } from '../model.ts'
-import { type Handle, type Scene } from '../scene.ts'
+import type { Handle, Scene } from '../scene.ts'
 import {
   by,
   cells,

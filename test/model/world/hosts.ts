@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { lastWords, startNodeProcess, type NodeFiles } from '@cipherlog/cli/cluster'
 import { createLogger, loadConfig, startNode } from '@cipherlog/server'
-import { type VirtualTime } from './virtual-time.ts'
+import type { VirtualTime } from './virtual-time.ts'
 
 export interface Node {
   readonly apiUrl: string

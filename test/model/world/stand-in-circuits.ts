@@ -1,7 +1,7 @@
 /** The circuit of counters under a key with a known trapdoor, and a prover that uses such trapdoors. */
-import { type AmountProver } from '@cipherlog/client'
+import type { AmountProver } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
-import { type Circuit } from '@cipherlog/format'
+import type { Circuit } from '@cipherlog/format'
 import { sealedAmountStatement } from '@cipherlog/proof'
 import { createTrapdoorKey } from '@cipherlog/proof/trapdoor'
 import { proveRising } from '@cipherlog/testkit/rising-rule'

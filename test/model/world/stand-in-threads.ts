@@ -1,6 +1,6 @@
 /** The verifier of proofs and the evaluator of vectors, with the product's libraries but without their threads. */
 import { loadBfvEvaluator, type BfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
-import { type ProofVerifier } from '@cipherlog/proof'
+import type { ProofVerifier } from '@cipherlog/proof'
 import { createMclVerifier } from '@cipherlog/proof/mcl'
 import type { ThreadedEvaluator } from '../../../packages/server/src/host/evaluator/vector-evaluator.ts'
 

@@ -1,5 +1,5 @@
 /** The network of the SDK's handles. It makes single calls fail, and keeps a piece of each ciphertext and key that is sent. */
-import { type Connection, type Dial } from '@cipherlog/client'
+import type { Connection, Dial } from '@cipherlog/client'
 import { CipherlogError, decode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { commandBundle, entryKinds, signedCommandBundle, splitBodies } from '@cipherlog/format'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'

@@ -17,18 +17,18 @@ import {
 } from '@cipherlog/machine'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { originOfGroup, verifyGroupCheckpoint } from '@cipherlog/registry'
-import { type ErasedBodies } from '../erased-bodies.ts'
+import type { ErasedBodies } from '../erased-bodies.ts'
 import { checkFiles } from '../files-check.ts'
-import { type Tally } from '../leaf-check.ts'
+import type { Tally } from '../leaf-check.ts'
 import { replay, type ReplayResult } from '../replay.ts'
 import type { BeginningGroup, ReplayTools } from '../replay-leaf.ts'
 import { Remarks, type AuditedGroup } from '../report.ts'
-import { type ReplayStore } from '../store/replay-store.ts'
+import type { ReplayStore } from '../store/replay-store.ts'
 import { copyPairs } from '../store/tables.ts'
 import { TrailReader } from '../trail-reader.ts'
-import { type TrailSource } from '../trail-source.ts'
+import type { TrailSource } from '../trail-source.ts'
 import { watchLog, type AuditWatchers } from '../watch.ts'
-import { type GroupEnd, type TransactionCheck } from './transaction-check.ts'
+import type { GroupEnd, TransactionCheck } from './transaction-check.ts'
 
 interface GroupOptions {
   readonly remarks: Remarks

@@ -8,10 +8,10 @@
 import { decode, toHex } from '@cipherlog/core'
 import { commandBundle, leafKinds, signedCommandBundle, verdicts, type LeafRecord } from '@cipherlog/format'
 import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
-import { type Ledger } from '@cipherlog/machine'
-import { type AuditedTransactions, type Remarks } from '../report.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { AuditedTransactions, Remarks } from '../report.ts'
 import { memoryTables, TableList, TableMap, type Tables } from '../store/tables.ts'
-import { type TrailLeaf } from '../trail-leaves.ts'
+import type { TrailLeaf } from '../trail-leaves.ts'
 
 /** Is given each sound leaf of a log, except batch records. */
 export type SeeLeaf = (leaf: TrailLeaf, record: LeafRecord) => void

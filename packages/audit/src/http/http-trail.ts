@@ -17,7 +17,7 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
-import { type TrailFile, type TrailSource } from '../trail-source.ts'
+import type { TrailFile, TrailSource } from '../trail-source.ts'
 import { AnswerTooLong, boundedAnswer } from './bounded-answer.ts'
 
 /** Bytes that one request asks for. Most files have fewer. */

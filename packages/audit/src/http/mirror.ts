@@ -5,7 +5,7 @@
  * The index is trusted no more than the files: the audit verifies each checkpoint, and reports each group that is missing.
  */
 import { CipherlogError, utf8ToString } from '@cipherlog/core'
-import { type TrailSource } from '../trail-source.ts'
+import type { TrailSource } from '../trail-source.ts'
 import { fetchRange, httpTrail, type HttpTrailOptions, type MirroredNotes } from './http-trail.ts'
 
 const indexBytesMax = 16_777_216

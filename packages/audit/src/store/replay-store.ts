@@ -5,9 +5,9 @@
  * reads every file, so the leaves that are not replayed again have the bytes that were replayed before.
  */
 import { fromHex } from '@cipherlog/core'
-import { type State } from '@cipherlog/machine'
-import { type KnownRoot } from '../tree-check.ts'
-import { type Tables } from './tables.ts'
+import type { State } from '@cipherlog/machine'
+import type { KnownRoot } from '../tree-check.ts'
+import type { Tables } from './tables.ts'
 
 export interface LogTables<T = State> {
   readonly state: T

@@ -4,11 +4,11 @@
  * Invariant: tabs create and save the keyring under a Web Lock, so they share one identity and lose none of each other's keys.
  */
 import { CipherlogError, equalBytes, systemRandom, toHex } from '@cipherlog/core'
-import { type TrustPolicy } from '@cipherlog/format'
+import type { TrustPolicy } from '@cipherlog/format'
 import { Keyring } from '../keys/keyring.ts'
 import { checkArgument } from '../model/arguments.ts'
 import { readerOf } from '../operator/reader-keys.ts'
-import { type ClientMemory } from '../verify/trusted-state.ts'
+import type { ClientMemory } from '../verify/trusted-state.ts'
 
 const table = 'records'
 const keyringKey = 'keyring'

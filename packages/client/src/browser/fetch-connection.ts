@@ -3,12 +3,12 @@
  * (docs/reference/threat-model.md "Browsers and functions"). Each proposal is a call, because `fetch` has no streams in
  * both directions.
  */
-import { type Transport } from '@connectrpc/connect'
-import { type UniversalClientFn } from '@connectrpc/connect/protocol'
+import type { Transport } from '@connectrpc/connect'
+import type { UniversalClientFn } from '@connectrpc/connect/protocol'
 import { createTransport } from '@connectrpc/connect/protocol-connect'
 import { replicaHeader } from '@cipherlog/api'
 import { CipherlogError, concatBytes, systemClock } from '@cipherlog/core'
-import { type Dial } from '../transport/connection.ts'
+import type { Dial } from '../transport/connection.ts'
 import {
   headersOf,
   readTile,

@@ -2,7 +2,7 @@ import { toHex, type CipherlogError } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { Keyring } from './keyring.ts'
-import { type CommandOutcomeUnknownError } from '../write/sent-commands.ts'
+import type { CommandOutcomeUnknownError } from '../write/sent-commands.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -5,7 +5,7 @@
  */
 import { CipherlogError, decode, encode, equalBytes, fromBase64, toBase64 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type TrustPolicy } from '@cipherlog/format'
+import type { TrustPolicy } from '@cipherlog/format'
 import { clientSecret, type ClientSecret } from '@cipherlog/format/client-secret'
 import type { TlsTrust } from '../node/http2-session.ts'
 import { Keyring, keyringBytesMax } from './keyring.ts'

@@ -4,8 +4,8 @@
  */
 import { errorCode } from '@cipherlog/core'
 import { contentSecretOf } from '@cipherlog/crypto/seal'
-import { type Identity } from './identity.ts'
-import { type Keyring } from './keyring.ts'
+import type { Identity } from './identity.ts'
+import type { Keyring } from './keyring.ts'
 
 export class ContentSecrets {
   readonly #identity: Identity

@@ -4,7 +4,7 @@
  * Invariant: an envelope that a shared answer lacks is requested alone. Only that request says why it cannot be read, so one
  * erased or damaged envelope never fails the others, and replicas of earlier releases still serve all of them.
  */
-import { type EnvelopeBytes } from '@cipherlog/api'
+import type { EnvelopeBytes } from '@cipherlog/api'
 import { CipherlogError, decode, DecodeError, equalBytes, Semaphore, toHex, VerificationError } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'

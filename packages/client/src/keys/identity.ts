@@ -6,10 +6,10 @@
  */
 import { equalBytes, PolicyError, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { type ClientEntry } from '@cipherlog/registry'
+import type { ClientEntry } from '@cipherlog/registry'
 import { identityMissing } from '../model/errors.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { type Keyring } from './keyring.ts'
+import type { LogView } from '../verify/log-view.ts'
+import type { Keyring } from './keyring.ts'
 
 /** A client that can sign: its id on the log and its signing key. */
 export interface Identity {

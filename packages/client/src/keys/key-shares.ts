@@ -11,7 +11,7 @@ import { keyVersionClaim, wrapInfo, type KeyVersion } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keyVersionDigest, type KeysetEntry, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
 import { keyMissing } from '../model/errors.ts'
-import { type Keyring } from './keyring.ts'
+import type { Keyring } from './keyring.ts'
 import { isSecretOf } from './version-secret.ts'
 
 /** The states in which readers do not use a version. */

@@ -9,8 +9,8 @@
 import { decode, encode, equalBytes, Semaphore, systemRandom, toHex, type Random } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { keyringContent, type KeyringEntry } from '@cipherlog/format'
-import { type OperatorSigner } from '@cipherlog/registry'
-import { type Identity } from './identity.ts'
+import type { OperatorSigner } from '@cipherlog/registry'
+import type { Identity } from './identity.ts'
 import { epochOf, fingerprintOf, fromStored, isTombstone, tombstoneOf, toStored } from './stored-entries.ts'
 
 /** One kind of entry. */

@@ -5,10 +5,10 @@
 import { encode, equalBytes, utf8, type Random } from '@cipherlog/core'
 import { blindName, generateReaderKey, openFromSender, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { wrapInfo } from '@cipherlog/format'
-import { type ReplaceNameKey } from '@cipherlog/format/name-key'
-import { type Registry } from '@cipherlog/registry'
+import type { ReplaceNameKey } from '@cipherlog/format/name-key'
+import type { Registry } from '@cipherlog/registry'
 import { noResult } from '../model/errors.ts'
-import { type Keyring } from './keyring.ts'
+import type { Keyring } from './keyring.ts'
 
 const infoLabel = utf8('cipherlog/v1/name-key-info')
 

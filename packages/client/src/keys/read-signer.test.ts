@@ -1,9 +1,9 @@
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError, PolicyError, systemRandom } from '@cipherlog/core'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Call, type Intercept } from '../fixtures/test-log.fixture.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Call, Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld

@@ -13,7 +13,7 @@ import {
   type CommandHead,
   type NamespaceDefinition,
 } from '@cipherlog/format'
-import { type SealedCommand } from '../write/session.ts'
+import type { SealedCommand } from '../write/session.ts'
 
 /** The head without the fields that are known only after the content is sealed. */
 export type HeadStart = Omit<CommandHead, 'ciphertext' | 'proof' | 'wraps'>

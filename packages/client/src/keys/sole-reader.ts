@@ -1,12 +1,12 @@
 /** Warns a writer that is the only reader of a key version and lacks its secret: perhaps nobody can read what it writes. */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { type KeyVersion } from '@cipherlog/format'
+import type { KeyVersion } from '@cipherlog/format'
 import { noResult } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { ActiveVersion } from '../verify/namespaces.ts'
 import { findSecret } from './key-shares.ts'
-import { type Keyring } from './keyring.ts'
+import type { Keyring } from './keyring.ts'
 
 /** A key version whose only reader lacks its secret. */
 export interface MissingKey {

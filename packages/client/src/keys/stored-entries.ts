@@ -6,7 +6,7 @@
  */
 import { concatBytes, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type KeyringEntry } from '@cipherlog/format'
+import type { KeyringEntry } from '@cipherlog/format'
 import type { Entry } from './keyring.ts'
 
 /** The nth further secret of an epoch is stored with n times this number added to the epoch. */

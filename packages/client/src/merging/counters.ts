@@ -1,7 +1,7 @@
 /**
  * Counters that many writers change concurrently. Each writer has its own count, and a merge takes the newest of each.
  */
-import { type Mergeable } from './mergeable.ts'
+import type { Mergeable } from './mergeable.ts'
 import { advanced, joinClocks, renamed, type VectorClock } from './vector-clock.ts'
 
 /** Counts by writer. */

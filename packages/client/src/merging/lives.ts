@@ -6,7 +6,7 @@
  * The first life uses plain names, so an entry that was never removed is stored as its type made it. Each enclosing map adds
  * its number to a name that has one already, so that the last number is always that of the outermost map.
  */
-import { type Mergeable } from './mergeable.ts'
+import type { Mergeable } from './mergeable.ts'
 
 const separator = '\0'
 /** The suffix that marks the writers of other lives while a change runs. */

@@ -8,7 +8,7 @@
  * merged only when they are read: merged earlier, a version would bring back parts of another one that was removed meanwhile.
  */
 import { changeInLife, removalsOf } from './lives.ts'
-import { type Mergeable } from './mergeable.ts'
+import type { Mergeable } from './mergeable.ts'
 import { advanced, countOf, joinClocks, renamed, type VectorClock } from './vector-clock.ts'
 
 /** By writer. */

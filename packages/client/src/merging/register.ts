@@ -3,7 +3,7 @@
  * previous change. So a slow clock never loses a change to an older one that its writer had seen.
  */
 import { systemClock } from '@cipherlog/core'
-import { type Mergeable } from './mergeable.ts'
+import type { Mergeable } from './mergeable.ts'
 import { advanced, compareClocks, joinClocks, type VectorClock } from './vector-clock.ts'
 
 export interface Register<T> {

@@ -1,6 +1,6 @@
 /** A set of names, which can be added and removed. An addition wins over a removal that did not know of it. */
 import { mapOf, type MergingMap } from './map.ts'
-import { type Mergeable } from './mergeable.ts'
+import type { Mergeable } from './mergeable.ts'
 
 export type MergingSet = MergingMap<null>
 

@@ -2,9 +2,9 @@
 import { equalBytes } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { encodeContent, type Sealable, type Value } from '../model/content.ts'
-import { type Kv } from '../values/kv.ts'
-import { type UpdateOptions } from '../write/update-options.ts'
-import { type Mergeable } from './mergeable.ts'
+import type { Kv } from '../values/kv.ts'
+import type { UpdateOptions } from '../write/update-options.ts'
+import type { Mergeable } from './mergeable.ts'
 
 /**
  * Merges a local copy into the value of a name, and returns the merged state. The log keeps it for the other writers,

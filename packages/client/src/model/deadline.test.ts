@@ -1,7 +1,7 @@
 import { CipherlogError, encode } from '@cipherlog/core'
 import { sentCommand } from '@cipherlog/format'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { CommandOutcomeUnknownError } from '../write/sent-commands.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, test, vi } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { composed, readableForms, storedForms } from './unicode-forms.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { constants, createSecureServer, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { expect, test, vi } from 'vitest'

@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events'
-import { type ClientHttp2Session } from 'node:http2'
-import { type Socket } from 'node:net'
+import type { ClientHttp2Session } from 'node:http2'
+import type { Socket } from 'node:net'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { tickMs, watchForSilence } from './silence.ts'
 

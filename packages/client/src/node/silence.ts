@@ -4,8 +4,8 @@
  *
  * A link may be slow and alive. A ping waits behind earlier data, so it may take longer the more data is on its way.
  */
-import { type ClientHttp2Session } from 'node:http2'
-import { type Socket } from 'node:net'
+import type { ClientHttp2Session } from 'node:http2'
+import type { Socket } from 'node:net'
 
 export const tickMs = 500
 /** Three seconds without data, as between replicas. */

@@ -1,7 +1,7 @@
 import { Duplex } from 'node:stream'
 import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
-import { type Http2Session } from './http2-session.ts'
+import type { Http2Session } from './http2-session.ts'
 import { TaggedStream } from './tagged-stream.ts'
 
 /** An open stream whose requests consist of their tag. `writes` has the tags of each write to the connection. */

@@ -2,10 +2,10 @@
  * Sends requests on one long-lived HTTP/2 stream, with a tag for each. Invariant: every request settles once, with its
  * answer, after its deadline, or when the stream ends.
  */
-import { type ClientHttp2Stream } from 'node:http2'
+import type { ClientHttp2Stream } from 'node:http2'
 import { envelopeContentType, EnvelopeReader } from '@cipherlog/api'
 import { CipherlogError, systemClock, TransientMap } from '@cipherlog/core'
-import { type Http2Session } from './http2-session.ts'
+import type { Http2Session } from './http2-session.ts'
 
 export interface TaggedStreamOptions<Response> {
   readonly path: string

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createSecureServer, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { create, toBinary } from '@bufbuild/protobuf'
 import {
   envelopeContentType,
@@ -19,7 +19,7 @@ import { NotLeaderError, systemClock } from '@cipherlog/core'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { cert, key } from '../fixtures/test-tls.fixture.ts'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { nodeDial } from './node-connection.ts'
 import { idleMs, retryMs } from './values-stream.ts'
 

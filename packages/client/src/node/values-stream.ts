@@ -16,7 +16,7 @@ import {
   type StreamedValuesQuery,
 } from '@cipherlog/api'
 import { systemClock } from '@cipherlog/core'
-import { type Http2Session } from './http2-session.ts'
+import type { Http2Session } from './http2-session.ts'
 import { TaggedStream, type TaggedStreamOptions } from './tagged-stream.ts'
 
 /** The time between attempts to open a stream after a probe has failed. The replica may be upgraded meanwhile. */

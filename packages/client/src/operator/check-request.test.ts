@@ -1,5 +1,5 @@
 import { encode, toBase64 } from '@cipherlog/core'
-import { type Grant } from '@cipherlog/format'
+import type { Grant } from '@cipherlog/format'
 import { joinRequest, type JoinRequest } from '@cipherlog/format/invitation'
 import { beforeAll, expect, test } from 'vitest'
 import { Keyring } from '../keys/keyring.ts'

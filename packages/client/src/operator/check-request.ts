@@ -3,9 +3,9 @@
  * carries the secrets of all that the client may read, so they must be sealed to keys of that client and of nobody else.
  */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type KeysetMember } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
-import { type OpenedRequest } from './invitation.ts'
+import type { KeysetMember } from '@cipherlog/format'
+import type { Registry } from '@cipherlog/registry'
+import type { OpenedRequest } from './invitation.ts'
 
 /** @throws CipherlogError `ERR_INVITATION` if the request may have been put together from the keys of others. */
 export function checkRequest(registry: Registry, { client, reader, isSigned }: OpenedRequest): void {

@@ -3,8 +3,8 @@ import { equalBytes, RefusedError, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeCircuitFile } from '@cipherlog/format/own-circuit'
 import { importCeremonyTransfer } from '#runtime'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 
 export interface RegisterCircuitOptions {
   /** If false, the nodes do not get the file. Use it in a draft, whose event is not on the log yet. Default: true. */

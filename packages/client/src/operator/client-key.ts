@@ -8,7 +8,7 @@
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf, signAsClient } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'

@@ -3,7 +3,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { Keyring } from '../keys/keyring.ts'
-import { type ListedClient } from './client-list.ts'
+import type { ListedClient } from './client-list.ts'
 import { acceptInvitation, requestToJoin } from './invitation.ts'
 
 let world: TestWorld

@@ -1,6 +1,6 @@
 /** The error of an operator's call that ended without an answer to what it had sent. */
 import { ProposalOutcomeUnknownError } from '@cipherlog/core'
-import { type CallOptions } from '../model/deadline.ts'
+import type { CallOptions } from '../model/deadline.ts'
 
 /**
  * An operator's call ended after it had sent an event, so the event may have been applied. `cause` says why the call

@@ -18,16 +18,16 @@ import {
   type Registry,
   type SigningRole,
 } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { groupsSynced } from '../verify/following.ts'
 import { eventMsMax } from '../verify/key-ages.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { inTurn } from './event-turns.ts'
-import { type AppliedEvent, type SubmitOptions, type WaitOptions } from './operator.ts'
+import type { AppliedEvent, SubmitOptions, WaitOptions } from './operator.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
 import { EventDraft } from './signing-requests.ts'
 

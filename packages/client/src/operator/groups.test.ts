@@ -1,7 +1,7 @@
 /** Settings of a cluster with many logs, as operators sign them. */
 import { timed, type TimedClock } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { Operator } from './operator.ts'

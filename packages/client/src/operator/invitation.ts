@@ -30,7 +30,7 @@ import {
   type JoinRequest,
 } from '@cipherlog/format/invitation'
 import { possessionOf } from '@cipherlog/registry'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { noResult } from '../model/errors.ts'
 import { memberOf, readerOf } from './reader-keys.ts'
 

@@ -1,7 +1,7 @@
 import { suites } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { Keyring } from '../keys/keyring.ts'
-import { type ReplicaStatus } from '../transport/connection.ts'
+import type { ReplicaStatus } from '../transport/connection.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { circuits, prover } from '../fixtures/test-prover.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'

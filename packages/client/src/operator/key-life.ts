@@ -5,13 +5,13 @@
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { type KeysetEntry } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { KeysetEntry } from '@cipherlog/registry'
+import type { Cipherlog } from '../cipherlog.ts'
 import { keyAges, type KeyAge } from '../verify/key-ages.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { isSecretOf } from '../keys/version-secret.ts'
 import { envelopesNeeding } from '../values/rewrap.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 import { localReaders } from './reader-keys.ts'
 
 /** A version that was replaced because it was due. */

@@ -10,13 +10,13 @@ import {
   type KeysetEntry,
   type Registry,
 } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { findSecret, openShare } from '../keys/key-shares.ts'
 import { keyMissing } from '../model/errors.ts'
-import { type EventSender } from './event-sender.ts'
+import type { EventSender } from './event-sender.ts'
 import { kitsBeside } from './kit/coverage.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 import {
   asOnlyRotation,
   localReaders,

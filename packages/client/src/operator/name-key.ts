@@ -1,13 +1,13 @@
 /** Replaces the name key, so that former clients cannot recognise names that are written from now on. */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { readerKeyId } from '@cipherlog/crypto/seal'
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { nameKeySharesMax } from '@cipherlog/format/name-key'
-import { type ClientEntry, type Registry } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { ClientEntry, Registry } from '@cipherlog/registry'
+import type { Cipherlog } from '../cipherlog.ts'
 import { keyMissing } from '../model/errors.ts'
 import { checkOfNameKey, sealNameKey } from '../keys/name-keys.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 import { kitsOf } from './kit/coverage.ts'
 import { memberOf } from './reader-keys.ts'
 

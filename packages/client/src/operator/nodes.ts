@@ -1,10 +1,10 @@
 /** The nodes of a cluster: the cosigner set of the root log, further nodes for groups, their zones and their retirement. */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type CosignerMember, type CosignerSet } from '@cipherlog/format'
+import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import { majorityOf, type Registry } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type EventSender } from './event-sender.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { EventSender } from './event-sender.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 
 export interface NodeInfo {
   /** 32 hex digits. */

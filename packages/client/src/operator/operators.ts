@@ -5,13 +5,13 @@
 import { CipherlogError, encode, equalBytes, systemRandom, toBase64, toHex, type Random } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, type KeyQuorum } from '@cipherlog/format'
-import { type Recovery } from '@cipherlog/format/genesis'
+import type { Recovery } from '@cipherlog/format/genesis'
 import { operatorRequest, type NewOperators, type OperatorRequest } from '@cipherlog/format/new-operators'
 import { isSameOperators, possessionOf } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { freeOperatorIndex, type Keyring } from '../keys/keyring.ts'
 import { decodeLine } from './invitation.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 
 const prefix = 'cipherlog-operator:'
 

@@ -2,11 +2,11 @@
 import { suites, readPolicies } from '@cipherlog/format'
 import { pollOptionsMax } from '@cipherlog/format/poll'
 import { pollKeyOf, pollsSince, trusteesOf, type Registry } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { checkArgument } from '../model/arguments.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { millisecondsOf } from '../watch/log-time.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 import { visibleName, RefusedError } from '@cipherlog/core'
 
 /** A poll opens this long before it is created, because the log time of a group may lag behind that of the root log. */

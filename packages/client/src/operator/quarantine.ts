@@ -4,8 +4,8 @@
  */
 import { CipherlogError, RefusedError, toHex } from '@cipherlog/core'
 import { buildQuarantine } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { newestBatchRecord } from '../verify/stored-command.ts'
 
 /** An entry at which replicas have paused, as their status and the finding `applying-paused` report it. */

@@ -10,7 +10,7 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { roles, suites, type KeysetMember, type KeyVersion, type Suite } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
-import { type Entry, type Keyring } from '../keys/keyring.ts'
+import type { Entry, Keyring } from '../keys/keyring.ts'
 import { sealShare } from '../keys/key-shares.ts'
 
 /**

@@ -14,7 +14,7 @@ import {
   type SigningRole,
 } from '@cipherlog/registry'
 import { keyMissing } from '../model/errors.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { decodeLine } from './invitation.ts'
 
 const prefix = 'cipherlog-signing-request:'

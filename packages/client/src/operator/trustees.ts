@@ -31,14 +31,14 @@ import {
   type ClientEntry,
   type KeyVersionClaim,
 } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Entry } from '../keys/keyring.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Entry } from '../keys/keyring.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import { optionsOf } from './definition-fields.ts'
 import { decodeLine } from './invitation.ts'
-import { type AppliedEvent, type Operator } from './operator.ts'
+import type { AppliedEvent, Operator } from './operator.ts'
 
 const prefix = 'cipherlog-trustees:'
 

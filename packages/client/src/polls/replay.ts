@@ -3,7 +3,7 @@ import { decode, errorCode, VerificationError } from '@cipherlog/core'
 import { signedCommandBundle, verdicts, type NamespaceDefinition } from '@cipherlog/format'
 import { hasSigned, openingOf, type Registry } from '@cipherlog/registry'
 import { PollReplay, type ReplayedPoll } from '@cipherlog/registry/poll-replay'
-import { type LogContext, type StoredEntry } from '../watch/log-entry.ts'
+import type { LogContext, StoredEntry } from '../watch/log-entry.ts'
 import { follow } from '../watch/watch.ts'
 import { labels } from '@cipherlog/crypto/hash'
 

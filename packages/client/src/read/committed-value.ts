@@ -6,12 +6,12 @@
 import { bytesToBigint, decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
 import { commandArguments, type CommandHead } from '@cipherlog/format'
 import { commitmentSaltBytes, commitTo, type Opening } from '@cipherlog/format/own-circuit'
-import { type Names } from '../keys/names.ts'
+import type { Names } from '../keys/names.ts'
 import { decodeContent, type Content } from '../model/content.ts'
 import { wrongName } from '../model/value-problems.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { BehindError } from '../transport/replicas.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 
 /**
  * @param opened - the plaintext of an applied put that names a circuit.

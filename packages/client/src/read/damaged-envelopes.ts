@@ -4,14 +4,14 @@
  *
  * Invariant: a missing or wrong secret in a keyring never makes an envelope look damaged.
  */
-import { type ListedEnvelope } from '@cipherlog/api'
+import type { ListedEnvelope } from '@cipherlog/api'
 import { decode, equalBytes, errorCode } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { commitContentKey, generateReaderKey, openFromSender, readerKeyId } from '@cipherlog/crypto/seal'
 import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { wrapInfoOf } from '../keys/envelopes.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 
 /** Whether the wrap for one of these keyrings does not hold the content key, or no wrap is for any reader at all. */
 export async function isDamaged(

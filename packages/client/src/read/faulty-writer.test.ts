@@ -3,11 +3,11 @@ import { encode, systemRandom, utf8 } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { commitContentKey, readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { keyEnvelope, wrapInfo, wraps } from '@cipherlog/format'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { encodeContent } from '../model/content.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { envelopeCommand, sealContent, startHead } from '../keys/seal-command.ts'
-import { type SealedCommand } from '../write/session.ts'
+import type { SealedCommand } from '../write/session.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Version } from './key-history.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Version } from './key-history.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'

@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { systemRandom } from '@cipherlog/core'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Dial } from '../transport/connection.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Dial } from '../transport/connection.ts'
 import { Keyring } from '../keys/keyring.ts'
-import { type Listed, type ListOptions, type UnreadableValue } from './listing.ts'
+import type { Listed, ListOptions, UnreadableValue } from './listing.ts'
 import { dialManyValues, type ManyValuesLog } from '../fixtures/many-values.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -1,8 +1,8 @@
 /** A reader asks a quorum or all replicas, and one of them lies, lags or is away. */
 import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Dial } from '../transport/connection.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Dial } from '../transport/connection.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis, type Call } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'

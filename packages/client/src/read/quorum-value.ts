@@ -5,7 +5,7 @@
  */
 import { decode, equalBytes, errorCode } from '@cipherlog/core'
 import { commandArguments, expiryTime } from '@cipherlog/format'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { anotherCommand } from '../model/errors.ts'
 import { isGone, type ProvenPut, type Reader } from './reader.ts'
 import { quorumRead, type ReplicasAsked } from '../transport/quorum-read.ts'

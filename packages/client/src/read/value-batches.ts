@@ -7,8 +7,8 @@
 import { CipherlogError, Semaphore, sleep, toHex, type TimedClock } from '@cipherlog/core'
 import { valuesMax, type FoundValues, type ProvenCommand, type StoredValue } from '@cipherlog/api'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
-import { type LeafVerifier } from '../verify/leaf-verifier.ts'
-import { type Connection } from '../transport/connection.ts'
+import type { LeafVerifier } from '../verify/leaf-verifier.ts'
+import type { Connection } from '../transport/connection.ts'
 
 /** Requests in flight for one namespace and replica. With two, client and replica work at the same time. */
 const requestsAtOnceMax = 2

@@ -15,11 +15,11 @@ import { suites, type CommandArguments, type NamespaceDefinition, type SealedCel
 import { cellNamesSince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
-import { type Done } from '../write/done.ts'
+import type { Done } from '../write/done.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
-import { type WriteTarget, type SealContext } from '../write/seal-context.ts'
-import { type SealedCommand } from '../write/session.ts'
-import { type Keyed } from '../write/writer.ts'
+import type { WriteTarget, SealContext } from '../write/seal-context.ts'
+import type { SealedCommand } from '../write/session.ts'
+import type { Keyed } from '../write/writer.ts'
 import type { CellsContext } from './counter.ts'
 
 /** The number of cells that are remembered as named, so that their names are not sent again. */

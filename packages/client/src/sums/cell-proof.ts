@@ -19,10 +19,10 @@ import {
 import { leafHash, parseTlogProof, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { routingKeyOf } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { olderState, publishingMs } from '../transport/replicas.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { LogView } from '../verify/log-view.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { proveLeaf } from '../verify/stored-command.ts'
 
 /** 256 slices of BFV sums would exceed this, but a cell has few. The transport bounds an answer too. */

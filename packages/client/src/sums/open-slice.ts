@@ -4,7 +4,7 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { openElgamal } from '@cipherlog/crypto/seal'
-import { type StoredSlice } from '@cipherlog/format'
+import type { StoredSlice } from '@cipherlog/format'
 
 /** Ranges that are searched in turn. Small sums are found in milliseconds, any other up to 2^54 in a few seconds. */
 const searchBits = [24n, 36n, 64n]

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { type SealedCommand } from '../write/session.ts'
+import type { SealedCommand } from '../write/session.ts'
 
 async function worldOf(rulesVersion: number, replicas = 1) {
   const world = await testWorld(await testGenesis({ replicas, rulesVersion }))

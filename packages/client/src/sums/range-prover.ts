@@ -10,7 +10,7 @@ import { CipherlogError, sleep, type Random, type TimedClock } from '@cipherlog/
 import { babyJubjub, proveAmount, type AmountStatement, type ProvenAmount } from '@cipherlog/crypto/zk'
 import { importProvingThreads } from '#runtime'
 import type { ProvingThreads } from '../node/proving-threads.ts'
-import { type ProveStage } from './prover.ts'
+import type { ProveStage } from './prover.ts'
 
 /** Larger batches are hardly cheaper to check, and their first amount waits longer. */
 const groupMax = 32

@@ -7,7 +7,7 @@ import { loadBfvEvaluator, type BfvSuiteNumber } from '@cipherlog/crypto/evaluat
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
-import { type SealedCellName } from '@cipherlog/format'
+import type { SealedCellName } from '@cipherlog/format'
 import {
   attestations,
   keySwitchClaim,
@@ -16,12 +16,12 @@ import {
   movedVectorsClaim,
   type KeySwitches,
 } from '@cipherlog/format/rekey'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { type SealContext } from '../write/seal-context.ts'
-import { type SealedCommand } from '../write/session.ts'
+import type { SealContext } from '../write/seal-context.ts'
+import type { SealedCommand } from '../write/session.ts'
 
 /** Largest file of key-switching keys. */
 const fileBytesMax = 64 * 2_700_000

@@ -1,14 +1,14 @@
 /** Finds the positions of a transaction's writes. Each group applies its part by putting the same bundle on its log again. */
 import { emptyBytes, equalBytes } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
-import { type CallOptions } from '../model/deadline.ts'
-import { type Connection } from '../transport/connection.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { Connection } from '../transport/connection.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { BehindError, publishingMs } from '../transport/replicas.ts'
 import { presentLeaves } from '../watch/follow-log.ts'
-import { type CommandOutcome } from '../write/bundler.ts'
+import type { CommandOutcome } from '../write/bundler.ts'
 import { doneOf, type Done, type DoneContext } from '../write/done.ts'
-import { type Part } from './outcomes.ts'
+import type { Part } from './outcomes.ts'
 
 interface CommittedParts {
   readonly parts: readonly Part[]

@@ -7,18 +7,18 @@
 import { commandsPerBundleMax } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
 import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
-import { type CallOptions } from '../model/deadline.ts'
+import type { CallOptions } from '../model/deadline.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { optionKinds } from '../option-kinds.ts'
-import { type Read } from '../read/reader.ts'
+import type { Read } from '../read/reader.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { type AtomicWrite } from '../values/atomic.ts'
+import type { AtomicWrite } from '../values/atomic.ts'
 import { expiryOf } from '../values/expiry.ts'
 import { Kv, type GetOptions } from '../values/kv.ts'
 import { subjectOfWrite, type SubjectOptions } from '../values/subject.ts'
-import { type EarlyReads } from '../verify/early/early-reads.ts'
+import type { EarlyReads } from '../verify/early/early-reads.ts'
 import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
-import { type Writer } from '../write/writer.ts'
+import type { Writer } from '../write/writer.ts'
 
 /** All names fit into one bundle, so the limit is the same however the cluster is split. */
 export const namesMax = commandsPerBundleMax

@@ -15,10 +15,10 @@ import {
 import { findPresentKey } from '../keys/identity.ts'
 import { cancellable, withDeadline, type Deadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
-import { type CommandOutcome } from '../write/bundler.ts'
+import type { CommandOutcome } from '../write/bundler.ts'
 import { deliver } from '../write/delivery.ts'
 import { provenReceipt } from '../write/done.ts'
-import { type Writer } from '../write/writer.ts'
+import type { Writer } from '../write/writer.ts'
 import { outcomeUnknown } from './outcomes.ts'
 
 export interface DecisionRequest {

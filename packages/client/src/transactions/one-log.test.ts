@@ -2,12 +2,12 @@ import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { bankWorld, reportVerdict, transfer, type BankWorld } from '../fixtures/test-bank.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
-import { type Kv } from '../values/kv.ts'
-import { type Transaction } from './attempt.ts'
+import type { Kv } from '../values/kv.ts'
+import type { Transaction } from './attempt.ts'
 
 let world: BankWorld
 let log: Cipherlog

@@ -1,12 +1,12 @@
 /** The ends of an attempt to commit, in one log and across groups. */
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { verdictName, verdicts } from '@cipherlog/format'
-import { type CallOptions } from '../model/deadline.ts'
+import type { CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
-import { type AtomicWrite } from '../values/atomic.ts'
-import { type CommandOutcome } from '../write/bundler.ts'
-import { type Done } from '../write/done.ts'
-import { type SealedPart } from '../write/writer.ts'
+import type { AtomicWrite } from '../values/atomic.ts'
+import type { CommandOutcome } from '../write/bundler.ts'
+import type { Done } from '../write/done.ts'
+import type { SealedPart } from '../write/writer.ts'
 
 /** The commands of a transaction for one log. */
 export interface Part {

@@ -8,8 +8,8 @@ import {
   reportVerdict,
   type BankWorld,
 } from '../fixtures/test-bank.fixture.ts'
-import { type CallOptions } from '../model/deadline.ts'
-import { type Transaction } from './attempt.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { Transaction } from './attempt.ts'
 
 let world: BankWorld
 let endLocks: () => Promise<void>

@@ -1,7 +1,7 @@
 import { ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import {
   bankWorld,
   endLocksBeforeReads,
@@ -11,9 +11,9 @@ import {
   transfer,
   type BankWorld,
 } from '../fixtures/test-bank.fixture.ts'
-import { type TestLog } from '../fixtures/test-log.fixture.ts'
+import type { TestLog } from '../fixtures/test-log.fixture.ts'
 import { everything } from '../fixtures/test-world.fixture.ts'
-import { type Kv } from '../values/kv.ts'
+import type { Kv } from '../values/kv.ts'
 
 let world: BankWorld
 let testLog: TestLog

@@ -1,7 +1,7 @@
 import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type ConnectionEvent } from './connection-events.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { ConnectionEvent } from './connection-events.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld

@@ -6,7 +6,7 @@
  * Returned bytes are new plain `Uint8Array`s.
  */
 import type * as api from '@cipherlog/api'
-import { type CipherlogError } from '@cipherlog/core'
+import type { CipherlogError } from '@cipherlog/core'
 
 export type WatchQuery = api.LeafRange
 export interface RangeQuery extends api.LeafRange {

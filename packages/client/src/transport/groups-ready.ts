@@ -1,7 +1,7 @@
 /** Whether the groups of a cluster can work, for health checks. */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
-import { type ReplicaStatus } from './connection.ts'
+import type { GroupEntry } from '@cipherlog/format'
+import type { ReplicaStatus } from './connection.ts'
 
 /**
  * A sleeping group does not notice that it has lost its majority, so this counts the connected nodes instead of asking

@@ -2,7 +2,7 @@
  * Hedged requests. If a replica does not answer within the usual time, the reader asks another one too, and takes the
  * first answer. So a frozen or partitioned replica costs a reader little.
  */
-import { type TimedClock } from '@cipherlog/core'
+import type { TimedClock } from '@cipherlog/core'
 
 export type Answer<T> =
   | { readonly address: string; readonly value: T }

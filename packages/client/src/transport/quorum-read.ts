@@ -3,10 +3,10 @@
  * the log count, and each counts once, even if it answers at several addresses.
  */
 import { CipherlogError, sleep, toHex } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
-import { type Connection } from './connection.ts'
+import type { CosignerSet } from '@cipherlog/format'
+import type { Connection } from './connection.ts'
 import { Answers } from './hedged-request.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { BehindError, faultOf } from './replicas.ts'
 
 /** Replicas that answer a read; see `GetOptions.replicas`. */

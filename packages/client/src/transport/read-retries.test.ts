@@ -1,7 +1,7 @@
 import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Dial } from './connection.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Dial } from './connection.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -9,7 +9,7 @@ import {
   systemRandom,
   VerificationError,
 } from '@cipherlog/core'
-import { type Connection } from './connection.ts'
+import type { Connection } from './connection.ts'
 import { Replicas } from './replicas.ts'
 import { JumpingClock, TestLog } from '../fixtures/test-log.fixture.ts'
 

@@ -5,7 +5,7 @@
  * Reads and proposals both go to the replica that last led. If a replica cannot be reached, lags or returns invalid
  * data, the next one is asked. Invariant: once keys are pinned, no connection to another key stays open.
  */
-import { type Proposal, type ProposalAnswer } from '@cipherlog/api'
+import type { Proposal, ProposalAnswer } from '@cipherlog/api'
 import {
   CipherlogError,
   DecodeError,
@@ -18,11 +18,11 @@ import {
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
-import { type ReadSigner } from '../keys/read-signer.ts'
+import type { ReadSigner } from '../keys/read-signer.ts'
 import { noteFault } from '../model/deadline.ts'
 import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
-import { type Connection, type Dial, type ReplicaStatus } from './connection.ts'
+import type { Connection, Dial, ReplicaStatus } from './connection.ts'
 import { Answers, HedgeDelay, SignsOfLife } from './hedged-request.ts'
 import { NodeRoutes, type NamedNode } from './node-routes.ts'
 import { signing } from './signed-connection.ts'

@@ -2,10 +2,10 @@
  * Wraps a connection so that its read requests are signed where a replica requires that. Every connection of a log handle is
  * wrapped, so code that reads needs no signing of its own.
  */
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { readCalls, readPolicies } from '@cipherlog/format'
-import { type ReadAsked, type ReadSigner } from '../keys/read-signer.ts'
-import { type Connection, type RangeQuery, type SignRead, type WatchQuery } from './connection.ts'
+import type { ReadAsked, ReadSigner } from '../keys/read-signer.ts'
+import type { Connection, RangeQuery, SignRead, WatchQuery } from './connection.ts'
 
 /** @param signer - returns undefined while the handle has no identity. */
 export function signing(connection: Connection, signer: () => ReadSigner | undefined): Connection {

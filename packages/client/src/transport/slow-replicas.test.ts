@@ -1,6 +1,6 @@
 import { CipherlogError, systemClock, systemRandom } from '@cipherlog/core'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { HedgeDelay } from './hedged-request.ts'
 import { Replicas } from './replicas.ts'
 import { type Intercept, JumpingClock } from '../fixtures/test-log.fixture.ts'

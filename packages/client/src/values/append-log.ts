@@ -1,12 +1,12 @@
 /** `log`: sealed records in order. They are read with `watch`. */
 import { erasuresSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
-import { type WrittenValue, type Value } from '../model/content.ts'
+import type { WrittenValue, Value } from '../model/content.ts'
 import { optionKinds } from '../option-kinds.ts'
 import { requireRules } from '../verify/namespaces.ts'
-import { type Done } from '../write/done.ts'
-import { type WriteOptions } from '../write/idempotency-key.ts'
-import { type Writer } from '../write/writer.ts'
+import type { Done } from '../write/done.ts'
+import type { WriteOptions } from '../write/idempotency-key.ts'
+import type { Writer } from '../write/writer.ts'
 import { subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { Prng } from '@cipherlog/testkit'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -3,16 +3,16 @@
  * compares when it applies the command, so of two writers that have read the same value one is rejected.
  */
 import { errorCode, PolicyError } from '@cipherlog/core'
-import { type Condition } from '@cipherlog/format'
+import type { Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
 import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
 import { factsOf, isGone, type Reader } from '../read/reader.ts'
-import { type Logs } from '../verify/logs.ts'
+import type { Logs } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
-import { type WriteOptions } from '../write/idempotency-key.ts'
-import { type Writer } from '../write/writer.ts'
-import { type AtomicWrite } from './atomic.ts'
-import { type SubjectOptions } from './subject.ts'
+import type { WriteOptions } from '../write/idempotency-key.ts'
+import type { Writer } from '../write/writer.ts'
+import type { AtomicWrite } from './atomic.ts'
+import type { SubjectOptions } from './subject.ts'
 
 /** The conditions and the subject of a write to a name. */
 export interface ValueOptions extends SubjectOptions {

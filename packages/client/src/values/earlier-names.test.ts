@@ -2,7 +2,7 @@
 import { entryKinds } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'

@@ -1,6 +1,6 @@
 /** Expiry of values: the log time from which a name counts as absent, for every replica and auditor alike. */
 import { durationMs } from '@cipherlog/core'
-import { type Expiry } from '@cipherlog/format'
+import type { Expiry } from '@cipherlog/format'
 
 /** When a value expires. */
 export interface ExpiryOptions {

@@ -38,8 +38,8 @@ import { readPage, type ListOptions } from '../read/listing.ts'
 import { isGone, type ProvenPut, type Reader } from '../read/reader.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
-import { type Done } from '../write/done.ts'
-import { type Writer } from '../write/writer.ts'
+import type { Done } from '../write/done.ts'
+import type { Writer } from '../write/writer.ts'
 import { tryCall } from './machine-trial.ts'
 
 /** Each retry of a call means that another call has changed the name in between. */

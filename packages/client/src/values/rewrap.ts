@@ -5,7 +5,7 @@
  *
  * A key is confirmed only if it fits the commitment of its envelope. So a reader who encrypts another key harms nobody.
  */
-import { type EnvelopesQuery, type ListedEnvelope, type ListedEnvelopes } from '@cipherlog/api'
+import type { EnvelopesQuery, ListedEnvelope, ListedEnvelopes } from '@cipherlog/api'
 import { CipherlogError, decode, encode, equalBytes, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
@@ -22,18 +22,18 @@ import {
   type KeyEnvelope,
   type Wrap,
 } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { Envelopes, wrapInfoOf } from '../keys/envelopes.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { withBodies } from '../keys/seal-command.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
 import { holdsKey, isDamaged } from '../read/damaged-envelopes.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { Bundler, type CommandOutcome } from '../write/bundler.ts'
-import { type SealedCommand } from '../write/session.ts'
+import type { SealedCommand } from '../write/session.ts'
 
 /** The state of a keyset's content keys after {@link Cipherlog.rewrap}. */
 export interface Rewrapped {

@@ -2,7 +2,7 @@
 import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
 

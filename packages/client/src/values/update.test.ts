@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { set, sync, type MergingSet } from '../merging/index.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

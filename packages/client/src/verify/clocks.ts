@@ -5,8 +5,8 @@
  * A replica's report of its clock is not verified. It only explains a refusal, and never overrides one.
  */
 import { formatOffset, middleOf, PolicyError, type TimedClock } from '@cipherlog/core'
-import { type StaleCause } from '@cipherlog/registry'
-import { type Replicas } from '../transport/replicas.ts'
+import type { StaleCause } from '@cipherlog/registry'
+import type { Replicas } from '../transport/replicas.ts'
 
 /** Clocks under NTP differ by milliseconds. Nodes use the same limit to call a clock wrong. */
 const toleranceMs = 10_000

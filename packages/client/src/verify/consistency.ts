@@ -5,7 +5,7 @@
 import { equalBytes, VerificationError } from '@cipherlog/core'
 import { consistencyProof } from '@cipherlog/merkle/tree'
 import { tilePath, verifyConsistency } from '@cipherlog/merkle/verify'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { BehindError } from '../transport/replicas.ts'
 
 export interface KnownTree {

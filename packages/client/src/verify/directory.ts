@@ -13,8 +13,8 @@ import {
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
 import { rangeContains, type VerifiedCheckpoint } from '@cipherlog/registry'
-import { type Connection } from '../transport/connection.ts'
-import { type LogId, type LogView } from './log-view.ts'
+import type { Connection } from '../transport/connection.ts'
+import type { LogId, LogView } from './log-view.ts'
 import { BehindError } from '../transport/replicas.ts'
 
 /** Whether a state of the root log has a directory. If it does, the root log serves no data itself. */

@@ -1,6 +1,6 @@
 import { suites } from '@cipherlog/format'
 import { expect, test } from 'vitest'
-import { type KeyAge } from './key-ages.ts'
+import type { KeyAge } from './key-ages.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -4,8 +4,8 @@
  */
 import { errorCode, sleep, toHex, type TimedClock } from '@cipherlog/core'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
-import { type LogId, type LogView } from './log-view.ts'
-import { type OpenLog } from './logs.ts'
+import type { LogId, LogView } from './log-view.ts'
+import type { OpenLog } from './logs.ts'
 import { newestBatchRecord } from './stored-command.ts'
 
 /** Time to wait for a group to sync. It usually takes about a second. */

@@ -4,8 +4,8 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Connection } from '../transport/connection.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Connection } from '../transport/connection.ts'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

@@ -2,14 +2,14 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { errorCode, CipherlogError, toHex } from '@cipherlog/core'
 import { entryKinds, type TrustPolicy } from '@cipherlog/format'
 import { openGroupStart, verifyReceipt } from '@cipherlog/registry'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Dial } from '../transport/connection.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Dial } from '../transport/connection.ts'
 import { inMemory, type ClientMemory } from './trusted-state.ts'
 import { Operator } from '../operator/operator.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
-import { type WatchEntry } from '../watch/log-entry.ts'
-import { type WatchOptions } from '../watch/watch.ts'
+import type { WatchEntry } from '../watch/log-entry.ts'
+import type { WatchOptions } from '../watch/watch.ts'
 
 const failure = (promise: Promise<unknown>): Promise<CipherlogError> =>
   promise.then(

@@ -1,4 +1,4 @@
 /** Verifies receipts offline. It needs no key, no connection and no module of Node, and is small enough for any page. */
 export { decodeTrustPolicy, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
-export { type TrustPolicy } from '@cipherlog/format'
+export type { TrustPolicy } from '@cipherlog/format'
 export { CipherlogError, PolicyError, VerificationError } from '@cipherlog/core'

@@ -2,7 +2,7 @@
  * The age and usage of active key versions, and which of them are due for rotation under the rules of their keysets.
  */
 import { equalBytes, toHex, type TimedClock } from '@cipherlog/core'
-import { type Suite } from '@cipherlog/format'
+import type { Suite } from '@cipherlog/format'
 import {
   activeVersionOf,
   covers,
@@ -14,12 +14,12 @@ import {
   type KeyVersionEntry,
   type Registry,
 } from '@cipherlog/registry'
-import { type Identity } from '../keys/identity.ts'
+import type { Identity } from '../keys/identity.ts'
 import { keyMissing, noResult } from '../model/errors.ts'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
-import { type Replicas } from '../transport/replicas.ts'
-import { type RegistryView } from './registry-view.ts'
+import type { Replicas } from '../transport/replicas.ts'
+import type { RegistryView } from './registry-view.ts'
 
 /** An event is applied within this log time, or refused. */
 export const eventMsMax = 600_000

@@ -6,7 +6,7 @@
  * The policy chain and the directory prove which logs a lineage has. When a group began, and where its predecessors
  * ended, is proven by its first leaf. That takes requests, so it is done only for the logs that a reader asks about.
  */
-import { type SuccessorStart } from '@cipherlog/format'
+import type { SuccessorStart } from '@cipherlog/format'
 
 /** Where a log ended, and the successor that recorded it. */
 export interface LogEnd {

@@ -5,14 +5,14 @@
  * The registry is the same for all logs of a cluster, because key events are stored in the root log.
  */
 import { equalBytes } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { originOfGroup, type VerifiedCheckpoint } from '@cipherlog/registry'
-import { type Connection } from '../transport/connection.ts'
-import { type Position } from './recent-keys.ts'
-import { type TrustedState } from './trusted-state.ts'
-import { type Lineage } from './lineage.ts'
-import { type Logs } from './logs.ts'
-import { type ProvenView } from './registry-view.ts'
+import type { Connection } from '../transport/connection.ts'
+import type { Position } from './recent-keys.ts'
+import type { TrustedState } from './trusted-state.ts'
+import type { Lineage } from './lineage.ts'
+import type { Logs } from './logs.ts'
+import type { ProvenView } from './registry-view.ts'
 
 /** One log of a cluster. */
 export interface LogId {

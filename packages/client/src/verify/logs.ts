@@ -15,17 +15,17 @@ import {
   sleep,
   toHex,
 } from '@cipherlog/core'
-import { type GroupEntry, type SuccessorStart } from '@cipherlog/format'
+import type { GroupEntry, SuccessorStart } from '@cipherlog/format'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { logEnded, noResult } from '../model/errors.ts'
 import { keyBefore } from '../model/key-before.ts'
-import { type Connection, type Dial } from '../transport/connection.ts'
+import type { Connection, Dial } from '../transport/connection.ts'
 import { BehindError, Replicas } from '../transport/replicas.ts'
 import { Directory, hasDirectory } from './directory.ts'
 import { GroupView } from './group-view.ts'
 import { GroupLineage, RootLineage, type Lineage } from './lineage.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
-import { type RegistryView, type RegistryViewOptions } from './registry-view.ts'
+import type { RegistryView, RegistryViewOptions } from './registry-view.ts'
 import { TrustedState } from './trusted-state.ts'
 
 /** A log and the replicas that have it. */

@@ -3,7 +3,7 @@
  * sent.
  */
 import { equalBytes, nearest, PolicyError, toHex } from '@cipherlog/core'
-import { type KeyVersion, type NamespaceDefinition } from '@cipherlog/format'
+import type { KeyVersion, NamespaceDefinition } from '@cipherlog/format'
 import {
   acceptsRangeCircuit,
   checkOperation,
@@ -11,8 +11,8 @@ import {
   grantsOfCheck,
   rangeCircuits,
 } from '@cipherlog/registry'
-import { type LogView } from './log-view.ts'
-import { type ProvenView } from './registry-view.ts'
+import type { LogView } from './log-view.ts'
+import type { ProvenView } from './registry-view.ts'
 
 /** State machines that this SDK writes for. `application` stands for any machine of an application. */
 export type MachineName = 'kv' | 'log' | 'counter' | 'tally' | 'vector' | 'poll' | 'application'

@@ -5,7 +5,7 @@
  * log. The proven policy chain then locates it, and no replica has to be trusted.
  */
 import { PolicyError } from '@cipherlog/core'
-import { type Lineage } from './lineage.ts'
+import type { Lineage } from './lineage.ts'
 
 export interface Location {
   readonly generation: number

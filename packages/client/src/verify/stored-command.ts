@@ -21,9 +21,9 @@ import {
 } from '@cipherlog/format'
 import { leafHash, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { hasSigned, receiptBytesMax, type VerifiedCheckpoint } from '@cipherlog/registry'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { BehindError } from '../transport/replicas.ts'
-import { type LogId, type LogView } from './log-view.ts'
+import type { LogId, LogView } from './log-view.ts'
 
 /** A signed bundle: 1 MiB, a signature, and CBOR around them. */
 export const signedBundleBytesMax = 1_048_576 + 128

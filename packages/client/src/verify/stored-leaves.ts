@@ -4,12 +4,12 @@
  *
  * The store has more leaves than a request could name. So a read first asks where its values are, and names only those leaves.
  */
-import { type ConfirmedRange } from '@cipherlog/api'
+import type { ConfirmedRange } from '@cipherlog/api'
 import { bytes, decode, encode, text, tuple, uint, utf8 } from '@cipherlog/core'
 import { commandHead, confirmation, confirmationNonceBytes, leafRecord, signedConfirmation } from '@cipherlog/format'
 import { noResult } from '../model/errors.ts'
-import { type Connection } from '../transport/connection.ts'
-import { type VerifiedLeaf } from './leaf-verifier.ts'
+import type { Connection } from '../transport/connection.ts'
+import type { VerifiedLeaf } from './leaf-verifier.ts'
 
 /** Holds the heads of verified bundles, and no value or key. It must be empty at first, and only one handle may change it. */
 export interface BundleStore {

@@ -4,9 +4,9 @@ import { suites } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
-import { type TestLog } from '../fixtures/test-log.fixture.ts'
+import type { TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld

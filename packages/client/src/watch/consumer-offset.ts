@@ -5,9 +5,9 @@
  * that this process wrote last. So a process that has lost its name finds out before it stores anything.
  */
 import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
-import { type Read } from '../read/reader.ts'
+import type { Read } from '../read/reader.ts'
 import { isTransient } from '../transport/read-retries.ts'
-import { type Kv } from '../values/kv.ts'
+import type { Kv } from '../values/kv.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
 
 /** Where a consumer continues. Until an entry is processed, this is the start that its first process was given. */

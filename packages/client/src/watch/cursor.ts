@@ -5,8 +5,8 @@
  * read since it began.
  */
 import { parsePosition } from '../verify/positions.ts'
-import { type LogContext } from './log-entry.ts'
-import { type LogRange } from './read-log.ts'
+import type { LogContext } from './log-entry.ts'
+import type { LogRange } from './read-log.ts'
 
 const separator = ','
 

@@ -1,14 +1,14 @@
 /** Reads the leaves of one log. {@link file://./watch.ts} combines all logs. */
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
-import { type Connection, type RangeQuery, type WatchQuery } from '../transport/connection.ts'
+import type { Connection, RangeQuery, WatchQuery } from '../transport/connection.ts'
 import { isTransient, retryUntilAborted } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
 import { entriesOf, type WatchEntry } from './log-entry.ts'
-import { type LogPart, type PartEnd, type PartStart } from './log-parts.ts'
+import type { LogPart, PartEnd, PartStart } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
 
 /**

@@ -3,7 +3,7 @@
  * if the keyring has the key. A replica cannot forge a command. Until a checkpoint covers them, it can forge verdicts
  * and the order, and can omit commands. An entry's `receipt` proves its position and verdict.
  */
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError, decode, errorCode, toHex, VerificationError, type TimedClock } from '@cipherlog/core'
 import {
   commandArguments,
@@ -18,9 +18,9 @@ import {
 } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { isCheck, isClaim } from '@cipherlog/registry'
-import { type CallOptions } from '../model/deadline.ts'
-import { type Value } from '../model/content.ts'
-import { type ReadContext } from '../read/reader.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { Value } from '../model/content.ts'
+import type { ReadContext } from '../read/reader.ts'
 import { fetchReceipt, receiptWithin, type Receipt } from '../verify/receipt.ts'
 import { bodyOf, openBundle, type StoredBundle } from '../verify/stored-command.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'

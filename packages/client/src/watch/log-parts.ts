@@ -2,12 +2,12 @@
  * Determines which part of each log a reader reads. A log has one predecessor, or two after a merge, and several logs
  * can share one. Each log is read once, and only after its predecessors, so the commands of every key stay in order.
  */
-import { type Lineage } from '../verify/lineage.ts'
+import type { Lineage } from '../verify/lineage.ts'
 import { lineageOf, parsePosition, locate } from '../verify/positions.ts'
 import { positionsOf } from './cursor.ts'
 import { contextsFor, type LogContext } from './log-entry.ts'
 import { leafAt, millisecondsOf } from './log-time.ts'
-import { type LogRange } from './read-log.ts'
+import type { LogRange } from './read-log.ts'
 import { requireKept } from './restored-cursor.ts'
 
 export interface PartStart {

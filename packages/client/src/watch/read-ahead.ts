@@ -4,7 +4,7 @@
  * Invariant: leaves and errors keep their order, and no leaf waits for a later one. A leaf is not verified here: it only
  * decides which envelopes are fetched.
  */
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { decode, DecodeError } from '@cipherlog/core'
 import {
   commandBundle,
@@ -14,7 +14,7 @@ import {
   signedCommandBundle,
   type CommandHead,
 } from '@cipherlog/format'
-import { type ReadContext } from '../read/reader.ts'
+import type { ReadContext } from '../read/reader.ts'
 import { signedBundleBytesMax } from '../verify/stored-command.ts'
 import { headsToOpen } from './log-entry.ts'
 

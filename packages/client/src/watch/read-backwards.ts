@@ -5,13 +5,13 @@
  * A cursor says for each log that is being read where the rest of it ends. So it stays valid when groups are split.
  */
 import { VerificationError } from '@cipherlog/core'
-import { type Connection, type RangeQuery } from '../transport/connection.ts'
+import type { Connection, RangeQuery } from '../transport/connection.ts'
 import { joinPositions, learnLogs } from './cursor.ts'
 import { presentLeaves } from './follow-log.ts'
 import { contextsFor, entriesOf, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
-import { type LogPage, type LogRange } from './read-log.ts'
+import type { LogPage, LogRange } from './read-log.ts'
 import { requireNamespace } from './watch.ts'
 
 export interface PageOptions {

@@ -1,12 +1,12 @@
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type WatchEntry } from './log-entry.ts'
-import { type LogPage, type ReadOptions } from './read-log.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { WatchEntry } from './log-entry.ts'
+import type { LogPage, ReadOptions } from './read-log.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { type WatchOptions } from './watch.ts'
+import type { WatchOptions } from './watch.ts'
 
 let world: TestWorld
 let log: Cipherlog

@@ -4,12 +4,12 @@
  *
  * A cursor consists of positions on the log, so it stays valid across restarts, later writes and restores.
  */
-import { type CallOptions } from '../model/deadline.ts'
-import { type LogContext, type WatchEntry } from './log-entry.ts'
-import { type Moment } from './log-time.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { LogContext, WatchEntry } from './log-entry.ts'
+import type { Moment } from './log-time.ts'
 import { readBackwards, type PageOptions } from './read-backwards.ts'
 import { follow } from './watch.ts'
-import { type Value } from '../model/content.ts'
+import type { Value } from '../model/content.ts'
 
 /** Entries are in memory together, each with its value. */
 const limitMax = 10_000

@@ -1,6 +1,6 @@
 /** Tells a reader where to continue when a restore has removed its position in one or more groups. */
-import { type Lineage } from '../verify/lineage.ts'
-import { type Logs } from '../verify/logs.ts'
+import type { Lineage } from '../verify/lineage.ts'
+import type { Logs } from '../verify/logs.ts'
 import { joinPositions } from './cursor.ts'
 import {
   backupPointBefore,

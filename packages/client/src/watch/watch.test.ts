@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type WatchedLeaf } from '@cipherlog/api'
+import type { WatchedLeaf } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { type WatchOptions } from './watch.ts'
+import type { WatchOptions } from './watch.ts'
 
 let world: TestWorld
 let log: Cipherlog

@@ -5,14 +5,14 @@
 import { PolicyError } from '@cipherlog/core'
 import { eachWithDeadline } from '../model/deadline.ts'
 import { retryUntilAborted } from '../transport/read-retries.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 import { joinPositions, learnLogs } from './cursor.ts'
 import { followLog, type CaughtUp } from './follow-log.ts'
 import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
-import { type LogRange } from './read-log.ts'
+import type { LogRange } from './read-log.ts'
 
-export { type CaughtUp } from './follow-log.ts'
+export type { CaughtUp } from './follow-log.ts'
 
 /** By default the iteration begins with the oldest command, and does not end. */
 export interface WatchOptions extends LogRange {

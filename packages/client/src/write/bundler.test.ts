@@ -1,5 +1,5 @@
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { type Proposal } from '@cipherlog/api'
+import type { Proposal } from '@cipherlog/api'
 import { CipherlogError, decode, encode, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import {
   commandBundle,
@@ -10,10 +10,10 @@ import {
   signedSessionOpening,
   type CommandHead,
 } from '@cipherlog/format'
-import { type Cipherlog } from '../cipherlog.ts'
-import { type Intercept } from '../fixtures/test-log.fixture.ts'
+import type { Cipherlog } from '../cipherlog.ts'
+import type { Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-import { type Done } from './done.ts'
+import type { Done } from './done.ts'
 import { headBytesMax } from './seal-bundle.ts'
 
 let world: TestWorld

@@ -1,8 +1,8 @@
 import { CipherlogError, NotLeaderError, systemRandom, utf8 } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { deliver } from './delivery.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
+import type { RegistryView } from '../verify/registry-view.ts'
 import { Replicas } from '../transport/replicas.ts'
 import { JumpingClock } from '../fixtures/test-log.fixture.ts'
 

@@ -3,7 +3,7 @@
  * leader changes and lost connections. An answer counts only if a replica that signs for the log has signed it for
  * exactly these bytes.
  */
-import { type Proposal } from '@cipherlog/api'
+import type { Proposal } from '@cipherlog/api'
 import {
   CipherlogError,
   decode,
@@ -28,7 +28,7 @@ import {
 import { leafHash, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { logEnded } from '../model/errors.ts'
 import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 
 export interface Delivered extends Applied {

@@ -2,7 +2,7 @@
  * Converts a verdict into the result for a command's caller. If the idempotency key belongs to an earlier, equal command,
  * the result is that of the earlier command.
  */
-import { type CommandPosition } from '@cipherlog/api'
+import type { CommandPosition } from '@cipherlog/api'
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import {
   commandArguments,
@@ -13,14 +13,14 @@ import {
 } from '@cipherlog/format'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
-import { type Connection } from '../transport/connection.ts'
+import type { Connection } from '../transport/connection.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { originOf, type LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { receiptWithin, type Receipt } from '../verify/receipt.ts'
 import { isSignedBy } from '../verify/stored-command.ts'
-import { type CommandOutcome } from './bundler.ts'
+import type { CommandOutcome } from './bundler.ts'
 import { openSent } from './session-recovery.ts'
 
 /** The result of a write that was applied. */

@@ -10,10 +10,10 @@ import { commandArguments, verdicts } from '@cipherlog/format'
 import { hasRule, idempotencyKeyMs, routingKeyOf } from '@cipherlog/registry'
 import { logEnded, RejectedError } from '../model/errors.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
-import { type KeyedArguments } from './idempotency-key.ts'
-import { type WriteTarget } from './seal-context.ts'
+import type { KeyedArguments } from './idempotency-key.ts'
+import type { WriteTarget } from './seal-context.ts'
 
 export interface KeyedWrite {
   readonly client: Uint8Array

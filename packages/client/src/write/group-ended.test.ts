@@ -1,7 +1,7 @@
 /** A group has handed its data over, and the root log does not name those who have them yet. Readers wait. */
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 

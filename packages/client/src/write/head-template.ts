@@ -6,7 +6,7 @@
  */
 import { encode, writeU32, type Codec } from '@cipherlog/core'
 import { commandContext, commandHead } from '@cipherlog/format'
-import { type HeadStart } from '../keys/seal-command.ts'
+import type { HeadStart } from '../keys/seal-command.ts'
 
 const digestBytes = 32
 /** The ciphertext's length as CBOR, with 32 bits. */

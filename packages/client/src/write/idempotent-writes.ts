@@ -1,13 +1,13 @@
 /** Writes under idempotency keys: asks the log for an earlier command first, and keeps the order of the calls meanwhile. */
-import { type CommandArguments } from '@cipherlog/format'
+import type { CommandArguments } from '@cipherlog/format'
 import { NamedQueue } from '../model/named-queue.ts'
-import { type Done } from './done.ts'
+import type { Done } from './done.ts'
 import { knownCommand } from './first-command.ts'
 import { argumentsWith } from './idempotency-key.ts'
 import { InOrder } from './in-order.ts'
 import { KeyClaims, type ClaimingWriter } from './key-claims.ts'
-import { type WriteTarget } from './seal-context.ts'
-import { type Writer } from './writer.ts'
+import type { WriteTarget } from './seal-context.ts'
+import type { Writer } from './writer.ts'
 
 /**
  * After this many new keys in a row (three bundles), the writes are treated as an import, and the log is no longer

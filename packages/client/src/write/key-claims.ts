@@ -12,12 +12,12 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { commandArguments, idempotencyTurnInput, verdicts, type CommandArguments } from '@cipherlog/format'
 import { claimsSince } from '@cipherlog/registry'
 import { RejectedError } from '../model/errors.ts'
-import { type CommandOutcome } from './bundler.ts'
+import type { CommandOutcome } from './bundler.ts'
 import { earlier, type FirstCommand } from './done.ts'
-import { type KeyedArguments } from './idempotency-key.ts'
+import type { KeyedArguments } from './idempotency-key.ts'
 import { InOrder } from './in-order.ts'
-import { type WriteTarget } from './seal-context.ts'
-import { type Writer } from './writer.ts'
+import type { WriteTarget } from './seal-context.ts'
+import type { Writer } from './writer.ts'
 
 /** A writer whose turn was closed waits up to this long before it closes another's, and twice as long each next time. */
 const pauseMsFirst = 200

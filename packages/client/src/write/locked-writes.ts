@@ -5,7 +5,7 @@
  * Invariant: a later write of the same key does not overtake it. Writes of other keys do.
  */
 import { toHex, type Random } from '@cipherlog/core'
-import { type Command } from './seal-bundle.ts'
+import type { Command } from './seal-bundle.ts'
 
 /** A group takes no new checks of a key for a second after a write has met one, so the write must return sooner. */
 const pauseMsMax = 500

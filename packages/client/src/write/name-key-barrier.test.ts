@@ -2,7 +2,7 @@ import { setTimeout } from 'node:timers/promises'
 import { verdicts } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { RejectedError } from '../model/errors.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 import { NameKeyBarrier } from './name-key-barrier.ts'
 
 const origin = 'example.test/log/0'

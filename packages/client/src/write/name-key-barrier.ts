@@ -1,7 +1,7 @@
 /** Retries and orders writes of names while the name key is being replaced (docs/reference/protocol.md "Name keys"). */
 import { verdicts } from '@cipherlog/format'
 import { RejectedError } from '../model/errors.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 import { parsePosition } from '../verify/positions.ts'
 
 /** The maximum number of attempts. Each retry means that the name key was replaced once more. */

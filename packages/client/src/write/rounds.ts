@@ -9,7 +9,7 @@
  * Invariants: nothing waits after a round of one bundle or of few commands. A log that is slow or down delays the others
  * once for each of its bundles, by {@link holdMsMax} at most.
  */
-import { type TimedClock } from '@cipherlog/core'
+import type { TimedClock } from '@cipherlog/core'
 
 /** With fewer commands under way, bundles would not grow enough to make up for the wait. */
 export const roundCommandsMin = 32

@@ -17,12 +17,12 @@ import {
   type QueuedCommands,
   type EnqueueOptions,
 } from './bundler.ts'
-import { type Deadline } from '../model/deadline.ts'
-import { type OpenLog } from '../verify/logs.ts'
+import type { Deadline } from '../model/deadline.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { Rounds } from './rounds.ts'
-import { type Command } from './seal-bundle.ts'
-import { type SealedCommand, type SessionOptions } from './session.ts'
+import type { Command } from './seal-bundle.ts'
+import type { SealedCommand, SessionOptions } from './session.ts'
 
 /** The maximum number of envelopes that are kept for further logs. A client has one for each keyset and version. */
 const envelopesMax = 64

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { HeadTemplate } from './head-template.ts'
 import { sealTogether, sizeOf, type Command } from './seal-bundle.ts'
 import { sealContent, withBodies } from '../keys/seal-command.ts'
-import { type SealedCommand } from './session.ts'
+import type { SealedCommand } from './session.ts'
 
 const filled = (length: number, seed: number) => Uint8Array.from({ length }, (_, i) => (i * 31 + seed) & 255)
 const [cluster, client] = [filled(32, 1), filled(16, 2)]

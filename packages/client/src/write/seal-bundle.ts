@@ -7,8 +7,8 @@
 import { encode, type Random } from '@cipherlog/core'
 import { contentAt, sealedBytes, sealValues } from '@cipherlog/crypto/seal'
 import { commandHead, commandsPerBundleMax, type CommandHead } from '@cipherlog/format'
-import { type HeadParts, type HeadTemplate } from './head-template.ts'
-import { type SealedCommand } from './session.ts'
+import type { HeadParts, HeadTemplate } from './head-template.ts'
+import type { SealedCommand } from './session.ts'
 
 const idBytes = 16
 const keyBytes = 32

@@ -3,15 +3,15 @@
  * key version. The result is a {@link SealContext}, from which the command is built.
  */
 import { CipherlogError, toHex, type Random } from '@cipherlog/core'
-import { type NamespaceDefinition } from '@cipherlog/format'
-import { type ContentKey } from '../keys/envelopes.ts'
+import type { NamespaceDefinition } from '@cipherlog/format'
+import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
-import { type Names } from '../keys/names.ts'
+import type { Names } from '../keys/names.ts'
 import { sealContent, startHead } from '../keys/seal-command.ts'
 import { checkFits } from '../model/content.ts'
-import { type Deadline } from '../model/deadline.ts'
+import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { type Replicas } from '../transport/replicas.ts'
+import type { Replicas } from '../transport/replicas.ts'
 import { groupsSynced } from '../verify/following.ts'
 import {
   activeVersion,
@@ -22,10 +22,10 @@ import {
   type ActiveVersion,
   type MachineName,
 } from '../verify/namespaces.ts'
-import { type ProvenView, type RegistryView } from '../verify/registry-view.ts'
+import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import { HeadTemplate } from './head-template.ts'
-import { type Command } from './seal-bundle.ts'
-import { type SealedCommand } from './session.ts'
+import type { Command } from './seal-bundle.ts'
+import type { SealedCommand } from './session.ts'
 
 export interface WriteTarget {
   readonly namespace: string

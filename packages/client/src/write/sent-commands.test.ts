@@ -1,8 +1,8 @@
 import { CipherlogError, ProposalOutcomeUnknownError, RefusedError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../cipherlog.ts'
+import type { Cipherlog } from '../cipherlog.ts'
 import { CommandOutcomeUnknownError } from './sent-commands.ts'
-import { type Intercept } from '../fixtures/test-log.fixture.ts'
+import type { Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 const pass: Intercept = (_call, next) => next()

@@ -15,12 +15,12 @@ import { checkOptions } from '../model/arguments.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing } from '../model/errors.ts'
 import { optionKinds } from '../option-kinds.ts'
-import { type LogView } from '../verify/log-view.ts'
-import { type BundleOutcomeUnknownError } from './bundler.ts'
+import type { LogView } from '../verify/log-view.ts'
+import type { BundleOutcomeUnknownError } from './bundler.ts'
 import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
 import { settled, type Done, type DoneContext } from './done.ts'
 import { lookUpSent, openSent, resolveRefusal } from './session-recovery.ts'
-import { type SessionOptions } from './session.ts'
+import type { SessionOptions } from './session.ts'
 
 /**
  * The error of a write that no replica answered in time, so the command may have been applied. Writing it again could

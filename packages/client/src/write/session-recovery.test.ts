@@ -2,10 +2,10 @@
 import { decode, RefusedError, type CipherlogError } from '@cipherlog/core'
 import { commandBundle, leafKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog, type ConnectOptions } from '../cipherlog.ts'
-import { type Dial } from '../transport/connection.ts'
+import type { Cipherlog, ConnectOptions } from '../cipherlog.ts'
+import type { Dial } from '../transport/connection.ts'
 import { CommandOutcomeUnknownError } from './sent-commands.ts'
-import { type Call, type Intercept, type TestLog } from '../fixtures/test-log.fixture.ts'
+import type { Call, Intercept, TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld

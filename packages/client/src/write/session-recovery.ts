@@ -10,7 +10,7 @@
  *
  * Invariant: `unused` means that none of these bytes was applied or ever will be.
  */
-import { type Proposal } from '@cipherlog/api'
+import type { Proposal } from '@cipherlog/api'
 import { CipherlogError, decode, encode, equalBytes, NotLeaderError, sleep, toHex } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
@@ -25,7 +25,7 @@ import {
 import { findPresentKey } from '../keys/identity.ts'
 import { logEnded, noResult } from '../model/errors.ts'
 import { leaderIdOf, type Replicas } from '../transport/replicas.ts'
-import { type LogView } from '../verify/log-view.ts'
+import type { LogView } from '../verify/log-view.ts'
 import { openApplied, type Delivered, type SessionRefusal } from './delivery.ts'
 import type { SessionOptions } from './session.ts'
 

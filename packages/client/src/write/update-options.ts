@@ -1,8 +1,8 @@
 /** A value that is read, changed and written again keeps its subject and its expiry, unless the caller gives others. */
-import { type CallOptions } from '../model/deadline.ts'
-import { type ExpiryOptions } from '../values/expiry.ts'
-import { type Read } from '../read/reader.ts'
-import { type SubjectOptions } from '../values/subject.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { ExpiryOptions } from '../values/expiry.ts'
+import type { Read } from '../read/reader.ts'
+import type { SubjectOptions } from '../values/subject.ts'
 
 /** Options of `update`. The new value keeps the subject and the expiry of the old one, unless they are given here. */
 export interface UpdateOptions extends CallOptions, Omit<ExpiryOptions, 'expiresAt'>, Omit<SubjectOptions, 'subject'> {

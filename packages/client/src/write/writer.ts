@@ -13,26 +13,26 @@ import { commandArguments, verdicts, type CommandArguments, type TrustPolicy } f
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { checkOperation, claimOperation, hasRule, routingKeyOf } from '@cipherlog/registry'
 import { ContentSecrets } from '../keys/content-secrets.ts'
-import { type ContentKey, type Envelopes } from '../keys/envelopes.ts'
+import type { ContentKey, Envelopes } from '../keys/envelopes.ts'
 import { requireIdentity, type Identity } from '../keys/identity.ts'
-import { type Keyring } from '../keys/keyring.ts'
+import type { Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
 import { encodeContent, type Value } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
-import { type Replicas } from '../transport/replicas.ts'
-import { type OpenLog } from '../verify/logs.ts'
-import { type ActiveVersion } from '../verify/namespaces.ts'
+import type { Replicas } from '../transport/replicas.ts'
+import type { OpenLog } from '../verify/logs.ts'
+import type { ActiveVersion } from '../verify/namespaces.ts'
 import { fetchReceipt } from '../verify/receipt.ts'
-import { type RegistryView } from '../verify/registry-view.ts'
+import type { RegistryView } from '../verify/registry-view.ts'
 import { Backlog } from './backlog.ts'
 import { BundleOutcomeUnknownError, type CommandOutcome, type EnqueueOptions } from './bundler.ts'
 import { doneOf, settled, type Done, type DoneContext } from './done.ts'
 import { IdempotentWrites } from './idempotent-writes.ts'
 import { NameKeyBarrier } from './name-key-barrier.ts'
-import { type RouteOptions, type Router } from './router.ts'
-import { type Command } from './seal-bundle.ts'
+import type { RouteOptions, Router } from './router.ts'
+import type { Command } from './seal-bundle.ts'
 import {
   openCommand,
   SealContexts,
@@ -43,8 +43,8 @@ import {
   type SealContext,
   type Write,
 } from './seal-context.ts'
-import { type SentCommands } from './sent-commands.ts'
-import { type SealedCommand } from './session.ts'
+import type { SentCommands } from './sent-commands.ts'
+import type { SealedCommand } from './session.ts'
 
 interface Prepared {
   readonly command: Command

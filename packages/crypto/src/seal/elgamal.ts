@@ -2,7 +2,7 @@
  * The part of exponential ElGamal on Baby Jubjub that needs secrets or hides amounts (docs/reference/protocol.md "ElGamal"): c1 =
  * r·G, c2 = m·G + r·PK. The functions of servers are in evaluate/elgamal.
  */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, bytesToBigint, concatBytes, type Random } from '@cipherlog/core'
 import {

@@ -7,7 +7,7 @@
  * a division, and all steps of a window share one inversion. The program for a window is native/find-sum.c, in
  * WebAssembly. This file computes the centers and checks what the program finds.
  */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { fromBase64, Semaphore, sleep, systemClock } from '@cipherlog/core'
 import { program } from './find-sum-program.ts'

@@ -3,7 +3,7 @@
  * x·2^261 mod p in 9 limbs of 29 bits.
  */
 import { normalizeZ } from '@noble/curves/abstract/curve.js'
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 
 const { Point } = babyjubjub

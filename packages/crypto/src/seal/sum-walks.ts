@@ -9,7 +9,7 @@
  * A walk takes P and −P for the same point, so each point of the table's walks serves two sums. The walks are computed by
  * native/sum-walks.c, in WebAssembly. scripts/sum-table.ts makes the table.
  */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { fromBase64, sleep, systemClock } from '@cipherlog/core'
 import { fieldBytes, montgomeryForms, timesG, writePoint } from './montgomery-form.ts'

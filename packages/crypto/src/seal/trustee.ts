@@ -21,7 +21,7 @@ import {
   type SharesStatement,
 } from '../zk/decryption-shares.ts'
 import { proveLinear } from '../zk/linear.ts'
-import { type Secret } from '../zk/secret.ts'
+import type { Secret } from '../zk/secret.ts'
 import { writeStated } from '../zk/stated-points.ts'
 import { ProofWriter } from '../zk/transcript.ts'
 import { hedged } from '../hash/hedged.ts'

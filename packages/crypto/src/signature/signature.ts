@@ -15,7 +15,7 @@ import { ed25519 } from '@noble/curves/ed25519.js'
 import { BoundedCache, plainBytes, toHex, VerificationError, type Random } from '@cipherlog/core'
 import { sha256, sha256Of } from '../hash/digest.ts'
 import { labelledBytes } from '../hash/labelled.ts'
-import { type Label } from '../hash/labels.ts'
+import type { Label } from '../hash/labels.ts'
 import { externalKey } from './external-keys.ts'
 
 export interface SigningKeyPair {

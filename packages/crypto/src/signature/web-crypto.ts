@@ -6,7 +6,7 @@
  * that holds with the cofactor alone.
  */
 import { BoundedCache, fromHex, plainBytes, toHex, utf8 } from '@cipherlog/core'
-import { type VerifyBeside } from './signature.ts'
+import type { VerifyBeside } from './signature.ts'
 
 /** Both are over `message`, under one key. The second has a point of order 8 added to R. */
 const known = {

@@ -5,10 +5,10 @@
  *
  * c2 cannot serve as V: a reader knows the logarithm of the key, and could prove any amount.
  */
-import { type Random } from '@cipherlog/core'
+import type { Random } from '@cipherlog/core'
 import { elgamalPointBytes } from '../evaluate/elgamal/point.ts'
 import { registeredPoint } from './baby-jubjub.ts'
-import { type Group, type Point } from './group.ts'
+import type { Group, Point } from './group.ts'
 import { proveLinear, readLinear, type Relation } from './linear.ts'
 import { proveRange, readRange } from './range-proof.ts'
 import { readCiphertext, writeCiphertext } from './stated-points.ts'

@@ -3,7 +3,7 @@ import { byForm, longTest } from '@cipherlog/testkit/long-form'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { babyJubjub, babyJubjubOnNoble as noble } from './baby-jubjub.ts'
-import { type Point, type SecretTerm, type Term } from './group.ts'
+import type { Point, SecretTerm, Term } from './group.ts'
 
 const fast = babyJubjub()
 const { Fn, G, H, secrets } = fast

@@ -14,7 +14,7 @@ import {
   encodeElgamalPoint,
 } from '../evaluate/elgamal/point.ts'
 import { labelledHash, labels } from '../hash/index.ts'
-import { type Group, type Point, type Term } from './group.ts'
+import type { Group, Point, Term } from './group.ts'
 import { PointSums } from './point-sums.ts'
 import { SecretField } from './secret.ts'
 import { refuseRuntime } from '../unsupported-runtime.ts'

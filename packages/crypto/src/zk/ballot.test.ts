@@ -8,7 +8,7 @@ import { generateElgamalKey, openElgamal } from '../seal/index.ts'
 import { babyJubjub, babyJubjubOnNoble } from './baby-jubjub.ts'
 import { ballotProofBytes, proveBallot, readBallot, type Ballot, type BallotStatement } from './ballot.ts'
 import { allHold, readProof } from './batch.ts'
-import { type Group } from './group.ts'
+import type { Group } from './group.ts'
 
 const random = seededRandom('ballots')
 const { publicKey, secretKey } = generateElgamalKey(random)

@@ -7,7 +7,7 @@
  */
 import { bigintToBytes, bytesToBigint, DecodeError, writeU32 } from '@cipherlog/core'
 import { labelledHash, labels, sha256Of } from '../hash/index.ts'
-import { type Group, type Point, type Term } from './group.ts'
+import type { Group, Point, Term } from './group.ts'
 import { scalarBytes, type ProofReader } from './transcript.ts'
 
 const weightBytes = 16

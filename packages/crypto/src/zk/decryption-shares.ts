@@ -6,7 +6,7 @@
 import { elgamalCiphertextBytes } from '../evaluate/elgamal/ciphertext.ts'
 import { elgamalPointBytes } from '../evaluate/elgamal/point.ts'
 import { registeredPoint } from './baby-jubjub.ts'
-import { type Group, type Point } from './group.ts'
+import type { Group, Point } from './group.ts'
 import { readLinear, type Relation } from './linear.ts'
 import { readStated } from './stated-points.ts'
 import { demand, ProofReader, scalarBytes, transcriptOf, type Transcript } from './transcript.ts'

@@ -1,7 +1,7 @@
 /** The group of prime order in which proofs are made. The protocols use nothing else of a curve. */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
-import { type IField } from '@noble/curves/abstract/modular.js'
-import { type Secret, type SecretField } from './secret.ts'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { IField } from '@noble/curves/abstract/modular.js'
+import type { Secret, SecretField } from './secret.ts'
 
 /** A public point of Baby Jubjub, in the subgroup of prime order. */
 export type Point = EdwardsPoint

@@ -5,9 +5,9 @@
  *
  * The left sides and all bases that are not constants must be in the transcript already.
  */
-import { type Point, type SecretTerm, type Term } from './group.ts'
-import { type Secret } from './secret.ts'
-import { type ProofReader, type ProofWriter } from './transcript.ts'
+import type { Point, SecretTerm, Term } from './group.ts'
+import type { Secret } from './secret.ts'
+import type { ProofReader, ProofWriter } from './transcript.ts'
 
 /** For each equation, its right side Σ secrets[index]·base. Secrets are numbered from 0, without gaps. */
 export type Relation<P = Point> = readonly (readonly (readonly [index: number, base: P])[])[]

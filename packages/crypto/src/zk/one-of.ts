@@ -6,9 +6,9 @@
  * Invariant: the prover does the same operations for the true number and for the simulated ones. The key and the
  * ciphertext must be in the transcript already.
  */
-import { type Point, type Term } from './group.ts'
-import { type Secret } from './secret.ts'
-import { type ProofReader, type ProofWriter } from './transcript.ts'
+import type { Point, Term } from './group.ts'
+import type { Secret } from './secret.ts'
+import type { ProofReader, ProofWriter } from './transcript.ts'
 
 /** The numbers from `least` to `most`, both included. */
 export interface Choices {

@@ -6,7 +6,7 @@
  */
 import { babyjubjub } from '@noble/curves/misc.js'
 import { fromBase64 } from '@cipherlog/core'
-import { type Point, type SecretTerm, type Term } from './group.ts'
+import type { Point, SecretTerm, Term } from './group.ts'
 import { program } from './point-sums-program.ts'
 
 const Curve = babyjubjub.Point

@@ -5,8 +5,8 @@
  *
  * The commitments must be in the transcript already. Their number and `bits` are powers of two.
  */
-import { type Group, type SecretTerm, type Term } from './group.ts'
-import { type Secret } from './secret.ts'
+import type { Group, SecretTerm, Term } from './group.ts'
+import type { Secret } from './secret.ts'
 import { demand, type ProofReader, type ProofWriter } from './transcript.ts'
 
 type Scalars = Pick<Group, 'Fn'>

@@ -4,9 +4,9 @@ import { ristretto255, ristretto255_hasher } from '@noble/curves/ed25519.js'
 import { bytesToNumberLE, numberToBytesLE } from '@noble/curves/utils.js'
 import { keccakP, sha3_512, shake256 } from '@noble/hashes/sha3.js'
 import { concatBytes, utf8 } from '@cipherlog/core'
-import { type Group, type Term } from './group.ts'
+import type { Group, Term } from './group.ts'
 import { SecretField } from './secret.ts'
-import { type Transcript } from './transcript.ts'
+import type { Transcript } from './transcript.ts'
 
 const { Point } = ristretto255
 const { Fn } = Point

@@ -5,8 +5,8 @@
 import { babyjubjub } from '@noble/curves/misc.js'
 import { concatBytes } from '@cipherlog/core'
 import { decodeElgamalPoint, elgamalPointBytes } from '../evaluate/elgamal/point.ts'
-import { type Point, type SecretTerm } from './group.ts'
-import { type Secret } from './secret.ts'
+import type { Point, SecretTerm } from './group.ts'
+import type { Secret } from './secret.ts'
 import { demand, type ProofReader, type ProofWriter } from './transcript.ts'
 
 /** @returns the 64 bytes of the sum, for the command's body. */

@@ -7,8 +7,8 @@
  */
 import { bytesToBigint, concatBytes, DecodeError, utf8, writeU32, type Random } from '@cipherlog/core'
 import { labelledHash, labels, sha256Of } from '../hash/index.ts'
-import { type Group, type Point, type SecretTerm, type Term } from './group.ts'
-import { type Secret } from './secret.ts'
+import type { Group, Point, SecretTerm, Term } from './group.ts'
+import type { Secret } from './secret.ts'
 
 /** Bytes of a scalar in a proof. */
 export const scalarBytes = 32

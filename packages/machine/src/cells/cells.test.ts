@@ -31,7 +31,7 @@ import {
 } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
-import { type Leaf } from '../state/entry.ts'
+import type { Leaf } from '../state/entry.ts'
 import { createMemoryState } from '../state/state.ts'
 
 const cluster = await FixtureCluster.build()

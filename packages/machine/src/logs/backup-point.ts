@@ -4,7 +4,7 @@
  * backup point. So no group's copy contains anything that the root log attested later.
  */
 import { encode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
+import type { GroupEntry } from '@cipherlog/format'
 import { storedCut, type StoredCut } from '@cipherlog/format/group-state'
 import { groupKeys } from '../state/state-keys.ts'
 import { Directory } from './directory.ts'

@@ -18,7 +18,7 @@ import { storedFollowedEvent } from '@cipherlog/format/group-state'
 import { idempotencyKeysSince, openGroupStart, openPolicyChain, Registry } from '@cipherlog/registry'
 import { checkCircuits } from '../state/circuits.ts'
 import { inheritKeyUses, keyUseLogs } from '../state/idempotency-keys.ts'
-import { type Ledger } from '../ledger.ts'
+import type { Ledger } from '../ledger.ts'
 import { groupPrefixes, stateKeys, statePrefixes } from '../state/state-keys.ts'
 import { clear, decodeStored, pairs, type State } from '../state/state.ts'
 

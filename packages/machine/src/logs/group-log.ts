@@ -29,9 +29,9 @@ import {
   type KeyRange,
   type Registry,
 } from '@cipherlog/registry'
-import { type Cells } from '../cells/cells.ts'
+import type { Cells } from '../cells/cells.ts'
 import { groupKeys } from '../state/state-keys.ts'
-import { type BatchEnd, type LogRole, type LogSigners, type Successor } from './log-role.ts'
+import type { BatchEnd, LogRole, LogSigners, Successor } from './log-role.ts'
 import { decodeStored, readStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
 

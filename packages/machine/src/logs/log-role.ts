@@ -2,18 +2,12 @@
  * The role of a ledger in its cluster: the root log, or a group that serves a key range. The two differ in their
  * signers, in which proposals they take, and in their state root.
  */
-import { type Cells } from '../cells/cells.ts'
-import { type ClosedBatch } from '../state/entry.ts'
-import { type Directory } from './directory.ts'
-import {
-  type BatchRecord,
-  type CosignerSet,
-  type GroupEntry,
-  type ListedErasures,
-  type NamedAddress,
-} from '@cipherlog/format'
-import { type StoredGroup } from '@cipherlog/format/group-state'
-import { type CosignerSetEntry, type KeyRange } from '@cipherlog/registry'
+import type { Cells } from '../cells/cells.ts'
+import type { ClosedBatch } from '../state/entry.ts'
+import type { Directory } from './directory.ts'
+import type { BatchRecord, CosignerSet, GroupEntry, ListedErasures, NamedAddress } from '@cipherlog/format'
+import type { StoredGroup } from '@cipherlog/format/group-state'
+import type { CosignerSetEntry, KeyRange } from '@cipherlog/registry'
 
 /** The signers of a log's checkpoints. */
 export interface LogSigners {

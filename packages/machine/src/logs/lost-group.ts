@@ -13,8 +13,8 @@ import {
   type SuccessorStart,
 } from '@cipherlog/format'
 import { decodeKeyEvent, majorityOf, nodeNamed, originOfGroup, type Registry } from '@cipherlog/registry'
-import { type Directory } from './directory.ts'
-import { type Successor } from './log-role.ts'
+import type { Directory } from './directory.ts'
+import type { Successor } from './log-role.ts'
 
 type RestoreGroup = Extract<KeyOperation, { type: 'restoreGroup' }>
 

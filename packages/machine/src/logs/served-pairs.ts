@@ -18,7 +18,7 @@ import { storedCell, type SnapshotPair } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
 import { withoutExpired } from '../state/retention.ts'
 import { groupKeys } from '../state/state-keys.ts'
-import { type LogRole } from './log-role.ts'
+import type { LogRole } from './log-role.ts'
 import { stateLetters } from './state-records.ts'
 import { decodeStored, type ReadableState } from '../state/state.ts'
 

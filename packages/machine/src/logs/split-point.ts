@@ -5,7 +5,7 @@
 import { compareBytes } from '@cipherlog/core'
 import { alignSplitKey, type KeyRange, type Registry } from '@cipherlog/registry'
 import { routingKeysIn } from './served-pairs.ts'
-import { type State } from '../state/state.ts'
+import type { State } from '../state/state.ts'
 
 /** The most routing keys that are sorted. In a large state only every n-th key is sampled. */
 const sampleMax = 4096

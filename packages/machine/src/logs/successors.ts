@@ -17,10 +17,10 @@ import {
 } from '@cipherlog/core'
 import { memberAddress, storedLedger, successorStart, type CosignerSet, type SuccessorStart } from '@cipherlog/format'
 import { storedGroup, storedSuccessors, type StoredSuccessor } from '@cipherlog/format/group-state'
-import { type KeyRange } from '@cipherlog/registry'
+import type { KeyRange } from '@cipherlog/registry'
 import { inheritKeyUses, keyUseLogs, keyUsesMissing } from '../state/idempotency-keys.ts'
 import { putMemberAddresses } from '../state/member-addresses.ts'
-import { type Successor } from './log-role.ts'
+import type { Successor } from './log-role.ts'
 import {
   groupKeys,
   groupPrefixes,

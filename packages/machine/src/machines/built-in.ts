@@ -3,13 +3,13 @@
  * by name, version and code hash.
  */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type NamespaceDefinition } from '@cipherlog/format'
+import type { NamespaceDefinition } from '@cipherlog/format'
 import { kvMachine } from './kv.ts'
 import { logMachine } from './log.ts'
 import { pollMachine } from './poll.ts'
 import { counterMachine, tallyMachine } from './sums.ts'
 import { vectorMachine } from './vector.ts'
-import { type StateMachine } from './state-machine.ts'
+import type { StateMachine } from './state-machine.ts'
 
 export const builtInMachines: readonly StateMachine[] = [
   logMachine,

@@ -17,7 +17,7 @@ import { hasExactly } from '../state/command-arguments.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { readStored } from '../state/state.ts'
 import { positionOf } from './kv.ts'
-import { type StateMachine } from './state-machine.ts'
+import type { StateMachine } from './state-machine.ts'
 
 /** A machine for nodes, auditors and `log.machine`. */
 export type LoadedMachine<Definition extends MachineDefinition = MachineDefinition> = StateMachine &

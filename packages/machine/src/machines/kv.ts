@@ -13,14 +13,14 @@ import {
   type Condition,
   type StoredValue,
 } from '@cipherlog/format'
-import { type Transition } from '@cipherlog/format/own-circuit'
+import type { Transition } from '@cipherlog/format/own-circuit'
 import { proofBytes } from '@cipherlog/proof'
 import { checkOperation, routingKeyOf, rangeContains, transactionsSince } from '@cipherlog/registry'
 import { hasExactly } from '../state/command-arguments.ts'
 import { isGone } from '../state/newest-value.ts'
 import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
-import { type CommandContext, type StateMachine } from './state-machine.ts'
+import type { CommandContext, StateMachine } from './state-machine.ts'
 import { readStored } from '../state/state.ts'
 import { isAfter, isErasedAfterNameKey } from '../state/erasures.ts'
 

@@ -13,7 +13,7 @@ import { emptyTally, isSameTally, openingOf, withBallot } from '@cipherlog/regis
 import { hasExactly } from '../state/command-arguments.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { readStored } from '../state/state.ts'
-import { type CommandContext, type StateMachine } from './state-machine.ts'
+import type { CommandContext, StateMachine } from './state-machine.ts'
 
 /** The time to check a proof in a batch grows with its number of points. */
 const costMsPerProofByte = 0.001

@@ -3,17 +3,11 @@
  * session, grant, epoch, envelope, gate and proof. The built-in machines use the same interface. A machine is
  * deterministic: no clock, no randomness, no I/O.
  */
-import {
-  type CommandArguments,
-  type CommandBodies,
-  type CommandHead,
-  type NamespaceDefinition,
-  type Verdict,
-} from '@cipherlog/format'
-import { type KeyRange } from '@cipherlog/registry'
-import { type EnvelopeOwners } from '../state/envelopes.ts'
-import { type Transaction } from '../state/state.ts'
-import { type Cells } from '../cells/cells.ts'
+import type { CommandArguments, CommandBodies, CommandHead, NamespaceDefinition, Verdict } from '@cipherlog/format'
+import type { KeyRange } from '@cipherlog/registry'
+import type { EnvelopeOwners } from '../state/envelopes.ts'
+import type { Transaction } from '../state/state.ts'
+import type { Cells } from '../cells/cells.ts'
 
 export interface CommandContext {
   readonly namespace: NamespaceDefinition

@@ -11,7 +11,7 @@ import { elgamalCiphertextBytes, encryptedConstant } from '@cipherlog/crypto/eva
 import { suites, verdicts } from '@cipherlog/format'
 import { adjustmentsSince } from '@cipherlog/registry'
 import { hasExactly } from '../state/command-arguments.ts'
-import { type StateMachine } from './state-machine.ts'
+import type { StateMachine } from './state-machine.ts'
 
 function sumMachine(name: string, operations: readonly string[]): StateMachine {
   return {

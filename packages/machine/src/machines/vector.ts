@@ -5,7 +5,7 @@
 import { suites, verdicts } from '@cipherlog/format'
 import { bfvSuites } from '@cipherlog/crypto/evaluate/bfv'
 import { hasExactly } from '../state/command-arguments.ts'
-import { type StateMachine } from './state-machine.ts'
+import type { StateMachine } from './state-machine.ts'
 
 export const vectorMachine: StateMachine = {
   name: 'vector',

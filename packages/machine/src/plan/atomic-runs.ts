@@ -2,7 +2,7 @@
  * Divides a bundle into the parts that are applied one after the other. A command with the argument `atomic` begins a run
  * of commands that are applied together or not at all (rules 4), so that many transactions of a session can share a bundle.
  */
-import { type CommandArguments } from '@cipherlog/format'
+import type { CommandArguments } from '@cipherlog/format'
 
 export interface BundlePart {
   readonly first: number

@@ -1,9 +1,9 @@
 /** The leaf of a command bundle, and the records that follow from its verdicts alone. An auditor without bodies makes both. */
 import { encode } from '@cipherlog/core'
 import { leafKinds, leafRecord } from '@cipherlog/format'
-import { type EntryStamp, type LeafContent, type Proposal } from '../state/entry.ts'
-import { type PlanContext } from './context.ts'
-import { type OpenedBundle } from './open-bundle.ts'
+import type { EntryStamp, LeafContent, Proposal } from '../state/entry.ts'
+import type { PlanContext } from './context.ts'
+import type { OpenedBundle } from './open-bundle.ts'
 
 export interface BundleEntry {
   readonly proposal: Proposal

@@ -58,12 +58,12 @@ import {
   positionOf,
   type Subject,
 } from '../state/erasures.ts'
-import { type EntryStamp, type LeafContent, type NeededProof, type Proposal } from '../state/entry.ts'
-import { type KeysOfBundle } from '../state/idempotency-keys.ts'
+import type { EntryStamp, LeafContent, NeededProof, Proposal } from '../state/entry.ts'
+import type { KeysOfBundle } from '../state/idempotency-keys.ts'
 import { partsOf } from './atomic-runs.ts'
 import { acceptsClaim, claimQuotaBytes, isUnclaimed } from './claims.ts'
 import { bodiesOf, isSignedBy, openBundle, type OpenedBundle } from './open-bundle.ts'
-import { type LogRole } from '../logs/log-role.ts'
+import type { LogRole } from '../logs/log-role.ts'
 import { checkServes, entryCostMs, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { neededProof, needsProof } from './needed-proof.ts'
 import { QuotaUse } from '../state/quotas.ts'

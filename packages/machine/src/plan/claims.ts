@@ -3,11 +3,11 @@
  * only its own keys. It need not verify a claim in another log, because a client that lies can repeat only its own write.
  */
 import { compareBytes, concatBytes, utf8 } from '@cipherlog/core'
-import { type CommandArguments, type CommandHead } from '@cipherlog/format'
+import type { CommandArguments, CommandHead } from '@cipherlog/format'
 import { claimOperation, claimsSince, rangeContains, routingKeyOf, type KeyRange } from '@cipherlog/registry'
 import { hasExactly } from '../state/command-arguments.ts'
-import { type KeysOfBundle } from '../state/idempotency-keys.ts'
-import { type PlanContext } from './context.ts'
+import type { KeysOfBundle } from '../state/idempotency-keys.ts'
+import type { PlanContext } from './context.ts'
 
 /** A claim has no body, so this much counts against its client's quota for the key that the state keeps. */
 export const claimQuotaBytes = 256

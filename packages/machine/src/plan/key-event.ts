@@ -5,12 +5,12 @@
 import { encode, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, storedKeyEvent, verdicts, type KeyOperation } from '@cipherlog/format'
-import { type TransitionEnd } from '@cipherlog/format/policy-chain'
+import type { TransitionEnd } from '@cipherlog/format/policy-chain'
 import { checkCircuits, checkKeysOfRules } from '../state/circuits.ts'
 import { checkMayBackUp } from '../logs/backup-point.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { afterRestore } from '../logs/lost-group.ts'
-import { type Machines } from '../machines/built-in.ts'
+import type { Machines } from '../machines/built-in.ts'
 import { decodeStored } from '../state/state.ts'
 import {
   checkNoBody,

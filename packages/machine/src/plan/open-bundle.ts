@@ -16,7 +16,7 @@ import {
   type CommandBundle,
 } from '@cipherlog/format'
 import { checkWraps } from '../state/envelopes.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 
 export interface OpenedBundle {
   readonly bundle: CommandBundle

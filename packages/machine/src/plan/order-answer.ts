@@ -8,7 +8,7 @@
 import { decode, emptyBytes, encode, RefusedError } from '@cipherlog/core'
 import { leafKinds, orderAnswer, unsignedLeaf, type OrderAnswer } from '@cipherlog/format'
 import { answerKind, isRightOf } from '@cipherlog/registry'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
 import { checkNoLocks } from '../transactions/prepare.ts'
 

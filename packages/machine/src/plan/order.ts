@@ -22,10 +22,10 @@ import {
   type GroupOrder,
 } from '@cipherlog/format'
 import { afterAnswer, checkGroupCheckpoint, openedOrder, problemOfOrder, type GroupsAfter } from '@cipherlog/registry'
-import { type Proposal } from '../state/entry.ts'
-import { type Directory } from '../logs/directory.ts'
+import type { Proposal } from '../state/entry.ts'
+import type { Directory } from '../logs/directory.ts'
 import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from './context.ts'
-import { type RootLog } from '../logs/root-log.ts'
+import type { RootLog } from '../logs/root-log.ts'
 
 /** The proposal of an `order` entry. */
 export function orderProposal(order: GroupOrder): Proposal {

@@ -4,7 +4,7 @@ import { contextBytes, suites, type CommandHead } from '@cipherlog/format'
 import { ballotCheck, sharesCheck, type ProofCheck } from '@cipherlog/proof'
 import { ballotStatementOf, openingOf, pollKeyOf, pollsSince, type Registry } from '@cipherlog/registry'
 import { fitsPoll, pollMachine } from '../machines/poll.ts'
-import { type ProvenCommand } from './needed-proof.ts'
+import type { ProvenCommand } from './needed-proof.ts'
 
 /**
  * Whether a command has a proof of a poll. This does not depend on the namespace, whose key event may be in flight. Commands

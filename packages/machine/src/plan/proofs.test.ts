@@ -6,7 +6,7 @@ import { expect, test } from 'vitest'
 import { amount, FixtureCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { seedOf } from '@cipherlog/testkit/paper-keys'
 import { firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
-import { type NeededProof, type Proposal } from '../state/entry.ts'
+import type { NeededProof, Proposal } from '../state/entry.ts'
 
 /** Proofs simulated with the trapdoor of a test key verify like those of the circuit, in milliseconds. */
 const key = createTrapdoorKey(seedOf('trapdoor'))

@@ -3,9 +3,9 @@ import { decode, DecodeError, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, quarantine, signedQuarantine } from '@cipherlog/format'
 import { decodeKeyEvent, lastingQuarantinesSince, openQuarantine } from '@cipherlog/registry'
-import { type EntryStamp, type Proposal } from '../state/entry.ts'
+import type { EntryStamp, Proposal } from '../state/entry.ts'
 import { checkNoBody, leafWithoutBody, operatorsWork, type PlanContext, type Planned } from './context.ts'
-import { type LaterQuarantine, type NamedEntry } from '../state/quarantines.ts'
+import type { LaterQuarantine, NamedEntry } from '../state/quarantines.ts'
 
 /** @param closedIndex - log index of the last batch record. */
 export function planQuarantine(

@@ -8,7 +8,7 @@ import { describe, expect, test } from 'vitest'
 import { createdAt, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 
 const cluster = await FixtureCluster.build()
 

@@ -7,7 +7,7 @@ import { movedSums } from '@cipherlog/format/rekey'
 import { amount, freshElgamalKey, hourMs, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque, seededRandom } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
-import { type NeededProof } from '../state/entry.ts'
+import type { NeededProof } from '../state/entry.ts'
 import {
   byFirstByte,
   contentsOf,

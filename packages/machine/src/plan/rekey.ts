@@ -33,9 +33,9 @@ import {
 import { rekeyCheck, type ProofCheck } from '@cipherlog/proof'
 import { rekeySince, type Registry } from '@cipherlog/registry'
 import { renameCell } from '../cells/cell-names.ts'
-import { type Cells, type MovedSlice } from '../cells/cells.ts'
+import type { Cells, MovedSlice } from '../cells/cells.ts'
 import { hasExactly } from '../state/command-arguments.ts'
-import { type Transaction } from '../state/state.ts'
+import type { Transaction } from '../state/state.ts'
 
 const operation = 'rekey'
 /** About 1 ms for each amount, which has 150 to 400 bytes. */

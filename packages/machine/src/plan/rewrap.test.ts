@@ -10,7 +10,7 @@ import {
   wraps as wrapsCodec,
   type Rewrap,
 } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, keyOf, opaque, seedOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'

@@ -20,12 +20,12 @@ import {
   type StoredEnvelope,
   type Verdict,
 } from '@cipherlog/format'
-import { type KeysetEntry, type Registry } from '@cipherlog/registry'
+import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { hasExactly } from '../state/command-arguments.ts'
 import { storedEnvelopeOf } from '../state/envelopes.ts'
 import { checkServes, type PlanContext } from './context.ts'
 import { stateKeys, statePrefixes } from '../state/state-keys.ts'
-import { type State, type Transaction } from '../state/state.ts'
+import type { State, Transaction } from '../state/state.ts'
 
 type Readable = Pick<State, 'get'>
 

@@ -8,7 +8,7 @@ import { decode, emptyBytes, encode, equalBytes, PolicyError, RefusedError, Veri
 import { leafKinds, registryLeaf, unsignedLeaf, type GroupEntry, type RegistryLeaf } from '@cipherlog/format'
 import { followedEvents } from '@cipherlog/format/group-leaves'
 import { syncRegistry } from '@cipherlog/registry'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { acceptUnsigned, type PlanContext, type Planned, type PlanMode } from './context.ts'
 import { checkKnown } from './key-event.ts'
 import { checkNoLocks } from '../transactions/prepare.ts'

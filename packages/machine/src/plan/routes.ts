@@ -6,7 +6,7 @@
  * key can be read and erased, but never changes again.
  */
 import { equalBytes } from '@cipherlog/core'
-import { type CommandHead, type Grant, type NamespaceDefinition } from '@cipherlog/format'
+import type { CommandHead, Grant, NamespaceDefinition } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import {
   erasureWithoutKeySince,
@@ -18,9 +18,9 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { eraseOperation, isErasure } from '../state/erasures.ts'
-import { type Machines } from '../machines/built-in.ts'
-import { type StateMachine } from '../machines/state-machine.ts'
-import { type VersionUses } from '../state/version-uses.ts'
+import type { Machines } from '../machines/built-in.ts'
+import type { StateMachine } from '../machines/state-machine.ts'
+import type { VersionUses } from '../state/version-uses.ts'
 
 export interface Route {
   readonly namespace: NamespaceDefinition | undefined

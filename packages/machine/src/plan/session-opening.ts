@@ -6,7 +6,7 @@ import { decode, equalBytes, RefusedError, toHex } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { leafKinds, sessionOpening, signedSessionOpening, verdicts } from '@cipherlog/format'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import {
   checkNoBody,
   checkServes,

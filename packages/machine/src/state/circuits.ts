@@ -1,6 +1,6 @@
 /** A replica or auditor must know every built-in circuit that its log accepts. Of an application's it needs only the key. */
 import { CipherlogError, RefusedError } from '@cipherlog/core'
-import { type Circuit } from '@cipherlog/format'
+import type { Circuit } from '@cipherlog/format'
 import { findCircuit, problemOfTransitionKey } from '@cipherlog/proof'
 
 /** @throws CipherlogError `ERR_RULES_UNKNOWN` if the log accepts a circuit that this software lacks. */

@@ -1,9 +1,9 @@
 /** Log entries as the ledger gets them, and its answers. */
-import { type CipherlogError } from '@cipherlog/core'
-import { type BatchRecord } from '@cipherlog/format'
-import { type ProofCheck } from '@cipherlog/proof'
-import { type OpenedBundle } from '../plan/open-bundle.ts'
-import { type StoredAnswer } from './sessions.ts'
+import type { CipherlogError } from '@cipherlog/core'
+import type { BatchRecord } from '@cipherlog/format'
+import type { ProofCheck } from '@cipherlog/proof'
+import type { OpenedBundle } from '../plan/open-bundle.ts'
+import type { StoredAnswer } from './sessions.ts'
 
 /** A proposal: signed bytes and the bodies beside them. */
 export interface Proposal {

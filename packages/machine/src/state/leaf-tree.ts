@@ -10,7 +10,7 @@ import { trailFromOf, type StoredLedger } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
-import { type ClosedBatch, type Leaf, type LeafContent } from './entry.ts'
+import type { ClosedBatch, Leaf, LeafContent } from './entry.ts'
 
 /** A snapshot is due after `snapshotEveryLeaves` times this many bytes of leaves, however few leaves that is. */
 const snapshotBytesPerLeaf = 10_240

@@ -4,7 +4,7 @@
  */
 import { decode, encode, fromHex, toHex } from '@cipherlog/core'
 import { memberAddress, type NamedAddress } from '@cipherlog/format'
-import { type State } from './state.ts'
+import type { State } from './state.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 
 /** The newest address of a peer wins. */

@@ -1,7 +1,7 @@
 /** The newest value of a name, as the state has it. It can be gone: deleted, expired or erased. */
 import { encode } from '@cipherlog/core'
 import { storedValue, type StoredValue } from '@cipherlog/format'
-import { type EnvelopeOwners } from './envelopes.ts'
+import type { EnvelopeOwners } from './envelopes.ts'
 import { decodeStored } from './state.ts'
 
 type Erased = Pick<EnvelopeOwners, 'hasErased'>

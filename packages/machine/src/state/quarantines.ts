@@ -7,7 +7,7 @@
  */
 import { CipherlogError, encode, equalBytes, RefusedError } from '@cipherlog/core'
 import { storedQuarantine } from '@cipherlog/format'
-import { type StoredAnswer } from './sessions.ts'
+import type { StoredAnswer } from './sessions.ts'
 import { stateKeys } from './state-keys.ts'
 import { decodeStored, type State } from './state.ts'
 

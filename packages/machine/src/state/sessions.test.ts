@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { createdAt, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { contentsOf, LedgerDriver, type Outcome } from '../fixtures/ledger-driver.fixture.ts'
-import { type Proposal } from './entry.ts'
+import type { Proposal } from './entry.ts'
 
 const cluster = await FixtureCluster.build()
 

@@ -27,7 +27,7 @@ import {
   type Planned,
   type PlanMode,
 } from '../plan/context.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { transactionKeys } from '../state/state-keys.ts'
 import { readStored } from '../state/state.ts'
 import { checkKnowsTransactions } from './prepare.ts'

@@ -12,9 +12,9 @@ import { transactionMsMax } from '@cipherlog/format/transaction'
 import { openRootRecord } from '@cipherlog/registry'
 import { acceptUnsigned, checkNoBody, type PlanContext, type Planned } from '../plan/context.ts'
 import { checkedAttestation } from '../plan/root-sync.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { mapKey } from '../state/state.ts'
-import { type Lock } from './locks.ts'
+import type { Lock } from './locks.ts'
 import { checkKnowsTransactions } from './prepare.ts'
 
 /** The proposal of a `decisions` entry. */

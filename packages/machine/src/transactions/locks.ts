@@ -16,7 +16,7 @@ import {
   type StoredLock,
 } from '@cipherlog/format/transaction-state'
 import { checkOperation, routingKeyOf } from '@cipherlog/registry'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, mapKey, readStored, type State } from '../state/state.ts'
 

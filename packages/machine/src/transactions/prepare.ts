@@ -18,10 +18,10 @@ import {
   type TransactionDescriptor,
 } from '@cipherlog/format/transaction'
 import { checkOperation, transactionsSince } from '@cipherlog/registry'
-import { type PlanContext } from '../plan/context.ts'
-import { type OpenedBundle } from '../plan/open-bundle.ts'
+import type { PlanContext } from '../plan/context.ts'
+import type { OpenedBundle } from '../plan/open-bundle.ts'
 import { argumentsOf } from '../state/command-arguments.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { isErasure } from '../state/erasures.ts'
 import { keysOf, type Lock } from './locks.ts'
 

@@ -13,9 +13,9 @@ import { operatorsWork, type PlanContext, type Planned, type PlanMode } from '..
 import { bodiesOf, type OpenedBundle } from '../plan/open-bundle.ts'
 import { hasEarlierNames } from '../plan/routes.ts'
 import { argumentsOf } from '../state/command-arguments.ts'
-import { type Proposal } from '../state/entry.ts'
+import type { Proposal } from '../state/entry.ts'
 import { Transaction } from '../state/state.ts'
-import { type Lock } from './locks.ts'
+import type { Lock } from './locks.ts'
 
 /** @param lock - the locks of this very bundle, whose transaction has committed. */
 export function planSecondLeaf(

@@ -1,5 +1,5 @@
 /** Decodes a part of a text format, and reports a failure as an error of that format. */
-import { type DecodeError } from '@cipherlog/core'
+import type { DecodeError } from '@cipherlog/core'
 
 /** @throws `malformed(what, cause)` if `decode` throws. */
 export function decodePart<Input, Output>(

@@ -5,7 +5,7 @@
  */
 import { PolicyError, toHex } from '@cipherlog/core'
 import { type Checkpoint, parseCheckpoint } from './checkpoint.ts'
-import { type NoteSignature } from './note.ts'
+import type { NoteSignature } from './note.ts'
 import { openNote, type VerifiedSignature } from './open-note.ts'
 import { cosignatureKeyType, ed25519KeyType, type VerifierKey } from './verifier-key.ts'
 

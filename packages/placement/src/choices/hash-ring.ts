@@ -2,7 +2,7 @@
  * Consistent hashing: nodes have points on a ring, and a key belongs to the next point. Karger et al., "Consistent
  * Hashing and Random Trees" (1997); several points for each node make the shares even.
  */
-import { type Choice } from './chooser.ts'
+import type { Choice } from './chooser.ts'
 import { fnv1a64, splitMix64 } from './hash.ts'
 
 /**

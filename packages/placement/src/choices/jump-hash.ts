@@ -2,7 +2,7 @@
  * Jump hash: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (arXiv:1406.2294). It numbers the
  * nodes, so few keys move only if nodes are added and removed at the end.
  */
-import { type Choice, type ChosenNode } from './chooser.ts'
+import type { Choice, ChosenNode } from './chooser.ts'
 import { fnv1a64, splitMix64 } from './hash.ts'
 
 /**

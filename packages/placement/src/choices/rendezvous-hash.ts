@@ -5,7 +5,7 @@
  * Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998). With weights as in Schindelhauer and
  * Schomaker, "Weighted Distributed Hash Tables" (2005): a node of weight 2 gets twice as many keys.
  */
-import { type Choice } from './chooser.ts'
+import type { Choice } from './chooser.ts'
 import { fnv1a64, splitMix64 } from './hash.ts'
 
 /**

@@ -9,8 +9,8 @@ import { basename, join } from 'node:path'
 import { format } from 'oxfmt'
 import { expect, test } from 'vitest'
 import { plan } from './plan.ts'
-import { type PlacementSettings } from './settings.ts'
-import { type ClusterView, type GroupView, type Memory, type NodeView, type Plan } from './view.ts'
+import type { PlacementSettings } from './settings.ts'
+import type { ClusterView, GroupView, Memory, NodeView, Plan } from './view.ts'
 
 interface Case {
   readonly about: string

@@ -2,21 +2,10 @@
  * A plan under construction: the cluster as it will be once every open order is done. Each new order updates it, so that
  * two orders of one plan never count on the same capacity.
  */
-import { type ChosenNode } from '../choices/index.ts'
+import type { ChosenNode } from '../choices/index.ts'
 import { boundedGroup, boundedNode } from './reports.ts'
-import { type PlacementSettings } from './settings.ts'
-import {
-  type ClusterView,
-  type GroupView,
-  type Transfer,
-  type Move,
-  type NodeView,
-  type Obstacle,
-  type Order,
-  type Plan,
-  type Reason,
-  type Wish,
-} from './view.ts'
+import type { PlacementSettings } from './settings.ts'
+import type { ClusterView, GroupView, Transfer, Move, NodeView, Obstacle, Order, Plan, Reason, Wish } from './view.ts'
 
 export interface DraftNode {
   readonly view: NodeView

@@ -9,7 +9,7 @@ import { Draft } from './draft.ts'
 import { repair } from './repair.ts'
 import { settingsFrom, type PlacementSettings } from './settings.ts'
 import { spread } from './spread.ts'
-import { type ClusterView, type Plan } from './view.ts'
+import type { ClusterView, Plan } from './view.ts'
 
 /** @throws RangeError if settings contradict each other */
 export function plan(view: ClusterView, settings: Partial<PlacementSettings> = {}): Plan {

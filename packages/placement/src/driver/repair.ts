@@ -3,7 +3,7 @@
  */
 import { textOf, type Draft, type DraftGroup, type DraftNode } from './draft.ts'
 import { findRoom, shareOf, zonesOf, least } from './room.ts'
-import { type Move, type Wish } from './view.ts'
+import type { Move, Wish } from './view.ts'
 
 export function repair(draft: Draft): void {
   const all = draft.groups.map((group) => {

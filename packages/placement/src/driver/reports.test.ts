@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { plan } from './plan.ts'
-import { type ClusterView, type GroupView, type NodeView } from './view.ts'
+import type { ClusterView, GroupView, NodeView } from './view.ts'
 
 const nowMs = 10 ** 12
 /** What a faulty node may report. */

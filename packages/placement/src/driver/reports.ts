@@ -1,5 +1,5 @@
 /** Clamps the reports of nodes, so that one faulty node cannot spoil the plan for all others. */
-import { type GroupView, type NodeView } from './view.ts'
+import type { GroupView, NodeView } from './view.ts'
 
 /** The capacity of a hundred ordinary nodes. */
 const loadMax = 100

@@ -1,6 +1,6 @@
 /** Finds a node for a new member, or explains why no node can take one. */
-import { type Draft, type DraftGroup, type DraftNode } from './draft.ts'
-import { type Obstacle } from './view.ts'
+import type { Draft, DraftGroup, DraftNode } from './draft.ts'
+import type { Obstacle } from './view.ts'
 
 /** Load as a share of the node's capacity. */
 export const shareOf = ({ load, view }: DraftNode): number => load / (view.weight ?? 1)

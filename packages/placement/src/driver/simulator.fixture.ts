@@ -5,7 +5,7 @@
 import { Prng } from '@cipherlog/testkit'
 import { plan } from './plan.ts'
 import { placementDefaults, type PlacementSettings } from './settings.ts'
-import { type ClusterView, type GroupView, type Memory, type NodeView, type Order, type Plan } from './view.ts'
+import type { ClusterView, GroupView, Memory, NodeView, Order, Plan } from './view.ts'
 
 export interface SimulatorOptions {
   readonly nodes: number

@@ -7,7 +7,7 @@
  * follows.
  */
 import { split } from './divide.ts'
-import { type Draft, type DraftGroup, type DraftNode } from './draft.ts'
+import type { Draft, DraftGroup, DraftNode } from './draft.ts'
 import { averageShare, obstacleOf, least, shareOf, zonesOf } from './room.ts'
 
 /** `from` hands its role in `group` to `to`. If both are members, only leadership moves. */

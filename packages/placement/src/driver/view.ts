@@ -1,5 +1,5 @@
 /** The input and the output of the placement driver. Ids are any strings; `groups` uses lowercase hex. */
-import { type ChosenNode } from '../choices/index.ts'
+import type { ChosenNode } from '../choices/index.ts'
 
 /** A node that operators have listed. Its `weight` is its capacity; an ordinary node has 1. */
 export interface NodeView extends ChosenNode {

@@ -3,7 +3,7 @@
  * mcl answers false to everything after a second start in a thread.
  */
 import { DecodeError, InvariantViolation, toHex } from '@cipherlog/core'
-import { type BatchItem } from './engine.ts'
+import type { BatchItem } from './engine.ts'
 import { verifyGroth16BatchNoble } from './noble.ts'
 
 /** @throws {@link InvariantViolation}, which stops the node, if noble accepts what another engine refused. */

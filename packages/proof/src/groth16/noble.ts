@@ -3,7 +3,7 @@
  * runs in browsers. About 24 to 45 ms for one proof, 8 ms each in a batch of 32.
  */
 import { concatBytes, DecodeError } from '@cipherlog/core'
-import { type WeierstrassPoint } from '@noble/curves/abstract/weierstrass.js'
+import type { WeierstrassPoint } from '@noble/curves/abstract/weierstrass.js'
 import { bn254 } from '@noble/curves/bn254.js'
 import {
   decodeProof,

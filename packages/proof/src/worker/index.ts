@@ -7,7 +7,7 @@ import { CipherlogError, DecodeError, InvariantViolation } from '@cipherlog/core
 import { groupByKey, inOrder } from '../grouping.ts'
 import { batchProofsMax } from '../groth16/engine.ts'
 import { closedError, type ProofVerifier } from '../verifier.ts'
-import { type ThreadAnswer, type ThreadJob } from './messages.ts'
+import type { ThreadAnswer, ThreadJob } from './messages.ts'
 
 export interface WorkerVerifierOptions {
   /** Threads, 1 to 64; each takes about 30 MB. One keeps up with about 500 proofs a second in batches. */

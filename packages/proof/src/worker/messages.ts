@@ -1,5 +1,5 @@
 /** Messages between the pool and its threads. Bytes are copies, never views into a larger buffer. */
-import { type Batch } from '../check-batch.ts'
+import type { Batch } from '../check-batch.ts'
 
 export interface ThreadJob extends Batch {
   readonly stopAtFirstFailure: boolean

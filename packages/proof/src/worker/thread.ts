@@ -4,7 +4,7 @@ import { CipherlogError, DecodeError, InvariantViolation } from '@cipherlog/core
 import { babyJubjub } from '@cipherlog/crypto/zk'
 import { checkBatch } from '../check-batch.ts'
 import { loadMclEngine } from '../groth16/mcl.ts'
-import { type ThreadAnswer, type ThreadJob } from './messages.ts'
+import type { ThreadAnswer, ThreadJob } from './messages.ts'
 
 const port = parentPort!
 const engines = { groth16: await loadMclEngine(), group: babyJubjub }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
 /** Verifies the numbers of a ceremony with snarkjs, after its layout and its points have been checked. */
 import type * as Snarkjs from 'snarkjs'
-import { type Ceremony, type OnCeremonyProgress } from './ceremony-file.ts'
+import type { Ceremony, OnCeremonyProgress } from './ceremony-file.ts'
 import { checkPoints } from './check-points.ts'
 import { badFile } from './sections.ts'
 

@@ -5,7 +5,7 @@
  * point is checked before it is multiplied.
  */
 import { randomBytes } from 'node:crypto'
-import { type Curve, type Group } from 'snarkjs'
+import type { Curve, Group } from 'snarkjs'
 import { badFile, fieldOrder, g1Bytes, g2Bytes } from './sections.ts'
 
 /** r, the order of both groups. */

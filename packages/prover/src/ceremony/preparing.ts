@@ -3,7 +3,7 @@
  * Estimates the progress of snarkjs in preparing the powers of tau. snarkjs transforms four lists of points, each for
  * every size up to the largest, and names each in what it logs: `tauG2: fft 12 mix start: 0/4`.
  */
-import { type SnarkjsLogger } from 'snarkjs'
+import type { SnarkjsLogger } from 'snarkjs'
 
 /** In the order in which they are transformed. The points of one list cost three times as much. */
 const lists = { tauG1: 1, tauG2: 3, alphaTauG1: 1, betaTauG1: 1 } as const

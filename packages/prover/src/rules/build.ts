@@ -11,7 +11,7 @@ import { copy, inMemory, withSnarkjs } from '../ceremony/check-ceremony.ts'
 import { circuitSize } from '../ceremony/sections.ts'
 import { unconstrainedLines } from './broken-rule.ts'
 import { compile } from './compile.ts'
-import { type RuleSource } from './frame.ts'
+import type { RuleSource } from './frame.ts'
 
 /** With the public signals, they fit the 2^12 powers of tau of this release. */
 export const constraintsMax = 4000

@@ -11,10 +11,10 @@
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { inMemory } from '../ceremony/check-ceremony.ts'
 import { witnessMemoryPages } from '../messages.ts'
-import { type CircuitInput } from '../sealed-amount.ts'
+import type { CircuitInput } from '../sealed-amount.ts'
 import { brokenRule } from './broken-rule.ts'
 import { compile, withoutChecks, type Compiled } from './compile.ts'
-import { type RuleSource } from './frame.ts'
+import type { RuleSource } from './frame.ts'
 import { brokenConstraints, mutate, readR1cs, readWitness, type R1cs } from './r1cs.ts'
 import { transitionInput, type Transition } from './transition.ts'
 

@@ -2,7 +2,7 @@
 /** The witness of an application's circuit, and its conversion to the input of the frame. */
 import { bytesToBigint } from '@cipherlog/core'
 import { transitionStatement } from '@cipherlog/proof'
-import { type CircuitInput, type ProveOptions } from '../sealed-amount.ts'
+import type { CircuitInput, ProveOptions } from '../sealed-amount.ts'
 
 /** A commitment (32 bytes) with the secrets behind it. */
 export interface Opening {

@@ -4,7 +4,7 @@
  * Invariant: applied <= applying. The entries between have been handed out and are not applied yet. They have at most
  * `maxBytes` (as protobuf), except that one entry may exceed this.
  */
-import { type Entry } from './types.ts'
+import type { Entry } from './types.ts'
 
 export class CommittedEntries {
   readonly #maxBytes: number

@@ -2,7 +2,7 @@
 import { type PersistedState, Raft, type RaftConfig } from '../index.ts'
 import { toPeerId } from './ids.ts'
 import { fromConfState, toRef } from './translation.ts'
-import { type Config } from './types.ts'
+import type { Config } from './types.ts'
 
 export function coreConfig(config: Config): RaftConfig {
   const unlimited = Number.MAX_SAFE_INTEGER

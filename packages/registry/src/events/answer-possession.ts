@@ -4,7 +4,7 @@
  */
 import { decode, equalBytes } from '@cipherlog/core'
 import { roles, signedGenesis } from '@cipherlog/format'
-import { type CosignerSetEntry } from '../model/cosigner-sets.ts'
+import type { CosignerSetEntry } from '../model/cosigner-sets.ts'
 import { openGroupStart } from './group-start.ts'
 import { decodeKeyEvent } from './key-event.ts'
 

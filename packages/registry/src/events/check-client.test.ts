@@ -1,4 +1,4 @@
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
 import { possessionOf } from '../model/claims.ts'
 import { roles, suites } from '@cipherlog/format'

@@ -1,4 +1,4 @@
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { describe, expect, test } from 'vitest'
 import { codeOf, ExampleCluster, idOf, keyOf, nodesEvent, signedEvent } from '../example-cluster.fixture.ts'
 

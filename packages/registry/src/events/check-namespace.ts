@@ -14,7 +14,7 @@ import { checkPoll } from './check-poll.ts'
 import { covers } from '../model/grants.ts'
 import { checkRuleOfNamespace, hasRule } from '../model/own-circuits.ts'
 import { refuse } from '../model/refusal.ts'
-import { type RegistryState, type Operation } from '../registry-state.ts'
+import type { RegistryState, Operation } from '../registry-state.ts'
 import {
   applicationMachinesSince,
   isolatedMachinesSince,

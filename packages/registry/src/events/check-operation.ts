@@ -2,7 +2,7 @@
  * Checks whether an operation is allowed in a state. Clients, keysets, namespaces, cosigners and rules have a file
  * each.
  */
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { checkAddClient, checkChangeClientKey, checkLiveClient, checkSetGrants } from './check-client.ts'
 import { checkCosignerSet } from './check-cosigner-set.ts'
 import { checkAnnounceBackup, checkBackup, checkGroups, checkRestoreGroup, checkNodes } from './check-groups.ts'
@@ -19,7 +19,7 @@ import { keysetOf } from '../model/key-versions.ts'
 import { checkEndKeyVersion, checkSetKeyRules } from '../model/key-life.ts'
 import { checkReplaceNameKey } from './name-keys.ts'
 import { checkNewOperators, checkRefusal } from './operator-sets.ts'
-import { type RegistryState } from '../registry-state.ts'
+import type { RegistryState } from '../registry-state.ts'
 import { checkSetRules } from '../model/rules.ts'
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_*` naming the rule that the operation breaks. */

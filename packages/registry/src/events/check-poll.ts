@@ -13,10 +13,10 @@ import {
 } from '@cipherlog/crypto/evaluate/elgamal'
 import { readPolicies, suites, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
 import { trusteesMax, type TrusteesKey } from '@cipherlog/format/trustees'
-import { type KeysetEntry } from '../model/key-versions.ts'
+import type { KeysetEntry } from '../model/key-versions.ts'
 import { refuse } from '../model/refusal.ts'
 import { pollsSince, requireRules } from '../model/rules.ts'
-import { type Operation, type RegistryState } from '../registry-state.ts'
+import type { Operation, RegistryState } from '../registry-state.ts'
 
 /** Commitments that are known to be in the subgroup. Each registry proof folds the registry from its first event. */
 const checkedPoints = new BoundedCache<string, true>(1024)

@@ -29,7 +29,7 @@ import {
 } from '../model/operator-signatures.ts'
 import { usesOfCosignerSet } from '../model/key-uses.ts'
 import { ownCopy } from '../model/own-copy.ts'
-import { type RegistryState } from '../registry-state.ts'
+import type { RegistryState } from '../registry-state.ts'
 
 /** Bytes of a signed group start. */
 const signedGroupStartBytesMax = groupStartBytesMax + 4096

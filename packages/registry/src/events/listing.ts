@@ -3,7 +3,7 @@
  * The operators' signatures prove whose TLS keys it lists. Only the log shows that the event is on the log and the
  * newest.
  */
-import { type CosignerSet, type KeyQuorum } from '@cipherlog/format'
+import type { CosignerSet, KeyQuorum } from '@cipherlog/format'
 import { checkCluster, checkOperatorSet, decodeKeyEvent } from './key-event.ts'
 import { checkEventSignatures } from './operator-sets.ts'
 import { refuse } from '../model/refusal.ts'

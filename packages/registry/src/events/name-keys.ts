@@ -5,8 +5,8 @@
  * Invariant: versions follow each other without gaps. The log does not know the first key: it is the one before the
  * first event.
  */
-import { type NamespaceDefinition } from '@cipherlog/format'
-import { type ReplaceNameKey } from '@cipherlog/format/name-key'
+import type { NamespaceDefinition } from '@cipherlog/format'
+import type { ReplaceNameKey } from '@cipherlog/format/name-key'
 import { hasRule } from '../model/own-circuits.ts'
 import { refuse } from '../model/refusal.ts'
 import { nameKeysSince, requireRules } from '../model/rules.ts'

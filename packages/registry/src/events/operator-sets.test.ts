@@ -1,6 +1,6 @@
 import { decode, encode } from '@cipherlog/core'
 import { policyChain as policyChainCodec, roles, type KeyOperation, type PolicyChainLink } from '@cipherlog/format'
-import { type NewOperators } from '@cipherlog/format/new-operators'
+import type { NewOperators } from '@cipherlog/format/new-operators'
 import { describe, expect, test } from 'vitest'
 import { possessionOf } from '../model/claims.ts'
 import {

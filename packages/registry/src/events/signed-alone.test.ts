@@ -1,4 +1,4 @@
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { addClient, codeOf, ExampleCluster, idOf, keyOf, seedOf, signedEvent } from '../example-cluster.fixture.ts'
 import { buildKeyEvent } from './key-event.ts'

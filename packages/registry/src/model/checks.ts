@@ -2,7 +2,7 @@
  * The operation `check` of the machine `kv` (rules 4): a condition without a value. It changes nothing, and makes its
  * atomic bundle fail if the key has changed (docs/reference/protocol.md "Bundles").
  */
-import { type NamespaceDefinition } from '@cipherlog/format'
+import type { NamespaceDefinition } from '@cipherlog/format'
 import { transactionsSince } from './rules.ts'
 
 export const checkOperation = 'check'

@@ -6,8 +6,8 @@
  */
 import { toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { type CosignerMember, type CosignerSet, type NodeKeys } from '@cipherlog/format'
-import { type TransitionEnd } from '@cipherlog/format/policy-chain'
+import type { CosignerMember, CosignerSet, NodeKeys } from '@cipherlog/format'
+import type { TransitionEnd } from '@cipherlog/format/policy-chain'
 
 /**
  * Largest number of cosigner keys of an old and a new set together. With two log keys and four witnesses a note then

@@ -1,4 +1,4 @@
-import { type Grant } from '@cipherlog/format'
+import type { Grant } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { addClient, createdAt, ExampleCluster, idOf } from '../example-cluster.fixture.ts'
 import { covers } from './grants.ts'

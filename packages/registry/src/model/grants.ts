@@ -1,5 +1,5 @@
 /** Grants: namespace patterns and operations that a client may use, until a log time (docs/reference/protocol.md "Grants"). */
-import { type Grant } from '@cipherlog/format'
+import type { Grant } from '@cipherlog/format'
 
 /** Whether a pattern covers a namespace: `orders` itself, `orders/*` everything below it, `*` everything. */
 export function covers(pattern: string, namespace: string): boolean {

@@ -2,7 +2,7 @@
  * The operation `claim` of the built-in machines (rules 5). It uses up an idempotency key, and changes nothing else. With
  * claims, a client lets one log decide a key although its namespace spans groups (docs/reference/protocol.md "Claims").
  */
-import { type NamespaceDefinition } from '@cipherlog/format'
+import type { NamespaceDefinition } from '@cipherlog/format'
 import { claimsSince } from './rules.ts'
 
 export const claimOperation = 'claim'

@@ -8,7 +8,7 @@ import { suites } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keysetOf, versionOf, type KeysetEntry } from './key-versions.ts'
 import { refuse } from './refusal.ts'
-import { type RegistryState, type Operation } from '../registry-state.ts'
+import type { RegistryState, Operation } from '../registry-state.ts'
 import { keyLifeSince, requireRules } from './rules.ts'
 
 export function checkSetKeyRules(state: RegistryState, operation: Operation<'setKeyRules'>): void {

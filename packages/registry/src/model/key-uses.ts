@@ -5,7 +5,7 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { checkPublicKey } from '@cipherlog/crypto/signature'
-import { type CosignerSet, type Genesis } from '@cipherlog/format'
+import type { CosignerSet, Genesis } from '@cipherlog/format'
 
 /** Use of each key that was ever registered, by its hex. */
 export type KeyUses = ReadonlyMap<string, string>

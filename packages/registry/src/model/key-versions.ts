@@ -6,7 +6,7 @@
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { keyEnds, type SetKeyRules } from '@cipherlog/format/key-rules'
-import { type RegistryState } from '../registry-state.ts'
+import type { RegistryState } from '../registry-state.ts'
 import { suites, type KeysetMember, type KeyState, type KeyVersion, type Suite } from '@cipherlog/format'
 import { refuse } from './refusal.ts'
 

@@ -5,7 +5,7 @@
  * Invariant: every signature is valid and by another operator. So a leaf holds no unexplained bytes.
  */
 import { toHex } from '@cipherlog/core'
-import { type Label } from '@cipherlog/crypto/hash'
+import type { Label } from '@cipherlog/crypto/hash'
 import { publicKeyOf, signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
 import { roles, type KeyQuorum, type Role, type SignedKeyEvent } from '@cipherlog/format'
 import { refuse } from './refusal.ts'

@@ -2,7 +2,7 @@
  * An application's own circuits, and the `kv` namespaces whose puts they prove (docs/reference/protocol.md "An
  * application's own circuit"). The ledger checks the verification key, because clients load no pairing curve.
  */
-import { type Circuit, type NamespaceDefinition } from '@cipherlog/format'
+import type { Circuit, NamespaceDefinition } from '@cipherlog/format'
 import { refuse } from './refusal.ts'
 
 /** First rules under which an application can register circuits of its own. */

@@ -1,4 +1,4 @@
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { FixtureCluster, Writer, type Command } from '@cipherlog/testkit/paper-cluster'
 import { FixturePoll, lunch, tallyOf } from '@cipherlog/testkit/paper-poll'
 import { expect, test } from 'vitest'

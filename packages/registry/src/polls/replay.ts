@@ -11,10 +11,10 @@ import { elgamalCiphertextBytes, elgamalPointBytes, openWithShares } from '@ciph
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { allHold, babyJubjub, readBallot, readProof, readShares, type ReadProof } from '@cipherlog/crypto/zk'
 import { contextBytes, type CommandBodies, type CommandHead, type NamespaceDefinition } from '@cipherlog/format'
-import { type PollDefinition, type PollTally } from '@cipherlog/format/poll'
+import type { PollDefinition, PollTally } from '@cipherlog/format/poll'
 import { wasVoter } from '../events/check-client.ts'
-import { type ClientEntry } from '../registry-state.ts'
-import { type Registry } from '../registry.ts'
+import type { ClientEntry } from '../registry-state.ts'
+import type { Registry } from '../registry.ts'
 import { ballotStatementOf, emptyTally, isSameTally, openingOf, pollKeyOf, withBallot, type PollKey } from './tally.ts'
 
 /** Proofs that are checked together. A larger batch saves little, and blocks the thread for longer. */

@@ -2,8 +2,8 @@
 import { concatBytes, decode, DecodeError, encode, equalBytes } from '@cipherlog/core'
 import { addElgamalEach, elgamalIdentity, publicShareOf } from '@cipherlog/crypto/evaluate/elgamal'
 import { labelledHash, labels, sha256, sha256Of } from '@cipherlog/crypto/hash'
-import { type BallotStatement } from '@cipherlog/crypto/zk'
-import { type CommandHead, type KeysetMember, type NamespaceDefinition } from '@cipherlog/format'
+import type { BallotStatement } from '@cipherlog/crypto/zk'
+import type { CommandHead, KeysetMember, NamespaceDefinition } from '@cipherlog/format'
 import {
   pollChainInput,
   pollDefinition,
@@ -12,8 +12,8 @@ import {
   type PollOpening,
   type PollTally,
 } from '@cipherlog/format/poll'
-import { type ClientEntry } from '../registry-state.ts'
-import { type Registry } from '../registry.ts'
+import type { ClientEntry } from '../registry-state.ts'
+import type { Registry } from '../registry.ts'
 
 /** The key of a poll, and who holds its shares. */
 export interface PollKey {

@@ -5,7 +5,7 @@
  * Thresholds count distinct keys; the reader of notes counts each key once.
  */
 import { PolicyError, toHex } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import {
   cosignatureKeyType,
   cosignerName,

@@ -17,7 +17,7 @@ import {
 } from '@cipherlog/format'
 import { leafHash, origin, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
-import { type PolicyView } from './policy-chain.ts'
+import type { PolicyView } from './policy-chain.ts'
 
 /** The routing keys that a group serves: `from` is included, and `to` is not. */
 export type KeyRange = Pick<GroupEntry, 'from' | 'to'>

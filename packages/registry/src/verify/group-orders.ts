@@ -20,7 +20,7 @@ import { emptyRoot, leafHash, verifyConsistency, verifyInclusion } from '@cipher
 import { zonesOf } from '../events/check-groups.ts'
 import { majorityOf } from '../model/cosigner-sets.ts'
 import { successorId, verifyGroupCheckpoint } from './group-directory.ts'
-import { type Registry } from '../registry.ts'
+import type { Registry } from '../registry.ts'
 
 /** The most bytes of a blinded key in a split key. With more, the split could divide a partition. */
 const splitKeyBytesMax = 16

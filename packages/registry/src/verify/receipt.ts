@@ -31,7 +31,7 @@ import {
   parseTlogProof,
   verifyInclusion,
 } from '@cipherlog/merkle/verify'
-import { type VerifiedCheckpoint } from './checkpoint-policy.ts'
+import type { VerifiedCheckpoint } from './checkpoint-policy.ts'
 import { openEntry, openRootAttestation, verifyGroupCheckpoint } from './group-directory.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import { openPolicyChain, splitView, type PolicyView } from './policy-chain.ts'

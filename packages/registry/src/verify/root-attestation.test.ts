@@ -1,5 +1,5 @@
 import { equalBytes } from '@cipherlog/core'
-import { type KeyOperation, type RegistryLeaf } from '@cipherlog/format'
+import type { KeyOperation, RegistryLeaf } from '@cipherlog/format'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
 import { describe, expect, test } from 'vitest'
 import { addClient, codeOf, cosignerSetEvent, ExampleCluster, idOf, signedEvent } from '../example-cluster.fixture.ts'

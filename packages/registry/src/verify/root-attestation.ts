@@ -18,7 +18,7 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion }
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
 import { openEntry } from './group-directory.ts'
 import { changesPolicy } from '../events/operator-sets.ts'
-import { type CheckedKeyEvent, type Registry } from '../registry.ts'
+import type { CheckedKeyEvent, Registry } from '../registry.ts'
 import { openPolicyChain, type PolicyView } from './policy-chain.ts'
 import { refuse } from '../model/refusal.ts'
 

@@ -5,11 +5,11 @@ import { equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { otherMembers } from '../pipeline/membership/members.ts'
 import { NodePlacement } from '../pipeline/placement/node-placement.ts'
-import { type NodePipeline } from '../pipeline/node.ts'
+import type { NodePipeline } from '../pipeline/node.ts'
 import { BackupAge } from './backup/backup-age.ts'
 import { BackupSource } from './backup/backup-source.ts'
 import { createClusterServer } from './admin/cluster-service.ts'
-import { type Address } from './config/config.ts'
+import type { Address } from './config/config.ts'
 import { Forwarder } from './forwarding/forwarder.ts'
 import { Introductions } from './peers/introductions.ts'
 import {
@@ -20,10 +20,10 @@ import {
   listedReplicas,
   transportMembers,
 } from './peers/known-replicas.ts'
-import { type NodeContext } from './node-context.ts'
-import { type Disposables } from './disposables.ts'
+import type { NodeContext } from './node-context.ts'
+import type { Disposables } from './disposables.ts'
 import { PeerReach } from './health/peer-reach.ts'
-import { type PeerMessageHeader, type PeerTransport } from './peers/peers.ts'
+import type { PeerMessageHeader, PeerTransport } from './peers/peers.ts'
 import { placementObserver } from './telemetry/observers.ts'
 import { ReplicaClocks } from './health/replica-clocks.ts'
 

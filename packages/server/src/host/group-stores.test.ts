@@ -1,6 +1,6 @@
 import { readdir, rename, rm, stat } from 'node:fs/promises'
 import { once } from 'node:events'
-import { type IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -9,11 +9,11 @@ import { fromHex, toHex, utf8 } from '@cipherlog/core'
 import { group0, type KeyOperation } from '@cipherlog/format'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, it, vi } from 'vitest'
-import { type GroupMember } from '../pipeline/group-member.ts'
+import type { GroupMember } from '../pipeline/group-member.ts'
 import { until } from '../pipeline/replica.fixture.ts'
 import { SnapshotPacer } from '../pipeline/snapshots/snapshot-pacer.ts'
 import { NodeCluster } from './cluster.fixture.ts'
-import { type RunningNode } from './node.ts'
+import type { RunningNode } from './node.ts'
 
 let cluster: NodeCluster | undefined
 afterEach(async () => {

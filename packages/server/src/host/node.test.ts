@@ -6,7 +6,7 @@ import { errorCode, InvariantViolation, silentLogger, systemRandom, toHex } from
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { entryKinds, group0, modes, roles, type Genesis, type NodeKeys } from '@cipherlog/format'
 import { origin, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import {
   buildKeyEvent,
   clusterOf,
@@ -22,7 +22,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { signLines } from '../pipeline/publish/cosignatures.ts'
 import { until } from '../pipeline/replica.fixture.ts'
 import { appliedOf, opaque } from '../pipeline/fixtures/cluster.fixture.ts'
-import { type NodeConfig } from './config/config.ts'
+import type { NodeConfig } from './config/config.ts'
 import { cosignerMemberOf, generateNodeKeys, writeNodeKeys } from './config/keys.ts'
 import { createLogger } from './telemetry/logging.ts'
 import { startNode, type NodeOptions, type RunningNode } from './node.ts'

@@ -2,16 +2,16 @@
 import { tracing } from '@cipherlog/api/tracing'
 import { toHex } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
-import { type GroupMember } from '../pipeline/group-member.ts'
-import { type GroupMemberOptions } from '../pipeline/member-options.ts'
+import type { GroupMember } from '../pipeline/group-member.ts'
+import type { GroupMemberOptions } from '../pipeline/member-options.ts'
 import { crossCheckTree } from '../pipeline/publish/cross-check.ts'
-import { type NodeConfig } from './config/config.ts'
+import type { NodeConfig } from './config/config.ts'
 import { knownMembers, replicasIn } from './peers/known-replicas.ts'
-import { type NodeContext } from './node-context.ts'
+import type { NodeContext } from './node-context.ts'
 import { notify } from './telemetry/listeners.ts'
 import { countingVerifier, memberObserver, replicaObserver, type MemberMetrics } from './telemetry/observers.ts'
-import { type NodeData } from './data/open-data.ts'
-import { type PeerTransport } from './peers/peers.ts'
+import type { NodeData } from './data/open-data.ts'
+import type { PeerTransport } from './peers/peers.ts'
 
 const pendingProposalsMax = 4096
 /** Ticks without work after which a group sends no heartbeats. */

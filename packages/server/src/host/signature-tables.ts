@@ -5,7 +5,7 @@
 import { InvariantViolation, systemRandom } from '@cipherlog/core'
 import { verifyWithTables } from '@cipherlog/crypto/signature/tables'
 import { signatureTableBytesMax, type NodeConfig } from './config/config.ts'
-import { type NodeLogger } from './telemetry/logging.ts'
+import type { NodeLogger } from './telemetry/logging.ts'
 
 /** @param exit - ends the process at once, so that no caller can turn a difference into a verdict. */
 export function useSignatureTables({ tuning }: NodeConfig, logger: NodeLogger, exit: (error: unknown) => never): void {

@@ -1,5 +1,5 @@
 import { writeFile } from 'node:fs/promises'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createWitness, runWitness, vkeyOf, type RunningWitness } from '@cipherlog/cli/witness'
 import { Cipherlog } from '@cipherlog/client'

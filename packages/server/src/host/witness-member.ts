@@ -4,10 +4,10 @@ import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import { CipherlogError } from '@cipherlog/core'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
-import { type GroupMember } from '../pipeline/group-member.ts'
-import { type SendToWitness } from '../pipeline/publish/ask-witness.ts'
+import type { GroupMember } from '../pipeline/group-member.ts'
+import type { SendToWitness } from '../pipeline/publish/ask-witness.ts'
 import { WitnessClient } from '../pipeline/publish/witness-client.ts'
-import { type NodeContext } from './node-context.ts'
+import type { NodeContext } from './node-context.ts'
 import { witnessSettings } from './config/witness-settings.ts'
 import { scrapedGauge } from './telemetry/metrics.ts'
 

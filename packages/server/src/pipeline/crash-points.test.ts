@@ -8,7 +8,7 @@
  * tile is noticed that is not truncated after a crash.
  */
 import { errorCode } from '@cipherlog/core'
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, describe, expect, it } from 'vitest'
@@ -22,7 +22,7 @@ import {
   type Unsynced,
 } from './fixtures/power-loss.fixture.ts'
 import { RaftCluster } from './consensus/raft-cluster.fixture.ts'
-import { type RaftReplicator } from './consensus/raft-replicator.ts'
+import type { RaftReplicator } from './consensus/raft-replicator.ts'
 import { CosigningNetwork, startReplica, until, type ReplicaBench } from './replica.fixture.ts'
 
 /** Bundles after the setup. With 260 the trail fills tiles. */

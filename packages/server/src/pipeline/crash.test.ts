@@ -1,5 +1,5 @@
 /** A replica loses power at random points of its disk's work, again and again, while a client keeps retrying. */
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { TestCluster, Writer } from './fixtures/cluster.fixture.ts'

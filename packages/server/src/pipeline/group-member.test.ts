@@ -1,16 +1,16 @@
 import { systemClock, toHex } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type Proposal } from '@cipherlog/machine'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import type { Proposal } from '@cipherlog/machine'
 import { createMemoryDisk, createMemoryWal } from '@cipherlog/storage'
 import { describe, expect, it } from 'vitest'
 import { toPeerHeader } from './consensus/peer-messages.ts'
 import { createdAt, idOf, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
-import { type GroupHeader } from './groups/group-router.ts'
+import type { GroupHeader } from './groups/group-router.ts'
 import { createMemberDisk, openMemoryMember } from './fixtures/member.fixture.ts'
 import { groupRole } from './member-role.ts'
 import { until } from './replica.fixture.ts'
-import { type RootLog } from './root/root-log.ts'
+import type { RootLog } from './root/root-log.ts'
 
 /** A replica on disks in memory that outlive it. Its messages are dropped. */
 class LoneMember {

@@ -1,11 +1,11 @@
 /** The differences between a member of the root log and a member of a group. A cluster with one log has only the root log. */
-import { type Registry } from '@cipherlog/registry'
-import { type TrailStore } from '@cipherlog/storage'
-import { type Members } from './membership/members.ts'
-import { type MarksOfNode } from './propose/marks.ts'
+import type { Registry } from '@cipherlog/registry'
+import type { TrailStore } from '@cipherlog/storage'
+import type { Members } from './membership/members.ts'
+import type { MarksOfNode } from './propose/marks.ts'
 import { fetchedTrail, type TrailHolders } from './read/fetched-trail.ts'
 import { olderTreesOf, type OlderTree } from './repair/older-trails.ts'
-import { type RootLog } from './root/root-log.ts'
+import type { RootLog } from './root/root-log.ts'
 
 export interface MemberRole {
   /** The root log, with which a group syncs. Undefined for the root log itself. */

@@ -2,9 +2,9 @@
  * The API of a member. It always calls the current replica object, which changes when a snapshot is installed. Streams
  * from before the change end with an error, and their clients reconnect.
  */
-import { type NodeApi } from '../node-api.ts'
+import type { NodeApi } from '../node-api.ts'
 import { readinessOf } from '../problem.ts'
-import { type GroupMember } from './group-member.ts'
+import type { GroupMember } from './group-member.ts'
 
 /** @param hasWitnesses - whether this node collects signatures of outside witnesses for the log; default: it does not. */
 export function memberApi(

@@ -3,13 +3,13 @@
  * host supplies stores, transport and clock, so the product, the simulator and the tests run the same assembly.
  */
 import { toHex, type TimedClock } from '@cipherlog/core'
-import { type NodeApi } from '../node-api.ts'
+import type { NodeApi } from '../node-api.ts'
 import { GroupMember } from './group-member.ts'
 import { endedGroupApi, findSuccessor } from './groups/ended-group.ts'
 import { GroupRouter } from './groups/group-router.ts'
-import { type GroupStores } from './groups/group-stores.ts'
+import type { GroupStores } from './groups/group-stores.ts'
 import { NodeGroups, type NodeGroupsOptions } from './groups/node-groups.ts'
-import { type GroupMemberOptions } from './member-options.ts'
+import type { GroupMemberOptions } from './member-options.ts'
 import { groupRole, rootRole, type MemberRole } from './member-role.ts'
 import { memberApi } from './node-facade.ts'
 import { rootLogOf } from './root/root-log.ts'

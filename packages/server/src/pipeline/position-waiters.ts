@@ -1,5 +1,5 @@
 /** Lets callers wait until a growing position, such as a log index or the size of a checkpoint, has reached a value. */
-import { type TimedClock } from '@cipherlog/core'
+import type { TimedClock } from '@cipherlog/core'
 
 export class PositionWaiters {
   readonly #clock: TimedClock

@@ -1,14 +1,14 @@
 /** The status of a replica for operators and programs, and its readiness for clients. */
-import { type StatusQuery } from '@cipherlog/api'
+import type { StatusQuery } from '@cipherlog/api'
 import { toHex } from '@cipherlog/core'
 import { modes, type NodeKeys } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import { rulesVersionMax, type Registry } from '@cipherlog/registry'
-import { type TrailStore } from '@cipherlog/storage'
-import { type NodeStatus } from '../node-api.ts'
-import { type Problem, type ProblemCode, type Severity } from '../problem.ts'
-import { type ReplicaAddress, type Replicator } from '../replicator.ts'
-import { type PausedEntry } from './apply/apply-loop.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { NodeStatus } from '../node-api.ts'
+import type { Problem, ProblemCode, Severity } from '../problem.ts'
+import type { ReplicaAddress, Replicator } from '../replicator.ts'
+import type { PausedEntry } from './apply/apply-loop.ts'
 import { pausedBefore } from './unavailable.ts'
 
 /** The facts about a member that are not in the log. An address is empty if it is unknown. */

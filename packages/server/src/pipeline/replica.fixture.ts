@@ -2,7 +2,7 @@
  * Replicas on disks in memory. Each has a real ledger, trail, state store and publisher, and uses the replicated log
  * that the test gives it. A disk outlives its replica: stop or crash one, and start the next on its disk.
  */
-import { type Proposal } from '@cipherlog/api'
+import type { Proposal } from '@cipherlog/api'
 import { encode, silentLogger, toHex } from '@cipherlog/core'
 import { logEntry } from '@cipherlog/format'
 import { Ledger, type LedgerOptions } from '@cipherlog/machine'
@@ -16,8 +16,8 @@ import {
   type TrailStore,
 } from '@cipherlog/storage'
 import { patienceMs } from '@cipherlog/testkit/eventually'
-import { type Replicator } from '../replicator.ts'
-import { type Admitted } from './propose/admission.ts'
+import type { Replicator } from '../replicator.ts'
+import type { Admitted } from './propose/admission.ts'
 import { createdAt, ledgerOptions, nodeKeysOf, type TestCluster } from './fixtures/cluster.fixture.ts'
 import { crossCheckTree } from './publish/cross-check.ts'
 import { MemoryReplicator, type MemoryLog } from './consensus/memory-replicator.fixture.ts'

@@ -1,4 +1,4 @@
-import { type ProposalAnswer, type WatchedLeaf } from '@cipherlog/api'
+import type { ProposalAnswer, WatchedLeaf } from '@cipherlog/api'
 import { decode, encode, equalBytes, errorCode, InvariantViolation, RefusedError, toHex, utf8 } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { publicKeyOf, verifyLabelled } from '@cipherlog/crypto/signature'
@@ -32,7 +32,7 @@ import {
   type ReplicaBench,
   type ReplicaDisk,
 } from './replica.fixture.ts'
-import { type ReplicaOptions } from './replica.ts'
+import type { ReplicaOptions } from './replica.ts'
 
 let cluster: TestCluster
 let trustPolicy: TrustPolicy

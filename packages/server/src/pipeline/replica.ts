@@ -5,13 +5,7 @@
  * Invariant: after a fault (a broken invariant, a failed disk, verifier or evaluator) it answers, signs, publishes and
  * writes nothing.
  */
-import {
-  type Proposal,
-  type ProposalAnswer,
-  type PublishedGroups,
-  type StatusQuery,
-  type WatchedLeaf,
-} from '@cipherlog/api'
+import type { Proposal, ProposalAnswer, PublishedGroups, StatusQuery, WatchedLeaf } from '@cipherlog/api'
 import {
   CipherlogError,
   DecodeError,
@@ -27,26 +21,26 @@ import {
   type Logger,
   type TimedClock,
 } from '@cipherlog/core'
-import { type NodeKeys } from '@cipherlog/format'
+import type { NodeKeys } from '@cipherlog/format'
 import { putMemberAddresses, type ClosedBatch, type Leaf } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
-import { type ProofVerifier } from '@cipherlog/proof'
-import { type StateStore } from '@cipherlog/storage'
-import { type NodeApi, type NodeStatus, type Readiness, type WatchQuery } from '../node-api.ts'
+import type { ProofVerifier } from '@cipherlog/proof'
+import type { StateStore } from '@cipherlog/storage'
+import type { NodeApi, NodeStatus, Readiness, WatchQuery } from '../node-api.ts'
 import { readinessOf, type Problem } from '../problem.ts'
-import { type Replicator } from '../replicator.ts'
-import { type ApplyMarker } from './apply/apply-guard.ts'
+import type { Replicator } from '../replicator.ts'
+import type { ApplyMarker } from './apply/apply-guard.ts'
 import { ApplyLoop, type AppliedEntry } from './apply/apply-loop.ts'
 import { Marks, type MarksOptions } from './propose/marks.ts'
 import { Persistence } from './apply/persistence.ts'
 import { Proposer, type ProposerObserver, type ProposerOptions } from './propose/proposer.ts'
 import { Publication, type Resumed } from './publish/publication.ts'
 import { Publisher, type CosigningMessage, type PublisherOptions } from './publish/publisher.ts'
-import { type TrailsByGeneration } from './read/ended-logs.ts'
+import type { TrailsByGeneration } from './read/ended-logs.ts'
 import { confirm, confirmLeaves } from './read/confirmations.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
-import { type MemberRole } from './member-role.ts'
+import type { MemberRole } from './member-role.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
 import { inMemoryMarker } from './marker.ts'
 

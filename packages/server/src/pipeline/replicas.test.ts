@@ -1,13 +1,13 @@
 import { decode, equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { confirmation, group0, policyChain, signedConfirmation, type TrustPolicy } from '@cipherlog/format'
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { appliedOf, ledgerOptions, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
 import { RaftCluster, type RaftNode } from './consensus/raft-cluster.fixture.ts'
-import { type RaftReplicator } from './consensus/raft-replicator.ts'
+import type { RaftReplicator } from './consensus/raft-replicator.ts'
 import {
   CosigningNetwork,
   createReplicaDisk,

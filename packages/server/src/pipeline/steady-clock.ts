@@ -3,7 +3,7 @@
  * is ahead for a moment would expire values early, and stop log time until the real time has caught up. A jump forward
  * therefore counts only once it has lasted. Until then the time runs on from before the jump.
  */
-import { type Clock } from '@cipherlog/core'
+import type { Clock } from '@cipherlog/core'
 
 /** Smaller jumps count at once. A clock that is off by more is also reported as a finding. */
 export const jumpMsMin = 10_000

@@ -1,6 +1,6 @@
 /** Errors of a replica that does not serve clients. They say that another replica may. */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { type PausedEntry } from './apply/apply-loop.ts'
+import type { PausedEntry } from './apply/apply-loop.ts'
 
 export function stopping(): CipherlogError {
   return new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; ask another one.')

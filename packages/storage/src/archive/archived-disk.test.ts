@@ -9,7 +9,7 @@ import { seededRandom } from '../random.fixture.ts'
 import { openTrail } from '../trail/file-trail.ts'
 import { makeLeaves } from '../trail/leaves.fixture.ts'
 import { writeTrailFrom } from '../trail/trail-from.ts'
-import { type TrailLeaf, type TrailSource, type TrailStore } from '../trail/trail-store.ts'
+import type { TrailLeaf, TrailSource, TrailStore } from '../trail/trail-store.ts'
 import { type Archive, folderArchive } from './archive.ts'
 import { ArchivedDisk } from './archived-disk.ts'
 

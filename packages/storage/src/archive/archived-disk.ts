@@ -26,7 +26,7 @@ import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { tileOf } from '../trail/recover-trail.ts'
 import { trailFromPath } from '../trail/trail-from.ts'
-import { type ArchiveFailures } from '../trail/trail-store.ts'
+import type { ArchiveFailures } from '../trail/trail-store.ts'
 import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
 
 /** The marker file is in the folder of the trail. */

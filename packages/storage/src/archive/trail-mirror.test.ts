@@ -3,8 +3,8 @@ import { beforeEach, expect, test } from 'vitest'
 import { createMemoryDisk } from '../disk/memory-disk.ts'
 import { openTrail } from '../trail/file-trail.ts'
 import { makeLeaves } from '../trail/leaves.fixture.ts'
-import { type TrailStore } from '../trail/trail-store.ts'
-import { type Archive } from './archive.ts'
+import type { TrailStore } from '../trail/trail-store.ts'
+import type { Archive } from './archive.ts'
 import { TrailMirror } from './trail-mirror.ts'
 
 const { leaves } = makeLeaves(600, [])

@@ -14,8 +14,8 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
-import { type TrailStore } from '../trail/trail-store.ts'
-import { type Archive } from './archive.ts'
+import type { TrailStore } from '../trail/trail-store.ts'
+import type { Archive } from './archive.ts'
 
 /** A log with its notes, as of one moment. */
 export interface MirroredLog {

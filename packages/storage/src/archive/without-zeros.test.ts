@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { type Archive } from './archive.ts'
+import type { Archive } from './archive.ts'
 import { withoutZeros } from './without-zeros.ts'
 
 const path = 'tile/body/000'

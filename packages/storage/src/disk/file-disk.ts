@@ -4,7 +4,7 @@
  */
 import fs from 'node:fs'
 import path from 'node:path'
-import { type DirectoryEntry, type Disk, type DiskFile } from './disk.ts'
+import type { DirectoryEntry, Disk, DiskFile } from './disk.ts'
 
 type Done<T> = (error: Error | null, result?: T) => void
 

@@ -3,7 +3,7 @@
  * zeros in their pack, so every copy of a pack is written this way.
  */
 import { readU32 } from '@cipherlog/core'
-import { type DiskFile } from './disk.ts'
+import type { DiskFile } from './disk.ts'
 
 /** File systems free space in blocks of at least this size. */
 export const blockBytes = 4096

@@ -13,7 +13,7 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
-import { type Disk } from '../disk/disk.ts'
+import type { Disk } from '../disk/disk.ts'
 import { leafProblem, zeroedInLeaf } from '../trail/check-leaf.ts'
 import { PackTable, packTableBytes, readSlot } from '../trail/pack.ts'
 import { parseTile, tileOf } from '../trail/recover-trail.ts'

@@ -13,7 +13,7 @@ import { codeOf, entries, identity, peer } from '../wal/compliance.fixture.ts'
 import { createFileWal } from '../wal/segmented-wal.ts'
 import { segmentNames } from '../wal/segment.ts'
 import { fsck } from './fsck.ts'
-import { type FsckReport } from './report.ts'
+import type { FsckReport } from './report.ts'
 
 const treeSize = 600
 const published = 520

@@ -12,7 +12,7 @@ import { createLevelStateStore } from '../state-store/level-state-store.ts'
 import { readLog } from '../wal/recover.ts'
 import { doubtOf } from '../wal/group-log.ts'
 import { segmentNames } from '../wal/segment.ts'
-import { type WalIdentity } from '../wal/wal.ts'
+import type { WalIdentity } from '../wal/wal.ts'
 import { archivedDisk } from '../trail/open-trail.ts'
 import { checkTrail } from './check-trail.ts'
 import {

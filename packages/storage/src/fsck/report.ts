@@ -1,5 +1,5 @@
 /** The report of an offline check of a data directory. */
-import { type WalDoubt, type WalIdentity } from '../wal/wal.ts'
+import type { WalDoubt, WalIdentity } from '../wal/wal.ts'
 
 export type FsckStore = 'wal' | 'state' | 'trail'
 

@@ -5,7 +5,7 @@
  * Invariant: a snapshot in `list` was whole, durable and hashed when it was added. Every chunk is hashed again when it
  * is read.
  */
-import { type OpenedSnapshotManifest, type SnapshotManifest, type SnapshotPair } from '@cipherlog/format'
+import type { OpenedSnapshotManifest, SnapshotManifest, SnapshotPair } from '@cipherlog/format'
 
 /** The fields of a manifest that are known before its stream is written. */
 export type SnapshotHead = Omit<SnapshotManifest, 'version' | 'pairs' | 'bytes' | 'chunks'>

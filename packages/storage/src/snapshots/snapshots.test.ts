@@ -16,7 +16,7 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
 import { openFileSnapshots, openMemorySnapshots } from './file-snapshots.ts'
-import { type SnapshotHead, type SnapshotStore, type StoredSnapshot } from './snapshot-store.ts'
+import type { SnapshotHead, SnapshotStore, StoredSnapshot } from './snapshot-store.ts'
 
 const sha256 = (bytes: Uint8Array): Uint8Array => new Uint8Array(hash('sha256', bytes, 'buffer'))
 const bytes32 = (fill: number): Uint8Array => new Uint8Array(32).fill(fill)

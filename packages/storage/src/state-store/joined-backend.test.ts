@@ -5,7 +5,7 @@ import { utf8, utf8ToString } from '@cipherlog/core'
 import { expect, it } from 'vitest'
 import { seededRandom } from '../random.fixture.ts'
 import { createLevelStateStore, joinLevelStates } from './level-state-store.ts'
-import { type StateStore } from './state-store.ts'
+import type { StateStore } from './state-store.ts'
 
 type Contents = Map<string, string>
 

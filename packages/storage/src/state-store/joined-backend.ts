@@ -10,7 +10,7 @@
  */
 import { array, bytes, concatBytes, decode, emptyBytes, encode, plainBytes, tuple } from '@cipherlog/core'
 import { bytesOfKey, keyOfBytes } from './keys.ts'
-import { type Change, type StateBackend } from './overlay-state-store.ts'
+import type { Change, StateBackend } from './overlay-state-store.ts'
 import { type KeyRange, type StateLocation, stateKeyBytesMax } from './state-store.ts'
 
 /** The state's own keys begin with a letter. */

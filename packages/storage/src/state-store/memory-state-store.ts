@@ -1,7 +1,7 @@
 /** The state store in memory: the same layers and rules. Its contents end with the process. */
 import { bytesOfKey, keyOfBytes } from './keys.ts'
 import { OverlayStateStore, type StateBackend } from './overlay-state-store.ts'
-import { type StateMemory, type StateStore } from './state-store.ts'
+import type { StateMemory, StateStore } from './state-store.ts'
 
 /** Carries out one atomic write by calling `apply`. */
 type Write = (apply: () => void) => void | Promise<void>

@@ -8,7 +8,7 @@ import { codeOf } from '../wal/compliance.fixture.ts'
 import { createLevelStateStore, stateDatabase } from './level-state-store.ts'
 import { createMemoryStateStore } from './memory-state-store.ts'
 import { OverlayStateStore } from './overlay-state-store.ts'
-import { type StateLocation, type StateStore } from './state-store.ts'
+import type { StateLocation, StateStore } from './state-store.ts'
 
 const key = (text: string) => utf8(text)
 const none = new Uint8Array(0)

@@ -7,7 +7,7 @@
 import { ClassicLevel } from 'classic-level'
 import { Batched, invariant, plainBytes } from '@cipherlog/core'
 import { bytesOfKey, keyOfBytes } from '../state-store/keys.ts'
-import { type StateStore } from '../state-store/state-store.ts'
+import type { StateStore } from '../state-store/state-store.ts'
 
 /** An iteration shows the pairs at its first step. It settles the tables between its steps, so its loop may write freely. */
 export interface LevelTable extends Pick<StateStore, 'get' | 'put' | 'delete' | 'iterate'> {

@@ -5,12 +5,12 @@
  */
 import { BoundedCache, concatBytes, DecodeError, equalBytes } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, leafHash, parseEntryBundle, tilePath } from '@cipherlog/merkle/verify'
-import { type ArchivedDisk } from '../archive/archived-disk.ts'
+import type { ArchivedDisk } from '../archive/archived-disk.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from './check-leaf.ts'
 import { packSlots, packTableBytes, readSlot, type Packs } from './pack.ts'
 import { hashBytes } from './tile-row.ts'
-import { type Tiles } from './tiles.ts'
+import type { Tiles } from './tiles.ts'
 import { rootOfTile } from './trail-edge.ts'
 
 /** Verified tiles of leaf records that stay in memory, for callers that read leaf by leaf. */

@@ -24,8 +24,8 @@ import { PackTable, packSlots, packTableBytes, readSlot } from './pack.ts'
 import { PackWriter } from './pack-writer.ts'
 import { hashBytes, hashRow } from './tile-row.ts'
 import { rootOfTile } from './trail-edge.ts'
-import { type TrailFiles } from './trail-files.ts'
-import { type TrailSource } from './trail-store.ts'
+import type { TrailFiles } from './trail-files.ts'
+import type { TrailSource } from './trail-store.ts'
 
 /** Bytes that one request asks for. */
 const pieceBytes = 1024 * 1024

@@ -13,7 +13,7 @@ import { diskSource } from './backfill.ts'
 import { beginTrail } from './fetch-trail.ts'
 import { makeLeaves } from './leaves.fixture.ts'
 import { openFileTrail, openMemoryTrail } from './open-trail.ts'
-import { type TrailLeaf, type TrailSource, type TrailStore } from './trail-store.ts'
+import type { TrailLeaf, TrailSource, TrailStore } from './trail-store.ts'
 
 // Leaves 0, 5, 10, … are bundles of one command, except each seventh from 1 on, which is a batch record.
 const { leaves, rootAt } = makeLeaves(700)

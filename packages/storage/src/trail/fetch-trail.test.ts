@@ -7,7 +7,7 @@ import { diskSource } from './backfill.ts'
 import { beginTrail, fetchTrail } from './fetch-trail.ts'
 import { makeLeaves } from './leaves.fixture.ts'
 import { openMemoryTrail } from './open-trail.ts'
-import { type TrailSource } from './trail-store.ts'
+import type { TrailSource } from './trail-store.ts'
 
 const { leaves, rootAt } = makeLeaves(800)
 const policyChain = Uint8Array.of(1, 2, 3)

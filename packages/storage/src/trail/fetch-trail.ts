@@ -18,7 +18,7 @@ import {
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
 import { createDirectory } from '../disk/file-disk.ts'
-import { type Disk } from '../disk/disk.ts'
+import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
 import { badSource, PackParts, parse, readAll } from './backfill.ts'
 import { openTrail } from './file-trail.ts'
@@ -26,7 +26,7 @@ import { archivedDisk } from './open-trail.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
 import { hashBytes, hashRow } from './tile-row.ts'
 import { readTrailFrom } from './trail-from.ts'
-import { type TrailPublication, type TrailSource, type TrailStore } from './trail-store.ts'
+import type { TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
 
 /** Size and root of a tree, as they were signed. */
 export interface KnownTree {

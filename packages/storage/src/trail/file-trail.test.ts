@@ -21,7 +21,7 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
 import { openFileTrail, openMemoryTrail } from './open-trail.ts'
-import { type TileHash, type TrailLeaf, type TrailStore } from './trail-store.ts'
+import type { TileHash, TrailLeaf, TrailStore } from './trail-store.ts'
 
 const leavesMax = 600
 const leaves: TrailLeaf[] = []

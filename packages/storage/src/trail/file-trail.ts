@@ -30,14 +30,14 @@ import { firstTile, hashBytes, hashRow, type TileRow, type TileRowFormat } from 
 import { Tiles } from './tiles.ts'
 import { TrailFiles } from './trail-files.ts'
 import { readTrailFrom, trailFromPath, writeTrailFrom } from './trail-from.ts'
-import {
-  type ArchiveFailures,
-  type ErasedBodies,
-  type TrailFile,
-  type TrailLeaf,
-  type TrailPublication,
-  type TrailSource,
-  type TrailStore,
+import type {
+  ArchiveFailures,
+  ErasedBodies,
+  TrailFile,
+  TrailLeaf,
+  TrailPublication,
+  TrailSource,
+  TrailStore,
 } from './trail-store.ts'
 
 /** Leaves whose heads are read side by side for an erasure. */

@@ -4,7 +4,7 @@ import { concatBytes, encode, utf8 } from '@cipherlog/core'
 import { batchRecord, commandBundle, leafKinds, leafRecord, signedCommandBundle } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { type TileHash, type TrailLeaf } from './trail-store.ts'
+import type { TileHash, TrailLeaf } from './trail-store.ts'
 
 const sha256 = (bytes: Uint8Array): Uint8Array => new Uint8Array(createHash('sha256').update(bytes).digest())
 const group = new Uint8Array(16)

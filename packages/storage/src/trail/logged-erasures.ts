@@ -19,7 +19,7 @@ import {
   type ListedErasures,
 } from '@cipherlog/format'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type Disk, type DiskFile } from '../disk/disk.ts'
+import type { Disk, DiskFile } from '../disk/disk.ts'
 import { packTableBytes, readSlot, searchPack } from './pack.ts'
 import { parseTile, tileOf } from './recover-trail.ts'
 import { entriesRow } from './tile-row.ts'

@@ -3,7 +3,7 @@
  *
  * Invariant: no file stays open while packs are replaced or moved, so no reader sees a pack from before an erasure.
  */
-import { type Disk, type DiskFile } from '../disk/disk.ts'
+import type { Disk, DiskFile } from '../disk/disk.ts'
 import { packTableBytes, readSlot } from './pack.ts'
 
 interface OpenPack {

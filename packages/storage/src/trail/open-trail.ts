@@ -5,7 +5,7 @@ import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { opening } from '../errors.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { openTrail } from './file-trail.ts'
-import { type TrailStore } from './trail-store.ts'
+import type { TrailStore } from './trail-store.ts'
 
 /** Opens the trail in `directory`, and creates it if it is missing; see {@link openTrail}. Old files can be in an archive. */
 export async function openFileTrail(directory: string, treeSize: number): Promise<TrailStore> {

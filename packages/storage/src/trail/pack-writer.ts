@@ -5,7 +5,7 @@
 import { concatBytes } from '@cipherlog/core'
 import { filledParts } from '../disk/holes.ts'
 import { PackTable, packTableBytes } from './pack.ts'
-import { type TrailFiles } from './trail-files.ts'
+import type { TrailFiles } from './trail-files.ts'
 
 /** Bytes collected before a write. */
 const writeBytes = 1024 * 1024

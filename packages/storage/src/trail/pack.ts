@@ -7,8 +7,8 @@
 import { concatBytes, readU32, writeU32 } from '@cipherlog/core'
 import { type Disk, type DiskFile, withFile } from '../disk/disk.ts'
 import { TrailDamagedError } from '../errors.ts'
-import { type TrailFiles } from './trail-files.ts'
-import { type TrailFile, type TrailLeaf } from './trail-store.ts'
+import type { TrailFiles } from './trail-files.ts'
+import type { TrailFile, TrailLeaf } from './trail-store.ts'
 
 export const packSlots = 256
 export const packTableBytes = packSlots * 8

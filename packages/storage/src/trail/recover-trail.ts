@@ -14,7 +14,7 @@ import { type Disk, parentOf } from '../disk/disk.ts'
 import { TrailShortError } from '../errors.ts'
 import { packSlots, PackTable, packTableBytes } from './pack.ts'
 import { entriesRow, firstTile, hashRow, TileRow, type TileRowFormat } from './tile-row.ts'
-import { type TrailFiles } from './trail-files.ts'
+import type { TrailFiles } from './trail-files.ts'
 
 export interface RecoveredTrail {
   readonly entries: TileRow

@@ -1,11 +1,11 @@
 /** The tiles of a trail: leaf records, and hashes of each level. The newest are in memory, full ones are on disk. */
 import { BoundedCache } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { type Disk } from '../disk/disk.ts'
+import type { Disk } from '../disk/disk.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { parseTile } from './recover-trail.ts'
 import { hashBytes, hashRow, TileRow } from './tile-row.ts'
-import { type TileHash } from './trail-store.ts'
+import type { TileHash } from './trail-store.ts'
 
 /** Parsed tiles of leaf records, by their size in memory. All trails share the limit, because a node may have hundreds. */
 const parsedTiles = new BoundedCache<string, Uint8Array[]>(16 * 1024 * 1024)

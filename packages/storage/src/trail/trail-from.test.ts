@@ -12,7 +12,7 @@ import { codeOf } from '../wal/compliance.fixture.ts'
 import { installFileTrail, installMemoryTrail, readTrailEdge, trailEdge } from './trail-edge.ts'
 import { openFileTrail, openMemoryTrail } from './open-trail.ts'
 import { makeLeaves, none } from './leaves.fixture.ts'
-import { type TrailSource, type TrailStore } from './trail-store.ts'
+import type { TrailSource, TrailStore } from './trail-store.ts'
 
 const { leaves, rootAt } = makeLeaves(1400)
 

@@ -9,7 +9,7 @@
  * a leaf are durable before a published checkpoint covers it.
  */
 
-import { type CommandBundle } from '@cipherlog/format'
+import type { CommandBundle } from '@cipherlog/format'
 
 /** The hash of a perfect subtree: number `index`, from 0, among the hashes of tile level `level`. */
 export interface TileHash {

@@ -14,13 +14,13 @@
  */
 import { concatBytes, type TimedClock } from '@cipherlog/core'
 import { walRecordHeaderBytes } from '@cipherlog/format/wal-record'
-import { type Disk } from '../disk/disk.ts'
+import type { Disk } from '../disk/disk.ts'
 import { StorageFailedError } from '../errors.ts'
 import { Doublewrite } from './doublewrite.ts'
 import { type Batch, type Flush, FlushEncoder } from './flush.ts'
-import { type Groups } from './groups.ts'
+import type { Groups } from './groups.ts'
 import { createSegment, type Segment } from './segment.ts'
-import { type WalIdentity } from './wal.ts'
+import type { WalIdentity } from './wal.ts'
 
 /** The longest time for which the headers of short flushes wait, so that they share one synced write. */
 const refsDelayMs = 50

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { errorCode, utf8 } from '@cipherlog/core'
 import { segmentNames } from './segment.ts'
 import { encodeV1Segment } from './v1.fixture.ts'
-import { type Wal, type WalAppend, type WalEntry, type WalGroupContents, type WalOptions } from './wal.ts'
+import type { Wal, WalAppend, WalEntry, WalGroupContents, WalOptions } from './wal.ts'
 
 export const group = new Uint8Array(16)
 export const identity = { cluster: new Uint8Array(32).fill(7), peerId: new Uint8Array(16).fill(9) }

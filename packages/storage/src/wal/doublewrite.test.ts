@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
-import { type Disk } from '../disk/disk.ts'
+import type { Disk } from '../disk/disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf, entries, entry, group, identity, peer } from './compliance.fixture.ts'
 import { doublewriteName } from './doublewrite.ts'
 import { createMemoryWal, createWal } from './segmented-wal.ts'
 import { segmentNames } from './segment.ts'
-import { type Wal } from './wal.ts'
+import type { Wal } from './wal.ts'
 
 const options = { identity, segmentBytes: 1400 }
 const appends = 14

@@ -10,8 +10,8 @@
 import { crc32 } from 'node:zlib'
 import { concatBytes, equalBytes, readU32, writeU32 } from '@cipherlog/core'
 import { walRecordBytes, walRecordHeaderBytes, walRecordKinds } from '@cipherlog/format/wal-record'
-import { type Disk, type DiskFile } from '../disk/disk.ts'
-import { type Batch, type Flush } from './flush.ts'
+import type { Disk, DiskFile } from '../disk/disk.ts'
+import type { Batch, Flush } from './flush.ts'
 
 export const doublewriteName = 'doublewrite'
 

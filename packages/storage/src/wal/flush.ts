@@ -8,7 +8,7 @@ import {
 } from '@cipherlog/format/wal-record'
 import { type Draft, hardStateDraft, plainDraft } from './drafts.ts'
 import { type Group, type Groups, recordWritten } from './groups.ts'
-import { type Segment } from './segment.ts'
+import type { Segment } from './segment.ts'
 
 const u32Max = 0xffff_ffff
 

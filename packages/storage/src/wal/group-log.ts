@@ -6,8 +6,8 @@
 import { InvariantViolation, invariant } from '@cipherlog/core'
 import { walRecordBytes } from '@cipherlog/format/wal-record'
 import type { EntryRef, HardState } from '@cipherlog/raft'
-import { type Segment } from './segment.ts'
-import { type WalBase, type WalDoubt } from './wal.ts'
+import type { Segment } from './segment.ts'
+import type { WalBase, WalDoubt } from './wal.ts'
 
 /** An entry. Its payload is in memory, on disk, or both. */
 export interface Slot {

@@ -2,10 +2,10 @@
 import { invariant, toHex } from '@cipherlog/core'
 import { walRecordKinds } from '@cipherlog/format/wal-record'
 import type { HardState } from '@cipherlog/raft'
-import { type Draft } from './drafts.ts'
+import type { Draft } from './drafts.ts'
 import { type Doubt, GroupLog } from './group-log.ts'
-import { type Replay } from './replay.ts'
-import { type WalBase } from './wal.ts'
+import type { Replay } from './replay.ts'
+import type { WalBase } from './wal.ts'
 
 /** A group's log as of the last record that was handed to the disk. */
 type Written = WalBase & { hardState: HardState | undefined; doubt: 'open' | 'resumed' | undefined }

@@ -3,7 +3,7 @@ import { expect } from 'vitest'
 import { toHex } from '@cipherlog/core'
 import type { HardState } from '@cipherlog/raft'
 import { entry, identity } from './compliance.fixture.ts'
-import { type Wal, type WalAppend, type WalBase, type WalContents, type WalEntry } from './wal.ts'
+import type { Wal, WalAppend, WalBase, WalContents, WalEntry } from './wal.ts'
 
 export const groups = [new Uint8Array(16), new Uint8Array(16).fill(1)] as const
 export const self = toHex(identity.peerId)

@@ -6,8 +6,8 @@ import { walPayloadCrcBytes, walRecordBytes } from '@cipherlog/format/wal-record
 import { WalPayloadDamagedError } from '../errors.ts'
 import { type Disk, writeTogether } from '../disk/disk.ts'
 import { markDamaged, type Slot } from './group-log.ts'
-import { type Segment } from './segment.ts'
-import { type WalEntry } from './wal.ts'
+import type { Segment } from './segment.ts'
+import type { WalEntry } from './wal.ts'
 
 /** @throws {@link WalPayloadDamagedError} */
 export async function readSlots(slots: readonly Slot[]): Promise<WalEntry[]> {

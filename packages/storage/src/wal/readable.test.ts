@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { type DiskFile } from '../disk/disk.ts'
+import type { DiskFile } from '../disk/disk.ts'
 import { readingAhead } from './readable.ts'
 
 const content = Uint8Array.from({ length: 1_000 }, (_, at) => at % 251)

@@ -3,7 +3,7 @@
  * replica, because a second copy or a peer has the data. Its bytes read as ff and not as 00, because zeros at the end
  * of a file mean that nothing was ever written there.
  */
-import { type Disk, type DiskFile } from '../disk/disk.ts'
+import type { Disk, DiskFile } from '../disk/disk.ts'
 
 /** After an error, a read is repeated in pieces of this size: a page of the kernel. */
 const pieceBytes = 4096

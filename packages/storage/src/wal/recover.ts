@@ -9,9 +9,9 @@ import { foldDamage, type ScannedDamage } from './scan-report.ts'
 import { readableFile } from './readable.ts'
 import { Replay } from './replay.ts'
 import { scanSegment, type ScannedSegment } from './scan.ts'
-import { type SegmentFiles } from './segment-bytes.ts'
+import type { SegmentFiles } from './segment-bytes.ts'
 import { parseSegmentName, Segment, segmentNames } from './segment.ts'
-import { type WalDamage, type WalIdentity, type WalRepairs } from './wal.ts'
+import type { WalDamage, WalIdentity, WalRepairs } from './wal.ts'
 
 /** Largest number of reports of damage. A disk with more damage does not need more reports. */
 const damageMax = 1_000

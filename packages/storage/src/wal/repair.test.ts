@@ -5,7 +5,7 @@ import { seededRandom } from '../random.fixture.ts'
 import { codeOf, entries, group, identity, listOf, peer } from './compliance.fixture.ts'
 import { createMemoryWal, createWal } from './segmented-wal.ts'
 import { segmentNames } from './segment.ts'
-import { type Wal, type WalContents } from './wal.ts'
+import type { Wal, WalContents } from './wal.ts'
 
 const options = { identity, segmentBytes: 1000 }
 const names = segmentNames(0)

@@ -19,8 +19,8 @@ import { type WalLayout, type WalRecordHeader, walRecordKinds } from '@cipherlog
 import type { PeerId } from '@cipherlog/raft'
 import { WalCorruptError } from '../errors.ts'
 import { type Doubt, GroupLog, markDamaged, type Slot } from './group-log.ts'
-import { type ScannedRecord, type ScannedSegment } from './scan.ts'
-import { type Segment } from './segment.ts'
+import type { ScannedRecord, ScannedSegment } from './scan.ts'
+import type { Segment } from './segment.ts'
 
 export interface ReplayedGroup {
   readonly hex: string

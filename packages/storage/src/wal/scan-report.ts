@@ -1,6 +1,6 @@
 /** The records, repairs and damage that a scan has found in a segment so far. */
 import { type WalRecordHeader, walSegmentHeaderBytes } from '@cipherlog/format/wal-record'
-import { type WalDamage } from './wal.ts'
+import type { WalDamage } from './wal.ts'
 
 export interface ScannedRecord {
   readonly header: WalRecordHeader

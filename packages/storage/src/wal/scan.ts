@@ -29,9 +29,9 @@ import {
 import { WalCorruptError } from '../errors.ts'
 import { ScanReport, type LostRecords, type Patch, type ScannedDamage, type ScannedRecord } from './scan-report.ts'
 import { SegmentBytes, type SegmentFiles, type SegmentIdentity } from './segment-bytes.ts'
-import { type WalDamage, type WalIdentity } from './wal.ts'
+import type { WalDamage, WalIdentity } from './wal.ts'
 
-export { type ScannedRecord } from './scan-report.ts'
+export type { ScannedRecord } from './scan-report.ts'
 
 export interface ScannedSegment {
   readonly layout: WalLayout

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { createScrubber } from './scrubber.ts'
-import { type WalScrub } from './wal.ts'
+import type { WalScrub } from './wal.ts'
 
 function scrubbed(bytes: number, more: Partial<WalScrub> = {}): WalScrub {
   return { bytes, mended: 0, holes: [], headersLost: 0, finished: false, ...more }

@@ -15,10 +15,10 @@ import {
   type WalRecordHeader,
 } from '@cipherlog/format/wal-record'
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
-import { type Wal, type WalScrub } from './wal.ts'
+import type { Wal, WalScrub } from './wal.ts'
 import { markDamaged } from './group-log.ts'
-import { type Groups } from './groups.ts'
-import { type Segment } from './segment.ts'
+import type { Groups } from './groups.ts'
+import type { Segment } from './segment.ts'
 import { readingAhead } from './readable.ts'
 
 /** A read costs far more than checking a small record, so records are read in pieces of up to this size. */

@@ -12,7 +12,7 @@ import {
 } from '@cipherlog/format/wal-record'
 import { WalCorruptError } from '../errors.ts'
 import { segmentNames } from './segment.ts'
-import { type WalIdentity } from './wal.ts'
+import type { WalIdentity } from './wal.ts'
 
 export interface SegmentFiles {
   readonly firstSequence: number

@@ -11,8 +11,8 @@ import {
   walRefsMagic,
   walSegmentHeaderBytes,
 } from '@cipherlog/format/wal-record'
-import { type Disk, type DiskFile } from '../disk/disk.ts'
-import { type WalIdentity } from './wal.ts'
+import type { Disk, DiskFile } from '../disk/disk.ts'
+import type { WalIdentity } from './wal.ts'
 
 /** Names of a segment's two files. */
 export function segmentNames(firstSequence: number): { readonly wal: string; readonly refs: string } {

@@ -1,15 +1,15 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { describe, expect, it } from 'vitest'
 import { equalBytes } from '@cipherlog/core'
-import { type HardState } from '@cipherlog/raft'
-import { type Disk } from '../disk/disk.ts'
+import type { HardState } from '@cipherlog/raft'
+import type { Disk } from '../disk/disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { codeOf, entries, entry, group, identity, peer } from './compliance.fixture.ts'
 import { doublewriteName } from './doublewrite.ts'
 import { createMemoryWal, createWal } from './segmented-wal.ts'
 import { segmentNames } from './segment.ts'
-import { type Wal, type WalAppend, type WalContents } from './wal.ts'
+import type { Wal, WalAppend, WalContents } from './wal.ts'
 
 const options = { identity, segmentBytes: 900 }
 

@@ -6,7 +6,7 @@ import { hash } from 'node:crypto'
 import { CipherlogError, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { walLayouts, walRecordKinds } from '@cipherlog/format/wal-record'
 import type { EntryRef } from '@cipherlog/raft'
-import { type Disk } from '../disk/disk.ts'
+import type { Disk } from '../disk/disk.ts'
 import {
   opening,
   StorageClosedError,
@@ -17,24 +17,24 @@ import {
 } from '../errors.ts'
 import { Appender } from './appender.ts'
 import { checkAppend, checkSettlement, type Draft, hardStateDraft, plainDraft } from './drafts.ts'
-import { type Batch } from './flush.ts'
+import type { Batch } from './flush.ts'
 import { doubtOf, type GroupLog, type Slot } from './group-log.ts'
 import { type Group, Groups } from './groups.ts'
 import { readSlots, rewritePayloads } from './read-slots.ts'
 import { type LogPlan, repairSegment, readLog, type SegmentPlan } from './recover.ts'
 import { LogScrub } from './scrubber.ts'
 import { openSegmentFiles, preallocate, type Segment, segmentNames } from './segment.ts'
-import {
-  type Wal,
-  type WalAppend,
-  type WalContents,
-  type WalEntry,
-  type WalGroupContents,
-  type WalOptions,
-  type WalRepair,
-  type WalRetention,
-  type WalScrub,
-  type WalSettlement,
+import type {
+  Wal,
+  WalAppend,
+  WalContents,
+  WalEntry,
+  WalGroupContents,
+  WalOptions,
+  WalRepair,
+  WalRetention,
+  WalScrub,
+  WalSettlement,
 } from './wal.ts'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'

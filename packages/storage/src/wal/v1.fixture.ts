@@ -5,7 +5,7 @@ import { concatBytes, writeU32, writeU64 } from '@cipherlog/core'
 import { encodeHardState } from '@cipherlog/format/hard-state'
 import { encodeWalSegmentHeader, walLayouts, walRecordKinds } from '@cipherlog/format/wal-record'
 import type { HardState } from '@cipherlog/raft'
-import { type WalEntry, type WalIdentity } from './wal.ts'
+import type { WalEntry, WalIdentity } from './wal.ts'
 
 export interface V1Record {
   readonly hardState?: HardState

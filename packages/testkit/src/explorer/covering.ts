@@ -25,7 +25,7 @@
  * messages then change nothing, and a longer append is a substitute for a shorter one that it overtook.
  */
 import { BitRows } from './bit-rows.ts'
-import { type NodeGraph } from './node-graph.ts'
+import type { NodeGraph } from './node-graph.ts'
 import { broken, type Outcome, type Steps } from './raft-model.ts'
 
 export interface Covering {

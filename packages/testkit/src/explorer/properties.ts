@@ -5,7 +5,7 @@
  * A higher commit index claims more and excuses nothing. The same holds for a history with more committed entries, or
  * with entries committed by an earlier term. covering.ts depends on that.
  */
-import { type View } from './raft-model.ts'
+import type { View } from './raft-model.ts'
 
 export interface History {
   /** Position of the leader of each term, from term 1; -1: none yet. */

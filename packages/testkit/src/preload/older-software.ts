@@ -2,7 +2,7 @@
  * Converts this software into a version that knows rules 1 only, for tests of upgrades. It changes one source while it is
  * loaded, so the product needs no switch.
  */
-import { type LoadFnOutput } from 'node:module'
+import type { LoadFnOutput } from 'node:module'
 
 export const olderRulesVersion = 1
 

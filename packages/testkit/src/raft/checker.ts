@@ -14,7 +14,7 @@
  * - Log time never decreases. Terms rise by campaigns alone; with pre-vote, only after a quorum would vote.
  */
 import { equalBytes, invariant } from '@cipherlog/core'
-import { type ConfChange, type ConfState, type EntryRef, type Message, type PeerId, type Raft } from '@cipherlog/raft'
+import type { ConfChange, ConfState, EntryRef, Message, PeerId, Raft } from '@cipherlog/raft'
 import { applyTo, holds, lastIndexOf, type RaftDisk, refAt } from './disk.ts'
 
 interface KnownEntry {

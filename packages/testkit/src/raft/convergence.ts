@@ -5,7 +5,7 @@
  */
 import { invariant } from '@cipherlog/core'
 import { holds, lastIndexOf } from './disk.ts'
-import { type RaftNetwork } from './network.ts'
+import type { RaftNetwork } from './network.ts'
 
 /**
  * @param roundsMax - for the new proposal, and again for equal logs

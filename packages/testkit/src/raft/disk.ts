@@ -3,14 +3,7 @@
  * the order of the core. A crash can fall between two parts.
  */
 import { invariant } from '@cipherlog/core'
-import {
-  type ConfState,
-  type Effect,
-  type EntryRef,
-  type HardState,
-  type LogBase,
-  type SnapshotMeta,
-} from '@cipherlog/raft'
+import type { ConfState, Effect, EntryRef, HardState, LogBase, SnapshotMeta } from '@cipherlog/raft'
 
 /** The data that survives a crash. */
 export interface RaftDisk {

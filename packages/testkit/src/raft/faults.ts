@@ -2,8 +2,8 @@
  * Faults of a simulated Raft cluster, and unexpected actions of its nodes: their rates, their counts, and the code that
  * causes them. The cluster's own randomness decides, so the same seed gives the same faults.
  */
-import { type RaftNetwork } from './network.ts'
-import { type Node } from './node.ts'
+import type { RaftNetwork } from './network.ts'
+import type { Node } from './node.ts'
 
 /**
  * Rates per message, per node and round, or per round. If all are zero, the network is perfect and only calls cause

@@ -2,7 +2,7 @@
  * Directed links between the nodes of a simulated network. Partitioned links lose all messages, and clogged links delay
  * them.
  */
-import { type Prng } from '../prng.ts'
+import type { Prng } from '../prng.ts'
 
 export class Links {
   readonly #cut = new Set<string>()

@@ -1,8 +1,8 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { describe, expect, it } from 'vitest'
-import { type RaftConfig } from '@cipherlog/raft'
+import type { RaftConfig } from '@cipherlog/raft'
 import { Prng } from '../prng.ts'
-import { type RaftNetworkCounts } from './faults.ts'
+import type { RaftNetworkCounts } from './faults.ts'
 import { runRaftSeed } from './seed.ts'
 
 /** Seed 81 is the first in which taking a snapshot fails. */

@@ -1,7 +1,7 @@
 /** The host of a simulated replica, the names of its peers, and its events as readable text. */
 import { toHex, writeU32 } from '@cipherlog/core'
-import { type ConfState, type Message, type PeerId, type Raft } from '@cipherlog/raft'
-import { type RaftDisk, type RaftWrite } from './disk.ts'
+import type { ConfState, Message, PeerId, Raft } from '@cipherlog/raft'
+import type { RaftDisk, RaftWrite } from './disk.ts'
 
 export interface Write {
   readonly effect: RaftWrite

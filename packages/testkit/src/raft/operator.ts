@@ -2,9 +2,9 @@
  * The operator of a simulated Raft cluster. It replaces peers whose disks are gone, and ends joint configurations that
  * do not end by themselves. Otherwise it adds, removes, promotes and demotes peers at random.
  */
-import { type ConfChange, type ConfChangeSingle, type PeerId } from '@cipherlog/raft'
-import { type Prng } from '../prng.ts'
-import { type RaftNetwork } from './network.ts'
+import type { ConfChange, ConfChangeSingle, PeerId } from '@cipherlog/raft'
+import type { Prng } from '../prng.ts'
+import type { RaftNetwork } from './network.ts'
 
 const votersMax = 7
 const transitions = ['auto', 'jointImplicit', 'jointExplicit'] as const

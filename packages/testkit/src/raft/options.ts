@@ -1,7 +1,7 @@
 /** Options of a simulated Raft cluster, and its units of time. */
-import { type RaftConfig } from '@cipherlog/raft'
-import { type RaftDisk } from './disk.ts'
-import { type RaftFaults } from './faults.ts'
+import type { RaftConfig } from '@cipherlog/raft'
+import type { RaftDisk } from './disk.ts'
+import type { RaftFaults } from './faults.ts'
 
 export interface RaftNetworkOptions {
   readonly seed: number

@@ -3,8 +3,8 @@
  * was committed when it was asked, and no committed proposal is reported as lost.
  */
 import { invariant, writeU64 } from '@cipherlog/core'
-import { type Proposal } from '@cipherlog/raft'
-import { type RaftChecker } from './checker.ts'
+import type { Proposal } from '@cipherlog/raft'
+import type { RaftChecker } from './checker.ts'
 
 export class ClientRequests {
   /** Every answered read: its context and index. */

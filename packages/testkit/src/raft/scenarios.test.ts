@@ -1,7 +1,7 @@
 // Scenarios of several replicas: the figures of the Raft paper, and failures of other implementations.
-import { type EntryRef } from '@cipherlog/raft'
+import type { EntryRef } from '@cipherlog/raft'
 import { describe, expect, it } from 'vitest'
-import { type RaftDisk } from './disk.ts'
+import type { RaftDisk } from './disk.ts'
 import { RaftNetwork } from './network.ts'
 import { raftNetworkConfig } from './options.ts'
 

@@ -6,7 +6,7 @@
  * Rates reach those of TigerBeetle's VOPR: up to 30 % of messages lost, 50 % repeated, links clogged for up to 5 s (100
  * rounds), crashes that tear writes, paused processes, and disks that are gone after a crash.
  */
-import { type RaftConfig } from '@cipherlog/raft'
+import type { RaftConfig } from '@cipherlog/raft'
 import { Prng } from '../prng.ts'
 import { coup, disturb, type RaftNetworkCounts } from './faults.ts'
 import { RaftNetwork } from './network.ts'

@@ -7,22 +7,15 @@
 import { auditTrail, trailFiles, type AuditProgress, type AuditRemark, type TrailSource } from '@cipherlog/audit'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
-import { type VerifyBeside } from '@cipherlog/crypto/signature'
-import { type ProofVerifier } from '@cipherlog/proof'
+import type { VerifyBeside } from '@cipherlog/crypto/signature'
+import type { ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
 import { findTrails, isOfTrail, identifyFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
 import { httpTrail } from '@cipherlog/audit/http-trail'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
-import { type RowFilter } from './record-index.ts'
-import {
-  type AuditEnd,
-  type AuditEvent,
-  type AuditRequest,
-  type AuditThread,
-  type Found,
-  type Selection,
-} from './thread-api.ts'
+import type { RowFilter } from './record-index.ts'
+import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Selection } from './thread-api.ts'
 import { TimeLeft } from './time-left.ts'
 import { trailsBeside, type TrailsBeside } from './trails-beside.ts'
 import { trustIn } from './trust-in.ts'

@@ -15,7 +15,7 @@ import {
   type RowDetails,
 } from './read-leaf.ts'
 import { leafOfRow, RecordIndex, type FilteredRows, type RowFilter, type TimeSpan } from './record-index.ts'
-import { type KeyEventLine, type LogSummary, type Selection } from './thread-api.ts'
+import type { KeyEventLine, LogSummary, Selection } from './thread-api.ts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
 
 /** The most key events that are described. */

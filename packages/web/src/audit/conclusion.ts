@@ -1,6 +1,6 @@
 /** Describes the result of an audit in plain words: first the problems, then what was not checked. */
-import { type AuditRemark, type AuditReport, type FindingCode } from '@cipherlog/audit'
-import { type AuditEnd } from './thread-api.ts'
+import type { AuditRemark, AuditReport, FindingCode } from '@cipherlog/audit'
+import type { AuditEnd } from './thread-api.ts'
 import { countOfText, countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
 

@@ -2,24 +2,24 @@
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
-import { type PageContext } from '../shell/context.ts'
+import type { PageContext } from '../shell/context.ts'
 import { countOfText } from '../shell/text.ts'
 import { conclude, plainProblem, type AuditContext, type Conclusion, type PlainProblem } from './conclusion.ts'
 import { droppedFiles, pickedFiles, type PickedFile } from './picked-files.ts'
-import { type CheckedReceipt } from './receipt-steps.ts'
+import type { CheckedReceipt } from './receipt-steps.ts'
 import { receiptView } from './receipt-view.ts'
 import { RecordsView } from './records-view.ts'
 import { checkedView, levelsView, problemsView } from './result-view.ts'
 import { reportPage, savedReport } from './saved-report.ts'
 import { startView } from './start-view.ts'
-import {
-  type AuditEnd,
-  type AuditEvent,
-  type AuditProgressEvent,
-  type AuditRequest,
-  type AuditThread,
-  type Found,
-  type KnownCheckpoint,
+import type {
+  AuditEnd,
+  AuditEvent,
+  AuditProgressEvent,
+  AuditRequest,
+  AuditThread,
+  Found,
+  KnownCheckpoint,
 } from './thread-api.ts'
 import { ThreadClient } from './thread-client.ts'
 

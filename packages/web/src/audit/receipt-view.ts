@@ -1,7 +1,7 @@
 /** What a receipt proves: each step, and the path from the record up to the root that replicas have signed. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText } from '../shell/text.ts'
-import { type CheckedReceipt, type PathNode } from './receipt-steps.ts'
+import type { CheckedReceipt, PathNode } from './receipt-steps.ts'
 
 const levelHeight = 46
 const [boxWidth, boxHeight] = [104, 26]

@@ -1,8 +1,8 @@
 /** The result of an audit: what is wrong first, then what was not checked. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { countText } from '../shell/text.ts'
-import { type Conclusion, type PlainProblem } from './conclusion.ts'
-import { type AuditEnd, type AuditProgressEvent } from './thread-api.ts'
+import type { Conclusion, PlainProblem } from './conclusion.ts'
+import type { AuditEnd, AuditProgressEvent } from './thread-api.ts'
 import { timeLeftText } from './moment.ts'
 
 /** Problems that are shown at once. */

@@ -6,7 +6,7 @@
  */
 import { utf8 } from '@cipherlog/core'
 import type { AuditContext, Conclusion, PlainProblem } from './conclusion.ts'
-import { type AuditEnd, type KeyEventLine } from './thread-api.ts'
+import type { AuditEnd, KeyEventLine } from './thread-api.ts'
 import { countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
 

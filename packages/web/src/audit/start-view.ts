@@ -3,7 +3,7 @@ import { html, nothing, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
 import { countOfText } from '../shell/text.ts'
-import { type AuditContext } from './conclusion.ts'
+import type { AuditContext } from './conclusion.ts'
 
 export interface StartOptions {
   readonly isFirst: boolean

@@ -1,9 +1,9 @@
 /** The messages between the page and the auditor's worker. Every call has one answer; events may arrive in between. */
 import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
-import { type Seen } from '@cipherlog/format'
-import { type CheckedReceipt } from './receipt-steps.ts'
-import { type RowFilter, type TimeSpan } from './record-index.ts'
-import { type RecordRow, type RowDetails } from './read-leaf.ts'
+import type { Seen } from '@cipherlog/format'
+import type { CheckedReceipt } from './receipt-steps.ts'
+import type { RowFilter, TimeSpan } from './record-index.ts'
+import type { RecordRow, RowDetails } from './read-leaf.ts'
 
 /** A checkpoint that this auditor knows from before. */
 export type KnownCheckpoint = Seen & { readonly origin: string }

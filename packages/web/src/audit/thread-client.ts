@@ -1,6 +1,6 @@
 /** Calls the auditor's worker from the page. */
 import { CipherlogError } from '@cipherlog/core'
-import { type Answer, type AuditEvent, type AuditThread, type Question } from './thread-api.ts'
+import type { Answer, AuditEvent, AuditThread, Question } from './thread-api.ts'
 
 type Pending = PromiseWithResolvers<unknown>
 

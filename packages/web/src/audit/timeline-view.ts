@@ -2,7 +2,7 @@
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText, countText } from '../shell/text.ts'
 import { momentText } from './moment.ts'
-import { type TimeSpan } from './record-index.ts'
+import type { TimeSpan } from './record-index.ts'
 
 const height = 80
 const barWidth = 10

@@ -2,7 +2,7 @@
 import { besideByWebCrypto } from '@cipherlog/crypto/signature'
 import { createMclVerifier } from '@cipherlog/proof/mcl'
 import { Auditor, errorParts } from './auditor.ts'
-import { type Answer, type Question } from './thread-api.ts'
+import type { Answer, Question } from './thread-api.ts'
 
 const post = (answer: Answer): void => self.postMessage(answer)
 

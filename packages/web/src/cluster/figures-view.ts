@@ -1,8 +1,8 @@
 /** The headline figures of a cluster. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText, countText, durationText, rateText, spanText } from '../shell/text.ts'
-import { type ClusterWatch } from '../watch/cluster-watch.ts'
-import { type Rate } from '../watch/load.ts'
+import type { ClusterWatch } from '../watch/cluster-watch.ts'
+import type { Rate } from '../watch/load.ts'
 
 /** The current rate is the mean of this many samples. */
 const recentSamples = 5

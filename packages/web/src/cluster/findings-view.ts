@@ -1,7 +1,7 @@
 /** Lists the findings, each with its action. Findings that several nodes share are grouped. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { capital, spanText } from '../shell/text.ts'
-import { type ShownFinding } from './summary.ts'
+import type { ShownFinding } from './summary.ts'
 
 /** Newer findings are shown without their age. */
 const oldMs = 60_000

@@ -5,7 +5,7 @@
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { countOfText } from '../shell/text.ts'
-import { type WatchedGroup } from '../watch/groups.ts'
+import type { WatchedGroup } from '../watch/groups.ts'
 
 /** With more groups, a tile has room only for the id. */
 const detailedMax = 24

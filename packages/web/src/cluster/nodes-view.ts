@@ -1,7 +1,7 @@
 /** The list of nodes. Each row expands to the details of its node. */
 import { html, type TemplateResult } from 'lit-html'
 import { bytesText, countOfText, countText, dateText, nodeNames, spanText } from '../shell/text.ts'
-import { type WatchedNode } from '../watch/cluster-watch.ts'
+import type { WatchedNode } from '../watch/cluster-watch.ts'
 import { stateText } from './nodes-picture.ts'
 import { isUnseen, leaderOf } from './summary.ts'
 

@@ -1,9 +1,9 @@
 /** Findings that the page makes itself: nodes that it cannot reach, nodes that disagree, and development keys. */
-import { type CipherlogError } from '@cipherlog/core'
-import { type Circuit } from '@cipherlog/format'
-import { type WatchedNode } from '../watch/cluster-watch.ts'
+import type { CipherlogError } from '@cipherlog/core'
+import type { Circuit } from '@cipherlog/format'
+import type { WatchedNode } from '../watch/cluster-watch.ts'
 import { countOfText, nodeNames } from '../shell/text.ts'
-import { type Finding } from '../watch/node-client.ts'
+import type { Finding } from '../watch/node-client.ts'
 import { isUnseen, peerIdOf, type ClusterFacts, type ShownFinding } from './summary.ts'
 
 /** Error codes which mean that a node shows a different history from the one that this browser has verified. */

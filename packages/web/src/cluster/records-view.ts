@@ -3,8 +3,8 @@ import { html, nothing, type TemplateResult } from 'lit-html'
 import { verdicts } from '@cipherlog/format'
 import { clientName } from '../shell/client-name.ts'
 import { clockText, countOfText, countText } from '../shell/text.ts'
-import { type ClusterWatch } from '../watch/cluster-watch.ts'
-import { type ShownBundle } from '../watch/log-ends.ts'
+import type { ClusterWatch } from '../watch/cluster-watch.ts'
+import type { ShownBundle } from '../watch/log-ends.ts'
 
 export function recordsView({ ends, proof }: ClusterWatch): TemplateResult | typeof nothing {
   if (proof?.proven === undefined) return nothing

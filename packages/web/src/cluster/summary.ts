@@ -1,9 +1,9 @@
 /** Computes the health summary of a cluster: its headline and its findings. */
-import { type StatusResponse } from '@cipherlog/api'
-import { type Circuit } from '@cipherlog/format'
-import { type Finding } from '../watch/node-client.ts'
+import type { StatusResponse } from '@cipherlog/api'
+import type { Circuit } from '@cipherlog/format'
+import type { Finding } from '../watch/node-client.ts'
 import { peerOf, type WatchedNode } from '../watch/cluster-watch.ts'
-import { type WatchedGroup } from '../watch/groups.ts'
+import type { WatchedGroup } from '../watch/groups.ts'
 import { leadersOf, reachedBy } from '../watch/leader.ts'
 import { capital, countOfText, nodeNames } from '../shell/text.ts'
 import { developmentKeys, ownFindings } from './own-findings.ts'

@@ -2,9 +2,9 @@
 import { html, nothing, render, svg, type TemplateResult } from 'lit-html'
 import type { Shell } from '../shell/shell.ts'
 import { countOfText, countText, durationText } from '../shell/text.ts'
-import { type WatchedNode } from '../watch/cluster-watch.ts'
+import type { WatchedNode } from '../watch/cluster-watch.ts'
 import { labelOf } from '../watch/metrics-text.ts'
-import { type StageTimes } from '../watch/load.ts'
+import type { StageTimes } from '../watch/load.ts'
 import { rejectedView } from './rejected-view.ts'
 
 export function mountCommands(element: HTMLElement, shell: Shell): void {

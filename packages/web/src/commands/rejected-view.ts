@@ -3,8 +3,8 @@ import { html, nothing, type TemplateResult } from 'lit-html'
 import { verdicts } from '@cipherlog/format'
 import { clientName } from '../shell/client-name.ts'
 import { countOfText, timeText } from '../shell/text.ts'
-import { type ClusterWatch } from '../watch/cluster-watch.ts'
-import { type ShownBundle, type ShownCommand } from '../watch/log-ends.ts'
+import type { ClusterWatch } from '../watch/cluster-watch.ts'
+import type { ShownBundle, ShownCommand } from '../watch/log-ends.ts'
 import { verdictTexts } from '@cipherlog/format/verdict-texts'
 
 interface RejectedCommand extends ShownCommand {

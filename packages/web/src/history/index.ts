@@ -1,7 +1,7 @@
 /** The charts of the last hour on the Cluster tab, for the whole cluster or for one node. */
 import { html, nothing, type TemplateResult } from 'lit-html'
 import { bytesText, durationText, nodeNames, rateText } from '../shell/text.ts'
-import { type ClusterWatch } from '../watch/cluster-watch.ts'
+import type { ClusterWatch } from '../watch/cluster-watch.ts'
 import { NodeReports } from '../watch/node-reports.ts'
 import { chartView, type Chart } from './chart.ts'
 import { parseHistory, pointsOf, type Point, type Sample } from './series.ts'

@@ -3,7 +3,7 @@
  * registry.
  */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'
 import { tableView } from '../shell/table.ts'

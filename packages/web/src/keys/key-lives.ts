@@ -1,7 +1,7 @@
 /** Derives the lifetimes of keys and grants from the registry: what is active, and when it expires. */
 import { toHex } from '@cipherlog/core'
 import { suites, type Grant, type Suite } from '@cipherlog/format'
-import { type SetKeyRules } from '@cipherlog/format/key-rules'
+import type { SetKeyRules } from '@cipherlog/format/key-rules'
 import { bytesText, countOfText } from '../shell/text.ts'
 import { activeVersionOf, dueAt, endsAt, type KeysetEntry, type Registry } from '@cipherlog/registry'
 

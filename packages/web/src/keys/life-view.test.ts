@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type KeyLife } from './key-lives.ts'
+import type { KeyLife } from './key-lives.ts'
 import { endText } from './life-view.ts'
 
 const day = 86_400_000

@@ -1,7 +1,7 @@
 /** Shows the lifetime of a key as a sentence and a bar. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText, dateText, spanText } from '../shell/text.ts'
-import { type KeyLife } from './key-lives.ts'
+import type { KeyLife } from './key-lives.ts'
 
 /** The bar spans at least this long, so that a new key does not fill it. */
 const drawnMsMin = 30 * 86_400_000

@@ -1,10 +1,10 @@
 /** The Log tab: the commands and key events of all logs, filtered, and verified in the browser. */
 import { html, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
-import { type Registry } from '@cipherlog/registry'
-import { type Labels } from '../audit/key-event-words.ts'
+import type { Registry } from '@cipherlog/registry'
+import type { Labels } from '../audit/key-event-words.ts'
 import type { Shell } from '../shell/shell.ts'
-import { type ClusterWatch } from '../watch/cluster-watch.ts'
+import type { ClusterWatch } from '../watch/cluster-watch.ts'
 import { folderOf, type KnownLog } from '../watch/known-logs.ts'
 import { filterView } from './filter-view.ts'
 import { filterOf, problemOf } from './filter.ts'

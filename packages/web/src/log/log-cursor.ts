@@ -10,7 +10,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { folderOf, type KnownLog } from '../watch/known-logs.ts'
 import { provenRecords, timeOfRecord } from '../watch/log-ends.ts'
-import { type NodeClient } from '../watch/node-client.ts'
+import type { NodeClient } from '../watch/node-client.ts'
 
 export type TrailNode = Pick<NodeClient, 'address' | 'trailFile' | 'trailRange'>
 

@@ -5,7 +5,7 @@ import { parseTilePath } from '@cipherlog/merkle/verify'
 import { fixtureTree } from '@cipherlog/testkit/paper-tree'
 import { expect, test } from 'vitest'
 import { filterOf, fragmentOf, problemOf, type Filter } from './filter.ts'
-import { type TrailNode } from './log-cursor.ts'
+import type { TrailNode } from './log-cursor.ts'
 import { keptRowsMax, LogSearch, pageRows } from './log-search.ts'
 
 const id = new Uint8Array(16)

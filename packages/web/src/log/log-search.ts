@@ -4,9 +4,9 @@
  */
 import { decode, toHex } from '@cipherlog/core'
 import { leafKinds, leafRecord } from '@cipherlog/format'
-import { type Labels } from '../audit/key-event-words.ts'
+import type { Labels } from '../audit/key-event-words.ts'
 import { detailsOf, openLeafBytes, type RowDetails } from '../audit/read-leaf.ts'
-import { type KnownLog } from '../watch/known-logs.ts'
+import type { KnownLog } from '../watch/known-logs.ts'
 import { kindOf } from '../watch/log-ends.ts'
 import { hasVerdict, spanOf, type Filter } from './filter.ts'
 import { LogCursor, type TrailNode } from './log-cursor.ts'

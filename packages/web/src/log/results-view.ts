@@ -5,7 +5,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { momentText } from '../audit/moment.ts'
 import { classOf, wordsOf } from '../audit/records-view.ts'
 import { countOfText, countText } from '../shell/text.ts'
-import { type FoundRow, type LogSearch } from './log-search.ts'
+import type { FoundRow, LogSearch } from './log-search.ts'
 
 /** @param restart - searches again from the newest checkpoints. */
 export function resultsView(search: LogSearch, restart: () => void): TemplateResult {

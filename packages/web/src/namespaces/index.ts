@@ -2,7 +2,7 @@
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { readPolicies } from '@cipherlog/format'
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { keyLives } from '../keys/key-lives.ts'
 import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'

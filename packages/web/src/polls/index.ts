@@ -1,13 +1,13 @@
 /** The Polls tab. It shows counts only after this browser has verified them. `#polls/NAME` verifies a poll at once. */
 import { html, render } from 'lit-html'
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { type NamespaceDefinition } from '@cipherlog/format'
+import type { NamespaceDefinition } from '@cipherlog/format'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { Shell } from '../shell/shell.ts'
-import { type ClusterWatch } from '../watch/cluster-watch.ts'
+import type { ClusterWatch } from '../watch/cluster-watch.ts'
 import { hasGroups } from '../watch/groups.ts'
-import { type NodeClient } from '../watch/node-client.ts'
-import { type Proven, type RootProof } from '../watch/root-proof.ts'
+import type { NodeClient } from '../watch/node-client.ts'
+import type { Proven, RootProof } from '../watch/root-proof.ts'
 import { pollView, type Verification } from './poll-view.ts'
 import { verifyPollWithNewestKeys, type PollQuestion } from './verify-poll.ts'
 

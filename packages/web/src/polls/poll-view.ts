@@ -1,11 +1,11 @@
 /** One poll: its definition from the verified registry, and the outcome of its verification. */
 import { html, nothing, type TemplateResult } from 'lit-html'
-import { type NamespaceDefinition } from '@cipherlog/format'
-import { type PollDefinition } from '@cipherlog/format/poll'
+import type { NamespaceDefinition } from '@cipherlog/format'
+import type { PollDefinition } from '@cipherlog/format/poll'
 import { pollKeyOf, trusteesOf, type Registry } from '@cipherlog/registry'
 import { toHex } from '@cipherlog/core'
 import { countOfText, countText, timeText } from '../shell/text.ts'
-import { type VerifiedPoll } from './verify-poll.ts'
+import type { VerifiedPoll } from './verify-poll.ts'
 
 export type Verification =
   | { readonly is: 'running'; readonly ballots: number }

@@ -17,7 +17,7 @@ import {
 import { hasSigned, verifyReceipt, type Registry } from '@cipherlog/registry'
 import { PollReplay, type PollCommand, type ReplayedPoll } from '@cipherlog/registry/poll-replay'
 import { timeOfRecord } from '../watch/log-ends.ts'
-import { type LeafOfNode, type LogOfNode, type NodeClient } from '../watch/node-client.ts'
+import type { LeafOfNode, LogOfNode, NodeClient } from '../watch/node-client.ts'
 
 export interface PollQuestion {
   readonly node: Pick<NodeClient, 'status' | 'leaves' | 'receipt'>

@@ -1,5 +1,5 @@
 /** The state that the tabs of the page share. */
-import { type PinnedTrust } from './pinned-trust.ts'
+import type { PinnedTrust } from './pinned-trust.ts'
 
 /** A checkpoint that this browser has verified. */
 export interface SeenCheckpoint {

@@ -15,7 +15,7 @@ import { ClusterWatch } from '../watch/cluster-watch.ts'
 import { originOf } from '../watch/node-client.ts'
 import { RootProof } from '../watch/root-proof.ts'
 import { startAuditWorker } from './audit-worker.ts'
-import { type PageContext, type SeenCheckpoint } from './context.ts'
+import type { PageContext, SeenCheckpoint } from './context.ts'
 import { browserStore, TrustStore, type PinnedTrust } from './pinned-trust.ts'
 
 interface Tab {

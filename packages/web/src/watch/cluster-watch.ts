@@ -2,15 +2,15 @@
  * Polls each node of a cluster independently. A node's status is shown as its claim; its checkpoints are verified.
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { type Peer, type StatusResponse } from '@cipherlog/api'
-import { type VerifiedCheckpoint } from '@cipherlog/registry'
+import type { Peer, StatusResponse } from '@cipherlog/api'
+import type { VerifiedCheckpoint } from '@cipherlog/registry'
 import { hasGroups, pollGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
 import { knownLogs, type KnownLog } from './known-logs.ts'
 import { Load } from './load.ts'
 import { LogEndReader, type LogEnds, type LogSource } from './log-ends.ts'
 import { NodeClient, originOf, type Finding } from './node-client.ts'
 import { parseMetrics, type Samples } from './metrics-text.ts'
-import { type RootProof } from './root-proof.ts'
+import type { RootProof } from './root-proof.ts'
 
 /** The time between two polls of a node. It grows with the number of nodes. */
 const pollMs = 2_000

@@ -15,8 +15,8 @@ import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
 import { originOfGroup, verifyGroupCheckpoint, type PolicyView, type VerifiedCheckpoint } from '@cipherlog/registry'
 import { leadersOf, type Said } from './leader.ts'
-import { type NodeClient } from './node-client.ts'
-import { type SeenTrees } from './seen-trees.ts'
+import type { NodeClient } from './node-client.ts'
+import type { SeenTrees } from './seen-trees.ts'
 
 export interface WatchedGroup {
   /** 32 hex digits. */

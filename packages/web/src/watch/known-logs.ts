@@ -1,9 +1,9 @@
 /** The logs of a cluster, each with the largest tree that this browser has verified. */
 import { toHex } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
+import type { GroupEntry } from '@cipherlog/format'
 import { originOfGroup } from '@cipherlog/registry'
-import { type WatchedGroup } from './groups.ts'
-import { type Proven } from './root-proof.ts'
+import type { WatchedGroup } from './groups.ts'
+import type { Proven } from './root-proof.ts'
 
 export interface KnownLog {
   readonly origin: string

@@ -1,5 +1,5 @@
 /** Derives the leader and the progress of a log from the claims of its nodes. No single node can decide the result. */
-import { type StatusResponse } from '@cipherlog/api'
+import type { StatusResponse } from '@cipherlog/api'
 
 /** The claim of one node. */
 export type Said = Pick<StatusResponse, 'term' | 'leaderId'>

@@ -23,8 +23,8 @@ import {
   tileWidthMax,
   verifyInclusion,
 } from '@cipherlog/merkle/verify'
-import { type VerifiedCheckpoint } from '@cipherlog/registry'
-import { type NodeClient } from './node-client.ts'
+import type { VerifiedCheckpoint } from '@cipherlog/registry'
+import type { NodeClient } from './node-client.ts'
 
 /** Files of 256 leaves that are read from each log. */
 const filesMax = 2

@@ -1,7 +1,7 @@
 /**
  * Figures that nodes report as JSON, and that a browser cannot verify. A tab fetches them only while it is visible.
  */
-import { type WatchedNode } from './cluster-watch.ts'
+import type { WatchedNode } from './cluster-watch.ts'
 
 /** `absent`: the version of the node lacks the route. */
 type Outcome<Report> = { readonly report: Report } | 'absent' | 'failed'

@@ -3,7 +3,7 @@
  * belong to one history ({@link SeenTrees}).
  */
 import { decode, equalBytes, PolicyError, Semaphore } from '@cipherlog/core'
-import { type PublishedCheckpoint } from '@cipherlog/api'
+import type { PublishedCheckpoint } from '@cipherlog/api'
 import { batchRecord as batchRecordCodec, type BatchRecord, type TrustPolicy } from '@cipherlog/format'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
 import {
@@ -14,9 +14,9 @@ import {
   type Registry,
   type VerifiedCheckpoint,
 } from '@cipherlog/registry'
-import { type TextStore } from '../shell/pinned-trust.ts'
+import type { TextStore } from '../shell/pinned-trust.ts'
 import { checkEventsAhead, checkGenesisAhead } from './check-ahead.ts'
-import { type NodeClient } from './node-client.ts'
+import type { NodeClient } from './node-client.ts'
 import { SeenTrees } from './seen-trees.ts'
 import { unlessInvalid } from '../shell/unless-invalid.ts'
 

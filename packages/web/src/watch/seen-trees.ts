@@ -7,8 +7,8 @@
 import { CipherlogError, equalBytes, fromHex, Semaphore, toHex, VerificationError } from '@cipherlog/core'
 import { consistencyProof, rootFromTiles, tileWidth } from '@cipherlog/merkle/tree'
 import { tilePath, verifyConsistency } from '@cipherlog/merkle/verify'
-import { type VerifiedCheckpoint } from '@cipherlog/registry'
-import { type TextStore } from '../shell/pinned-trust.ts'
+import type { VerifiedCheckpoint } from '@cipherlog/registry'
+import type { TextStore } from '../shell/pinned-trust.ts'
 
 /** A node that serves the tiles of a tree. */
 export interface TileSource {

@@ -12,7 +12,7 @@ import { suiteNames, type Grant, type KeysetMember, type Suite } from '@cipherlo
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { readersOf, type ClientEntry, type KeysetEntry, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
 import { findSecret } from '../../keys/key-shares.ts'
-import { type Keyring } from '../../keys/keyring.ts'
+import type { Keyring } from '../../keys/keyring.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
 
 /** A recovery kit, as the log knows it. */

@@ -1,5 +1,5 @@
 /** Asks one replica for a confirmation, and verifies that a member of the log has signed it for this read. */
-import { type ConfirmQuery } from '@cipherlog/api'
+import type { ConfirmQuery } from '@cipherlog/api'
 import { CipherlogError, compareBytes, decode, encode, equalBytes, VerificationError } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
@@ -11,9 +11,9 @@ import {
   type Confirmation,
   type CosignerMember,
 } from '@cipherlog/format'
-import { type Connection } from '../../transport/connection.ts'
+import type { Connection } from '../../transport/connection.ts'
 import { BehindError, olderState } from '../../transport/replicas.ts'
-import { type LogView } from '../../verify/log-view.ts'
+import type { LogView } from '../../verify/log-view.ts'
 import { Vote } from './tally.ts'
 
 export interface Question {

@@ -2,12 +2,12 @@
 import { CipherlogError, emptyBytes, sleep, systemClock, toHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Cipherlog } from '../../cipherlog.ts'
+import type { Cipherlog } from '../../cipherlog.ts'
 import { ConfirmingReplicas, stateOf, type Conduct, type PastState } from '../../fixtures/confirming.fixture.ts'
 import { allOf } from '../../fixtures/many-values.fixture.ts'
 import { testGenesis, type TestLog } from '../../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
-import { type Kv } from '../../values/kv.ts'
+import type { Kv } from '../../values/kv.ts'
 
 const confirmed = { confirmed: true }
 let world: TestWorld

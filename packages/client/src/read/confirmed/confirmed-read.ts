@@ -7,13 +7,13 @@
  * Invariant: a replica that lies, refuses or is silent does not end the read while the others can form a quorum,
  * unless it reports a fork.
  */
-import { type ConfirmedRange } from '@cipherlog/api'
+import type { ConfirmedRange } from '@cipherlog/api'
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { confirmationNonceBytes } from '@cipherlog/format'
 import { logEnded } from '../../model/errors.ts'
 import { Answers } from '../../transport/hedged-request.ts'
 import { faultOf } from '../../transport/replicas.ts'
-import { type ProvenPut, type ReadContext } from '../reader.ts'
+import type { ProvenPut, ReadContext } from '../reader.ts'
 import { askMember, cannotConfirm, memberOf, openConfirmation, type Question } from './ask-member.ts'
 import { namedKeys, reachOf, type Vote } from './tally.ts'
 

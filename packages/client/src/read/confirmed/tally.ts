@@ -4,9 +4,9 @@
  * Invariant: if an honest member supports an outcome, the key had that outcome at some moment after the read began.
  */
 import { compareBytes, toHex } from '@cipherlog/core'
-import { type Confirmation, type ConfirmedKey } from '@cipherlog/format'
-import { type LogView } from '../../verify/log-view.ts'
-import { type ProvenPut } from '../reader.ts'
+import type { Confirmation, ConfirmedKey } from '@cipherlog/format'
+import type { LogView } from '../../verify/log-view.ts'
+import type { ProvenPut } from '../reader.ts'
 
 /** A verified confirmation, with its keys indexed. */
 export class Vote {

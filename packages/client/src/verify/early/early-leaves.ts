@@ -7,7 +7,7 @@
 import { equalBytes, VerificationError } from '@cipherlog/core'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { publishingMs } from '../../transport/replicas.ts'
-import { type OpenLog } from '../logs.ts'
+import type { OpenLog } from '../logs.ts'
 import { LeafQuorum, type HashedLeaf } from './leaf-quorum.ts'
 import { provePublishedHashes } from './published-hashes.ts'
 

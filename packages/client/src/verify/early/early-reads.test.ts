@@ -13,11 +13,11 @@ import { leafHash } from '@cipherlog/merkle/verify'
 import { routingKeyOf } from '@cipherlog/registry'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { type Cipherlog, type ConnectOptions } from '../../cipherlog.ts'
+import type { Cipherlog, ConnectOptions } from '../../cipherlog.ts'
 import { dialManyValues } from '../../fixtures/many-values.fixture.ts'
 import { testGenesis, type TestLog } from '../../fixtures/test-log.fixture.ts'
 import { testWorld } from '../../fixtures/test-world.fixture.ts'
-import { type Connection } from '../../transport/connection.ts'
+import type { Connection } from '../../transport/connection.ts'
 import { EarlyReads } from './early-reads.ts'
 
 const early = { early: 'quorum' } as const

@@ -4,10 +4,10 @@
  * Invariants: no leaf is accepted early if the trust policy requires witnesses. Once a checkpoint has contradicted a quorum, the
  * handle reads no further value.
  */
-import { type TimedClock } from '@cipherlog/core'
-import { type TrustPolicy } from '@cipherlog/format'
+import type { TimedClock } from '@cipherlog/core'
+import type { TrustPolicy } from '@cipherlog/format'
 import { withDeadline } from '../../model/deadline.ts'
-import { type OpenLog } from '../logs.ts'
+import type { OpenLog } from '../logs.ts'
 import { parsePosition } from '../positions.ts'
 import { EarlyLeaves } from './early-leaves.ts'
 

@@ -10,7 +10,7 @@ import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { leafConfirmation, signedLeafConfirmation } from '@cipherlog/format'
 import { Answers } from '../../transport/hedged-request.ts'
 import { SharedRequests } from '../../transport/shared-requests.ts'
-import { type OpenLog } from '../logs.ts'
+import type { OpenLog } from '../logs.ts'
 
 /** Each request costs a quorum of signatures, so further leaves wait and share the next one. */
 const requestsAtOnceMax = 2

@@ -5,10 +5,10 @@
  */
 import { InclusionProofs } from '@cipherlog/merkle/tree'
 import { verifyInclusion } from '@cipherlog/merkle/verify'
-import { type Connection } from '../../transport/connection.ts'
+import type { Connection } from '../../transport/connection.ts'
 import { BehindError } from '../../transport/replicas.ts'
 import { tilesOf } from '../consistency.ts'
-import { type LogView } from '../log-view.ts'
+import type { LogView } from '../log-view.ts'
 import { awaitPublished } from '../stored-command.ts'
 
 const hashBytes = 32

@@ -1,7 +1,7 @@
 /** Creates a SEAL context for a suite and turns SEAL's exceptions into Errors, for evaluator and client. */
 import { invariant } from '@cipherlog/core'
 import type { MainModule, SEALContext } from 'node-seal/allows'
-import { type BfvSuite } from './suites.ts'
+import type { BfvSuite } from './suites.ts'
 
 /** A SEAL context with the suite's parameters at 128-bit security; the caller deletes it. */
 export function createSealContext(seal: MainModule, suite: BfvSuite): SEALContext {

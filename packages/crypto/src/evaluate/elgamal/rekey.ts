@@ -9,7 +9,7 @@
  * would cancel in B, and neither sum could be opened again.
  */
 import { interleavedMSMUnsafe, normalizeZ } from '@noble/curves/abstract/curve.js'
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, bytesToBigint, concatBytes } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '../../hash/index.ts'

@@ -5,7 +5,7 @@
  *
  * Points are 64 bytes x ‖ y. Callers have checked that they are in the subgroup. Time depends on the inputs.
  */
-import { type EdwardsPoint } from '@noble/curves/abstract/edwards.js'
+import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { decodeElgamalPoint, elgamalPointBytes, encodeElgamalPoint } from './point.ts'
 

@@ -3,7 +3,7 @@
  * caller waits for that thread. While a call is overdue, all others fail at once.
  */
 import { MessageChannel, receiveMessageOnPort, Worker, type MessagePort } from 'node:worker_threads'
-import { type Pkcs11 } from './pkcs11.ts'
+import type { Pkcs11 } from './pkcs11.ts'
 
 /** Calls that may be slow on healthy hardware. A node makes them only when it starts. */
 const withoutLimit: readonly string[] = ['load', 'C_Initialize', 'C_GenerateKeyPair', 'C_Decrypt']

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url'
 import { CipherlogError, type Clock } from '@cipherlog/core'
 import { answers, session as sessionKind, type Handle, type Pkcs11 } from './pkcs11.ts'
 import { callToken, isTokenOutage, tokenOutage, useFile } from './token-errors.ts'
-import { type TokenUri } from './token-uri.ts'
+import type { TokenUri } from './token-uri.ts'
 
 /** Calls block the process. After a failure that took longer than this, the token is left alone for ten times as long. */
 const slowFailureMs = 250

@@ -16,7 +16,7 @@ import {
   type StatusResponse,
 } from '@cipherlog/api'
 import { CipherlogError } from '@cipherlog/core'
-import { type RequestedChange } from '../../node-api.ts'
+import type { RequestedChange } from '../../node-api.ts'
 import { endWhenGone } from '../net/keepalive.ts'
 import { connectToPeerPort, unavailable, type ClusterClientOptions } from '../net/peer-port.ts'
 

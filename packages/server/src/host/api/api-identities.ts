@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { toHex } from '@cipherlog/core'
-import { type NodeKeys } from '@cipherlog/format'
+import type { NodeKeys } from '@cipherlog/format'
 import { ConfigError, hostOf, type NodeConfig } from '../config/config.ts'
 import { browserTlsIdentity, pinnedTlsIdentity, type TlsIdentity } from '../net/tls.ts'
 

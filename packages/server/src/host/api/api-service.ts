@@ -2,8 +2,8 @@
  * Binds the methods of the API to {@link NodeApi}. This module routes each call to its log, traces it, bounds the size
  * of its answer, and turns errors into Connect errors. It decides nothing about the log.
  */
-import { type MessageInitShape } from '@bufbuild/protobuf'
-import { type HandlerContext, type ServiceImpl } from '@connectrpc/connect'
+import type { MessageInitShape } from '@bufbuild/protobuf'
+import type { HandlerContext, ServiceImpl } from '@connectrpc/connect'
 import {
   type CipherlogService,
   followedHeader,
@@ -20,9 +20,9 @@ import {
   type WatchRequest,
 } from '@cipherlog/api'
 import { traced } from '@cipherlog/api/tracing'
-import { type Logger } from '@cipherlog/core'
+import type { Logger } from '@cipherlog/core'
 import { bodiesBytesMax, bundleBytesMax } from '@cipherlog/format'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { admitAnswer, unreadAnswerKey } from './answer-budget.ts'
 import { badRequest, refusal, replicaStopping } from './api-errors.ts'
 import { followedOf, proposeStream } from './propose-stream.ts'

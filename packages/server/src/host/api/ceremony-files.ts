@@ -8,11 +8,11 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdir, open, rename, rm, stat } from 'node:fs/promises'
-import { type IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { get as httpsGet } from 'node:https'
 import { join } from 'node:path'
-import { type Readable } from 'node:stream'
-import { type Logger } from '@cipherlog/core'
+import type { Readable } from 'node:stream'
+import type { Logger } from '@cipherlog/core'
 import { chunkBytes, textResponse, type TrailResponse } from './trail-http.ts'
 
 /** The command that creates these files has the same limit. */

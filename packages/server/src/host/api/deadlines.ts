@@ -6,7 +6,7 @@
  * A deadline tells how long the client waits. A replica accepts every deadline, but works on a call no longer than it
  * would without one.
  */
-import { type IncomingHttpHeaders } from 'node:http'
+import type { IncomingHttpHeaders } from 'node:http'
 
 /** Longest delay of a timer in Node. A timer with a longer delay ends at once. */
 const timerMsMax = 2_147_483_647

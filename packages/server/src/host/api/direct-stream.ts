@@ -5,11 +5,11 @@
  *
  * Invariant: every request that was started is answered before the stream ends, unless the client has gone.
  */
-import { type ServerHttp2Stream } from 'node:http2'
+import type { ServerHttp2Stream } from 'node:http2'
 import { EnvelopeReader, writeEnd } from '@cipherlog/api'
 import { replicaStopping } from './api-errors.ts'
 import { pieceBytes } from './exchange.ts'
-import { type RequestBudget } from './request-budget.ts'
+import type { RequestBudget } from './request-budget.ts'
 import { RequestsInFlight, untakenMax, type StreamSignals, type TaggedCall } from './tagged-stream.ts'
 
 export interface DirectStreamOptions<Request, Response> extends Pick<StreamSignals, 'draining'> {

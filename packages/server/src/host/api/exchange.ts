@@ -1,7 +1,7 @@
 /** One request and its response, in HTTP/1.1 or HTTP/2. This module hides the differences between the two. */
-import { type IncomingMessage, type ServerResponse } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import { constants, type Http2ServerRequest, type Http2ServerResponse, type ServerHttp2Session } from 'node:http2'
-import { type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { errorCode } from '@cipherlog/core'
 import { UnreadAnswer, type AnswerBudget } from './answer-budget.ts'
 import { chunkBytes, type TrailResponse } from './trail-http.ts'

@@ -10,7 +10,7 @@ import {
   HealthCheckResponse_ServingStatus as ServingStatus,
   toConnectError,
 } from '@cipherlog/api'
-import { type Readiness } from '../../node-api.ts'
+import type { Readiness } from '../../node-api.ts'
 import { replicaStopping } from './api-errors.ts'
 
 /** Longest delay before a change is reported. */

@@ -1,6 +1,6 @@
 /** The API server around a node without a log, and clients of every protocol. */
 import { once } from 'node:events'
-import { type IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { request as httpsRequest, type RequestOptions } from 'node:https'
 import { createClient } from '@connectrpc/connect'
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from '@connectrpc/connect-node'
@@ -14,7 +14,7 @@ import {
   type StatusQuery,
 } from '@cipherlog/api'
 import { CipherlogError, equalBytes, NotLeaderError, RefusedError, silentLogger, utf8 } from '@cipherlog/core'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { createApiServer, type ApiServerOptions } from './http.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { browserTlsIdentity, pinnedTlsIdentity } from '../net/tls.ts'

@@ -5,9 +5,9 @@
  * leaves the handler of its request.
  */
 import { createSecureServer, createServer, type ServerHttp2Session } from 'node:http2'
-import { type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { Code, ConnectError } from '@connectrpc/connect'
-import { type Address } from '../config/config.ts'
+import type { Address } from '../config/config.ts'
 import { forwardedCallsMax, forwardedMbMax } from '../forwarding/forwarder.ts'
 import { endWhenGone, pingIntervalMs } from '../net/keepalive.ts'
 import { listen } from '../net/listen.ts'

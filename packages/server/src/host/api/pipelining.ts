@@ -4,9 +4,9 @@
  * ones that their connection has closed. One request may wait, since an answer can arrive before Node knows that it was
  * sent. A client that sends more loses the connection.
  */
-import { type IncomingMessage, type ServerResponse } from 'node:http'
-import { type Http2ServerRequest, type Http2ServerResponse } from 'node:http2'
-import { type Socket } from 'node:net'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
+import type { Socket } from 'node:net'
 
 /** Wraps a listener for both versions of HTTP. Requests of HTTP/2 never wait. */
 export function oneAtATime<

@@ -1,6 +1,6 @@
 /** `ProposeStream`: answers each proposal of a stream with the replica's signed answer, or with the refusal. */
 import { toErrorDetail, type ProposalAnswer, type ProposeRequest, type ProposeResponse } from '@cipherlog/api'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { answerEach, type StreamSignals, type TaggedCall } from './tagged-stream.ts'
 
 /** More than the number of sessions that an application keeps open. */

@@ -1,5 +1,5 @@
 /** The unary calls that read. Each checks its request, asks the node, and returns the fields of the response. */
-import { type MessageInitShape, type MessageShape } from '@bufbuild/protobuf'
+import type { MessageInitShape, MessageShape } from '@bufbuild/protobuf'
 import {
   type CipherlogService,
   toProvenCommands,
@@ -9,7 +9,7 @@ import {
 } from '@cipherlog/api'
 import { CipherlogError, emptyBytes } from '@cipherlog/core'
 import { commandsPerBundleMax, confirmationNonceBytes, keyBytesMax } from '@cipherlog/format'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { badRequest } from './api-errors.ts'
 import { checkBytes, checkKnownLeaves, checkNamespace, generationOf, readerOf, safeNumber } from './request-checks.ts'
 

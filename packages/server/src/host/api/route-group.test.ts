@@ -1,7 +1,7 @@
 import { groupHeader } from '@cipherlog/api'
 import { utf8 } from '@cipherlog/core'
 import { afterEach, describe, expect, test } from 'vitest'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { routeToGroup, witnessedNode } from './route-group.ts'
 import { closeAll, codeOf, PlainNode, start } from './http.fixture.ts'
 

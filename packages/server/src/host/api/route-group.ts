@@ -1,6 +1,6 @@
 /** Routes a request to its log. A node takes part in the root log, and in the logs of any number of groups. */
 import { CipherlogError } from '@cipherlog/core'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 
 /**
  * Returns undefined if the node has no such log.

@@ -9,7 +9,7 @@
 import { constants, type Http2ServerRequest } from 'node:http2'
 import { cors, createConnectRouter, createContextValues } from '@connectrpc/connect'
 import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node'
-import { type UniversalHandler, type UniversalServerRequest } from '@connectrpc/connect/protocol'
+import type { UniversalHandler, UniversalServerRequest } from '@connectrpc/connect/protocol'
 import { errorToJson } from '@connectrpc/connect/protocol-connect'
 import {
   CipherlogService,
@@ -28,14 +28,14 @@ import {
   writeValuesResponse,
 } from '@cipherlog/api'
 import { RefusedError, type Logger } from '@cipherlog/core'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import type { Address } from '../config/config.ts'
 import type { Forwarder } from '../forwarding/forwarder.ts'
 import { serveTunnel } from '../forwarding/tunnel.ts'
-import { type Metrics } from '../telemetry/metrics.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
 import { AnswerBudget, unreadAnswerKey, type AnswerLimits } from './answer-budget.ts'
 import { createApiService, createPropose, type Propose } from './api-service.ts'
-import { type CeremonyFiles } from './ceremony-files.ts'
+import type { CeremonyFiles } from './ceremony-files.ts'
 import { boundDeadlines } from './deadlines.ts'
 import { serveDirectly } from './direct-stream.ts'
 import { inPieces, reply, sendFile, unreadAnswer, type Request, type Response } from './exchange.ts'
@@ -45,7 +45,7 @@ import { proposalsCall } from './propose-stream.ts'
 import { RequestBudget, UndecodedBytes, undecodedBytesKey } from './request-budget.ts'
 import { routeToGroup, witnessedNode, type NodeOfGroup } from './route-group.ts'
 import { jsonResponse, trailResponse } from './trail-http.ts'
-import { type TrailOfLog } from './trail-of-log.ts'
+import type { TrailOfLog } from './trail-of-log.ts'
 import { valuesCall, valuesRequestBytesMax } from './values-stream.ts'
 
 /** A full bundle with all its bodies is below 9.1 MiB. */

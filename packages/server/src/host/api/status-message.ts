@@ -1,8 +1,8 @@
 /** Converts the status of a node to its Protobuf message. A field with the same name and type in both is copied as it is. */
 import { create } from '@bufbuild/protobuf'
 import { ConfigurationSchema, StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
-import { type DiskStatus, type NodePeerStatus, type NodeStatus } from '../../node-api.ts'
-import { type Configuration } from '../../replicator.ts'
+import type { DiskStatus, NodePeerStatus, NodeStatus } from '../../node-api.ts'
+import type { Configuration } from '../../replicator.ts'
 
 export function statusMessage(status: NodeStatus): StatusResponse {
   const { paused, disk } = status

@@ -1,6 +1,6 @@
 import { concatBytes, utf8 } from '@cipherlog/core'
 import { describe, expect, it } from 'vitest'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { trailResponse } from './trail-http.ts'
 
 /** The parts of a node that the trail needs: files by path. */

@@ -9,10 +9,10 @@
  * Paths come from clients. Only paths of the trail's grammar pass this module, so none can leave the root folder.
  */
 import { emptyBytes, utf8 } from '@cipherlog/core'
-import { type TrailFile } from '@cipherlog/storage'
-import { type NodeApi } from '../../node-api.ts'
+import type { TrailFile } from '@cipherlog/storage'
+import type { NodeApi } from '../../node-api.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
-import { type TrailOfLog } from './trail-of-log.ts'
+import type { TrailOfLog } from './trail-of-log.ts'
 
 /** Bytes that are read from disk at once. A slow reader takes no more memory than this. */
 export const chunkBytes = 262_144

@@ -17,7 +17,7 @@ import {
 import { NotLeaderError, silentLogger, type CipherlogError } from '@cipherlog/core'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { type NodeApi } from '../../node-api.ts'
+import type { NodeApi } from '../../node-api.ts'
 import { closeAll, PlainNode, start } from './http.fixture.ts'
 import { valuesRequestBytesMax } from './values-stream.ts'
 

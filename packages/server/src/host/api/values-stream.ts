@@ -12,13 +12,13 @@ import {
   type GetValuesStreamResponse,
 } from '@cipherlog/api'
 import { traced } from '@cipherlog/api/tracing'
-import { type Logger } from '@cipherlog/core'
-import { type NodeApi } from '../../node-api.ts'
+import type { Logger } from '@cipherlog/core'
+import type { NodeApi } from '../../node-api.ts'
 import { admitAnswer, type UnreadAnswer } from './answer-budget.ts'
 import { refusal } from './api-errors.ts'
 import { confirmLeaves, getValues, listValues, pageBytesOf } from './read-calls.ts'
-import { type RequestBudget } from './request-budget.ts'
-import { type TaggedCall } from './tagged-stream.ts'
+import type { RequestBudget } from './request-budget.ts'
+import type { TaggedCall } from './tagged-stream.ts'
 
 /** Holds the most keys and known leaves that a request may have. */
 export const valuesRequestBytesMax = 262_144

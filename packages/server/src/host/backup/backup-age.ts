@@ -3,8 +3,8 @@
  * backups stop.
  */
 import { utf8, utf8ToString } from '@cipherlog/core'
-import { type Registry } from 'prom-client'
-import { type Problem } from '../../problem.ts'
+import type { Registry } from 'prom-client'
+import type { Problem } from '../../problem.ts'
 import { readIfThere, replaceFile } from '../data/replace-file.ts'
 import { scrapedGauge } from '../telemetry/metrics.ts'
 

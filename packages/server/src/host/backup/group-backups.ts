@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { CipherlogError, decode, encode, toHex, utf8ToString } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { groupsAtBackupPoint, hasDirectory, readBackupPoint } from '@cipherlog/machine'
-import { type Checkpoint } from '@cipherlog/merkle/verify'
+import type { Checkpoint } from '@cipherlog/merkle/verify'
 import {
   archivedDisk,
   copyFolderWithHoles,

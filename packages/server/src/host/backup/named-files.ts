@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type NodeConfig } from '../config/config.ts'
+import type { NodeConfig } from '../config/config.ts'
 import { readIfThere } from '../data/replace-file.ts'
 
 /** Four times the limit of a ceremony's file, which leaves room for any module. */

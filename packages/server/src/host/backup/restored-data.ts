@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, toHex } from '@cipherlog/core'
-import { type BegunLedger, type ClosedBatch, type Leaf, type State } from '@cipherlog/machine'
+import type { BegunLedger, ClosedBatch, Leaf, State } from '@cipherlog/machine'
 import {
   copyFolderWithHoles,
   createFileDisk,

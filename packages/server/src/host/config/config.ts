@@ -9,7 +9,7 @@
 import { readFile } from 'node:fs/promises'
 import { dirname, isAbsolute, resolve } from 'node:path'
 import { decodeFileText, nearest, tomlProblem } from '@cipherlog/core'
-import { type Command } from 'commander'
+import type { Command } from 'commander'
 import { parse, TomlError } from 'smol-toml'
 import { z } from 'zod'
 import { ConfigError } from './config-error.ts'

@@ -2,8 +2,8 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type CosignerMember, type NodeKeys } from '@cipherlog/format'
-import { type NodeConfig } from './config.ts'
+import type { CosignerMember, NodeKeys } from '@cipherlog/format'
+import type { NodeConfig } from './config.ts'
 import { cosignerMemberOf } from './keys.ts'
 import { readIfThere } from '../data/replace-file.ts'
 

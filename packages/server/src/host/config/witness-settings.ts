@@ -3,8 +3,8 @@ import { CipherlogError } from '@cipherlog/core'
 import { cosignatureKeyType, parseVkey } from '@cipherlog/merkle/verify'
 import { majorityOf } from '@cipherlog/registry'
 import { z } from 'zod'
-import { type NodeConfig } from './config.ts'
-import { type WitnessSettings } from '../../pipeline/publish/witness-client.ts'
+import type { NodeConfig } from './config.ts'
+import type { WitnessSettings } from '../../pipeline/publish/witness-client.ts'
 
 /** A signed note can hold this many signatures in addition to those of the replicas. */
 const witnessesMax = 4

@@ -2,8 +2,8 @@
 import { array, decode, DecodeError, encode, text, type Codec, type Logger } from '@cipherlog/core'
 import { applyNote, storedErasure } from '@cipherlog/format'
 import { readIfThere, replaceFile } from './replace-file.ts'
-import { type Marker } from '../../pipeline/marker.ts'
-import { type MemberStores } from '../../pipeline/snapshots/installation.ts'
+import type { Marker } from '../../pipeline/marker.ts'
+import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
 
 const joinNotes = array(text(65_536), 256)
 const joinNotesBytesMax = 17_000_000

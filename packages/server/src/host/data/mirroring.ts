@@ -6,10 +6,10 @@
  */
 import { toHex, type Clock, type Logger } from '@cipherlog/core'
 import { openMirror, type MirroredLog, type MirroredLogs, type TrailStore } from '@cipherlog/storage'
-import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
-import { type Problem } from '../../problem.ts'
-import { type NodeContext } from '../node-context.ts'
+import type { Problem } from '../../problem.ts'
+import type { NodeContext } from '../node-context.ts'
 
 export interface MirroringOptions {
   /** Copies the logs as they are at this moment. */

@@ -6,7 +6,7 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fetchFileTrail, openFileTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { errorCode, utf8ToString } from '@cipherlog/core'
-import { type OlderTrails, type OlderTree } from '../../pipeline/repair/older-trails.ts'
+import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
 import { readIfThere } from './replace-file.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 

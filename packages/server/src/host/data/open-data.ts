@@ -15,15 +15,15 @@ import {
   type Wal,
   type WalContents,
 } from '@cipherlog/storage'
-import { type ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
-import { type OlderTrails } from '../../pipeline/repair/older-trails.ts'
-import { type MemberStores } from '../../pipeline/snapshots/installation.ts'
+import type { ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
+import type { OlderTrails } from '../../pipeline/repair/older-trails.ts'
+import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
 import { openApplyMarker, openErasureMarker, openJoinNotes } from './marker-files.ts'
-import { type NodeContext } from '../node-context.ts'
+import type { NodeContext } from '../node-context.ts'
 import { openOlderTrails } from './older-trails.ts'
-import { type Disposables } from '../disposables.ts'
+import type { Disposables } from '../disposables.ts'
 import { openSignedHead } from './signed-head.ts'
-import { type KeysUsedMarker } from './keys-used-marker.ts'
+import type { KeysUsedMarker } from './keys-used-marker.ts'
 
 /** Bounds of one file of the write-ahead log. */
 const [segmentBytesMin, segmentBytesMax] = [1024 * 1024, 64 * 1024 * 1024]

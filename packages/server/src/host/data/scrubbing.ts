@@ -1,6 +1,6 @@
 /** Rereads the log in the background, so that damage is found while other replicas can still repair it. */
 import { createScrubber, type Scrubber, type Wal } from '@cipherlog/storage'
-import { type NodeContext } from '../node-context.ts'
+import type { NodeContext } from '../node-context.ts'
 
 /** Returns undefined if the configuration turns scrubbing off. */
 export function scrubbingOf(

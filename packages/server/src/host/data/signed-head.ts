@@ -7,7 +7,7 @@
  */
 import { CipherlogError, equalBytes, readU64, writeU64 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type PublisherOptions } from '../../pipeline/publish/publisher.ts'
+import type { PublisherOptions } from '../../pipeline/publish/publisher.ts'
 import { readIfThere, replaceFile } from './replace-file.ts'
 
 const contentBytes = 40

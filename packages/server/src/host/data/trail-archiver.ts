@@ -5,10 +5,10 @@
 import { mkdir } from 'node:fs/promises'
 import { isAbsolute, join } from 'node:path'
 import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
-import { type TrailStore } from '@cipherlog/storage'
-import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
-import { type Problem } from '../../problem.ts'
-import { type NodeContext } from '../node-context.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import type { Problem } from '../../problem.ts'
+import type { NodeContext } from '../node-context.ts'
 
 /** The pause after all old files have moved, or after an error. */
 const pauseMs = 60_000

@@ -5,9 +5,9 @@
 import { join } from 'node:path'
 import { errorCode, Semaphore, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { openIndexRecords, type IndexRecords, type TrailStore } from '@cipherlog/storage'
-import { type Pace } from '../../pipeline/trail-index/leaf-terms.ts'
+import type { Pace } from '../../pipeline/trail-index/leaf-terms.ts'
 import { TrailIndex } from '../../pipeline/trail-index/trail-index.ts'
-import { type NodeContext } from '../node-context.ts'
+import type { NodeContext } from '../node-context.ts'
 
 const roundMs = 500
 /** The pause after an error of a trail, and between two replacements of the records. */

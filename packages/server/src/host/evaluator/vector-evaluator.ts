@@ -4,8 +4,8 @@
  */
 import { Worker } from 'node:worker_threads'
 import { CipherlogError, invariant } from '@cipherlog/core'
-import { type CellEvaluator } from '@cipherlog/machine'
-import { type Suite } from '@cipherlog/format'
+import type { CellEvaluator } from '@cipherlog/machine'
+import type { Suite } from '@cipherlog/format'
 
 /** A message to the thread. Each job gets one answer, in order. */
 export type EvaluatorJob =

@@ -2,8 +2,8 @@
  * Remembers that the log was damaged. The node repairs it within seconds, but a disk that has lost data once may do so
  * again, so operators must be told.
  */
-import { type Clock } from '@cipherlog/core'
-import { type Problem } from '../../problem.ts'
+import type { Clock } from '@cipherlog/core'
+import type { Problem } from '../../problem.ts'
 
 const remindMs = 86_400_000
 

@@ -2,9 +2,9 @@
  * Measures the latency of writes to the log, for which every command waits, and to trail and state, which are written
  * in the background. A write that hangs is reported before it ends.
  */
-import { type Clock } from '@cipherlog/core'
-import { type Registry } from 'prom-client'
-import { type Problem } from '../../problem.ts'
+import type { Clock } from '@cipherlog/core'
+import type { Registry } from 'prom-client'
+import type { Problem } from '../../problem.ts'
 import { BufferedHistogram } from '../telemetry/buffered-histogram.ts'
 import { durationBuckets, scrapedGauge } from '../telemetry/metrics.ts'
 

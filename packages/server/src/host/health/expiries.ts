@@ -11,9 +11,9 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { Gauge, type Registry as Metrics } from 'prom-client'
-import { type UsedVersion } from '@cipherlog/machine'
-import { type Problem } from '../../problem.ts'
-import { type TlsIdentity } from '../net/tls.ts'
+import type { UsedVersion } from '@cipherlog/machine'
+import type { Problem } from '../../problem.ts'
+import type { TlsIdentity } from '../net/tls.ts'
 
 const dayMs = 86_400_000
 const certificateWarnMs = 14 * dayMs

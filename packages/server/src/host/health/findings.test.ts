@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import { Registry } from 'prom-client'
 import { expect, test } from 'vitest'
-import { type LogFields } from '@cipherlog/core'
-import { type NodeApi } from '../../node-api.ts'
+import type { LogFields } from '@cipherlog/core'
+import type { NodeApi } from '../../node-api.ts'
 import { problemCodes, type Problem } from '../../problem.ts'
 import { Findings } from './findings.ts'
 

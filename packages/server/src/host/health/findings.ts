@@ -2,9 +2,9 @@
  * Collects the problems that the parts of this node report, and tracks how long each has lasted. `/findings`,
  * `/readyz`, the status, the log and the metrics all read from here.
  */
-import { type Clock, type Logger } from '@cipherlog/core'
+import type { Clock, Logger } from '@cipherlog/core'
 import { Gauge, type Registry } from 'prom-client'
-import { type ClusterApi, type DiskStatus, type NodeApi, type NodeStatus, type Readiness } from '../../node-api.ts'
+import type { ClusterApi, DiskStatus, NodeApi, NodeStatus, Readiness } from '../../node-api.ts'
 import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, type Severity } from '../../problem.ts'
 
 const refreshEveryMs = 1_000

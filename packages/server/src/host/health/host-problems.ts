@@ -5,8 +5,8 @@
 import { execFile } from 'node:child_process'
 import { readFile, stat } from 'node:fs/promises'
 import { promisify } from 'node:util'
-import { type Clock } from '@cipherlog/core'
-import { type Problem } from '../../problem.ts'
+import type { Clock } from '@cipherlog/core'
+import type { Problem } from '../../problem.ts'
 
 /** Short enough that an administrator soon sees the effect of a fix. */
 const lookEveryMs = 60_000

@@ -1,4 +1,4 @@
-import { type Registry } from '@cipherlog/registry'
+import type { Registry } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { sentenceOf } from '../../problem.ts'
 import { keyProblems } from './expiries.ts'

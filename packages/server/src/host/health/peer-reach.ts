@@ -9,7 +9,7 @@ import { fromHex, toHex, type Clock } from '@cipherlog/core'
 import { reachedPeersMax, type PeerHeader } from '@cipherlog/format/peer-frame'
 import { otherMembers } from '../../pipeline/membership/members.ts'
 import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
-import { type Configuration } from '../../replicator.ts'
+import type { Configuration } from '../../replicator.ts'
 
 const tellEveryMs = 5_000
 /** A peer's claim is ignored after this time. */

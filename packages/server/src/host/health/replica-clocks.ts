@@ -6,12 +6,12 @@
  * Invariant: the clock time that a peer reports affects only findings and readiness.
  */
 import { formatDuration, formatOffset, judgeClocks, middleOf, type Clock } from '@cipherlog/core'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import { Gauge } from 'prom-client'
 import { otherMembers } from '../../pipeline/membership/members.ts'
 import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
-import { type Metrics } from '../telemetry/metrics.ts'
-import { type PeerReachOptions } from './peer-reach.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+import type { PeerReachOptions } from './peer-reach.ts'
 
 /** A clock that is further off than this is reported as wrong. Clocks that NTP sets differ by milliseconds. */
 const toleranceMs = 10_000

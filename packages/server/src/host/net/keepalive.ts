@@ -4,8 +4,8 @@
  *
  * Invariant: no function here throws, whatever the state of the connection.
  */
-import { type Http2Session } from 'node:http2'
-import { type Socket } from 'node:net'
+import type { Http2Session } from 'node:http2'
+import type { Socket } from 'node:net'
 
 /**
  * A connection that does not answer for this long is gone. One that is closed and still open after this time is ended

@@ -2,7 +2,7 @@
 import { createServer, type AddressInfo, type Server } from 'node:net'
 import { randomInt } from 'node:crypto'
 import { CipherlogError } from '@cipherlog/core'
-import { type Address } from '../config/config.ts'
+import type { Address } from '../config/config.ts'
 
 /** Errors of a system without IPv6. */
 const noIpv6: ReadonlySet<string | undefined> = new Set(['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EINVAL'])

@@ -1,6 +1,6 @@
 import { createPrivateKey, sign, verify, X509Certificate, createPublicKey } from 'node:crypto'
 import { once } from 'node:events'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { connect, createServer, type TLSSocket } from 'node:tls'
 import { toHex } from '@cipherlog/core'
 import { describe, expect, it } from 'vitest'

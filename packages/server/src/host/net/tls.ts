@@ -6,7 +6,7 @@
  * so comparing the raw key is enough. That is done before any byte of the connection is read or written.
  */
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto'
-import { type TLSSocket } from 'node:tls'
+import type { TLSSocket } from 'node:tls'
 import { concatBytes, fromHex } from '@cipherlog/core'
 import { seedOf } from '@cipherlog/crypto/signature'
 import { selfSignedCertificate } from './certificate.ts'

@@ -9,11 +9,11 @@
  *   decides.
  */
 import { equalBytes, toHex, type Logger } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { openListing, type Registry } from '@cipherlog/registry'
 import { parseAddress } from '../config/config.ts'
-import { type Introduction } from './peer-link.ts'
-import { type TransportMember } from './peers.ts'
+import type { Introduction } from './peer-link.ts'
+import type { TransportMember } from './peers.ts'
 
 export interface IntroductionsOptions {
   readonly registry: () => Registry

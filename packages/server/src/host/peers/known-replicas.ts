@@ -3,16 +3,16 @@
  * to them.
  */
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { openListing } from '@cipherlog/registry'
-import { type GroupMember } from '../../pipeline/group-member.ts'
-import { type ReplicaAddress } from '../../replicator.ts'
+import type { GroupMember } from '../../pipeline/group-member.ts'
+import type { ReplicaAddress } from '../../replicator.ts'
 import { formatAddress, parseAddress } from '../config/config.ts'
 import { cosignerMemberOf } from '../config/keys.ts'
-import { type NodeContext } from '../node-context.ts'
+import type { NodeContext } from '../node-context.ts'
 import { advertisedApi, advertisedPeers, unlessWildcard } from '../config/own-addresses.ts'
-import { type Introduction } from './peer-link.ts'
-import { type TransportMember } from './peers.ts'
+import type { Introduction } from './peer-link.ts'
+import type { TransportMember } from './peers.ts'
 
 /** Every cosigner set of this generation, newest first. Replicas from before a restore are not members any more. */
 function cosignerSetsOf({ ledger }: GroupMember): readonly CosignerSet[] {

@@ -13,8 +13,8 @@ import {
   peerProtocolVersion,
   type PeerHeader,
 } from '@cipherlog/format/peer-frame'
-import { type Address } from '../config/config.ts'
-import { type Metrics } from '../telemetry/metrics.ts'
+import type { Address } from '../config/config.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
 import { peerTlsKey, peerTlsOptions, type PinnedTlsIdentity } from '../net/tls.ts'
 
 /** Length of the longest hello, ping or pong. No longer frame is accepted until the hellos are exchanged. */

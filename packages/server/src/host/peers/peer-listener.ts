@@ -7,11 +7,11 @@
  *   are read. With that frame the sender may show that it is a member after all.
  * - There is one connection per peer. A newer connection replaces the older one, which is most likely dead.
  */
-import { type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import { CipherlogError, equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { encodePeerFrameHead, peerFrameBytesMax, PeerFrameReader, type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type Address } from '../config/config.ts'
+import type { Address } from '../config/config.ts'
 import { listen } from '../net/listen.ts'
 import { forwardingProtocol } from '../net/peer-port.ts'
 import {

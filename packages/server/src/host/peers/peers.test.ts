@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { type AddressInfo } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { CipherlogError, concatBytes, fromHex, silentLogger, utf8, writeU32 } from '@cipherlog/core'
 import {
@@ -11,7 +11,7 @@ import {
 } from '@cipherlog/format/peer-frame'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterEach, describe, expect, it, vi } from 'vitest'
-import { type Address } from '../config/config.ts'
+import type { Address } from '../config/config.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { helloOf, type PeerMember } from './peer-link.ts'
 import { createPeerTransport, type PeerHandlers, type PeerMessageHeader, type PeerTransportOptions } from './peers.ts'

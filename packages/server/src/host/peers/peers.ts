@@ -9,9 +9,9 @@
 import { equalBytes, fromHex, type Logger } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { Gauge, type Registry } from 'prom-client'
-import { type Address } from '../config/config.ts'
-import { type Metrics } from '../telemetry/metrics.ts'
-import { type TLSSocket } from 'node:tls'
+import type { Address } from '../config/config.ts'
+import type { Metrics } from '../telemetry/metrics.ts'
+import type { TLSSocket } from 'node:tls'
 import {
   defaultPeerTiming,
   helloOf,
@@ -24,7 +24,7 @@ import {
 import { PeerListener, type PeerMessageHeader } from './peer-listener.ts'
 import { pinnedTlsIdentity } from '../net/tls.ts'
 
-export { type PeerMessageHeader } from './peer-listener.ts'
+export type { PeerMessageHeader } from './peer-listener.ts'
 
 /**
  * Bytes that may wait for one peer. Raft sends dropped messages again, so a longer queue would only hold outdated ones.

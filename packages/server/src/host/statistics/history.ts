@@ -2,8 +2,8 @@
  * The last hour of a node, for `GET /history` (docs/operating/monitoring.md "History"). The samples are differences of
  * existing series of `/metrics`, so they add no work to a write.
  */
-import { type Clock } from '@cipherlog/core'
-import { type DiskSpace } from '../health/disk-space.ts'
+import type { Clock } from '@cipherlog/core'
+import type { DiskSpace } from '../health/disk-space.ts'
 import { durationBuckets, type Metrics } from '../telemetry/metrics.ts'
 
 const sampleEveryMs = 10_000

@@ -11,7 +11,7 @@
 import { decode, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { leafKinds, leafRecord, verdicts } from '@cipherlog/format'
 import { bundleOfLeaf, type TrailStore } from '@cipherlog/storage'
-import { type AppliedEntry } from '../../pipeline/apply/apply-loop.ts'
+import type { AppliedEntry } from '../../pipeline/apply/apply-loop.ts'
 
 const minuteMs = 60_000
 /** Older leaves are read for this long after a request. */

@@ -1,7 +1,7 @@
 /** Lists the trails that a node has: of its replicas, of ended groups, and of generations before a restore. */
 import { toHex } from '@cipherlog/core'
-import { type TrailStore } from '@cipherlog/storage'
-import { type NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 
 /** By origin. */
 export function trailsOfNode(groups: Pick<NodeGroups, 'root' | 'members' | 'trailOf'>): Map<string, TrailStore> {

@@ -1,5 +1,5 @@
 /** Tells the program that embeds a node about its logs. */
-import { type Leadership } from '../../replicator.ts'
+import type { Leadership } from '../../replicator.ts'
 
 export interface LeadershipNotice extends Leadership {
   /** The id of the log in hex. The root log has only zeros. */

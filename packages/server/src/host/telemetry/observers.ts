@@ -1,15 +1,15 @@
 /** Converts the events and the state of the pipeline into Prometheus series. */
 import { Gauge, type Registry } from 'prom-client'
 import { verdictName, verdicts } from '@cipherlog/format'
-import { type ProofVerifier } from '@cipherlog/proof'
-import { type GroupMember } from '../../pipeline/group-member.ts'
-import { type MemberObserver } from '../../pipeline/member-options.ts'
-import { type ReplicaObserver, type TimedStage } from '../../pipeline/replica.ts'
-import { type Leadership } from '../../replicator.ts'
-import { type NodeLogger } from './logging.ts'
+import type { ProofVerifier } from '@cipherlog/proof'
+import type { GroupMember } from '../../pipeline/group-member.ts'
+import type { MemberObserver } from '../../pipeline/member-options.ts'
+import type { ReplicaObserver, TimedStage } from '../../pipeline/replica.ts'
+import type { Leadership } from '../../replicator.ts'
+import type { NodeLogger } from './logging.ts'
 import { scrapedGauge, type Metrics } from './metrics.ts'
 import { nodeUses } from '../../pipeline/placement/cluster-view.ts'
-import { type PlacementDriverOptions } from '../../pipeline/placement/placement-driver.ts'
+import type { PlacementDriverOptions } from '../../pipeline/placement/placement-driver.ts'
 
 /** The series that count the events of one member. */
 export type MemberMetrics = {

@@ -4,7 +4,7 @@
  */
 import { tracing } from '@cipherlog/api/tracing'
 import { toHex } from '@cipherlog/core'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 
 type TraceHeader = Extract<PeerHeader, { readonly type: 'trace' }>
 

@@ -1,4 +1,4 @@
-import { type ApplyNote } from '@cipherlog/format'
+import type { ApplyNote } from '@cipherlog/format'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { ApplyGuard, stopsMax, type ApplyMarker } from './apply-guard.ts'
 import { inMemoryMarker } from '../marker.ts'

@@ -10,7 +10,7 @@
  */
 import { equalBytes } from '@cipherlog/core'
 import { formatVersion, type ApplyNote, type StoppedEntry } from '@cipherlog/format'
-import { type Marker } from '../marker.ts'
+import type { Marker } from '../marker.ts'
 
 /**
  * Number of stops at an entry after which it is not tried again. Two stops may be a coincidence: a process can be

@@ -17,13 +17,13 @@ import {
   type CommandHead,
   type NamedAddress,
 } from '@cipherlog/format'
-import { type ClosedBatch, type EntryStamp, type Leaf, type Ledger, type Plan } from '@cipherlog/machine'
-import { type ProofVerifier } from '@cipherlog/proof'
+import type { ClosedBatch, EntryStamp, Leaf, Ledger, Plan } from '@cipherlog/machine'
+import type { ProofVerifier } from '@cipherlog/proof'
 import { batchLeavesMax, snapshotsByBytesSince } from '@cipherlog/registry'
-import { type CommittedEntry, type Replicator } from '../../replicator.ts'
+import type { CommittedEntry, Replicator } from '../../replicator.ts'
 import { ApplyGuard, type ApplyMarker } from './apply-guard.ts'
 import { proposalIn, tryDecode } from './log-entries.ts'
-import { type PendingProposals } from '../propose/proposals.ts'
+import type { PendingProposals } from '../propose/proposals.ts'
 import { PositionWaiters } from '../position-waiters.ts'
 import { stopping } from '../unavailable.ts'
 

@@ -1,8 +1,8 @@
 /** Converts proposals to payloads of log entries, and back. */
 import { type Codec, decode, DecodeError, encode } from '@cipherlog/core'
 import { logEntry, logEntryBytesMax } from '@cipherlog/format'
-import { type OpenedBundle, type Proposal } from '@cipherlog/machine'
-import { type CommittedEntry } from '../../replicator.ts'
+import type { OpenedBundle, Proposal } from '@cipherlog/machine'
+import type { CommittedEntry } from '../../replicator.ts'
 
 /** A proposal that this replica has admitted as leader. It travels with its entry, so nothing is decoded twice. */
 export interface AdmittedProposal {

@@ -6,7 +6,7 @@
  * Batches that close during a write share the next one. The waiting bytes are bounded: {@link backpressure} holds the apply
  * loop back when the disk is slower.
  */
-import { type StateStore, type TrailStore } from '@cipherlog/storage'
+import type { StateStore, TrailStore } from '@cipherlog/storage'
 
 /** Bytes of leaves and bodies that may be applied during a write. Above this limit, applying waits for the write. */
 const behindBytesMax = 64 * 1024 * 1024

@@ -1,5 +1,5 @@
 import { entryKinds } from '@cipherlog/format'
-import { type EntryRef } from '@cipherlog/raft'
+import type { EntryRef } from '@cipherlog/raft'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { CommittedEntries } from './committed-entries.ts'
 import { PayloadCache } from './payload-cache.ts'

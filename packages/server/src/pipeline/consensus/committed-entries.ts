@@ -1,10 +1,10 @@
 /** Reads the committed part of the log for the pipeline: from memory, else from the disk, else from a peer. */
 import { aborted, CipherlogError, Signal, type TimedClock } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
-import { type EntryRef } from '@cipherlog/raft'
+import type { EntryRef } from '@cipherlog/raft'
 import { type Wal, WalPayloadDamagedError } from '@cipherlog/storage'
-import { type CommittedEntry } from '../../replicator.ts'
-import { type PayloadCache } from './payload-cache.ts'
+import type { CommittedEntry } from '../../replicator.ts'
+import type { PayloadCache } from './payload-cache.ts'
 
 /**
  * A follower applies commands at most this often, unless a caller waits for them. Commands that are applied together

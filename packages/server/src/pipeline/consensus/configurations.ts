@@ -1,5 +1,5 @@
 /** Announces each change of membership that has taken effect, with the addresses in its entry. */
-import { type Configuration, type ReplicaAddress, type Replicator } from '../../replicator.ts'
+import type { Configuration, ReplicaAddress, Replicator } from '../../replicator.ts'
 
 export type ConfigurationListener = Parameters<Replicator['onConfigurationChange']>[0]
 

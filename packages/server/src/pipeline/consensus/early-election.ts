@@ -1,7 +1,7 @@
 /** Starts an election before the election timeout when there is evidence that the group has no leader. */
-import { type TimedClock } from '@cipherlog/core'
-import { type RaftConfig } from '@cipherlog/raft'
-import { type RaftReplicator } from './raft-replicator.ts'
+import type { TimedClock } from '@cipherlog/core'
+import type { RaftConfig } from '@cipherlog/raft'
+import type { RaftReplicator } from './raft-replicator.ts'
 
 /** Long enough that the first candidate has its votes before the next one asks. */
 const campaignMsMax = 300

@@ -1,6 +1,6 @@
 /** The leadership of the group: since when this replica leads, transfers, and listeners for changes. */
 import { NotLeaderError } from '@cipherlog/core'
-import { type Leadership } from '../../replicator.ts'
+import type { Leadership } from '../../replicator.ts'
 import { transferFailed, type TransferFailure } from './outcomes.ts'
 
 interface Transfer {

@@ -1,6 +1,6 @@
 import { errorCode } from '@cipherlog/core'
 import { describe, expect, it } from 'vitest'
-import { type Configuration, type MembershipChange } from '../../replicator.ts'
+import type { Configuration, MembershipChange } from '../../replicator.ts'
 import { afterChange, checkMembershipChange, type KnownReplica, type MembershipView } from './membership-checks.ts'
 
 const configuration: Configuration = {

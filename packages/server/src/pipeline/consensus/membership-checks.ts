@@ -8,7 +8,7 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { cosignersMax, learnersMax } from '@cipherlog/format'
-import { type Configuration, type MembershipChange } from '../../replicator.ts'
+import type { Configuration, MembershipChange } from '../../replicator.ts'
 
 /** The leader's knowledge of a replica. */
 export interface KnownReplica {

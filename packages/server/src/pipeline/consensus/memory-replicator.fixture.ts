@@ -5,17 +5,17 @@
 import { CipherlogError, invariant, NotLeaderError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeMembershipChange, encodeMembershipChange, entryKinds } from '@cipherlog/format'
-import {
-  type ChangeOutcome,
-  type CommittedEntry,
-  type Configuration,
-  type Leadership,
-  type MembershipChange,
-  type ProposeOutcome,
-  type Replicator,
-  type ReplicatorStatus,
-  type SnapshotOffer,
-  type TermAndConfiguration,
+import type {
+  ChangeOutcome,
+  CommittedEntry,
+  Configuration,
+  Leadership,
+  MembershipChange,
+  ProposeOutcome,
+  Replicator,
+  ReplicatorStatus,
+  SnapshotOffer,
+  TermAndConfiguration,
 } from '../../replicator.ts'
 
 /** The log on the disk, which survives a restart. */

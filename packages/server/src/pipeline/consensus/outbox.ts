@@ -11,7 +11,7 @@
  */
 import { CipherlogError, type Logger, type TimedClock } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
-import { type AppendMessage, type Effect, type EntryRef, type Message } from '@cipherlog/raft'
+import type { AppendMessage, Effect, EntryRef, Message } from '@cipherlog/raft'
 import { type Wal, WalPayloadDamagedError } from '@cipherlog/storage'
 import { checkPayload, type PayloadCache } from './payload-cache.ts'
 

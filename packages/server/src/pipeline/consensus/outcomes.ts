@@ -3,8 +3,8 @@
  * reasons.
  */
 import { CipherlogError } from '@cipherlog/core'
-import { type DropReason } from '@cipherlog/raft'
-import { type ChangeOutcome } from '../../replicator.ts'
+import type { DropReason } from '@cipherlog/raft'
+import type { ChangeOutcome } from '../../replicator.ts'
 
 const refusals: Readonly<Partial<Record<DropReason, (ChangeOutcome & { outcome: 'refused' })['reason']>>> = {
   'conf-pending': 'pending',

@@ -4,8 +4,8 @@
  */
 import { TransientMap, type TimedClock } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type Proposal } from '@cipherlog/raft'
-import { type ChangeOutcome } from '../../replicator.ts'
+import type { Proposal } from '@cipherlog/raft'
+import type { ChangeOutcome } from '../../replicator.ts'
 
 interface Waiting {
   readonly payload: Uint8Array

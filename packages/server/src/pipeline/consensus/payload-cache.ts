@@ -4,7 +4,7 @@
  */
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type EntryRef } from '@cipherlog/raft'
+import type { EntryRef } from '@cipherlog/raft'
 
 export class PayloadCache {
   readonly #bytesMax: number

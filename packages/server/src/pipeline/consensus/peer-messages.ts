@@ -1,7 +1,7 @@
 /** Converts Raft's messages to peer headers, and back. The fields are the same, except sender and receiver. */
 import { fromStoredConfState, toStoredConfState } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type Message } from '@cipherlog/raft'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import type { Message } from '@cipherlog/raft'
 
 type RaftHeader = Extract<PeerHeader, { readonly term: number }>
 

@@ -1,7 +1,7 @@
 /** Reads the initial state of the Raft core from the WAL. */
 import { decodeMembershipChange, type NamedAddress } from '@cipherlog/format'
 import { membershipKind, type ConfState, type EntryRef, type PersistedState, type SnapshotMeta } from '@cipherlog/raft'
-import { type Wal, type WalGroupContents } from '@cipherlog/storage'
+import type { Wal, WalGroupContents } from '@cipherlog/storage'
 
 export interface RaftState {
   readonly persisted: PersistedState

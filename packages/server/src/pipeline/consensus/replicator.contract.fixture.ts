@@ -1,7 +1,7 @@
 /** The contract of every replicated log. It runs on the log in memory, and on Raft with 1 and 3 nodes. */
 import { errorCode, utf8, utf8ToString } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type CommittedEntry, type ProposeOutcome, type Replicator } from '../../replicator.ts'
+import type { CommittedEntry, ProposeOutcome, Replicator } from '../../replicator.ts'
 
 export interface ContractCluster {
   readonly leader: Replicator & { stop(): void }

@@ -8,9 +8,9 @@
  */
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { readLeaf } from '../read/trail-leaves.ts'
 import { packLeaves } from './erased-leaves.ts'
 

@@ -4,7 +4,7 @@
  */
 import { decode } from '@cipherlog/core'
 import { leafRecord, trailFromOf } from '@cipherlog/format'
-import { type BundleOfLeaf, type Ledger } from '@cipherlog/machine'
+import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
 import { bundleOfLeaf, withoutBodies, type TrailStore } from '@cipherlog/storage'
 
 export type EdgeTrail = Pick<TrailStore, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>

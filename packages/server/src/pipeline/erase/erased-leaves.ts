@@ -2,10 +2,10 @@
 import { decode } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
 import { eraseOperation, erasedAtStart, type Ledger } from '@cipherlog/machine'
-import { type ErasedBodies, type TrailStore } from '@cipherlog/storage'
+import type { ErasedBodies, TrailStore } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
 import { envelopeTerm, keyTerm } from '../trail-index/terms.ts'
-import { type TrailSearch } from '../trail-index/trail-search.ts'
+import type { TrailSearch } from '../trail-index/trail-search.ts'
 
 /** The leaves of a pack, whose bodies are overwritten at once. */
 export const packLeaves = 256

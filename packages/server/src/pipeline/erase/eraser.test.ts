@@ -1,6 +1,6 @@
 import { encode, sleep, systemClock, utf8 } from '@cipherlog/core'
 import { commandArguments, group0, suites } from '@cipherlog/format'
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { createMemoryDisk, createMemoryWal, type MemoryDisk } from '@cipherlog/storage'
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'

@@ -18,7 +18,7 @@
  */
 import { equalBytes, errorCode, type Logger } from '@cipherlog/core'
 import { trailFromOf, type StoredErasure } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import {
   readTrailEdge,
   type SnapshotStore,
@@ -26,12 +26,12 @@ import {
   type StoredSnapshot,
   type TrailStore,
 } from '@cipherlog/storage'
-import { type TrailsByGeneration } from '../read/ended-logs.ts'
+import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { transientCodes, type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
 import { termsErasedAtStart } from './erased-leaves.ts'
 import { OverwritePass } from './overwrite-pass.ts'
 import { TrailIndex } from '../trail-index/trail-index.ts'
-import { type Marker } from '../marker.ts'
+import type { Marker } from '../marker.ts'
 
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10

@@ -2,7 +2,7 @@
  * Entries of groups that this node has left. The write-ahead log, which all groups share, keeps their bytes until it drops
  * the segment. They may be erased later, and no replica here would remove them then.
  */
-import { type Wal } from '@cipherlog/storage'
+import type { Wal } from '@cipherlog/storage'
 
 export class LeftEntries {
   readonly #wal: Pick<Wal, 'purge'>

@@ -1,5 +1,5 @@
-import { type Ledger } from '@cipherlog/machine'
-import { type TrailStore } from '@cipherlog/storage'
+import type { Ledger } from '@cipherlog/machine'
+import type { TrailStore } from '@cipherlog/storage'
 import { expect, test } from 'vitest'
 import { OverwritePass, type SearchedTrail } from './overwrite-pass.ts'
 

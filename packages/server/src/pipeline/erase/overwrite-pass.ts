@@ -2,13 +2,13 @@
  * One pass over the trails of a log that overwrites the bodies of some erasures. The pass remembers each pack that it has done, so
  * that after an error, such as an archive that does not answer, it continues with the pack that failed.
  */
-import { type StoredErasure } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type TrailStore } from '@cipherlog/storage'
-import { type ErasedPack } from './earlier-logs.ts'
+import type { StoredErasure } from '@cipherlog/format'
+import type { Ledger } from '@cipherlog/machine'
+import type { TrailStore } from '@cipherlog/storage'
+import type { ErasedPack } from './earlier-logs.ts'
 import { erasedBodiesIn, searchPack, termsErasedBy } from './erased-leaves.ts'
 import { erasureTerm } from '../trail-index/terms.ts'
-import { type TrailSearch } from '../trail-index/trail-search.ts'
+import type { TrailSearch } from '../trail-index/trail-search.ts'
 
 type Search = Pick<TrailSearch, 'gapAt'>
 

@@ -1,5 +1,5 @@
 import { sleep, systemClock } from '@cipherlog/core'
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { bodyPath } from '@cipherlog/merkle/verify'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, it, vi } from 'vitest'

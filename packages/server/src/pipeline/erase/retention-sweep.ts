@@ -15,7 +15,7 @@
  */
 import { decode, errorCode, Semaphore, type Logger } from '@cipherlog/core'
 import { leafRecord, trailFromOf } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
 

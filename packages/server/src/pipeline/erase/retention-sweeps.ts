@@ -2,8 +2,8 @@
  * Drops the expired bodies of a log, from its own trail and from those of its predecessors. The trail of a predecessor
  * has values of other groups too. Each group decides about the values in its key range, on its own members.
  */
-import { type TrailStore } from '@cipherlog/storage'
-import { type TrailsByGeneration } from '../read/ended-logs.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { RetentionSweep, type RetentionSweepOptions, type SweptLog } from './retention-sweep.ts'
 import { ValueSweep } from './value-sweep.ts'
 

@@ -2,10 +2,10 @@
 import { encode } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { erasureStatement, formatVersion, signedErasureStatement, type NodeKeys } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type ErasuresAnswer } from '../../node-api.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { ErasuresAnswer } from '../../node-api.ts'
 import { signAnswer } from '../read/sign-answer.ts'
-import { type ErasingProgress } from './eraser.ts'
+import type { ErasingProgress } from './eraser.ts'
 
 /** @param by.now - the replica's time, in milliseconds. */
 export function erasuresAnswer(

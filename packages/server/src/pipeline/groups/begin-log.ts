@@ -7,7 +7,7 @@ import {
   type RightGroup,
   type Successor,
 } from '@cipherlog/machine'
-import { type StateStore, type TrailStore, type Wal, type WalGroupContents } from '@cipherlog/storage'
+import type { StateStore, TrailStore, Wal, WalGroupContents } from '@cipherlog/storage'
 import { endDoubt, firstTerm } from './left-log.ts'
 
 /** The new log's part of the disk. */

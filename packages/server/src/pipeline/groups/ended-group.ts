@@ -8,18 +8,18 @@
  * Invariant: a replica leaves only when every other member that still needs the end of the log has it. No other node
  * could send the last entries, and without them that member could not begin the successor.
  */
-import { type PublishedCheckpoint } from '@cipherlog/api'
+import type { PublishedCheckpoint } from '@cipherlog/api'
 import { equalBytes, toHex } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type NodeApi } from '../../node-api.ts'
-import { type GroupMember } from '../group-member.ts'
-import { type GroupAnswer } from './group-questions.ts'
+import type { GroupEntry } from '@cipherlog/format'
+import type { Ledger } from '@cipherlog/machine'
+import type { NodeApi } from '../../node-api.ts'
+import type { GroupMember } from '../group-member.ts'
+import type { GroupAnswer } from './group-questions.ts'
 import { groupEnded } from '../read/log-end.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { memberApi } from '../node-facade.ts'
 import { checkpointIn } from '../publish/notes.ts'
-import { type NodeView } from './group-steps.ts'
+import type { NodeView } from './group-steps.ts'
 
 /**
  * Finds a member that has the trail of an ended group, and the generation of that trail.

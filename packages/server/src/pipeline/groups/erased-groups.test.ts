@@ -5,7 +5,7 @@ import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, it } from 'vitest'
 import { appliedOf, idOf, opaque } from '../fixtures/cluster.fixture.ts'
 import { keepEndedMs } from './ended-group.ts'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 

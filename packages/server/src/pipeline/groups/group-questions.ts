@@ -3,7 +3,7 @@
  * from a group, and before it deletes files that others may need.
  */
 import { toHex, type Clock } from '@cipherlog/core'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 
 /** Time until a question is asked again. */
 const askMs = 1_000

@@ -4,7 +4,7 @@
  * Invariant: a frame of a group that does not run here is counted and dropped.
  */
 import { toHex } from '@cipherlog/core'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 
 /** The headers of frames that a group's members send each other. */
 export type GroupHeader = Exclude<

@@ -1,6 +1,6 @@
 import { emptyBytes, encode, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry } from '@cipherlog/format'
-import { type Successor } from '@cipherlog/machine'
+import type { Successor } from '@cipherlog/machine'
 import { cosignerSetOf, idOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, it } from 'vitest'
 import { electsWithout, nextStep, type NodeView, type RunningLog } from './group-steps.ts'

@@ -7,7 +7,7 @@
  */
 import { decode, equalBytes, toHex } from '@cipherlog/core'
 import { successorStart, type GroupEntry } from '@cipherlog/format'
-import { type Ledger, type Successor } from '@cipherlog/machine'
+import type { Ledger, Successor } from '@cipherlog/machine'
 
 /** A log that runs here. */
 export interface RunningLog {

@@ -2,14 +2,14 @@
  * The interface through which the pipeline keeps the data of groups. The host, the simulator and the tests each
  * implement it.
  */
-import { type GroupEntry } from '@cipherlog/format'
-import { type Ledger, type Successor } from '@cipherlog/machine'
-import { type ReplicaAddress } from '../../replicator.ts'
-import { type KnownTree, type TrailSource, type TrailStore } from '@cipherlog/storage'
-import { type JoiningMember } from './joining-member.ts'
-import { type GroupMember } from '../group-member.ts'
-import { type OlderTrails } from '../repair/older-trails.ts'
-import { type CleanupMarkers } from './range-cleanup.ts'
+import type { GroupEntry } from '@cipherlog/format'
+import type { Ledger, Successor } from '@cipherlog/machine'
+import type { ReplicaAddress } from '../../replicator.ts'
+import type { KnownTree, TrailSource, TrailStore } from '@cipherlog/storage'
+import type { JoiningMember } from './joining-member.ts'
+import type { GroupMember } from '../group-member.ts'
+import type { OlderTrails } from '../repair/older-trails.ts'
+import type { CleanupMarkers } from './range-cleanup.ts'
 
 /** The groups of which this node has data. */
 export interface KnownGroups {

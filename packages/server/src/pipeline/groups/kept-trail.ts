@@ -4,9 +4,9 @@
  */
 import { errorCode, toHex, type Logger } from '@cipherlog/core'
 import { zeroedInLeaf, type KnownTree, type TrailStore } from '@cipherlog/storage'
-import { type KeptTrailFiles } from './group-stores.ts'
-import { type GroupAnswer } from './group-questions.ts'
-import { type GroupEndpoint, type GroupHeader } from './group-router.ts'
+import type { KeptTrailFiles } from './group-stores.ts'
+import type { GroupAnswer } from './group-questions.ts'
+import type { GroupEndpoint, GroupHeader } from './group-router.ts'
 import { fetchedTrail, type TrailHolders } from '../read/fetched-trail.ts'
 import { TrailExchange, type TrailExchangeOptions } from '../repair/trail-exchange.ts'
 import { Backfill } from '../repair/backfill.ts'

@@ -1,6 +1,6 @@
 /** The log of a group that a replica has left. */
 import { toHex } from '@cipherlog/core'
-import { type Wal, type WalGroupContents } from '@cipherlog/storage'
+import type { Wal, WalGroupContents } from '@cipherlog/storage'
 
 /** Term of the entry after which the log of a group begins. Nobody votes in it. */
 export const firstTerm = 1

@@ -1,7 +1,7 @@
 import { toHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, describe, expect, it } from 'vitest'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 

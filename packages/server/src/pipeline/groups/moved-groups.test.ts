@@ -1,10 +1,10 @@
 import { NotLeaderError, sleep, systemClock, toHex } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
+import type { GroupEntry } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, describe, expect, it } from 'vitest'
 import { idOf, type Writer } from '../fixtures/cluster.fixture.ts'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { has, keyOf, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 

@@ -4,10 +4,10 @@ import { machineOf } from '@cipherlog/machine'
 import { machineCall, routingKeyOf, toJson, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { appliedOf, idOf, opaque } from '../fixtures/cluster.fixture.ts'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { endOf } from '../read/log-end.ts'
 import { has, keyOf, leaderOf, ManyLogs, strayKeysOf, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
-import { type Replica } from '../replica.ts'
+import type { Replica } from '../replica.ts'
 import { until } from '../replica.fixture.ts'
 
 describe('a node in a cluster with many logs', () => {

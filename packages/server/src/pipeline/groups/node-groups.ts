@@ -3,13 +3,13 @@
  * leaders do for each other, and the orders that operators give.
  */
 import { RefusedError, toHex } from '@cipherlog/core'
-import { type OrderedChange } from '@cipherlog/format'
+import type { OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
-import { type TrailStore } from '@cipherlog/storage'
-import { type Readiness } from '../../node-api.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { Readiness } from '../../node-api.ts'
 import { readinessOf, type Problem, type ProblemCode } from '../../problem.ts'
-import { type GroupMember } from '../group-member.ts'
-import { type GroupHeader, type GroupRouter } from './group-router.ts'
+import type { GroupMember } from '../group-member.ts'
+import type { GroupHeader, GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
 import { RetentionSweeps } from '../erase/retention-sweeps.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'

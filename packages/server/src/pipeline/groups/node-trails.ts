@@ -5,16 +5,16 @@
  */
 import { equalBytes, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
-import { type TrailStore, type Wal } from '@cipherlog/storage'
+import type { TrailStore, Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
-import { type GroupMember } from '../group-member.ts'
-import { type GroupQuestions } from './group-questions.ts'
-import { type GroupRouter } from './group-router.ts'
+import type { GroupMember } from '../group-member.ts'
+import type { GroupQuestions } from './group-questions.ts'
+import type { GroupRouter } from './group-router.ts'
 import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
-import { type OlderTrails } from '../repair/older-trails.ts'
+import type { OlderTrails } from '../repair/older-trails.ts'
 
 /** The time between two checks for trails that are missing here or no longer needed. */
 const lookMs = 1_000

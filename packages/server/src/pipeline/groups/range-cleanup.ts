@@ -7,9 +7,9 @@
  */
 import { batchesOf, equalBytes, sleep, toHex, type Logger, type TimedClock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type StateStore } from '@cipherlog/storage'
-import { type SnapshotPacer } from '../snapshots/snapshot-pacer.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { StateStore } from '@cipherlog/storage'
+import type { SnapshotPacer } from '../snapshots/snapshot-pacer.ts'
 
 /** The number of keys that are deleted in one step. They stay in memory until the state is written next. */
 const keysMax = 1_000

@@ -4,19 +4,19 @@
  * (group-steps.ts). It leaves the groups that have replaced it or have ended (ended-group.ts).
  */
 import { emptyBytes, equalBytes, errorCode, fromHex, Semaphore, toHex, type Clock, type Logger } from '@cipherlog/core'
-import { type GroupEntry } from '@cipherlog/format'
-import { type Successor } from '@cipherlog/machine'
-import { type JoiningMember } from './joining-member.ts'
+import type { GroupEntry } from '@cipherlog/format'
+import type { Successor } from '@cipherlog/machine'
+import type { JoiningMember } from './joining-member.ts'
 import { mayLeave } from './ended-group.ts'
-import { type ErasureFrame } from '../erase/earlier-logs.ts'
-import { type GroupMember } from '../group-member.ts'
-import { type GroupStores } from './group-stores.ts'
+import type { ErasureFrame } from '../erase/earlier-logs.ts'
+import type { GroupMember } from '../group-member.ts'
+import type { GroupStores } from './group-stores.ts'
 import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-questions.ts'
-import { type GroupRouter } from './group-router.ts'
+import type { GroupRouter } from './group-router.ts'
 import { electsWithout, isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
 import { NodeTrails } from './node-trails.ts'
-import { type TrailStore, type Wal } from '@cipherlog/storage'
-import { type TrailPiece, type TrailRequest } from '../repair/trail-exchange.ts'
+import type { TrailStore, Wal } from '@cipherlog/storage'
+import type { TrailPiece, TrailRequest } from '../repair/trail-exchange.ts'
 import { RangeCleanup } from './range-cleanup.ts'
 
 /** The time between two checks whether the node is still a member of each group. */

@@ -7,9 +7,9 @@ import {
   toHex,
   type TimedClock,
 } from '@cipherlog/core'
-import { type Ledger } from '@cipherlog/machine'
-import { type ClusterApi, type NodeStatus, type RequestedChange } from '../../node-api.ts'
-import { type Configuration, type MembershipChange, type Replicator } from '../../replicator.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { ClusterApi, NodeStatus, RequestedChange } from '../../node-api.ts'
+import type { Configuration, MembershipChange, Replicator } from '../../replicator.ts'
 import { checkMembershipChange } from '../consensus/membership-checks.ts'
 
 /** Time for a change to take effect, including the end of a joint configuration. */

@@ -5,8 +5,8 @@
  * Invariant: the group refuses the order only while its log has no joint configuration.
  */
 import { toHex, type Clock } from '@cipherlog/core'
-import { type OrderedChange } from '@cipherlog/format'
-import { type MembershipChange, type ReplicaAddress, type Replicator, type ReplicatorStatus } from '../../replicator.ts'
+import type { OrderedChange } from '@cipherlog/format'
+import type { MembershipChange, ReplicaAddress, Replicator, ReplicatorStatus } from '../../replicator.ts'
 
 /** The time for the new node to catch up. After it the group refuses the order, and another node can be chosen. */
 const comingMsMax = 10 * 60_000

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type NodePeerStatus } from '../../node-api.ts'
+import type { NodePeerStatus } from '../../node-api.ts'
 import { LagMonitor, type LagMonitorOptions } from './lag-monitor.ts'
 
 type Status = ReturnType<LagMonitorOptions['status']>

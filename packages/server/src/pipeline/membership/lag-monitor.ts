@@ -2,7 +2,7 @@
  * Monitors whether the replicas keep up with the log. The leader knows how much of it each other member has stored, and
  * each replica knows how much it has applied.
  */
-import { type NodeStatus } from '../../node-api.ts'
+import type { NodeStatus } from '../../node-api.ts'
 import { replicaName, type Problem } from '../../problem.ts'
 
 const lookMs = 2_000

@@ -3,9 +3,9 @@
  * is a member.
  */
 import { toHex, type Logger } from '@cipherlog/core'
-import { type LogSigners } from '@cipherlog/machine'
-import { type MembershipState } from '../../node-api.ts'
-import { type Configuration, type ReplicaAddress, type Replicator } from '../../replicator.ts'
+import type { LogSigners } from '@cipherlog/machine'
+import type { MembershipState } from '../../node-api.ts'
+import type { Configuration, ReplicaAddress, Replicator } from '../../replicator.ts'
 
 export interface MembersOptions {
   readonly selfId: string

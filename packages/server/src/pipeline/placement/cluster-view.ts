@@ -4,10 +4,10 @@
  * that must be consistent, such as members and orders, from the log.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
-import { type GroupEntry, type OrderedChange } from '@cipherlog/format'
-import { type GroupReport, type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type ClusterView, type GroupView, type Memory, type NodeView, type Order } from '@cipherlog/placement'
-import { type Registry } from '@cipherlog/registry'
+import type { GroupEntry, OrderedChange } from '@cipherlog/format'
+import type { GroupReport, PeerHeader } from '@cipherlog/format/peer-frame'
+import type { ClusterView, GroupView, Memory, NodeView, Order } from '@cipherlog/placement'
+import type { Registry } from '@cipherlog/registry'
 
 export type NodeReport = Extract<PeerHeader, { readonly type: 'nodeReport' }>
 

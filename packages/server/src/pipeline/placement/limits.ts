@@ -1,6 +1,6 @@
 /** The settings of the placement driver that operators have signed, with the defaults of those that they left out. */
 import { placementDefaults, type PlacementSettings } from '@cipherlog/placement'
-import { type GroupSettings } from '@cipherlog/registry'
+import type { GroupSettings } from '@cipherlog/registry'
 
 export interface Limits extends PlacementSettings {
   /** The capacity of an ordinary node, in processor cores. */

@@ -5,7 +5,7 @@
  * proportion to the work that was counted for each group. Time that the counted work does not explain belongs to no
  * group.
  */
-import { type Clock } from '@cipherlog/core'
+import type { Clock } from '@cipherlog/core'
 
 /**
  * The approximate processor time for an entry of a log, a command in it, and a request of a client. Elapsed time is a

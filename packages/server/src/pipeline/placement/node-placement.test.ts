@@ -1,6 +1,6 @@
 import { CipherlogError, fromHex, silentLogger, toHex } from '@cipherlog/core'
 import { expect, test } from 'vitest'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { NodeLoad } from './node-load.ts'
 import { NodePlacement, type NodePlacementOptions, type PlacementHeader } from './node-placement.ts'
 

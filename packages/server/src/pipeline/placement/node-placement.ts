@@ -3,12 +3,12 @@
  * itself, and transfers the leadership of a group when the driver asks.
  */
 import { errorCode, fromHex, toHex, type Clock, type Logger } from '@cipherlog/core'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type Order } from '@cipherlog/placement'
-import { type NodeGroups } from '../groups/node-groups.ts'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import type { Order } from '@cipherlog/placement'
+import type { NodeGroups } from '../groups/node-groups.ts'
 import { limitsOf } from './limits.ts'
 import { type DiskUse, OwnReport } from './own-report.ts'
-import { type NodeLoad } from './node-load.ts'
+import type { NodeLoad } from './node-load.ts'
 import { type Placement, PlacementDriver, type PlacementDriverOptions } from './placement-driver.ts'
 
 export type PlacementHeader = Extract<PeerHeader, { readonly type: 'nodeReport' | 'leadershipWish' }>

@@ -3,12 +3,12 @@
  * groups.
  */
 import { errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
-import { type GroupReport } from '@cipherlog/format/peer-frame'
-import { type SplitPoint } from '@cipherlog/machine'
-import { type GroupMember } from '../group-member.ts'
-import { type NodeReport } from './cluster-view.ts'
-import { type Limits } from './limits.ts'
-import { type NodeLoad } from './node-load.ts'
+import type { GroupReport } from '@cipherlog/format/peer-frame'
+import type { SplitPoint } from '@cipherlog/machine'
+import type { GroupMember } from '../group-member.ts'
+import type { NodeReport } from './cluster-view.ts'
+import type { Limits } from './limits.ts'
+import type { NodeLoad } from './node-load.ts'
 
 /**
  * The leader searches for a split point once the group reaches this fraction of the load or size at which it is split.

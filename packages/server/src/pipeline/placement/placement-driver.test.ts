@@ -1,8 +1,8 @@
 import { CipherlogError, silentLogger, toHex } from '@cipherlog/core'
-import { type GroupEntry, type PlacementLimits } from '@cipherlog/format'
-import { type Order, type Transfer } from '@cipherlog/placement'
+import type { GroupEntry, PlacementLimits } from '@cipherlog/format'
+import type { Order, Transfer } from '@cipherlog/placement'
 import { expect, test } from 'vitest'
-import { type NodeReport } from './cluster-view.ts'
+import type { NodeReport } from './cluster-view.ts'
 import { PlacementDriver, type PlacementDriverOptions } from './placement-driver.ts'
 
 const idOf = (name: string): Uint8Array => new Uint8Array(16).fill(name.charCodeAt(0) * 7 + name.charCodeAt(1))

@@ -4,7 +4,7 @@
  */
 import { errorCode, type Clock, type Logger } from '@cipherlog/core'
 import { plan, type ClusterView, type Order, type Plan, type Transfer } from '@cipherlog/placement'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { clusterView, type NodeReport, type ReceivedReport } from './cluster-view.ts'
 import { limitsOf } from './limits.ts'
 

@@ -9,7 +9,7 @@
  */
 import { encode, every, type TimedClock } from '@cipherlog/core'
 import { entryKinds, mark, markReasons } from '@cipherlog/format'
-import { type Replicator } from '../../replicator.ts'
+import type { Replicator } from '../../replicator.ts'
 
 /** A group closes its new leaves after at most this many times `idleMarkMs`, however many other groups are due. */
 const waitsMax = 10

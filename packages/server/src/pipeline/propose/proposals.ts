@@ -6,7 +6,7 @@
  * is not final, since a later copy may still take effect. It therefore counts only for the copy that was proposed here.
  */
 import { ProposalOutcomeUnknownError, toHex, TransientMap, type CipherlogError, type TimedClock } from '@cipherlog/core'
-import { type StoredAnswer } from '@cipherlog/machine'
+import type { StoredAnswer } from '@cipherlog/machine'
 
 /** The result of applying an entry. */
 export type ApplyOutcome =

@@ -3,7 +3,7 @@
  *
  * Invariant: the admitted work never exceeds the budget.
  */
-import { type Proposal, type ProposalAnswer } from '@cipherlog/api'
+import type { Proposal, ProposalAnswer } from '@cipherlog/api'
 import {
   CipherlogError,
   DecodeError,
@@ -17,12 +17,12 @@ import {
 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { applied, entryKinds, mark, markReasons } from '@cipherlog/format'
-import { type Ledger, type StoredAnswer } from '@cipherlog/machine'
-import { type ProofVerifier } from '@cipherlog/proof'
-import { type ProposeOutcome, type Replicator } from '../../replicator.ts'
+import type { Ledger, StoredAnswer } from '@cipherlog/machine'
+import type { ProofVerifier } from '@cipherlog/proof'
+import type { ProposeOutcome, Replicator } from '../../replicator.ts'
 import { admit, type Admitted, type Reserve } from './admission.ts'
 import { AnswerSigner } from './answer-signer.ts'
-import { type ApplyLoop } from '../apply/apply-loop.ts'
+import type { ApplyLoop } from '../apply/apply-loop.ts'
 import { busy, CostBudget } from './cost-budget.ts'
 import { pausedError, stopping } from '../unavailable.ts'
 import { ProofThrottle } from './proof-throttle.ts'

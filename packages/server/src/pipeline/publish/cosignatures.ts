@@ -7,7 +7,7 @@
  * - The number of lines kept for a peer is bounded, even if it lies.
  */
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { type CosignerMember, type CosignerSet } from '@cipherlog/format'
+import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import {
   cosignatureKeyType,
   cosignerName,
@@ -19,7 +19,7 @@ import {
   type VerifierKey,
 } from '@cipherlog/merkle/verify'
 import { assembleNote, cosignCheckpoint, signCheckpoint } from '@cipherlog/merkle/tree'
-import { type Problem } from '../../problem.ts'
+import type { Problem } from '../../problem.ts'
 
 /** One replica's signatures of a size, in the form in which peers exchange them. */
 export interface SignatureLines {

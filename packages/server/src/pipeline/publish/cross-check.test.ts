@@ -1,5 +1,5 @@
 import { InvariantViolation } from '@cipherlog/core'
-import { type ClosedBatch } from '@cipherlog/machine'
+import type { ClosedBatch } from '@cipherlog/machine'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { describe, expect, it } from 'vitest'
 import { opaque } from '../fixtures/cluster.fixture.ts'

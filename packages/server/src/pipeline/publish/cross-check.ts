@@ -3,7 +3,7 @@
  * multiple of 256, which must equal that of the compact range. Every completed tile is checked in the same way.
  */
 import { equalBytes, invariant, toHex } from '@cipherlog/core'
-import { type ClosedBatch } from '@cipherlog/machine'
+import type { ClosedBatch } from '@cipherlog/machine'
 import { batchRoot, crossCheckTile } from '@cipherlog/merkle/batch'
 
 /** @throws InvariantViolation if the two trees differ: this size must not be signed. */

@@ -1,10 +1,10 @@
 import { batchLeavesMax } from '@cipherlog/registry'
 import { patienceMs } from '@cipherlog/testkit/eventually'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type MemoryLog, type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
+import type { MemoryLog, MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench, type ReplicaDisk } from '../replica.fixture.ts'
-import { type ReplicaOptions } from '../replica.ts'
+import type { ReplicaOptions } from '../replica.ts'
 
 describe('a batch that closes because it is full', () => {
   let cluster: TestCluster

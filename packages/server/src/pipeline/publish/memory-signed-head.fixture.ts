@@ -1,5 +1,5 @@
 /** A signed head in memory. It lasts as long as the object. */
-import { type SignedHead } from './publisher.ts'
+import type { SignedHead } from './publisher.ts'
 
 export class MemorySignedHead implements SignedHead {
   #head: { size: number; rootHash: Uint8Array } | undefined

@@ -4,9 +4,9 @@
  */
 import { decode, type Clock } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type TrailStore } from '@cipherlog/storage'
-import { type RootLog } from '../root/root-log.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { TrailStore } from '@cipherlog/storage'
+import type { RootLog } from '../root/root-log.ts'
 import { checkpointIn } from './notes.ts'
 
 /** Number of closed batches for which the time until publication is measured. */

@@ -4,10 +4,10 @@
  *
  * Invariant: only verified lines of the note are kept, one for each key.
  */
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { formatNote, keyId, parseNote, type NoteSignature, type VerifierKey } from '@cipherlog/merkle/verify'
 import { noteKeysOf, verifyCheckpoint } from '@cipherlog/registry'
-import { type CosigningNames } from './cosignatures.ts'
+import type { CosigningNames } from './cosignatures.ts'
 
 export interface PublishedNote {
   readonly size: number

@@ -1,5 +1,5 @@
 import { type InvariantViolation, toHex } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { cosignerName, parseNote } from '@cipherlog/merkle/verify'
 import { describe, expect, it } from 'vitest'
 import { cosignerSetOf, idOf } from '../fixtures/cluster.fixture.ts'

@@ -1,6 +1,6 @@
 /** The publisher of one replica, with its disk and the messages that it sent, for tests of one or several. */
 import { toHex, type LogFields, type Logger } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import {
   cosignatureKeyType,
   cosignerName,

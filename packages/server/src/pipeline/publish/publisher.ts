@@ -21,10 +21,10 @@ import {
   type TimedClock,
   type Logger,
 } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { formatCheckpoint, openCheckpoint, ed25519KeyType } from '@cipherlog/merkle/verify'
 import { assembleNote } from '@cipherlog/merkle/tree'
-import { type Problem } from '../../problem.ts'
+import type { Problem } from '../../problem.ts'
 import {
   cosignerKeyOf,
   Cosignatures,

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
-import { type Ledger } from '@cipherlog/machine'
-import { type TrailStore } from '@cipherlog/storage'
+import type { Ledger } from '@cipherlog/machine'
+import type { TrailStore } from '@cipherlog/storage'
 import { PublishingMonitor } from './publishing-monitor.ts'
-import { type Replica } from '../replica.ts'
+import type { Replica } from '../replica.ts'
 
 it('PublishingMonitor says so once nothing was published for a minute although the tree grew, and not a moment longer', () => {
   let [now, treeSize, publishedSize] = [0, 10, 10]

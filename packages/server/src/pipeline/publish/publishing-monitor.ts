@@ -6,11 +6,11 @@
  * of each such note is kept beside the trail, and used when it is needed.
  */
 import { toHex } from '@cipherlog/core'
-import { type Ledger } from '@cipherlog/machine'
-import { type TrailStore } from '@cipherlog/storage'
-import { type MemberStores } from '../snapshots/installation.ts'
-import { type Problem } from '../../problem.ts'
-import { type Replica } from '../replica.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { TrailStore } from '@cipherlog/storage'
+import type { MemberStores } from '../snapshots/installation.ts'
+import type { Problem } from '../../problem.ts'
+import type { Replica } from '../replica.ts'
 import { resumedWith } from './transition-notes.ts'
 import { checkpointIn } from './notes.ts'
 

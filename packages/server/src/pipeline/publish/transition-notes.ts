@@ -5,10 +5,10 @@
  */
 import { CipherlogError, DecodeError, InvariantViolation, type Logger } from '@cipherlog/core'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import { openPolicyChain } from '@cipherlog/registry'
-import { type TrailSource, type TrailStore } from '@cipherlog/storage'
-import { type MemberStores } from '../snapshots/installation.ts'
+import type { TrailSource, TrailStore } from '@cipherlog/storage'
+import type { MemberStores } from '../snapshots/installation.ts'
 import { resumedFrom, transitionNotesIn, type Resumed } from './publication.ts'
 import { checkpointIn } from './notes.ts'
 

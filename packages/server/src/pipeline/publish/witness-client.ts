@@ -9,16 +9,16 @@
  * - A checkpoint from another replica counts only if this replica has its tree.
  */
 import { CipherlogError, errorCode, equalBytes, type Logger, type TimedClock } from '@cipherlog/core'
-import { type CosignerSet } from '@cipherlog/format'
+import type { CosignerSet } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { type TrailStore } from '@cipherlog/storage'
-import { type Problem } from '../../problem.ts'
-import { type CosigningNames } from './cosignatures.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { Problem } from '../../problem.ts'
+import type { CosigningNames } from './cosignatures.ts'
 import { askWitness, type OfferedCheckpoint, type OutsideWitness, type SendToWitness } from './ask-witness.ts'
 import { openPublishedNote, type PublishedNote } from './published-note.ts'
 import { linesIn, withLines, type WitnessLine, type WitnessLines } from './witness-lines.ts'
-import { type WitnessedCheckpoint } from './witnessed-checkpoint.ts'
+import type { WitnessedCheckpoint } from './witnessed-checkpoint.ts'
 import { checkpointIn } from './notes.ts'
 
 export interface WitnessSettings {

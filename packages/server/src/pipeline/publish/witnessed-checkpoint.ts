@@ -3,8 +3,8 @@
  *
  * Invariant: its size is published, so that this replica can prove every leaf under it.
  */
-import { type TimedClock } from '@cipherlog/core'
-import { type TrailStore } from '@cipherlog/storage'
+import type { TimedClock } from '@cipherlog/core'
+import type { TrailStore } from '@cipherlog/storage'
 import { PositionWaiters } from '../position-waiters.ts'
 import { checkpointIn } from './notes.ts'
 

@@ -2,7 +2,7 @@
  * Bounds the processor time that a faulty peer costs. It may send any number of messages whose signatures do not
  * verify, and each takes as long to check as a valid one.
  */
-import { type Clock } from '@cipherlog/core'
+import type { Clock } from '@cipherlog/core'
 
 const windowMs = 1_000
 /** The limit for one peer in one window. An honest peer with an older state sends a wrong signature now and then. */

@@ -14,12 +14,12 @@ import {
   type ConfirmedKey,
   type NodeKeys,
 } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { type TrailStore } from '@cipherlog/storage'
-import { type ConfirmRequest } from '../../node-api.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { ConfirmRequest } from '../../node-api.ts'
 import { signAnswer } from './sign-answer.ts'
-import { type KeyPosition, type ValueReads } from './value-reads.ts'
+import type { KeyPosition, ValueReads } from './value-reads.ts'
 
 /** Only this many of the newest leaves are confirmed, so that a stranger cannot make a replica read its whole trail. */
 const recentLeavesMax = 4096

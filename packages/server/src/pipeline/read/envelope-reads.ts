@@ -1,10 +1,10 @@
 /** Serves many key envelopes of a keyset: by id for readers of values, and in pages for a rewrap (docs/reference/protocol.md "Rewrapping"). */
-import { type EnvelopeBytes, type ListedEnvelope, type ListedEnvelopes } from '@cipherlog/api'
+import type { EnvelopeBytes, ListedEnvelope, ListedEnvelopes } from '@cipherlog/api'
 import { encode, equalBytes } from '@cipherlog/core'
 import { keyEnvelope, readCalls } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type EnvelopesByIdRequest, type EnvelopesRequest } from '../../node-api.ts'
-import { type ReadPermission } from './read-permission.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { EnvelopesByIdRequest, EnvelopesRequest } from '../../node-api.ts'
+import type { ReadPermission } from './read-permission.ts'
 
 /** A page ends after this many bytes of wrapped keys. An envelope has up to 64 of them, 1.2 KB each. */
 const pageBytesMax = 1_048_576

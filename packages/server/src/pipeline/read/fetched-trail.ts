@@ -4,7 +4,7 @@
  */
 import { errorCode } from '@cipherlog/core'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import { type TrailSource, type TrailStore } from '@cipherlog/storage'
+import type { TrailSource, TrailStore } from '@cipherlog/storage'
 import { isTrailPath } from '../repair/trail-path.ts'
 
 /** The nodes that can be asked. */

@@ -1,9 +1,9 @@
-import { type CommandPosition, type KeyHistory } from '@cipherlog/api'
+import type { CommandPosition, KeyHistory } from '@cipherlog/api'
 import { toHex } from '@cipherlog/core'
 import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlog/merkle/verify'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
-import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
+import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
 import { MemoryRecords } from '../trail-index/trail.fixture.ts'
 

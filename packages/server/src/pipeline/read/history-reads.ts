@@ -4,7 +4,7 @@
  *
  * A search ends after a short time. Its answer says where the next request continues.
  */
-import { type CommandPosition, type KeyHistory, type ProvenCommand, type ProvenLeaf } from '@cipherlog/api'
+import type { CommandPosition, KeyHistory, ProvenCommand, ProvenLeaf } from '@cipherlog/api'
 import { CipherlogError, decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
 import {
   commandBundle,
@@ -15,15 +15,15 @@ import {
   verdicts,
   type CommandBundle,
 } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type HistoryRequest } from '../../node-api.ts'
-import { type EndedLogs } from './ended-logs.ts'
-import { type ReadPermission } from './read-permission.ts'
-import { type ValueCache, type ValueLeaf } from './value-cache.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { HistoryRequest } from '../../node-api.ts'
+import type { EndedLogs } from './ended-logs.ts'
+import type { ReadPermission } from './read-permission.ts'
+import type { ValueCache, ValueLeaf } from './value-cache.ts'
 import { knownLeaf, type ValueLeaves } from './value-leaves.ts'
 import { keyTerm } from '../trail-index/terms.ts'
-import { type TrailIndex } from '../trail-index/trail-index.ts'
-import { type LockWaits } from '../transactions/lock-waits.ts'
+import type { TrailIndex } from '../trail-index/trail-index.ts'
+import type { LockWaits } from '../transactions/lock-waits.ts'
 
 const searchMsMax = 200
 

@@ -1,7 +1,7 @@
 /** The end of a log that has handed its data over to successors. */
 import { decode, RefusedError } from '@cipherlog/core'
 import { successorStart } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 
 /** The size of the log at its end; undefined while it serves data. The root log has more leaves after its end. */
 export function endOf({

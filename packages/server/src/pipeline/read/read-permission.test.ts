@@ -1,4 +1,4 @@
-import { type Proposal, type SignedReader, type StoredLeaf, type WatchedLeaf } from '@cipherlog/api'
+import type { Proposal, SignedReader, StoredLeaf, WatchedLeaf } from '@cipherlog/api'
 import { encode, errorCode } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
@@ -6,8 +6,8 @@ import { readCalls, readRequest, splitBodies, type CommandBundle } from '@cipher
 import { bundleOfLeaf } from '@cipherlog/storage'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
-import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
-import { type ReadAsked } from './read-permission.ts'
+import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
+import type { ReadAsked } from './read-permission.ts'
 import { createReplicaDisk, startAlone, type ReplicaBench } from '../replica.fixture.ts'
 
 const key = opaque('key s', 33)

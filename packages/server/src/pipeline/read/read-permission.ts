@@ -7,12 +7,12 @@
  * Grants are checked again for each leaf of a watch, which therefore ends its contents as soon as the replica has
  * applied the revocation.
  */
-import { type SignedReader } from '@cipherlog/api'
+import type { SignedReader } from '@cipherlog/api'
 import { CipherlogError, encode, equalBytes, PolicyError, type Clock } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { readPolicies, readRequest, readRequestMsMax, type CommandHead, type ReadRequest } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 
 /** The signed fields of a read request that the replica takes from the request itself. */
 export type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>

@@ -9,18 +9,18 @@
  *
  * This replica wrote all bytes that are decoded here, so a `DecodeError` means that its disk is damaged.
  */
-import {
-  type EnvelopeBytes,
-  type ListedEnvelopes,
-  type CommandPosition,
-  type KeyQuery,
-  type ProvenCell,
-  type PublishedCheckpoint,
-  type PublishedGroups,
-  type SignedReader,
-  type StoredLeaf,
-  type StoredValue,
-  type WatchedLeaf,
+import type {
+  EnvelopeBytes,
+  ListedEnvelopes,
+  CommandPosition,
+  KeyQuery,
+  ProvenCell,
+  PublishedCheckpoint,
+  PublishedGroups,
+  SignedReader,
+  StoredLeaf,
+  StoredValue,
+  WatchedLeaf,
 } from '@cipherlog/api'
 import {
   CipherlogError,
@@ -49,23 +49,17 @@ import {
   type CommandBundle,
   type StoredValue as ValuePosition,
 } from '@cipherlog/format'
-import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
+import type { ClosedBatch, Ledger } from '@cipherlog/machine'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
 import { bodiesOfLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
-import {
-  type EnvelopesByIdRequest,
-  type EnvelopesRequest,
-  type CellQuery,
-  type ValueQuery,
-  type WatchQuery,
-} from '../../node-api.ts'
+import type { EnvelopesByIdRequest, EnvelopesRequest, CellQuery, ValueQuery, WatchQuery } from '../../node-api.ts'
 import { envelopesById, listEnvelopes } from './envelope-reads.ts'
 import { EndedLogs, type EndedLog, type TrailsByGeneration } from './ended-logs.ts'
-import { type Publisher } from '../publish/publisher.ts'
+import type { Publisher } from '../publish/publisher.ts'
 import { groupReceiptOf } from './group-receipt.ts'
 import { HistoryReads } from './history-reads.ts'
 import { notGranted, ReadPermission, type Asker } from './read-permission.ts'
-import { type RootLog } from '../root/root-log.ts'
+import type { RootLog } from '../root/root-log.ts'
 import { endOf, groupEnded } from './log-end.ts'
 import {
   damagedIn,

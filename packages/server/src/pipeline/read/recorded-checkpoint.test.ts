@@ -3,7 +3,7 @@ import { groupEntry } from '@cipherlog/format'
 import { formatCheckpoint } from '@cipherlog/merkle/verify'
 import { expect, test } from 'vitest'
 import { ManualClock } from '../consensus/raft-cluster.fixture.ts'
-import { type RootLog } from '../root/root-log.ts'
+import type { RootLog } from '../root/root-log.ts'
 import { RecordedCheckpoint } from './recorded-checkpoint.ts'
 
 test('all who wait for a group share one look into the root log', async () => {

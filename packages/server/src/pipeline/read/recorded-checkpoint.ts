@@ -4,7 +4,7 @@
  */
 import { decode, equalBytes, sleep, type TimedClock } from '@cipherlog/core'
 import { groupEntry, type Seen } from '@cipherlog/format'
-import { type RootLog, type RootAttestation } from '../root/root-log.ts'
+import type { RootLog, RootAttestation } from '../root/root-log.ts'
 import { checkpointIn } from '../publish/notes.ts'
 
 const lookMs = 500

@@ -6,7 +6,7 @@
  */
 import { CipherlogError, DecodeError, equalBytes, VerificationError } from '@cipherlog/core'
 import { bundleBytesMax, leafKinds, type CommandBundle, type GroupEntry } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import { InclusionProofs } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion, type Checkpoint } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf, zeroedInLeaf, TrailDamagedError, type TrailStore } from '@cipherlog/storage'

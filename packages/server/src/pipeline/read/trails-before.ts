@@ -2,7 +2,7 @@
  * The trail of an ended log, as its successors read it. The ended log may replace its trail by that of a snapshot, so
  * each read goes to the current one.
  */
-import { type TrailStore } from '@cipherlog/storage'
+import type { TrailStore } from '@cipherlog/storage'
 import { endOf } from './log-end.ts'
 
 /**

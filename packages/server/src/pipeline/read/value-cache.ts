@@ -10,7 +10,7 @@ import { BoundedCache, decode, equalBytes, Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { commandsPerBundleMax, leafRecord } from '@cipherlog/format'
 import { StorageClosedError, type TrailStore } from '@cipherlog/storage'
-import { type TrailIndex } from '../trail-index/trail-index.ts'
+import type { TrailIndex } from '../trail-index/trail-index.ts'
 import { LeafLayout } from './leaf-layout.ts'
 import { numberOf, readLeaf } from './trail-leaves.ts'
 

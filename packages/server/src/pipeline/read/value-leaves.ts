@@ -1,13 +1,13 @@
 /** Proves the leaves of a log's values for clients, and tells a value that is erased from one that is damaged. */
-import { type ProvenLeaf } from '@cipherlog/api'
+import type { ProvenLeaf } from '@cipherlog/api'
 import { DecodeError, emptyBytes, type Semaphore } from '@cipherlog/core'
-import { type Ledger } from '@cipherlog/machine'
-import { type Checkpoint } from '@cipherlog/merkle/verify'
+import type { Ledger } from '@cipherlog/machine'
+import type { Checkpoint } from '@cipherlog/merkle/verify'
 import { bodiesOfLeaf, zeroedInLeaf, type TrailStore } from '@cipherlog/storage'
-import { type Publisher } from '../publish/publisher.ts'
-import { type EndedLogs } from './ended-logs.ts'
+import type { Publisher } from '../publish/publisher.ts'
+import type { EndedLogs } from './ended-logs.ts'
 import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
-import { type ValueCache, type ValueLeaf } from './value-cache.ts'
+import type { ValueCache, ValueLeaf } from './value-cache.ts'
 import { checkpointIn } from '../publish/notes.ts'
 
 /** The tree under which leaves of one generation are proven. */

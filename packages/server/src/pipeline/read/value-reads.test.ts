@@ -1,4 +1,4 @@
-import { type ConfirmedRange, type ProvenCommand, type ProvenLeaf, type SignedReader } from '@cipherlog/api'
+import type { ConfirmedRange, ProvenCommand, ProvenLeaf, SignedReader } from '@cipherlog/api'
 import { compareBytes, decode, encode, toHex } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { publicKeyOf, signLabelled, verifyLabelled } from '@cipherlog/crypto/signature'
@@ -14,9 +14,9 @@ import { leafHash, parseCheckpoint, parseNote, verifyInclusion } from '@cipherlo
 import { bundleOfLeaf } from '@cipherlog/storage'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { appliedOf, idOf, nodeKeysOf, opaque, seedOf, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
-import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
+import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { createReplicaDisk, startAlone, until, type ReplicaBench } from '../replica.fixture.ts'
-import { type ReadAsked } from './read-permission.ts'
+import type { ReadAsked } from './read-permission.ts'
 
 const keyOf = (name: string): Uint8Array => opaque(`key ${name}`, 33)
 const sealedOf = (value: string): Uint8Array => opaque(`value ${value}`, 80)

@@ -4,22 +4,16 @@
  *
  * An answer is bounded in bytes. It holds at least one value, and the reader asks again for the rest.
  */
-import {
-  type FoundValues,
-  type ListedCells,
-  type ListedValues,
-  type ProvenCommand,
-  type ProvenLeaf,
-} from '@cipherlog/api'
+import type { FoundValues, ListedCells, ListedValues, ProvenCommand, ProvenLeaf } from '@cipherlog/api'
 import { decode, emptyBytes, type Clock } from '@cipherlog/core'
 import { readCalls, storedValue, type StoredValue as ValuePosition } from '@cipherlog/format'
-import { type Ledger } from '@cipherlog/machine'
-import { type CellsRequest, type ListRequest, type ValuesRequest } from '../../node-api.ts'
-import { type ReadPermission } from './read-permission.ts'
-import { type ValueCache, type ValueLeaf } from './value-cache.ts'
+import type { Ledger } from '@cipherlog/machine'
+import type { CellsRequest, ListRequest, ValuesRequest } from '../../node-api.ts'
+import type { ReadPermission } from './read-permission.ts'
+import type { ValueCache, ValueLeaf } from './value-cache.ts'
 import { knownLeaf, type ProvingTree, type ValueLeaves } from './value-leaves.ts'
 import { steadyNow } from '../steady-clock.ts'
-import { type LockWaits } from '../transactions/lock-waits.ts'
+import type { LockWaits } from '../transactions/lock-waits.ts'
 
 export interface ValueReadsOptions {
   readonly ledger: Ledger

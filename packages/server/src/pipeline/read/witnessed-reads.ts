@@ -3,8 +3,8 @@
  * newest checkpoint that witnesses have signed, and only these clients wait for it.
  */
 import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
-import { type GroupNode } from '@cipherlog/api'
-import { type ProvenAnswers } from '../../node-api.ts'
+import type { GroupNode } from '@cipherlog/api'
+import type { ProvenAnswers } from '../../node-api.ts'
 import { WitnessedCheckpoint } from '../publish/witnessed-checkpoint.ts'
 import { Reads, type ProofSource, type ReadsOptions } from './reads.ts'
 import { RecordedCheckpoint } from './recorded-checkpoint.ts'

@@ -4,9 +4,9 @@
  * the other.
  */
 import { errorCode, type Logger } from '@cipherlog/core'
-import { type TrailStore } from '@cipherlog/storage'
-import { type OlderTrails, type OlderTree } from './older-trails.ts'
-import { type TrailHolders } from '../read/fetched-trail.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { OlderTrails, OlderTree } from './older-trails.ts'
+import type { TrailHolders } from '../read/fetched-trail.ts'
 
 /** Ticks between attempts to backfill the trail from another peer, after one has failed. */
 const retryTicks = 10

@@ -1,10 +1,10 @@
 import { toHex } from '@cipherlog/core'
 import { fromStoredConfState, group0 } from '@cipherlog/format'
 import { afterEach, describe, expect, it } from 'vitest'
-import { type MembershipChange } from '../../replicator.ts'
+import type { MembershipChange } from '../../replicator.ts'
 import { idOf } from '../fixtures/cluster.fixture.ts'
 import { answerDoubt } from './doubt-answers.ts'
-import { type DoubtQuestion } from './doubt-settlement.ts'
+import type { DoubtQuestion } from './doubt-settlement.ts'
 import { RaftCluster, type RaftNode } from '../consensus/raft-cluster.fixture.ts'
 
 const question: DoubtQuestion = { type: 'doubtQuestion', group: group0, nonce: 1, fromIndex: 1, anyLog: true }

@@ -3,12 +3,12 @@
  * of its log. It adds entries of the log if it leads, or if they were requested.
  */
 import { toStoredConfState } from '@cipherlog/format'
-import { type LogPart } from '@cipherlog/format/peer-frame'
+import type { LogPart } from '@cipherlog/format/peer-frame'
 import { confStateOf } from '@cipherlog/raft'
-import { type SnapshotStore } from '@cipherlog/storage'
-import { type DoubtAnswer, type DoubtQuestion } from './doubt-settlement.ts'
-import { type Configuration } from '../../replicator.ts'
-import { type RaftReplicator } from '../consensus/raft-replicator.ts'
+import type { SnapshotStore } from '@cipherlog/storage'
+import type { DoubtAnswer, DoubtQuestion } from './doubt-settlement.ts'
+import type { Configuration } from '../../replicator.ts'
+import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 
 export interface DoubtReply {
   readonly header: DoubtAnswer

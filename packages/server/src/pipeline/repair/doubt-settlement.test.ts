@@ -2,7 +2,7 @@ import { errorCode, silentLogger, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, group0, toStoredConfState } from '@cipherlog/format'
 import { confStateOf } from '@cipherlog/raft'
-import { type WalAppend } from '@cipherlog/storage'
+import type { WalAppend } from '@cipherlog/storage'
 import { describe, expect, it } from 'vitest'
 import { idOf } from '../fixtures/cluster.fixture.ts'
 import {

@@ -8,8 +8,8 @@
  */
 import { CipherlogError, errorCode, invariant, type Logger } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
-import { type LogPart, type PeerHeader, type PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
-import { type Wal, type WalDoubt, type WalGroupContents } from '@cipherlog/storage'
+import type { LogPart, PeerHeader, PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
+import type { Wal, WalDoubt, WalGroupContents } from '@cipherlog/storage'
 import { checkPayload } from '../consensus/payload-cache.ts'
 
 /** Ticks between two rounds of questions. */

@@ -1,5 +1,5 @@
 import { silentLogger } from '@cipherlog/core'
-import { type EntryRef } from '@cipherlog/raft'
+import type { EntryRef } from '@cipherlog/raft'
 import { describe, expect, it } from 'vitest'
 import { LostEntries } from './lost-entries.ts'
 

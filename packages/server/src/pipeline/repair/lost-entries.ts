@@ -5,10 +5,10 @@
  * Invariant: only a leader gives up an entry, and only while the replicas that may have it are no majority. The entry
  * was therefore never acknowledged.
  */
-import { type Logger } from '@cipherlog/core'
-import { type EntryRef } from '@cipherlog/raft'
-import { type EntryName } from './payload-repair.ts'
-import { type RaftReplicator } from '../consensus/raft-replicator.ts'
+import type { Logger } from '@cipherlog/core'
+import type { EntryRef } from '@cipherlog/raft'
+import type { EntryName } from './payload-repair.ts'
+import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 
 export interface LostEntriesOptions {
   readonly replicator: Pick<RaftReplicator, 'status' | 'abandon' | 'possibleConfigurations'>

@@ -6,8 +6,8 @@
 import { decode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { openGroupStart, type Registry } from '@cipherlog/registry'
-import { type KnownTree, type TrailSource, type TrailStore } from '@cipherlog/storage'
-import { type EarlierErasures } from '../erase/earlier-logs.ts'
+import type { KnownTree, TrailSource, TrailStore } from '@cipherlog/storage'
+import type { EarlierErasures } from '../erase/earlier-logs.ts'
 
 export interface OlderTree extends KnownTree {
   readonly generation: number

@@ -2,9 +2,9 @@
  * Answers a peer whose disk lost payloads. The answer holds the payloads that this replica has, and names those that it
  * will never have.
  */
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type EntryName } from './payload-repair.ts'
-import { type RaftReplicator } from '../consensus/raft-replicator.ts'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import type { EntryName } from './payload-repair.ts'
+import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 
 export interface PayloadAnswer {
   readonly header: Extract<PeerHeader, { readonly type: 'payloads' }>

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { silentLogger, utf8 } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
-import { type EntryRef } from '@cipherlog/raft'
+import type { EntryRef } from '@cipherlog/raft'
 import { WalRepairMismatchError, type WalRepair } from '@cipherlog/storage'
 import { PayloadRepair, type EntryName } from './payload-repair.ts'
 

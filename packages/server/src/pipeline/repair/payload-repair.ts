@@ -7,8 +7,8 @@
  */
 import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { repairEntriesMax } from '@cipherlog/format/peer-frame'
-import { type EntryRef } from '@cipherlog/raft'
-import { type Wal } from '@cipherlog/storage'
+import type { EntryRef } from '@cipherlog/raft'
+import type { Wal } from '@cipherlog/storage'
 
 /** Ticks without an answer after which another peer is asked. */
 const retryTicks = 5

@@ -1,6 +1,6 @@
 import { emptyBytes, errorCode, silentLogger } from '@cipherlog/core'
 import { entryKinds, group0 } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { describe, expect, it } from 'vitest'
 import { Recovery, type RecoveryOptions } from './recovery.ts'

@@ -10,8 +10,8 @@
  */
 import { errorCode, type Logger } from '@cipherlog/core'
 import { type PeerHeader, splitPayloads } from '@cipherlog/format/peer-frame'
-import { type Ledger } from '@cipherlog/machine'
-import { type WalGroupContents } from '@cipherlog/storage'
+import type { Ledger } from '@cipherlog/machine'
+import type { WalGroupContents } from '@cipherlog/storage'
 import { answerDoubt } from './doubt-answers.ts'
 import {
   DoubtSettlement,
@@ -22,8 +22,8 @@ import {
 import { coreStart, type MemberStores, emptyRaftState } from '../snapshots/installation.ts'
 import { LostEntries } from './lost-entries.ts'
 import { payloadAnswer, type PayloadAnswer } from './payload-answer.ts'
-import { type EntryName, type PayloadRepair } from './payload-repair.ts'
-import { type RaftReplicator } from '../consensus/raft-replicator.ts'
+import type { EntryName, PayloadRepair } from './payload-repair.ts'
+import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import { readRaftState } from '../consensus/raft-state.ts'
 
 type RecoveryFrame = Extract<

@@ -5,7 +5,7 @@
  */
 import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { pieceBytesMax, type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type ErasedCommands, type TrailSource, type TrailStore } from '@cipherlog/storage'
+import type { ErasedCommands, TrailSource, TrailStore } from '@cipherlog/storage'
 import { isTrailPath } from './trail-path.ts'
 
 /** Ticks without an answer after which a request has failed. */

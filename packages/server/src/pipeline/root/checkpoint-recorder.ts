@@ -7,12 +7,12 @@
  * there is none, it asks the group's members one after the other, because its own replica may be gone or lag behind.
  */
 import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
-import { type GroupCheckpoint, type GroupEntry } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
+import type { GroupCheckpoint, GroupEntry } from '@cipherlog/format'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import { checkpointsProposal } from '@cipherlog/machine'
 import { consistencyProof } from '@cipherlog/merkle/tree'
 import { checkGroupCheckpoint } from '@cipherlog/registry'
-import { type GroupMember } from '../group-member.ts'
+import type { GroupMember } from '../group-member.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 import { WrongSignatures } from '../publish/wrong-signatures.ts'
 import { checkpointIn } from '../publish/notes.ts'

@@ -1,6 +1,6 @@
 import { RefusedError, silentLogger, systemClock, type TimedClock } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
-import { type Ledger, type Proposal } from '@cipherlog/machine'
+import type { Ledger, Proposal } from '@cipherlog/machine'
 import { describe, expect, it } from 'vitest'
 import { RootSync, type RootSyncOptions } from './root-sync.ts'
 

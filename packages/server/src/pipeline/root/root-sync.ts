@@ -24,9 +24,9 @@ import {
   type Proposal,
 } from '@cipherlog/machine'
 import { isRightOf } from '@cipherlog/registry'
-import { type GroupMove } from '../membership/group-move.ts'
+import type { GroupMove } from '../membership/group-move.ts'
 import { admit, isSecondLeaf, type Admitted } from '../propose/admission.ts'
-import { type RootLog } from './root-log.ts'
+import type { RootLog } from './root-log.ts'
 
 /** While clients write, an attestation of this age is renewed. The root log is signed again at the same interval. */
 const renewMs = 20_000

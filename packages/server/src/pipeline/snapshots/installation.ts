@@ -22,10 +22,10 @@ import {
   type WalGroupContents,
 } from '@cipherlog/storage'
 import { confStateOf, type ConfState, type SnapshotMeta } from '@cipherlog/raft'
-import { type ErasureMarker } from '../erase/eraser.ts'
-import { type OlderTrails } from '../repair/older-trails.ts'
-import { type SignedHead } from '../publish/publisher.ts'
-import { type RaftState } from '../consensus/raft-state.ts'
+import type { ErasureMarker } from '../erase/eraser.ts'
+import type { OlderTrails } from '../repair/older-trails.ts'
+import type { SignedHead } from '../publish/publisher.ts'
+import type { RaftState } from '../consensus/raft-state.ts'
 
 /** The stores on the disk of a replica. */
 export interface MemberStores {

@@ -1,11 +1,11 @@
 import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
-import { type Proposal } from '@cipherlog/machine'
+import type { Proposal } from '@cipherlog/machine'
 import { withLongTests } from '@cipherlog/testkit/long-form'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs, MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
-import { type Replica } from '../replica.ts'
+import type { Replica } from '../replica.ts'
 
 /** Everything here has a 256th of its usual size: the default limit is 256 MB. */
 const logBytesMax = 1024 * 1024

@@ -8,9 +8,9 @@
  * A snapshot costs as much as the state. So the limit is at least the size of all states, and the log costs less than
  * twice what is written into it.
  */
-import { type Clock } from '@cipherlog/core'
-import { type Wal } from '@cipherlog/storage'
-import { type OwnSnapshots } from './own-snapshots.ts'
+import type { Clock } from '@cipherlog/core'
+import type { Wal } from '@cipherlog/storage'
+import type { OwnSnapshots } from './own-snapshots.ts'
 
 /** The time between two checks of the log's size. */
 const lookMs = 1_000

@@ -25,20 +25,20 @@ import {
   type SnapshotManifest,
   type SnapshotPair,
 } from '@cipherlog/format'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type ClosedBatch, type Ledger } from '@cipherlog/machine'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import type { ClosedBatch, Ledger } from '@cipherlog/machine'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
 import { readTrailEdge, snapshotsKept, trailEdge, type WalRetention } from '@cipherlog/storage'
-import { type TermAndConfiguration } from '../../replicator.ts'
-import { type AppliedState } from '../applied-state.ts'
+import type { TermAndConfiguration } from '../../replicator.ts'
+import type { AppliedState } from '../applied-state.ts'
 import { edgeAsOf, type EdgeTrail } from '../erase/edge-as-of.ts'
-import { type MemberStores } from './installation.ts'
-import { type RaftReplicator } from '../consensus/raft-replicator.ts'
-import { type SnapshotPacer } from './snapshot-pacer.ts'
+import type { MemberStores } from './installation.ts'
+import type { RaftReplicator } from '../consensus/raft-replicator.ts'
+import type { SnapshotPacer } from './snapshot-pacer.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 import { SnapshotQueue } from './snapshot-queue.ts'
-import { type MemberObserver } from '../member-options.ts'
+import type { MemberObserver } from '../member-options.ts'
 
 /**
  * Time for the newest cosigners to publish a checkpoint. After it the snapshot is given up, and the next one replaces

@@ -19,10 +19,10 @@
 import { DecodeError, equalBytes, errorCode, toHex, VerificationError, type Logger } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeSnapshotManifest, snapshotChunkLength } from '@cipherlog/format'
-import { type SnapshotDownload, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
-import { type OfferedSnapshot } from '../../replicator.ts'
+import type { SnapshotDownload, SnapshotStore, StoredSnapshot } from '@cipherlog/storage'
+import type { OfferedSnapshot } from '../../replicator.ts'
 import type { SnapshotWish } from './own-snapshots.ts'
-import { type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
+import type { SnapshotReply, SnapshotRequest } from './snapshot-server.ts'
 
 /** Ticks after which an unanswered request is made again, to another peer. */
 const retryTicks = 10

@@ -7,15 +7,15 @@
  */
 import { equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
-import { type PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
+import type { PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
 import { openSnapshot, type Ledger, type LedgerOptions } from '@cipherlog/machine'
 import { readTrailEdge, type StateReplacement, type StoredSnapshot, type TrailSource } from '@cipherlog/storage'
-import { type OfferedSnapshot, type SnapshotOffer, type SnapshotReceiver } from '../../replicator.ts'
-import { type AppliedState } from '../applied-state.ts'
+import type { OfferedSnapshot, SnapshotOffer, SnapshotReceiver } from '../../replicator.ts'
+import type { AppliedState } from '../applied-state.ts'
 import { statePairs, type MemberStores } from './installation.ts'
-import { type Members } from '../membership/members.ts'
+import type { Members } from '../membership/members.ts'
 import { SnapshotFetcher, type SnapshotFetcherOptions } from './snapshot-fetcher.ts'
-import { type SnapshotReply } from './snapshot-server.ts'
+import type { SnapshotReply } from './snapshot-server.ts'
 import { learnTransitions, resumedWith } from '../publish/transition-notes.ts'
 
 export interface SnapshotInstallerOptions extends Omit<SnapshotFetcherOptions, 'selfId' | 'snapshots' | 'check'> {

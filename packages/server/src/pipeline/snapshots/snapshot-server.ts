@@ -1,7 +1,7 @@
 /** Sends this replica's snapshots to peers: the manifest and the chunks, by digest. */
 import { errorCode, toHex, type Logger } from '@cipherlog/core'
-import { type PeerHeader } from '@cipherlog/format/peer-frame'
-import { type SnapshotStore } from '@cipherlog/storage'
+import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import type { SnapshotStore } from '@cipherlog/storage'
 
 /** Chunks that are read for one peer at a time. Further requests are dropped, and the peer asks again. */
 const readsPerPeerMax = 8

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { appliedOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { createReplicaDisk, startAlone, type ReplicaBench } from '../replica.fixture.ts'
-import { type MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
+import type { MemoryReplicator } from '../consensus/memory-replicator.fixture.ts'
 import { countingDisk, MemoryRecords } from './trail.fixture.ts'
 
 const rarely = { idleMarkMs: 60_000, batchIntervalMs: 60_000 }

@@ -10,9 +10,9 @@
  * absent, so a record that LevelDB has lost hides nothing.
  */
 import { BoundedCache, readU32, writeU32 } from '@cipherlog/core'
-import { type IndexRecord, type IndexRecords } from '@cipherlog/storage'
+import type { IndexRecord, IndexRecords } from '@cipherlog/storage'
 import { numberOf } from '../read/trail-leaves.ts'
-import { type Span } from './span.ts'
+import type { Span } from './span.ts'
 
 const rowBytes = 6
 /** A bucket has at most this many rows on average. */

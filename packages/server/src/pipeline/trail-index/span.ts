@@ -1,5 +1,5 @@
 /** A span is a complete subtree of a trail. It has 16 children: leaves at level 1, and spans of the level below otherwise. */
-import { type TrailStore } from '@cipherlog/storage'
+import type { TrailStore } from '@cipherlog/storage'
 
 export const fanOut = 16
 /** The level whose spans are the packs of the trail. */

@@ -3,7 +3,7 @@
  * checks each leaf that it is given.
  */
 import { equalBytes, utf8 } from '@cipherlog/core'
-import { type CommandHead } from '@cipherlog/format'
+import type { CommandHead } from '@cipherlog/format'
 import { eraseOperation } from '@cipherlog/machine'
 
 /** Part of each table's name. Raise it whenever a command gets other terms, because older tables would hide it. */

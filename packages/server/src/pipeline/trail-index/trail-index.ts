@@ -6,7 +6,7 @@
  */
 import { toHex } from '@cipherlog/core'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { type IndexRecords, type TrailStore } from '@cipherlog/storage'
+import type { IndexRecords, TrailStore } from '@cipherlog/storage'
 import { LeafTerms, shared, unpaced, type Pace } from './leaf-terms.ts'
 import { IndexFailure, SpanTables, type SpanTable } from './span-tables.ts'
 import { childrenOf, endOf, leavesAt, levelMax, packLevel, type Span } from './span.ts'

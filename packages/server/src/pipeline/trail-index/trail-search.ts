@@ -1,6 +1,6 @@
 /** One reader's way through a trail, past the leaves that have none of its terms. */
-import { type TrailStore } from '@cipherlog/storage'
-import { type LeafTerms } from './leaf-terms.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { LeafTerms } from './leaf-terms.ts'
 import { bucketOf, IndexFailure, type SpanTable, type SpanTables } from './span-tables.ts'
 import { fanOut, leavesAt, levelMax, type Span } from './span.ts'
 

@@ -4,7 +4,7 @@
  * has begun, so the read ignores it and cannot starve.
  */
 import { CipherlogError, RefusedError, type Clock, type Signal } from '@cipherlog/core'
-import { type Ledger } from '@cipherlog/machine'
+import type { Ledger } from '@cipherlog/machine'
 import { steadyNow } from '../steady-clock.ts'
 import { stopping } from '../unavailable.ts'
 

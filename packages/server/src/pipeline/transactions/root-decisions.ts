@@ -12,8 +12,8 @@ import {
 } from '@cipherlog/format/decisions'
 import { decideRequest, signedDecideRequest, transactionId, transactionMsMax } from '@cipherlog/format/transaction'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
-import { type TrailStore } from '@cipherlog/storage'
-import { type GroupMember } from '../group-member.ts'
+import type { TrailStore } from '@cipherlog/storage'
+import type { GroupMember } from '../group-member.ts'
 import { checkpointIn } from '../publish/notes.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
 

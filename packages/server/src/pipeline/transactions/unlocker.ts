@@ -5,11 +5,11 @@
  * Every step follows from the group's state alone, because the client and the previous leader may both be gone.
  */
 import { DecodeError, errorCode, type Logger, type TimedClock } from '@cipherlog/core'
-import { type DecisionsLeaf } from '@cipherlog/format/decisions'
+import type { DecisionsLeaf } from '@cipherlog/format/decisions'
 import { transactionMsMax } from '@cipherlog/format/transaction'
 import { decisionsProposal, isTooLate, type Ledger, type Lock, type Proposal } from '@cipherlog/machine'
-import { type RootLog } from '../root/root-log.ts'
-import { type RootTree } from './root-decisions.ts'
+import type { RootLog } from '../root/root-log.ts'
+import type { RootTree } from './root-decisions.ts'
 
 /** Without news from the root log, the locks are looked at again after this time. */
 const pollMs = 250

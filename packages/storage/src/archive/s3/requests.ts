@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto'
 import { unescape } from 'node:querystring'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type S3Credentials } from './credentials.ts'
+import type { S3Credentials } from './credentials.ts'
 import { signedHeaders, uriEncode } from './signature.ts'
 
 /** Time until an answer must begin, beside the time that the upload takes. */

@@ -4,7 +4,7 @@
  * Invariant: when `remove` resolves, the bucket has no version of the object.
  */
 import { utf8 } from '@cipherlog/core'
-import { type Pieces } from '../../disk/holes.ts'
+import type { Pieces } from '../../disk/holes.ts'
 import { type Archive, answered, archivePieceBytes } from '../archive.ts'
 import { BlockCache } from './block-cache.ts'
 import { elementIn, send, type S3Options } from './requests.ts'

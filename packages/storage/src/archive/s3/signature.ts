@@ -1,6 +1,6 @@
 /** AWS Signature Version 4 for S3 (https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html). */
 import { createHmac, hash } from 'node:crypto'
-import { type S3Credentials } from './credentials.ts'
+import type { S3Credentials } from './credentials.ts'
 
 export interface UnsignedRequest {
   readonly method: string

@@ -8,9 +8,9 @@ import { Operator } from '@cipherlog/client/operator'
 import { roles } from '@cipherlog/format'
 import { confStateOf } from '@cipherlog/raft'
 import { cosignerMemberOf, possessionOf } from '@cipherlog/registry'
-import { type Configuration, type GroupMember, type MembershipChange } from '@cipherlog/server/pipeline'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type SimulatedClient, type OperatorWorld } from './workload.ts'
+import type { Configuration, GroupMember, MembershipChange } from '@cipherlog/server/pipeline'
+import type { SimulatedReplica } from '../world/simulated-replica.ts'
+import type { SimulatedClient, OperatorWorld } from './workload.ts'
 import { presentSoftware } from '../world/software.ts'
 
 /** An answer that has not come by then never comes, because its replica has ended. */

@@ -2,9 +2,9 @@
  * A replica with faulty memory: it signs another root for its peers than its ledger computed. No peer may accept that
  * root. If fewer than a quorum do this, no replica may stop because of it.
  */
-import { type NodeKeys } from '@cipherlog/format'
+import type { NodeKeys } from '@cipherlog/format'
 import { type GroupHeader, signLines } from '@cipherlog/server/pipeline'
-import { type Blueprint } from '../world/blueprint.ts'
+import type { Blueprint } from '../world/blueprint.ts'
 
 type Signatures = Extract<GroupHeader, { readonly type: 'cosignatures' }>
 

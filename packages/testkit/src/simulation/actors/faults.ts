@@ -3,12 +3,12 @@
  * and others a few of each. Network rates are those of TigerBeetle's VOPR. Faults of processes and disks, which come
  * every few million ticks there, come often enough here for a run of some seconds.
  */
-import { type Prng } from '../../prng.ts'
+import type { Prng } from '../../prng.ts'
 import { namespaces } from '../world/blueprint.ts'
-import { type Counts } from '../world/counts.ts'
-import { type Scheduler } from '../world/scheduler.ts'
-import { type NetworkFaults, type SimulatedNetwork } from '../world/simulated-network.ts'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
+import type { Counts } from '../world/counts.ts'
+import type { Scheduler } from '../world/scheduler.ts'
+import type { NetworkFaults, SimulatedNetwork } from '../world/simulated-network.ts'
+import type { SimulatedReplica } from '../world/simulated-replica.ts'
 
 /** Chances per fault tick and per replica. Those of the network are per tick only. */
 export interface FaultProfile {

@@ -4,7 +4,7 @@
  * client must not believe it.
  */
 import { CipherlogError, decode, encode, equalBytes, InvariantViolation } from '@cipherlog/core'
-import { type Connection, type Dial } from '@cipherlog/client'
+import type { Connection, Dial } from '@cipherlog/client'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -20,9 +20,9 @@ import {
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { namespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
-import { type Fleet } from '../world/fleet.ts'
+import type { Fleet } from '../world/fleet.ts'
 import { nameIn } from '../checkers/service-check.ts'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
+import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload.ts'
 
 type Directory = Awaited<ReturnType<NonNullable<Connection['groups']>>>

@@ -9,7 +9,7 @@ import { Operator } from '@cipherlog/client/operator'
 import { entryKinds } from '@cipherlog/format'
 import { namespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
-import { type Fleet } from '../world/fleet.ts'
+import type { Fleet } from '../world/fleet.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload.ts'
 
 const pauseMs = 300

@@ -7,12 +7,12 @@
  */
 import { equalBytes, errorCode, RefusedError, toHex } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
-import { type GroupEntry, type KeyOperation } from '@cipherlog/format'
+import type { GroupEntry, KeyOperation } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
-import { type NodeGroups } from '@cipherlog/server/pipeline'
+import type { NodeGroups } from '@cipherlog/server/pipeline'
 import { nameIn } from '../checkers/service-check.ts'
 import { namespaces } from '../world/blueprint.ts'
-import { type SimulatedClient, type OperatorWorld } from './workload.ts'
+import type { SimulatedClient, OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
 const pollMs = 100

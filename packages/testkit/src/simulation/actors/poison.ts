@@ -6,9 +6,9 @@ import { decode, errorCode, fromHex, toHex } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { entryKinds, group0, logEntry } from '@cipherlog/format'
-import { type CommittedEntry, type GroupMember } from '@cipherlog/server/pipeline'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type SimulatedClient, type WorkloadWorld } from './workload.ts'
+import type { CommittedEntry, GroupMember } from '@cipherlog/server/pipeline'
+import type { SimulatedReplica } from '../world/simulated-replica.ts'
+import type { SimulatedClient, WorkloadWorld } from './workload.ts'
 
 const pauseMs = 300
 

@@ -7,13 +7,13 @@
  * then meet each other's locks. An observer reads the keys of a commit as soon as it is acknowledged, while they are still locked.
  */
 import { decode, errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
-import { type Cipherlog, type Connection, type Kv } from '@cipherlog/client'
+import type { Cipherlog, Connection, Kv } from '@cipherlog/client'
 import { commandBundle, entryKinds, signedCommandBundle } from '@cipherlog/format'
-import { type Prng } from '../../prng.ts'
+import type { Prng } from '../../prng.ts'
 import { TransactionHistory, type AppliedWrite, type RecordedAttempt } from '../checkers/transaction-history.ts'
 import { tellersNamespaces } from '../world/blueprint.ts'
 import { simulatedDial, withCalls } from '../world/client-link.ts'
-import { type Fleet } from '../world/fleet.ts'
+import type { Fleet } from '../world/fleet.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from './workload.ts'
 
 const tellerCount = 3

@@ -6,7 +6,7 @@
 import { errorCode } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
 import { presentSoftware, type Software } from '../world/software.ts'
-import { type SimulatedClient, type OperatorWorld } from './workload.ts'
+import type { SimulatedClient, OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
 

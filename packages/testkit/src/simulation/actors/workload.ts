@@ -21,14 +21,14 @@ import {
 import { Operator } from '@cipherlog/client/operator'
 import { verdicts } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
-import { type Prng } from '../../prng.ts'
+import type { Prng } from '../../prng.ts'
 import { foreignProof, namespaces, randomOf, trapdoorProver, type Blueprint } from '../world/blueprint.ts'
-import { type ClientHistory } from '../checkers/client-history.ts'
+import type { ClientHistory } from '../checkers/client-history.ts'
 import { simulatedDial, type LinkWorld } from '../world/client-link.ts'
-import { type Counts } from '../world/counts.ts'
-import { type SimulatedProcess } from '../world/scheduler.ts'
-import { type Fleet } from '../world/fleet.ts'
-import { type FaultInjector } from './faults.ts'
+import type { Counts } from '../world/counts.ts'
+import type { SimulatedProcess } from '../world/scheduler.ts'
+import type { Fleet } from '../world/fleet.ts'
+import type { FaultInjector } from './faults.ts'
 
 /** No answer, no quorum, no fresh checkpoint: the errors that faults cause in an honest cluster. */
 const unavailable: ReadonlySet<string> = new Set([

@@ -13,8 +13,8 @@ import { ledgerOptions, nodeKeysOf, type Blueprint } from '../world/blueprint.ts
 import { filesOf } from './final-checks.ts'
 import { checkRanges } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
-import { type SimulatedReplica } from '../world/simulated-replica.ts'
-import { type WorkloadWorld } from '../actors/workload.ts'
+import type { SimulatedReplica } from '../world/simulated-replica.ts'
+import type { WorkloadWorld } from '../actors/workload.ts'
 
 interface CutTrail {
   readonly files: TrailSource

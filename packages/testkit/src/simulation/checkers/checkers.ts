@@ -1,8 +1,8 @@
 /** The checkers of every log of a run: each log has a consensus and a tree of its own. */
 import { decode, InvariantViolation, toHex } from '@cipherlog/core'
 import { group0, successorStart } from '@cipherlog/format'
-import { type Successor } from '@cipherlog/machine'
-import { type WalContents } from '@cipherlog/storage'
+import type { Successor } from '@cipherlog/machine'
+import type { WalContents } from '@cipherlog/storage'
 import { reportingErrors } from '../world/override.ts'
 import { LedgerChecker } from './ledger-checker.ts'
 import { RaftChecker, type RaftCheckerOptions } from './raft-checker.ts'

@@ -4,7 +4,7 @@
  * linearizable, and sums are those of the log.
  */
 import { invariant } from '@cipherlog/core'
-import { type CounterReading, type Done, type WatchEntry } from '@cipherlog/client'
+import type { CounterReading, Done, WatchEntry } from '@cipherlog/client'
 import { namespaces } from '../world/blueprint.ts'
 import { checkRegister, type Operation } from './history-checker.ts'
 

@@ -5,7 +5,7 @@
 import { decode, invariant, toHex } from '@cipherlog/core'
 import { commandBundle, leafKinds, leafRecord, signedCommandBundle, verdictName, verdicts } from '@cipherlog/format'
 import { decideRequest, signedDecideRequest, transactionId } from '@cipherlog/format/transaction'
-import { type Counts } from '../world/counts.ts'
+import type { Counts } from '../world/counts.ts'
 
 /** @param leaves - the leaves of all logs, without their batch records. */
 export function checkCommits(

@@ -1,6 +1,6 @@
 /** Waits for events of a run until a time limit. The first failure ends the run, and its trace shows the last events. */
 import { CipherlogError, invariant, toHex } from '@cipherlog/core'
-import { type Scheduler, type SimulatedEvent } from '../world/scheduler.ts'
+import type { Scheduler, SimulatedEvent } from '../world/scheduler.ts'
 
 /** Events in the trace of a failure. */
 const traceMax = 60

@@ -4,10 +4,10 @@
  */
 import { decode, invariant, toHex } from '@cipherlog/core'
 import { batchRecord } from '@cipherlog/format'
-import { type ClosedBatch } from '@cipherlog/machine'
+import type { ClosedBatch } from '@cipherlog/machine'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
-import { type StateMemory } from '@cipherlog/storage'
+import type { StateMemory } from '@cipherlog/storage'
 
 export class LedgerChecker {
   readonly #roots = new Map<number, string>()

@@ -21,7 +21,7 @@ import {
   type SuccessorStart,
 } from '@cipherlog/format'
 import { routingKeyOf, rangeContains, type KeyRange } from '@cipherlog/registry'
-import { type TrailStore } from '@cipherlog/storage'
+import type { TrailStore } from '@cipherlog/storage'
 
 interface Leaf {
   readonly record: Uint8Array

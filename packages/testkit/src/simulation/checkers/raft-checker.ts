@@ -15,9 +15,9 @@
  */
 import { invariant, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { type EntryRef, type HardState, type Message } from '@cipherlog/raft'
-import { type WalAppend, type WalGroupContents } from '@cipherlog/storage'
-import { type CommittedEntry, type Configuration } from '@cipherlog/server/pipeline'
+import type { EntryRef, HardState, Message } from '@cipherlog/raft'
+import type { WalAppend, WalGroupContents } from '@cipherlog/storage'
+import type { CommittedEntry, Configuration } from '@cipherlog/server/pipeline'
 
 /** The parts of a log that the checks need: its base, and the terms of the entries after it. */
 interface LogImage {

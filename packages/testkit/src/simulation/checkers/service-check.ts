@@ -3,7 +3,7 @@
  * each key is served and each leaf is proven.
  */
 import { blindName } from '@cipherlog/crypto/seal'
-import { type GroupEntry } from '@cipherlog/format'
+import type { GroupEntry } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { namespaces, type Blueprint } from '../world/blueprint.ts'
 import { canaryText, type SimulatedClient, type WorkloadWorld } from '../actors/workload.ts'

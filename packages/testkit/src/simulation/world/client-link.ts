@@ -4,13 +4,13 @@
  */
 import { CipherlogError, emptyBytes, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { fromErrorDetail, toErrorDetail } from '@cipherlog/api'
-import { type Connection, type Dial } from '@cipherlog/client'
+import type { Connection, Dial } from '@cipherlog/client'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { type NodeApi } from '@cipherlog/server/pipeline'
-import { type Scheduler, type SimulatedProcess } from './scheduler.ts'
-import { type SimulatedNetwork } from './simulated-network.ts'
-import { type SimulatedReplica } from './simulated-replica.ts'
-import { type WireCheck } from '../checkers/wire-check.ts'
+import type { NodeApi } from '@cipherlog/server/pipeline'
+import type { Scheduler, SimulatedProcess } from './scheduler.ts'
+import type { SimulatedNetwork } from './simulated-network.ts'
+import type { SimulatedReplica } from './simulated-replica.ts'
+import type { WireCheck } from '../checkers/wire-check.ts'
 
 /** A client waits this long for one answer. */
 const answerMsMax = 3_000

@@ -5,7 +5,7 @@
  */
 import { errorCode, InvariantViolation, toHex } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
-import { type NodeStatus } from '@cipherlog/server'
+import type { NodeStatus } from '@cipherlog/server'
 import { Prng } from '../../prng.ts'
 import { nodeKeysOf } from './blueprint.ts'
 import { messageOf } from '../checkers/expectations.ts'

@@ -10,8 +10,8 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { createHash } from 'node:crypto'
-import { type TimedClock } from '@cipherlog/core'
-import { type Prng } from '../../prng.ts'
+import type { TimedClock } from '@cipherlog/core'
+import type { Prng } from '../../prng.ts'
 
 /** Virtual time 0 as a date: 2023-11-14. */
 export const epochMs = 1_700_000_000_000

@@ -6,7 +6,7 @@
  * it. A power loss keeps synced bytes, and keeps, loses or tears the rest. A killed process loses nothing that it
  * wrote, synced or not. Each operation under way may have happened, or not, or in part.
  */
-import { type ApplyNote } from '@cipherlog/format'
+import type { ApplyNote } from '@cipherlog/format'
 import { walSegmentHeaderBytes } from '@cipherlog/format/wal-record'
 import {
   createMemoryDisk,
@@ -17,9 +17,9 @@ import {
   type StateMemory,
   type StateStore,
 } from '@cipherlog/storage'
-import { type Prng } from '../../prng.ts'
+import type { Prng } from '../../prng.ts'
 import { override } from './override.ts'
-import { type Scheduler, type SimulatedProcess } from './scheduler.ts'
+import type { Scheduler, SimulatedProcess } from './scheduler.ts'
 
 export interface SignedHead {
   readonly size: number

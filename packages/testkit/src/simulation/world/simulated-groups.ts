@@ -14,10 +14,10 @@ import {
 } from '@cipherlog/server/pipeline'
 import { beginTrail, createMemoryStateStore, openMemoryTrail, type Wal, type WalContents } from '@cipherlog/storage'
 import { ledgerOptions } from './blueprint.ts'
-import { type Checkers } from '../checkers/checkers.ts'
-import { type Counts } from './counts.ts'
-import { type SimulatedProcess } from './scheduler.ts'
-import { type SimulatedDisk } from './simulated-disk.ts'
+import type { Checkers } from '../checkers/checkers.ts'
+import type { Counts } from './counts.ts'
+import type { SimulatedProcess } from './scheduler.ts'
+import type { SimulatedDisk } from './simulated-disk.ts'
 
 export interface GroupStoresWorld {
   /** The name of the replica. */

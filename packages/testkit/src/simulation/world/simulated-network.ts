@@ -2,9 +2,9 @@
  * The network between replicas and to clients. It loses, repeats, delays and reorders messages, and its paths can be
  * clogged or partitioned, one way or both. Rates are those of TigerBeetle's VOPR, drawn once for a run.
  */
-import { type Prng } from '../../prng.ts'
-import { type Counts } from './counts.ts'
-import { type Scheduler, type SimulatedProcess } from './scheduler.ts'
+import type { Prng } from '../../prng.ts'
+import type { Counts } from './counts.ts'
+import type { Scheduler, SimulatedProcess } from './scheduler.ts'
 
 export interface NetworkFaults {
   /** Chances that a message is lost or repeated. */

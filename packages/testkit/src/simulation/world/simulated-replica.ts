@@ -33,17 +33,17 @@ import {
 import { Prng } from '../../prng.ts'
 import { ledgerOptions, type Blueprint } from './blueprint.ts'
 import { withWrongRoot } from '../actors/claimed-root.ts'
-import { type Checkers } from '../checkers/checkers.ts'
-import { type Counts } from './counts.ts'
+import type { Checkers } from '../checkers/checkers.ts'
+import type { Counts } from './counts.ts'
 import { override } from './override.ts'
-import { type Poison } from '../actors/poison.ts'
+import type { Poison } from '../actors/poison.ts'
 import { type Scheduler, SimulatedProcess } from './scheduler.ts'
 import { SimulatedDisk } from './simulated-disk.ts'
 import { simulatedGroupStores } from './simulated-groups.ts'
-import { type SimulatedNetwork } from './simulated-network.ts'
-import { type Software } from './software.ts'
+import type { SimulatedNetwork } from './simulated-network.ts'
+import type { Software } from './software.ts'
 import { oracleVerifier } from './oracle-verifier.ts'
-import { type WireCheck } from '../checkers/wire-check.ts'
+import type { WireCheck } from '../checkers/wire-check.ts'
 
 /** The header of a frame that another replica's pipeline handles. */
 type PeerMessage = Parameters<NodeGroups['receive']>[1]
