@@ -56,9 +56,6 @@ const spreadOptions: Rule = (node) =>
 
 const importAgainstOrder: Rule = (node, { fileName }) => {
   if (!ts.isImportDeclaration(node) || node.importClause?.isTypeOnly === true) return undefined
-  const names = node.importClause?.namedBindings
-  if (names !== undefined && ts.isNamedImports(names) && names.elements.every((name) => name.isTypeOnly))
-    return undefined
   const target = join(dirname(fileName), (node.moduleSpecifier as ts.StringLiteral).text)
   const [own, other] = [fileName, target].map((path) => /^packages\/client\/src\/(\w+)\//.exec(path)?.[1] ?? '')
   const isAgainst = sdkFolders.includes(own!) && sdkFolders.indexOf(other!) > sdkFolders.indexOf(own!)
@@ -69,6 +66,31 @@ function crowdedFolders(paths: readonly string[]): string[] {
   return [...Map.groupBy(paths, (path) => dirname(path))]
     .filter(([folder, files]) => files.length > sourcesPerFolderMax && !flatFolders.includes(folder))
     .map(([folder, files]) => `${folder} has ${files.length} sources`)
+}
+
+/** The relative modules that a source loads before it runs. Imports between packages follow the table of tidy.test.ts. */
+function loadedBy({ statements, fileName }: ts.SourceFile): string[] {
+  return statements.flatMap((node) => {
+    const loads = ts.isImportDeclaration(node)
+      ? node.importClause?.isTypeOnly !== true
+      : ts.isExportDeclaration(node) && !node.isTypeOnly
+    const target = loads ? ((node as ts.ExportDeclaration).moduleSpecifier as ts.StringLiteral | undefined) : undefined
+    return target?.text.startsWith('.') === true ? [join(dirname(fileName), target.text)] : []
+  })
+}
+
+function importCycles(files: readonly ts.SourceFile[]): string[] {
+  const loads = new Map(files.map((source) => [source.fileName, loadedBy(source)]))
+  const [cycles, finished] = [new Array<string>(), new Set<string>()]
+  const visit = (file: string, importers: readonly string[]): void => {
+    if (importers.includes(file)) cycles.push([...importers.slice(importers.indexOf(file)), file].join(' → '))
+    else if (!finished.has(file)) {
+      for (const next of loads.get(file) ?? []) visit(next, [...importers, file])
+      finished.add(file)
+    }
+  }
+  for (const file of loads.keys()) visit(file, [])
+  return cycles
 }
 
 const paths = globSync('packages/*/src/**/*.ts', { cwd: root })
@@ -93,7 +115,7 @@ describe.each([
     claim: "the SDK's folders import values in one direction",
     rule: importAgainstOrder,
     bad: `import { type A, b } from '../values/kv.ts'`,
-    good: `import { type A } from '../values/kv.ts'\nimport { b } from '../model/errors.ts'`,
+    good: `import type { A } from '../values/kv.ts'\nimport { b } from '../model/errors.ts'`,
   },
 ])('$claim', ({ rule, bad, good }) => {
   test('in the sources', () => {
@@ -113,4 +135,12 @@ test(`no folder has more than ${sourcesPerFolderMax} sources`, () => {
   const files = (count: number) => Array.from({ length: count }, (_, i) => `packages/a/src/${i}.ts`)
   expect(crowdedFolders(files(sourcesPerFolderMax))).toEqual([])
   expect(crowdedFolders(files(sourcesPerFolderMax + 1))).toHaveLength(1)
+})
+
+test('no module loads itself through others', () => {
+  expect(importCycles(sources)).toEqual([])
+  const cyclesWith = (line: string) => importCycles([parse('a.ts', `import { b } from './b.ts'`), parse('b.ts', line)])
+  expect(cyclesWith(`import { type A } from './a.ts'`)).toEqual(['a.ts → b.ts → a.ts'])
+  expect(cyclesWith(`export { a } from './a.ts'`)).toHaveLength(1)
+  expect(cyclesWith(`import type { A } from './a.ts'`)).toEqual([])
 })

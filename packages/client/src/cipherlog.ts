@@ -11,14 +11,21 @@ import {
   systemClock,
   systemRandom,
   timed,
-  type Clock,
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { DefinedMachine, MachineDefinition } from '@cipherlog/registry'
 import { defaultDial, environmentVariable, importClusterFolder } from '#runtime'
-import { soleReaderCheck, type MissingKey } from './keys/sole-reader.ts'
+import {
+  connectOptionKinds,
+  openOptionKinds,
+  secretOptionKinds,
+  type ConnectOptions,
+  type OpenOptions,
+  type SecretOptions,
+} from './connect-options.ts'
+import { soleReaderCheck } from './keys/sole-reader.ts'
 import { decodeSecret } from './keys/client-secret.ts'
 import { Envelopes } from './keys/envelopes.ts'
 import { checkedIdentity, checkMayWrite, LiveIdentity, type Identity } from './keys/identity.ts'
@@ -28,20 +35,25 @@ import { ReadSigner } from './keys/read-signer.ts'
 import { LowLevel } from './low-level.ts'
 import { checkArgument, checkOptions } from './model/arguments.ts'
 import type { Value } from './model/content.ts'
-import { withDeadline, type CallOptions } from './model/deadline.ts'
-import type { TlsTrust } from './node/http2-session.ts'
+import { withDeadline, callOptionKinds, type CallOptions } from './model/deadline.ts'
 import type { AppliedEvent } from './operator/operator.ts'
-import { optionKinds } from './option-kinds.ts'
 import { Poll } from './polls/poll.ts'
 import { Reader } from './read/reader.ts'
 import { CellNames } from './sums/cell-names.ts'
 import { Counter, type CellsContext } from './sums/counter.ts'
-import { LazyProver, type AmountProver } from './sums/prover.ts'
+import { LazyProver } from './sums/prover.ts'
 import { RangeProver } from './sums/range-prover.ts'
-import { makeSwitches, rekey, sumsUnder, type LeftSlice, type Rekeyed, type RekeyOptions } from './sums/rekey.ts'
+import {
+  makeSwitches,
+  rekey,
+  sumsUnder,
+  rekeyOptionKinds,
+  type LeftSlice,
+  type Rekeyed,
+  type RekeyOptions,
+} from './sums/rekey.ts'
 import { Vector } from './sums/vector.ts'
-import type { ConnectionEvent } from './transport/connection-events.ts'
-import type { Dial, ReplicaStatus } from './transport/connection.ts'
+import type { ReplicaStatus } from './transport/connection.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
 import { retryTransient, lacksQuorum, readWithDeadline } from './transport/read-retries.ts'
 import { Replicas } from './transport/replicas.ts'
@@ -52,29 +64,29 @@ import {
   erasureStatus,
   positionsOf,
   untilErased,
+  erasureOptionKinds,
   type Erased,
   type ErasureOptions,
   type ErasureStatus,
 } from './values/erasures.ts'
-import { Kv, type KvOptions } from './values/kv.ts'
+import { Kv, kvOptionKinds, type KvOptions } from './values/kv.ts'
 import { Machine } from './values/machine.ts'
 import { ProvenPuts } from './values/proven-puts.ts'
-import { envelopesUnder, rewrapKeyset, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
+import { envelopesUnder, rewrapKeyset, rewrapOptionKinds, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
 import { eraseSubject } from './values/subject.ts'
 import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
-import { DueKeys, type KeyAge } from './verify/key-ages.ts'
+import { DueKeys } from './verify/key-ages.ts'
 import { fetchReceipt } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
-import type { BundleStore } from './verify/stored-leaves.ts'
-import { inMemory, type ClientMemory } from './verify/trusted-state.ts'
-import { Consumers, type ConsumeOptions } from './watch/consume.ts'
+import { inMemory } from './verify/trusted-state.ts'
+import { Consumers, consumeOptionKinds, type ConsumeOptions } from './watch/consume.ts'
 import type { StoredOffset } from './watch/consumer-offset.ts'
 import type { LogContext, WatchEntry } from './watch/log-entry.ts'
-import { readLog, type LogPage, type ReadOptions } from './watch/read-log.ts'
-import { watch, type CaughtUp, type WatchOptions } from './watch/watch.ts'
+import { readLog, readOptionKinds, type LogPage, type ReadOptions } from './watch/read-log.ts'
+import { watch, watchOptionKinds, type CaughtUp, type WatchOptions } from './watch/watch.ts'
 import type { CommandOutcome } from './write/bundler.ts'
 import { provenReceipt, type Done } from './write/done.ts'
-import type { WriteOptions } from './write/idempotency-key.ts'
+import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
 import { SentCommands } from './write/sent-commands.ts'
 import { Writer } from './write/writer.ts'
@@ -85,103 +97,6 @@ const answerMsMax = 5_000
 
 /** Only a `kv` handle has options. For the other handles, the cell is an option of each call. */
 type NoOptions = Readonly<Record<string, never>>
-
-/** Options of {@link Cipherlog.connect}. */
-export interface ConnectOptions {
-  /** Addresses of replicas, as `https://host:port`. One is enough to discover the others. */
-  readonly endpoints: readonly string[]
-  /** The client's root of trust. `decodeTrustPolicy` reads it from the bytes of its file. */
-  readonly trustPolicy: TrustPolicy
-  /**
-   * The client that signs writes. Default: the only client of this cluster in the keyring. Without an identity, the log
-   * is read-only.
-   */
-  readonly identity?: Identity | undefined
-  /** The keys that open values and blind names. Default: an empty keyring in memory. */
-  readonly keyring?: Keyring | undefined
-  /**
-   * Stores verified checkpoints and positions, so that this client never accepts an older state. Default: `inMemory()`.
-   * `fileMemory(path)` survives a restart.
-   */
-  readonly memory?: ClientMemory | undefined
-  /**
-   * The maximum age of a quorum's newest cosignatures when a write is sealed, in milliseconds. Default: 60,000. If the
-   * trust policy requires outside witnesses, ten minutes are accepted, so that a short outage of theirs does not block
-   * writes.
-   */
-  readonly registryMaxAgeMs?: number | undefined
-  /** How long a write is retried with the same bytes until the log answers, in milliseconds. Default: 60,000. */
-  readonly proposeMsMax?: number | undefined
-  /** How long a read is retried on one replica after another, in milliseconds. Default: 15,000. */
-  readonly readMsMax?: number | undefined
-  /**
-   * The memory for verified bundles of each log, in bytes. A value whose bundle is not cached comes with that whole bundle.
-   * Default: 32 MiB, which holds the bundles of about 180,000 values.
-   */
-  readonly bundleCacheBytesMax?: number | undefined
-  /** Keeps all verified bundles, for a handle that lists more values than its cache holds. Each read takes one more request. */
-  readonly bundleStore?: BundleStore | undefined
-  /** Is called with the size of each value before it is opened. If it throws, the read fails, so a server can bound its memory. */
-  readonly admitValue?: ((bytes: number) => void) | undefined
-  /**
-   * With `quorum`, gets and lists do not wait for the checkpoint of a new value: see the option `early` of `get`. With false,
-   * even the reads of updates and transactions wait for it. Default: only those reads are early.
-   */
-  readonly early?: 'quorum' | false | undefined
-  /** The timeout for connecting, in milliseconds. It does not apply to later calls. */
-  readonly timeoutMs?: number | undefined
-  /** Cancels connecting. */
-  readonly signal?: AbortSignal | undefined
-  /**
-   * How replicas are authenticated. The default, `{ kind: 'pinned' }`, accepts the TLS keys that operators have listed
-   * on the log. Use `{ kind: 'ca' }` for clusters with certificates from a CA. Verification never depends on this
-   * option. It only decides whether an eavesdropper can see names of namespaces, sizes and times. A browser always
-   * uses its own CAs.
-   */
-  readonly tls?: TlsTrust | undefined
-  /**
-   * Called when the connection to the cluster is lost or restored, or the leader changes. An idle client notices none
-   * of this.
-   */
-  readonly onConnection?: ((event: ConnectionEvent) => void) | undefined
-  /**
-   * Called when a key that this client may write under is due for rotation, then every hour until it is rotated, and
-   * when the log stops accepting writes under it. An application that is both operator and reader can call
-   * `operator.rotateDueKeys(…)`.
-   */
-  readonly onKeyDue?: ((key: KeyAge) => void) | undefined
-  /**
-   * Called once for a key version when this client writes under it, is its only reader, and lacks its secret. Another copy
-   * of the keyring has then rotated the key, and only that copy can read the values. Default: prints a warning.
-   */
-  readonly onKeyMissing?: ((key: MissingKey) => void) | undefined
-  /**
-   * Creates Groth16 proofs, as counters with the circuits `sealed-amount-*` need them. Default: one thread of
-   * `@cipherlog/prover`, which runs from the first such proof until `close`.
-   */
-  readonly prover?: AmountProver | undefined
-  /**
-   * The number of worker threads that prove amounts for the circuits `range-*`, up to 64. They start when they are needed.
-   * Default: 0, which proves in the calling thread and blocks it for each proof.
-   */
-  readonly proofThreads?: number | undefined
-  /** Replaces the default transport: HTTP/2 over TLS, or `fetch` in a browser. */
-  readonly dial?: Dial | undefined
-  /** Default: the system clock. A clock without `after` uses the system's timers. */
-  readonly clock?: (Clock & Partial<TimedClock>) | undefined
-  readonly random?: Random | undefined
-}
-
-/** Options of {@link Cipherlog.open}. Each overrides the value from the folder. */
-export interface OpenOptions extends Partial<Omit<ConnectOptions, 'trustPolicy' | 'keyring' | 'identity'>> {
-  /** The passphrase of the keyring. Default: the environment variable `CIPHERLOG_PASSPHRASE`. */
-  readonly passphrase?: string | undefined
-  /** A file whose first line is the passphrase, such as a mounted secret. It is read if `passphrase` is not given. */
-  readonly passphraseFile?: string | undefined
-}
-
-/** Options of {@link Cipherlog.fromSecret}. Each overrides the value from the secret. */
-export type SecretOptions = Omit<OpenOptions, 'passphrase' | 'passphraseFile'>
 
 /** The state of the log as the client knows it. */
 export interface LogStatus {
@@ -323,7 +238,7 @@ export class Cipherlog {
    */
   static async open(folder?: string, options: OpenOptions = {}): Promise<Cipherlog> {
     if (folder !== undefined) checkArgument('the folder', folder, 'string')
-    checkOptions('open', options, optionKinds.open)
+    checkOptions('open', options, openOptionKinds)
     const { passphrase, passphraseFile, ...others } = options
     // Loaded here, so that applications with their own keyring do not load a parser for profiles.
     const { openFolder } = await importClusterFolder()
@@ -344,7 +259,7 @@ export class Cipherlog {
    */
   static async fromSecret(secret?: string, options: SecretOptions = {}): Promise<Cipherlog> {
     if (secret !== undefined) checkArgument('the secret', secret, 'string')
-    checkOptions('fromSecret', options, optionKinds.fromSecret)
+    checkOptions('fromSecret', options, secretOptionKinds)
     const found = decodeSecret(secret ?? environmentVariable('CIPHERLOG_SECRET'))
     const { endpoints = found.endpoints, tls = found.tls, ...others } = options
     return Cipherlog.connect({ ...others, ...found, endpoints, tls })
@@ -360,7 +275,7 @@ export class Cipherlog {
    */
   static async connect(options: ConnectOptions): Promise<Cipherlog> {
     checkConnectOptions(options)
-    checkOptions('connect', options, optionKinds.connect)
+    checkOptions('connect', options, connectOptionKinds)
     await findTracing()
     const { timeoutMs, signal, ...others } = options
     const { trustPolicy, endpoints, random = systemRandom } = options
@@ -403,7 +318,7 @@ export class Cipherlog {
   /** Returns a handle for a `kv` namespace. `kv<Customer>('customers')` accepts and returns values of that type. */
   kv<T = Value>(namespace: string, options: KvOptions = {}): Kv<T> {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('kv', options, optionKinds.kv)
+    checkOptions('kv', options, kvOptionKinds)
     return new Kv<T>(namespace, this.#reader, this.#writer, options)
   }
 
@@ -417,7 +332,7 @@ export class Cipherlog {
     options: Record<string, never> = {},
   ): Machine<D, T> {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('machine', options, optionKinds.none)
+    checkOptions('machine', options, {})
     return new Machine<D, T>(namespace, machine, this.#reader, this.#writer)
   }
 
@@ -432,7 +347,7 @@ export class Cipherlog {
    */
   async atomic(writes: readonly AtomicWrite[], options: WriteOptions = {}): Promise<Done[]> {
     checkArgument('the writes of atomic()', writes, 'Array')
-    checkOptions('atomic', options, optionKinds.write)
+    checkOptions('atomic', options, writeOptionKinds)
     return writeAtomically(this.#writer, writes, options)
   }
 
@@ -452,7 +367,7 @@ export class Cipherlog {
     options: CallOptions = {},
   ): Promise<TransactionDone<T>> {
     checkArgument('the callback of transaction()', callback, 'function')
-    checkOptions('transaction', options, optionKinds.call)
+    checkOptions('transaction', options, callOptionKinds)
     if (this.#transactions === undefined) {
       const { Transactions } = await import('./transactions/transactions.ts')
       this.#transactions ??= new Transactions(this.#writer, this.#reader.earlyReads)
@@ -470,7 +385,7 @@ export class Cipherlog {
    */
   async eraseSubject(subject: string, options: CallOptions = {}): Promise<Done[]> {
     checkArgument('the subject', subject, 'string')
-    checkOptions('eraseSubject', options, optionKinds.call)
+    checkOptions('eraseSubject', options, callOptionKinds)
     return eraseSubject(this.#writer, subject, options)
   }
 
@@ -480,7 +395,7 @@ export class Cipherlog {
    */
   async erasureStatus(erased: Erased, options: CallOptions = {}): Promise<ErasureStatus> {
     checkArgument('the erasure', erased, 'string', 'object')
-    checkOptions('erasureStatus', options, optionKinds.call)
+    checkOptions('erasureStatus', options, callOptionKinds)
     return withDeadline(this.clock, options, () => erasureStatus(this.#log, positionsOf(erased)))
   }
 
@@ -491,35 +406,35 @@ export class Cipherlog {
    */
   async untilErased(erased: Erased, options: ErasureOptions = {}): Promise<ErasureStatus> {
     checkArgument('the erasure', erased, 'string', 'object')
-    checkOptions('untilErased', options, optionKinds.untilErased)
+    checkOptions('untilErased', options, erasureOptionKinds)
     return untilErased(this.#log, positionsOf(erased), options)
   }
 
   /** Returns a handle for a `log` namespace. */
   log<T = Value>(namespace: string, options: NoOptions = {}): AppendLog<T> {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('log', options, optionKinds.none)
+    checkOptions('log', options, {})
     return new AppendLog<T>(namespace, this.#writer)
   }
 
   /** Returns a handle for a `counter` namespace. */
   counter(namespace: string, options: NoOptions = {}): Counter {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('counter', options, optionKinds.none)
+    checkOptions('counter', options, {})
     return new Counter(namespace, this.#cells)
   }
 
   /** Returns a handle for a `vector` namespace. */
   vector(namespace: string, options: NoOptions = {}): Vector {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('vector', options, optionKinds.none)
+    checkOptions('vector', options, {})
     return new Vector(namespace, this.#cells)
   }
 
   /** Returns a handle for a poll: to vote, to open it as a trustee, or to verify its result. Requires rules 4. */
   poll(namespace: string, options: NoOptions = {}): Poll {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('poll', options, optionKinds.none)
+    checkOptions('poll', options, {})
     return new Poll(namespace, { ...this.#log, writer: this.#writer })
   }
 
@@ -539,7 +454,7 @@ export class Cipherlog {
    */
   async rekey(keyset: Uint8Array, options: RekeyOptions = {}): Promise<Rekeyed> {
     checkArgument('the keyset', keyset, 'Uint8Array')
-    checkOptions('rekey', options, optionKinds.rekey)
+    checkOptions('rekey', options, rekeyOptionKinds)
     return rekey(this.#cells, keyset, options)
   }
 
@@ -550,7 +465,7 @@ export class Cipherlog {
    */
   async makeKeySwitches(keyset: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
     checkArgument('the keyset', keyset, 'Uint8Array')
-    checkOptions('makeKeySwitches', options, optionKinds.call)
+    checkOptions('makeKeySwitches', options, callOptionKinds)
     return withDeadline(this.clock, options, () => makeSwitches(this.#cells, keyset))
   }
 
@@ -561,7 +476,7 @@ export class Cipherlog {
   async sumsUnder(keyset: Uint8Array, keyEpoch: number, options: CallOptions = {}): Promise<LeftSlice[]> {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkArgument('the key version', keyEpoch, 'number')
-    checkOptions('sumsUnder', options, optionKinds.call)
+    checkOptions('sumsUnder', options, callOptionKinds)
     return withDeadline(this.clock, options, () => sumsUnder(this.#cells, keyset, keyEpoch))
   }
 
@@ -574,7 +489,7 @@ export class Cipherlog {
   watch<T = Value>(options: WatchOptions & { readonly caughtUp: true }): AsyncGenerator<WatchEntry<T> | CaughtUp>
   watch<T = Value>(options?: WatchOptions): AsyncGenerator<WatchEntry<T>>
   watch(options: WatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<WatchEntry | CaughtUp> {
-    checkOptions('watch', options, optionKinds.watch)
+    checkOptions('watch', options, { ...watchOptionKinds, caughtUp: ['boolean'] })
     return watch(this.#log, options)
   }
 
@@ -589,7 +504,7 @@ export class Cipherlog {
   consume<T = Value>(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry<T>>
   consume(name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
     checkArgument('the name of the consumer', name, 'string')
-    checkOptions('consume', options, optionKinds.consume)
+    checkOptions('consume', options, consumeOptionKinds)
     const offsets = options.offsets ?? options.places
     checkArgument('the option offsets of consume()', offsets, 'string')
     return this.#consumers.consume(this.kv<StoredOffset>(offsets!), name, options)
@@ -603,7 +518,7 @@ export class Cipherlog {
    */
   read<T = Value>(options?: ReadOptions): Promise<LogPage<T>>
   async read(options: ReadOptions = {}): Promise<LogPage> {
-    checkOptions('read', options, optionKinds.read)
+    checkOptions('read', options, readOptionKinds)
     const { readMsMax = readMsMaxDefault } = this.#options
     return readWithDeadline(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
   }
@@ -617,7 +532,7 @@ export class Cipherlog {
    */
   async resume(bytes: Uint8Array, options: CallOptions = {}): Promise<Done> {
     checkArgument('the bytes of the command', bytes, 'Uint8Array')
-    checkOptions('resume', options, optionKinds.call)
+    checkOptions('resume', options, callOptionKinds)
     return this.#sent.resume(bytes, options)
   }
 
@@ -627,7 +542,7 @@ export class Cipherlog {
    */
   async lookUp(bytes: Uint8Array, options: CallOptions = {}): Promise<Done | undefined> {
     checkArgument('the bytes of the command', bytes, 'Uint8Array')
-    checkOptions('lookUp', options, optionKinds.call)
+    checkOptions('lookUp', options, callOptionKinds)
     return this.#sent.lookUp(bytes, options)
   }
 
@@ -643,7 +558,7 @@ export class Cipherlog {
    *   `ERR_REGISTRY_SIGNATURES` if several operators have to sign, `ERR_REGISTRY_KEY_STATE` within an hour of the last change.
    */
   async changeKey(options: CallOptions = {}): Promise<AppliedEvent | undefined> {
-    checkOptions('changeKey', options, optionKinds.call)
+    checkOptions('changeKey', options, callOptionKinds)
     const { changeClientKey } = await import('./operator/client-key.ts')
     return changeClientKey(this, options)
   }
@@ -660,7 +575,7 @@ export class Cipherlog {
    */
   async rewrap(keyset: Uint8Array, options: RewrapOptions = {}): Promise<Rewrapped> {
     checkArgument('the keyset', keyset, 'Uint8Array')
-    checkOptions('rewrap', options, optionKinds.rewrap)
+    checkOptions('rewrap', options, rewrapOptionKinds)
     return rewrapKeyset(this, keyset, options)
   }
 
@@ -670,7 +585,7 @@ export class Cipherlog {
    */
   async envelopesUnder(keyset: Uint8Array, options: CallOptions = {}): Promise<Map<number, number>> {
     checkArgument('the keyset', keyset, 'Uint8Array')
-    checkOptions('envelopesUnder', options, optionKinds.call)
+    checkOptions('envelopesUnder', options, callOptionKinds)
     return withDeadline(this.clock, options, () => envelopesUnder(this, keyset))
   }
 
@@ -693,7 +608,7 @@ export class Cipherlog {
    *   `ERR_KEY_UNPROVEN`, `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
    */
   async ready(options: CallOptions = {}): Promise<void> {
-    checkOptions('ready', options, optionKinds.call)
+    checkOptions('ready', options, callOptionKinds)
     const { timeoutMs = answerMsMax, signal } = options
     return withDeadline(this.clock, { timeoutMs, signal }, async () => {
       await this.view.fresh()
@@ -715,7 +630,7 @@ export class Cipherlog {
    * @throws CipherlogError `ERR_ABORTED`
    */
   async status(options: CallOptions = {}): Promise<LogStatus> {
-    checkOptions('status', options, optionKinds.call)
+    checkOptions('status', options, callOptionKinds)
     const { timeoutMs = answerMsMax, signal } = options
     const { checkpoint, batchRecord, registry } = this.view.current
     const { treeSize, rootHash } = this.view.trusted.head!

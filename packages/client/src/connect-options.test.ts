@@ -1,6 +1,7 @@
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
-import { Cipherlog, type ConnectOptions } from './cipherlog.ts'
+import { Cipherlog } from './cipherlog.ts'
+import type { ConnectOptions } from './connect-options.ts'
 
 const endpoints = ['https://127.0.0.1:1']
 const trustPolicy = {

@@ -1,5 +1,6 @@
 /** The SDK, for writing and reading a log whose servers cannot read it. Operators use `cipherlog/operator`. */
-export { Cipherlog, type ConnectOptions, type LogStatus, type OpenOptions, type SecretOptions } from './cipherlog.ts'
+export { Cipherlog, type LogStatus } from './cipherlog.ts'
+export type { ConnectOptions, OpenOptions, SecretOptions } from './connect-options.ts'
 export type { GetOptions, Kv, KvOptions, PutOptions } from './values/kv.ts'
 export type { Machine, MachineAnswer, MachineCallOptions, MachineEntry, MachineListOptions } from './values/machine.ts'
 export type { UpdateOptions } from './write/update-options.ts'
@@ -16,7 +17,8 @@ export type { Poll, PollInfo, PollOpened, PollOptions, PollResult, PollTrustee }
 export type { WatchEntry } from './watch/log-entry.ts'
 export type { CaughtUp, WatchOptions } from './watch/watch.ts'
 export type { ConsumeOptions } from './watch/consume.ts'
-export type { LogPage, LogRange, ReadOptions } from './watch/read-log.ts'
+export type { LogRange } from './watch/log-range.ts'
+export type { LogPage, ReadOptions } from './watch/read-log.ts'
 export type { AmountProver, ProveStage } from './sums/prover.ts'
 export type { Done } from './write/done.ts'
 export type { Read } from './read/reader.ts'

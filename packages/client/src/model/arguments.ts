@@ -21,7 +21,7 @@ const descriptions = {
 export type Kind = keyof typeof descriptions
 
 /** The allowed types of each option of `T`, besides undefined. The compiler demands an entry for every option. */
-export type OptionKinds<T> = { readonly [Name in keyof T]-?: readonly Kind[] }
+export type OptionKinds<T> = { readonly [Name in keyof NonNullable<T>]-?: readonly Kind[] }
 
 /**
  * @param method - as the caller writes it, such as `put`.

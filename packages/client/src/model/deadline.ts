@@ -3,6 +3,7 @@
  * bytes that were sent.
  */
 import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
+import type { OptionKinds } from './arguments.ts'
 
 /**
  * Options that every call accepts. If a write ends early after it was sent, the error is
@@ -17,6 +18,8 @@ export interface CallOptions {
   /** Cancels the call. The error is `ERR_ABORTED`, with the signal's reason as its `cause`. */
   readonly signal?: AbortSignal | undefined
 }
+
+export const callOptionKinds: OptionKinds<CallOptions> = { timeoutMs: ['number'], signal: ['object', 'null'] }
 
 interface Fault {
   readonly address: string

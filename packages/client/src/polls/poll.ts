@@ -8,9 +8,8 @@ import type { NamespaceDefinition } from '@cipherlog/format'
 import type { PollDefinition } from '@cipherlog/format/poll'
 import { ballotStatementOf, pollKeyOf, pollsSince, trusteesOf, type Registry } from '@cipherlog/registry'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
-import type { CallOptions } from '../model/deadline.ts'
-import { optionKinds } from '../option-kinds.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { LogContext } from '../watch/log-entry.ts'
@@ -28,6 +27,8 @@ export interface PollOptions extends CallOptions {
   /** Called with the number of ballots that have been read so far. */
   readonly onProgress?: ((ballots: number) => void) | undefined
 }
+
+const pollOptionKinds: OptionKinds<PollOptions> = { ...callOptionKinds, onProgress: ['function'] }
 
 export interface PollTrustee {
   /** The client with the trustee's reader key, 16 bytes. Undefined if no client has it. */
@@ -93,7 +94,7 @@ export class Poll {
    * @throws PolicyError `ERR_POLICY_NAMESPACE`, `ERR_POLICY_RULES`.
    */
   async info(options: CallOptions = {}): Promise<PollInfo> {
-    checkOptions('info', options, optionKinds.call)
+    checkOptions('info', options, callOptionKinds)
     const namespace = await readWithDeadline(this.#context.replicas, options, () => this.#find())
     return pollInfoOf(this.#context.view.current.registry, namespace)
   }
@@ -108,7 +109,7 @@ export class Poll {
   async vote(choices: readonly string[], options: CallOptions = {}): Promise<Done> {
     checkArgument('the choices of vote()', choices, 'Array')
     for (const choice of choices) checkArgument('a choice', choice, 'string')
-    checkOptions('vote', options, optionKinds.call)
+    checkOptions('vote', options, callOptionKinds)
     const { writer } = this.#context
     return this.#write('vote', options, (target) =>
       writer.writeSealed(target, ({ identity, namespace, active: { keyEpoch, version } }) => {
@@ -130,7 +131,7 @@ export class Poll {
    *   `ERR_KEY_MISSING`; VerificationError `ERR_VERIFY_POLL`.
    */
   async open(options: PollOptions = {}): Promise<PollOpened> {
-    checkOptions('open', options, optionKinds.poll)
+    checkOptions('open', options, pollOptionKinds)
     return this.#write('open', options, (target) => openPoll(this.#context, target, options.onProgress))
   }
 
@@ -140,7 +141,7 @@ export class Poll {
    *   and `sharesMissing`. VerificationError `ERR_VERIFY_POLL`.
    */
   async result(options: PollOptions = {}): Promise<PollResult> {
-    checkOptions('result', options, optionKinds.poll)
+    checkOptions('result', options, pollOptionKinds)
     const context = this.#context
     return readWithDeadline(context.replicas, options, async (signal) => {
       const namespace = await this.#find()

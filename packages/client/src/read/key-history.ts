@@ -6,8 +6,9 @@ import { equalBytes, VerificationError } from '@cipherlog/core'
 import { valuesMax, type CommandPosition, type HistoryQuery, type KeyHistory } from '@cipherlog/api'
 import { routingKeyOf } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
+import type { OptionKinds } from '../model/arguments.ts'
 import type { Value } from '../model/content.ts'
-import type { CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { anotherCommand } from '../model/errors.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
@@ -16,15 +17,8 @@ import { findNamespace } from '../verify/namespaces.ts'
 import { locate, parsePosition, type Location } from '../verify/positions.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 import { notKnown } from './listing.ts'
-import {
-  factsOf,
-  readFrom,
-  type OpenedContent,
-  type ProvenPut,
-  type Read,
-  type ReadContext,
-  type Reader,
-} from './reader.ts'
+import type { ProvenPut } from './proven-put.ts'
+import { factsOf, readFrom, type OpenedContent, type Read, type ReadContext, type Reader } from './reader.ts'
 
 export interface HistoryOptions extends CallOptions {
   /**
@@ -35,6 +29,12 @@ export interface HistoryOptions extends CallOptions {
   readonly until?: string | undefined
   /** The maximum number of versions. Default: all. */
   readonly limit?: number | undefined
+}
+
+export const historyOptionKinds: OptionKinds<HistoryOptions> = {
+  ...callOptionKinds,
+  until: ['string'],
+  limit: ['number'],
 }
 
 /** A value that a name had, or its deletion. */

@@ -8,14 +8,16 @@ import { CipherlogError, compareBytes, utf8, VerificationError } from '@cipherlo
 import { valuesMax, type ListQuery } from '@cipherlog/api'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import type { NameScope } from '../keys/names.ts'
-import type { CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { Value } from '../model/content.ts'
 import { keyBefore } from '../model/key-before.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { isBefore } from '../verify/recent-keys.ts'
 import { ConfirmedRead } from './confirmed/confirmed-read.ts'
 import { ListedNames } from './list-cursor.ts'
-import { isGone, type ProvenPut, type Read, type ReadContext, type Reader } from './reader.ts'
+import { isGone, type ProvenPut } from './proven-put.ts'
+import type { Read, ReadContext, Reader } from './reader.ts'
 import { olderState } from '../transport/replicas.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
@@ -55,6 +57,20 @@ export interface ListOptions extends CallOptions {
    * Without this callback, the list fails at that value.
    */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
+}
+
+export const listOptionKinds: OptionKinds<ListOptions> = {
+  ...callOptionKinds,
+  prefix: ['string', 'null'],
+  after: ['string'],
+  limit: ['number'],
+  onProblem: ['function'],
+  from: ['string'],
+  to: ['string'],
+  linearizable: ['boolean'],
+  confirmed: ['boolean'],
+  early: ['string', 'boolean'],
+  allPartitions: ['boolean'],
 }
 
 /** A name with its newest value. */

@@ -7,7 +7,8 @@ import { decode, equalBytes, errorCode } from '@cipherlog/core'
 import { commandArguments, expiryTime } from '@cipherlog/format'
 import type { Connection } from '../transport/connection.ts'
 import { anotherCommand } from '../model/errors.ts'
-import { isGone, type ProvenPut, type Reader } from './reader.ts'
+import { isGone, type ProvenPut } from './proven-put.ts'
+import type { Reader } from './reader.ts'
 import { quorumRead, type ReplicasAsked } from '../transport/quorum-read.ts'
 
 interface KeyOf {

@@ -27,6 +27,7 @@ import { bodyOf } from '../verify/stored-command.ts'
 import type { BundleStore } from '../verify/stored-leaves.ts'
 import { openCommitted, openUnproven } from './committed-value.ts'
 import { ConfirmedKeys } from './confirmed/confirmed-keys.ts'
+import { isGone, type ProvenPut } from './proven-put.ts'
 import { newestValue } from './quorum-value.ts'
 import { ValueBatches, type ValueQuery } from './value-batches.ts'
 
@@ -84,20 +85,6 @@ interface HowAsked {
   readonly isEarly?: boolean | undefined
 }
 
-/** A proven put that is not opened yet. Without ciphertext, it is the command that left the name without a value. */
-export interface ProvenPut {
-  /** Its `key` is always present. */
-  readonly head: CommandHead
-  readonly client: Uint8Array
-  readonly leaf: number
-  readonly command: number
-  readonly ciphertext: Uint8Array
-  readonly treeSize: number
-  /** The origin of the log that contains it. */
-  readonly origin: string
-  readonly logTime: number
-}
-
 /** The newest command of a name. */
 export interface NewestCommand {
   readonly put: ProvenPut
@@ -112,8 +99,6 @@ export interface NewestCommand {
 /** Operations after which a name can be without a value. */
 const lastOperations = ['put', 'delete', 'erase']
 const putOnly = ['put']
-
-export const isGone = ({ ciphertext }: ProvenPut): boolean => ciphertext.length === 0
 
 export class Reader {
   readonly names: Names

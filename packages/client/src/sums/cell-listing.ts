@@ -6,7 +6,8 @@
 import { valuesMax, type CellsQuery } from '@cipherlog/api'
 import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
-import type { CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { keyOfCursor } from '../read/list-cursor.ts'
 import { checkedLimit, notKnown, outOfOrder, type ListSlice } from '../read/listing.ts'
@@ -33,6 +34,15 @@ export interface CellListOptions extends CallOptions {
    * Without this callback, the list fails at that sum.
    */
   readonly onProblem?: ((problem: UnreadableSum) => void) | undefined
+}
+
+export const cellListOptionKinds: OptionKinds<CellListOptions> = {
+  ...callOptionKinds,
+  prefix: ['string', 'null'],
+  after: ['string', 'null'],
+  limit: ['number'],
+  onProblem: ['function'],
+  values: ['boolean'],
 }
 
 export interface ListedCell {

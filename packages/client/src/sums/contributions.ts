@@ -9,10 +9,12 @@ import { valuesMax } from '@cipherlog/api'
 import { errorCode, VerificationError } from '@cipherlog/core'
 import { addElgamal, elgamalIdentity } from '@cipherlog/crypto/evaluate/elgamal'
 import { secretOfVersion } from '../keys/key-shares.ts'
-import type { CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { readableForms } from '../model/unicode-forms.ts'
 import { checkLimit, search, upTo, type FoundCommand, type KeySearch } from '../read/key-history.ts'
-import { factsOf, type ProvenPut } from '../read/reader.ts'
+import type { ProvenPut } from '../read/proven-put.ts'
+import { factsOf } from '../read/reader.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { readCell, type CellState, type WantedCell } from './cell-proof.ts'
@@ -26,6 +28,13 @@ export interface ContributionOptions extends CallOptions {
   readonly until?: string | undefined
   /** The maximum number of contributions. Default: all. */
   readonly limit?: number | undefined
+}
+
+export const contributionOptionKinds: OptionKinds<ContributionOptions> = {
+  ...callOptionKinds,
+  cell: ['string'],
+  until: ['string'],
+  limit: ['number'],
 }
 
 /** One amount that was added to a cell, and the proven facts about it. */

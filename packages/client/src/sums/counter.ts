@@ -8,11 +8,10 @@ import { adjustmentsSince, rangeCircuits } from '@cipherlog/registry'
 import { importCeremonyTransfer } from '#runtime'
 import type { Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
-import { cancellable, type Deadline, type CallOptions } from '../model/deadline.ts'
+import { cancellable, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms } from '../model/unicode-forms.ts'
-import { optionKinds } from '../option-kinds.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import type { Reader } from '../read/reader.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
@@ -20,14 +19,20 @@ import type { Replicas } from '../transport/replicas.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { RegistryView } from '../verify/registry-view.ts'
 import type { Done } from '../write/done.ts'
-import type { WriteOptions } from '../write/idempotency-key.ts'
+import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { SealContext } from '../write/seal-context.ts'
 import type { SealedCommand } from '../write/session.ts'
 import type { Writer } from '../write/writer.ts'
-import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
+import { listCells, cellListOptionKinds, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import type { CellNames } from './cell-names.ts'
 import { readCell, secretsOfSlices, type CellState } from './cell-proof.ts'
-import { contributionsOf, sumAt, type Contribution, type ContributionOptions } from './contributions.ts'
+import {
+  contributionsOf,
+  sumAt,
+  contributionOptionKinds,
+  type Contribution,
+  type ContributionOptions,
+} from './contributions.ts'
 import { openSlice, rangeBits } from './open-slice.ts'
 import type { LazyProver, ProveStage } from './prover.ts'
 import type { RangeProver } from './range-prover.ts'
@@ -58,6 +63,22 @@ export interface CounterReading {
   /** Log time of the batch record, milliseconds. */
   readonly logTime: number
 }
+
+const addOptionKinds: OptionKinds<Parameters<Counter['add']>[1]> = {
+  ...writeOptionKinds,
+  cell: ['string', 'null'],
+  hideSign: ['boolean'],
+  onProgress: ['function'],
+}
+
+const readOptionKinds: OptionKinds<Parameters<Counter['read']>[0]> = {
+  ...callOptionKinds,
+  cell: ['string'],
+  at: ['string'],
+  onProgress: ['function'],
+}
+
+const sealOptionKinds: OptionKinds<Parameters<Counter['sealAdd']>[1]> = { cell: ['string'] }
 
 /** A handle for a `counter` namespace, which holds encrypted sums of amounts that only its readers can open. */
 export class Counter {
@@ -92,7 +113,7 @@ export class Counter {
         readonly onProgress?: (stage: ProveStage) => void
       } = {},
   ): Promise<Done> {
-    checkOptions('add', options, optionKinds.addAmount)
+    checkOptions('add', options, addOptionKinds)
     const { writer, view, names } = this.#context
     const { idempotencyKey, onProgress } = options
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
@@ -113,7 +134,7 @@ export class Counter {
 
   /** Encrypts and proves an amount without sending it. */
   async sealAdd(amount: bigint, options: { readonly cell?: string } = {}): Promise<SealedCommand> {
-    checkOptions('sealAdd', options, optionKinds.sealAmount)
+    checkOptions('sealAdd', options, sealOptionKinds)
     const { reader, writer } = this.#context
     const key = reader.names.keyOf(this.namespace, checkedCellName(options.cell ?? ''))
     const sealContext = await writer.contexts.of({ namespace: this.namespace, machine: 'counter', op: 'add', key })
@@ -140,7 +161,7 @@ export class Counter {
       readonly onProgress?: (fraction: number) => void
     } = {},
   ): Promise<CounterReading | undefined> {
-    checkOptions('read', options, optionKinds.readAmount)
+    checkOptions('read', options, readOptionKinds)
     const { cell = '', at, onProgress } = options
     checkedCellName(cell)
     return readWithDeadline(this.#context.replicas, options, (signal) => {
@@ -173,7 +194,7 @@ export class Counter {
    *   `Kv.history`.
    */
   contributions(options: ContributionOptions = {}): AsyncGenerator<Contribution> {
-    checkOptions('contributions', options, optionKinds.contributions)
+    checkOptions('contributions', options, contributionOptionKinds)
     const { cell = '', until } = options
     const name = checkedCellName(cell)
     return readEachWithDeadline<Contribution>(this.#context.replicas, options, ({ last, limit }, left) =>
@@ -187,7 +208,7 @@ export class Counter {
    */
   async total(cells: readonly string[], options: CallOptions = {}): Promise<CounterReading | undefined> {
     checkArgument('the cells of total()', cells, 'Array')
-    checkOptions('total', options, optionKinds.call)
+    checkOptions('total', options, callOptionKinds)
     const { timeoutMs, signal } = options
     const readings = await Promise.all([...new Set(cells)].map((cell) => this.read({ cell, timeoutMs, signal })))
     return readings.reduce(
@@ -208,7 +229,7 @@ export class Counter {
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & CounterReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
-    checkOptions('list', options, optionKinds.listCells)
+    checkOptions('list', options, cellListOptionKinds)
     return readEachWithDeadline<ListedCell>(this.#context.replicas, options, ({ last, limit }, left) =>
       this.#list(options, { after: last?.cursor ?? options.after, limit }, left),
     )
@@ -218,7 +239,7 @@ export class Counter {
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & CounterReading>>
   page(options?: CellListOptions): Promise<CellPage>
   async page(options: CellListOptions = {}): Promise<CellPage> {
-    checkOptions('page', options, optionKinds.listCells)
+    checkOptions('page', options, cellListOptionKinds)
     return readWithDeadline(this.#context.replicas, options, (signal) =>
       pageOf(options.limit, (limit) => this.#list(options, { after: options.after, limit }, signal)),
     )

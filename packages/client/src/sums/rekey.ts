@@ -13,7 +13,8 @@ import { movedSums, movedSumsMax, type KeySwitches } from '@cipherlog/format/rek
 import { rekeySince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
-import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { activeVersion, requireRules, type MachineName } from '../verify/namespaces.ts'
@@ -36,6 +37,12 @@ export interface RekeyOptions extends CallOptions {
   /** For vectors: the result of another reader's {@link Cipherlog.makeKeySwitches}. */
   readonly keySwitches?: Uint8Array | undefined
   readonly onProgress?: (progress: RekeyProgress) => void
+}
+
+export const rekeyOptionKinds: OptionKinds<RekeyOptions> = {
+  ...callOptionKinds,
+  keySwitches: ['Uint8Array'],
+  onProgress: ['function'],
 }
 
 /** The result of {@link Cipherlog.rekey}. */

@@ -7,18 +7,17 @@ import { bfvSuites, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import { loadBfvClient } from '@cipherlog/crypto/seal'
 import type { NamespaceDefinition, StoredSlice } from '@cipherlog/format'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
-import type { CallOptions } from '../model/deadline.ts'
-import { optionKinds } from '../option-kinds.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
-import type { WriteOptions } from '../write/idempotency-key.ts'
+import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { SealContext } from '../write/seal-context.ts'
 import type { SealedCommand } from '../write/session.ts'
-import { listCells, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
+import { listCells, cellListOptionKinds, type CellListOptions, type CellPage, type ListedCell } from './cell-listing.ts'
 import { readCell, secretsOfSlices } from './cell-proof.ts'
 import { readForms, readTogether, type CellsContext, type CounterReading } from './counter.ts'
 
@@ -33,6 +32,10 @@ export interface VectorStatistics extends Omit<VectorReading, 'values'> {
   /** Mean square of the deviation from the average. */
   readonly variances: number[]
 }
+
+const addOptionKinds: OptionKinds<Parameters<Vector['add']>[1]> = { ...writeOptionKinds, cell: ['string', 'null'] }
+
+const readOptionKinds: OptionKinds<Parameters<Vector['read']>[0]> = { ...callOptionKinds, cell: ['string'] }
 
 /** A handle for a `vector` namespace, which holds encrypted sums of vectors that only its readers can open. */
 export class Vector {
@@ -52,7 +55,7 @@ export class Vector {
    */
   async add(values: readonly number[], options: WriteOptions & { readonly cell?: string } = {}): Promise<Done> {
     if (!ArrayBuffer.isView(values)) checkArgument('the values of add()', values, 'Array')
-    checkOptions('add', options, optionKinds.addVector)
+    checkOptions('add', options, addOptionKinds)
     const { writer, names, random } = this.#context
     // `every` skips holes, but the copy has undefined in them.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')
@@ -74,7 +77,7 @@ export class Vector {
    * @throws as `Counter.read`.
    */
   async read(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorReading | undefined> {
-    checkOptions('read', options, optionKinds.readVector)
+    checkOptions('read', options, readOptionKinds)
     const { cell = '' } = options
     checkedCellName(cell)
     return readWithDeadline(this.#context.replicas, options, () =>
@@ -92,7 +95,7 @@ export class Vector {
     options: WriteOptions & { readonly cell?: string } = {},
   ): Promise<Done> {
     checkArgument('the measurements of addSample()', measurements, 'Array')
-    checkOptions('addSample', options, optionKinds.addVector)
+    checkOptions('addSample', options, addOptionKinds)
     return this.add(
       measurements.flatMap((value) => [value, value * value]),
       options,
@@ -105,7 +108,7 @@ export class Vector {
    *   does not detect every plain `add`. Otherwise as {@link Vector.read}.
    */
   async statistics(options: CallOptions & { readonly cell?: string } = {}): Promise<VectorStatistics | undefined> {
-    checkOptions('statistics', options, optionKinds.readVector)
+    checkOptions('statistics', options, readOptionKinds)
     const reading = await this.read(options)
     if (reading === undefined) return undefined
     const { values, ...rest } = reading
@@ -126,7 +129,7 @@ export class Vector {
   list(options: CellListOptions & { readonly values: true }): AsyncGenerator<ListedCell & VectorReading>
   list(options?: CellListOptions): AsyncGenerator<ListedCell>
   list(options: CellListOptions = {}): AsyncGenerator<ListedCell> {
-    checkOptions('list', options, optionKinds.listCells)
+    checkOptions('list', options, cellListOptionKinds)
     return readEachWithDeadline<ListedCell>(this.#context.replicas, options, ({ last, limit }) =>
       this.#list(options, { after: last?.cursor ?? options.after, limit }),
     )
@@ -136,7 +139,7 @@ export class Vector {
   page(options: CellListOptions & { readonly values: true }): Promise<CellPage<ListedCell & VectorReading>>
   page(options?: CellListOptions): Promise<CellPage>
   async page(options: CellListOptions = {}): Promise<CellPage> {
-    checkOptions('page', options, optionKinds.listCells)
+    checkOptions('page', options, cellListOptionKinds)
     return readWithDeadline(this.#context.replicas, options, () =>
       pageOf(options.limit, (limit) => this.#list(options, { after: options.after, limit })),
     )

@@ -9,15 +9,14 @@ import { checkOptions } from '../model/arguments.ts'
 import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import type { CallOptions } from '../model/deadline.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
-import { optionKinds } from '../option-kinds.ts'
 import type { Read } from '../read/reader.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
 import { expiryOf } from '../values/expiry.ts'
 import { Kv, type GetOptions } from '../values/kv.ts'
-import { subjectOfWrite, type SubjectOptions } from '../values/subject.ts'
+import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from '../values/subject.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
-import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
+import { subjectAndExpiryAfter, replacingOptionKinds, type UpdateOptions } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 
 /** All names fit into one bundle, so the limit is the same however the cluster is split. */
@@ -105,11 +104,11 @@ export class Attempt {
       }
     },
     put: (kv, name, value, options = {}) => {
-      checkOptions('put', options, optionKinds.transactionPut)
+      checkOptions('put', options, replacingOptionKinds)
       this.#write(kv, name, 'put', value as Value, options)
     },
     delete: (kv, name, options = {}) => {
-      checkOptions('delete', options, optionKinds.transactionDelete)
+      checkOptions('delete', options, subjectOptionKinds)
       this.#write(kv, name, 'delete', null, options)
     },
   }
@@ -226,7 +225,7 @@ export class Attempt {
 
   #entryToRead<T>(kv: Kv<T>, name: string, options: object): Entry {
     try {
-      checkOptions('get', options, optionKinds.none)
+      checkOptions('get', options, {})
       return this.#entryOf(kv, name)
     } catch (error) {
       this.#wrongRead ??= error as Error

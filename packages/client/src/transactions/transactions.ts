@@ -6,9 +6,8 @@
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { transactionsSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
-import { withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
-import { optionKinds } from '../option-kinds.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
@@ -150,7 +149,7 @@ export class Transactions {
       attempts,
       id,
       writes: async (options = {}) => {
-        checkOptions('writes', options, optionKinds.call)
+        checkOptions('writes', options, callOptionKinds)
         return writes(options)
       },
     }

@@ -1,13 +1,14 @@
 /** `log`: sealed records in order. They are read with `watch`. */
 import { erasuresSince } from '@cipherlog/registry'
-import { checkOptions } from '../model/arguments.ts'
+import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import type { WrittenValue, Value } from '../model/content.ts'
-import { optionKinds } from '../option-kinds.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
-import type { WriteOptions } from '../write/idempotency-key.ts'
+import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { Writer } from '../write/writer.ts'
-import { subjectOfWrite, type SubjectOptions } from './subject.ts'
+import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from './subject.ts'
+
+const appendOptionKinds: OptionKinds<WriteOptions & SubjectOptions> = { ...writeOptionKinds, ...subjectOptionKinds }
 
 /**
  * A handle for a `log` namespace, which holds sealed records of type `T` in order. Read them with `watch` or `read`.
@@ -28,7 +29,7 @@ export class AppendLog<T = Value> {
    *   {@link SubjectOptions}.
    */
   async append(value: WrittenValue<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
-    checkOptions('append', options, optionKinds.append)
+    checkOptions('append', options, appendOptionKinds)
     const content = this.#writer.encode('', value as Value)
     const subject = subjectOfWrite(this.#writer, options)
     const { view } = this.#writer

@@ -6,13 +6,15 @@ import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
 import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
-import { factsOf, isGone, type Reader } from '../read/reader.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { isGone } from '../read/proven-put.ts'
+import { factsOf, type Reader } from '../read/reader.ts'
 import type { Logs } from '../verify/logs.ts'
 import { parsePosition } from '../verify/positions.ts'
-import type { WriteOptions } from '../write/idempotency-key.ts'
+import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
-import type { SubjectOptions } from './subject.ts'
+import { subjectOptionKinds, type SubjectOptions } from './subject.ts'
 
 /** The conditions and the subject of a write to a name. */
 export interface ValueOptions extends SubjectOptions {
@@ -33,8 +35,16 @@ export interface ValueOptions extends SubjectOptions {
   readonly ifAbsent?: boolean | undefined
 }
 
+export const valueOptionKinds: OptionKinds<ValueOptions> = {
+  ...subjectOptionKinds,
+  ifPosition: ['string'],
+  ifAbsent: ['boolean'],
+}
+
 /** Options of a write to a name. */
 export interface NameWriteOptions extends WriteOptions, ValueOptions {}
+
+export const nameWriteOptionKinds: OptionKinds<NameWriteOptions> = { ...writeOptionKinds, ...valueOptionKinds }
 
 /** Whether the options ask for a condition. @throws TypeError on invalid ones. */
 export function hasCondition(options: ValueOptions): boolean {

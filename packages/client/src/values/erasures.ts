@@ -17,7 +17,8 @@ import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
 import { startHead, withBodies } from '../keys/seal-command.ts'
-import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import type { Connection, ReplicaErasures } from '../transport/connection.ts'
 import { memberAt } from '../transport/quorum-read.ts'
 import type { LogId } from '../verify/log-view.ts'
@@ -61,6 +62,8 @@ export interface ErasureOptions extends CallOptions {
   /** Called after each poll of the replicas. */
   readonly onProgress?: ((status: ErasureStatus) => void) | undefined
 }
+
+export const erasureOptionKinds: OptionKinds<ErasureOptions> = { ...callOptionKinds, onProgress: ['function'] }
 
 /** The result of an erasing call, or the positions of its commands. */
 export type Erased = string | Pick<Done, 'position'> | readonly (string | Pick<Done, 'position'>)[]

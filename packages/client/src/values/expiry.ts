@@ -1,6 +1,7 @@
 /** Expiry of values: the log time from which a name counts as absent, for every replica and auditor alike. */
 import { durationMs } from '@cipherlog/core'
 import type { Expiry } from '@cipherlog/format'
+import type { OptionKinds } from '../model/arguments.ts'
 
 /** When a value expires. */
 export interface ExpiryOptions {
@@ -11,6 +12,11 @@ export interface ExpiryOptions {
   readonly expiresIn?: number | string | undefined
   /** The value expires at this time: a date, or milliseconds since 1970. A time before 1973 is refused. */
   readonly expiresAt?: Date | number | undefined
+}
+
+export const expiryOptionKinds: OptionKinds<ExpiryOptions> = {
+  expiresIn: ['number', 'string'],
+  expiresAt: ['Date', 'number'],
 }
 
 /** March 1973 in milliseconds. Every Unix time in seconds is smaller, and so is any likely duration. */

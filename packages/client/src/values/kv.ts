@@ -3,14 +3,21 @@ import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
 import { erasuresSince, hasRule, idempotencyKeysSince } from '@cipherlog/registry'
 import type { StoredName } from '../keys/names.ts'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
-import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms, storedForms } from '../model/unicode-forms.ts'
-import { optionKinds } from '../option-kinds.ts'
-import { valueAt, versionsOf, type HistoryOptions, type Version } from '../read/key-history.ts'
+import { valueAt, versionsOf, historyOptionKinds, type HistoryOptions, type Version } from '../read/key-history.ts'
 import { ListedNames } from '../read/list-cursor.ts'
-import { checkConfirmed, listNames, pageOf, type Listed, type ListOptions, type ListPage } from '../read/listing.ts'
+import {
+  checkConfirmed,
+  listNames,
+  pageOf,
+  listOptionKinds,
+  type Listed,
+  type ListOptions,
+  type ListPage,
+} from '../read/listing.ts'
 import type { Read, Reader } from '../read/reader.ts'
 import type { ReplicasAsked } from '../transport/quorum-read.ts'
 import { readEachWithDeadline, readWithDeadline, retryTransient } from '../transport/read-retries.ts'
@@ -19,18 +26,20 @@ import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
 import { underNameKey } from '../write/name-key-barrier.ts'
 import type { WriteTarget } from '../write/seal-context.ts'
-import { subjectAndExpiryAfter, type UpdateOptions } from '../write/update-options.ts'
+import { subjectAndExpiryAfter, updateOptionKinds, type UpdateOptions } from '../write/update-options.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import {
   withCheckableCondition,
   conditionOf,
   hasCondition,
+  nameWriteOptionKinds,
+  valueOptionKinds,
   type NameWriteOptions,
   type ValueOptions,
 } from './condition.ts'
 import { eraseKey } from './erasures.ts'
-import { expiryOf, type ExpiryOptions } from './expiry.ts'
+import { expiryOf, expiryOptionKinds, type ExpiryOptions } from './expiry.ts'
 import { writeInChain } from './proven-puts.ts'
 import { subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
@@ -68,6 +77,15 @@ export interface GetOptions extends CallOptions {
   readonly at?: string | undefined
 }
 
+const getOptionKinds: OptionKinds<GetOptions> = {
+  ...callOptionKinds,
+  linearizable: ['boolean'],
+  confirmed: ['boolean'],
+  early: ['string', 'boolean'],
+  replicas: ['string'],
+  at: ['string'],
+}
+
 export interface KvOptions {
   /**
    * Groups the names that you write together, such as those of a tenant, an account or a document: 1 to 1,024 bytes of
@@ -77,8 +95,14 @@ export interface KvOptions {
   readonly partition?: string | undefined
 }
 
+export const kvOptionKinds: OptionKinds<KvOptions> = { partition: ['string'] }
+
 /** Options of `put`. */
 export interface PutOptions extends NameWriteOptions, ExpiryOptions {}
+
+const putOptionKinds: OptionKinds<PutOptions> = { ...nameWriteOptionKinds, ...expiryOptionKinds }
+
+const toPutOptionKinds: OptionKinds<ValueOptions & ExpiryOptions> = { ...valueOptionKinds, ...expiryOptionKinds }
 
 type KvOperation = 'put' | 'delete' | 'check'
 
@@ -128,7 +152,7 @@ export class Kv<T = Value> {
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
    */
   async put(name: string, value: WrittenValue<T>, options: PutOptions = {}): Promise<Done> {
-    checkOptions('put', options, optionKinds.put)
+    checkOptions('put', options, putOptionKinds)
     return await withDeadline(this.#writer.clock, options, (limits) =>
       this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
     )
@@ -146,7 +170,7 @@ export class Kv<T = Value> {
    *   if too few replicas can confirm a read.
    */
   async get(name: string, options: GetOptions = {}): Promise<Read<T> | undefined> {
-    checkOptions('get', options, optionKinds.get)
+    checkOptions('get', options, getOptionKinds)
     checkedName(name)
     const { at, confirmed, linearizable = true, replicas = 'one' } = options
     if (!['one', 'quorum', 'all'].includes(replicas)) throw new RangeError("replicas must be 'one', 'quorum' or 'all'")
@@ -173,7 +197,7 @@ export class Kv<T = Value> {
    *   otherwise as {@link Kv.get}.
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
-    checkOptions('list', options, optionKinds.list)
+    checkOptions('list', options, listOptionKinds)
     const { context } = this.#reader
     const listed = new ListedNames()
     return readEachWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
@@ -183,7 +207,7 @@ export class Kv<T = Value> {
 
   /** Returns one page of {@link Kv.list}. `limit` defaults to 256. */
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
-    checkOptions('page', options, optionKinds.list)
+    checkOptions('page', options, listOptionKinds)
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       pageOf(options.limit, (limit) => listNames(this.#reader.context, this, options, { after: options.after, limit })),
     ) as Promise<ListPage<T>>
@@ -193,7 +217,7 @@ export class Kv<T = Value> {
    * Yields the values and deletions of a name, newest first. A replica finds them through the index of its trail.
    */
   history(name: string, options: HistoryOptions = {}): AsyncGenerator<Version<T>> {
-    checkOptions('history', options, optionKinds.history)
+    checkOptions('history', options, historyOptionKinds)
     checkedName(name)
     const { context } = this.#reader
     return readEachWithDeadline<Version>(context.replicas, options, ({ last, limit }) =>
@@ -216,7 +240,7 @@ export class Kv<T = Value> {
     options: UpdateOptions = {},
   ): Promise<Done | undefined> {
     checkArgument('the change of update()', change, 'function')
-    checkOptions('update', options, optionKinds.update)
+    checkOptions('update', options, updateOptionKinds)
     // Without a queue, n concurrent updates reject each other and put about n² / 2 commands on the log. It only saves work:
     // the condition of each write keeps updates correct.
     const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
@@ -252,7 +276,7 @@ export class Kv<T = Value> {
    * @throws PolicyError `ERR_POLICY_NO_DELETE` in a namespace without deletion.
    */
   async delete(name: string, options: NameWriteOptions = {}): Promise<Done> {
-    checkOptions('delete', options, optionKinds.delete)
+    checkOptions('delete', options, nameWriteOptionKinds)
     return withDeadline(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
   }
 
@@ -289,7 +313,7 @@ export class Kv<T = Value> {
    * @throws as {@link Kv.delete}.
    */
   async erase(name: string, options: CallOptions = {}): Promise<Done> {
-    checkOptions('erase', options, optionKinds.call)
+    checkOptions('erase', options, callOptionKinds)
     const stored = checkedName(name)
     return withDeadline(this.#writer.clock, options, async (limits) => {
       if (!this.#isKnown) await this.#find(limits)
@@ -313,7 +337,7 @@ export class Kv<T = Value> {
 
   /** Prepares a {@link Kv.put} for `log.atomic`. Nothing is sent yet. */
   toPut(name: string, value: WrittenValue<T>, options: ValueOptions & ExpiryOptions = {}): AtomicWrite {
-    checkOptions('toPut', options, optionKinds.toPut)
+    checkOptions('toPut', options, toPutOptionKinds)
     return this.#putOf(name, value, options)
   }
 
@@ -331,7 +355,7 @@ export class Kv<T = Value> {
 
   /** Prepares a {@link Kv.delete} for `log.atomic`. Nothing is sent yet. */
   toDelete(name: string, options: ValueOptions = {}): AtomicWrite {
-    checkOptions('toDelete', options, optionKinds.toDelete)
+    checkOptions('toDelete', options, valueOptionKinds)
     return this.#deleteOf(name, this.#keepingSubject(name, options))
   }
 

@@ -27,15 +27,15 @@ import {
   type MachineDefinition,
   type MachineRecord,
 } from '@cipherlog/registry'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
-import { withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
-import { optionKinds } from '../option-kinds.ts'
 import { keyOfCursor } from '../read/list-cursor.ts'
 import { readPage, type ListOptions } from '../read/listing.ts'
-import { isGone, type ProvenPut, type Reader } from '../read/reader.ts'
+import { isGone, type ProvenPut } from '../read/proven-put.ts'
+import type { Reader } from '../read/reader.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
@@ -75,6 +75,12 @@ export interface MachineEntry<State, T> {
 }
 
 export type MachineListOptions = Pick<ListOptions, keyof CallOptions | 'after' | 'onProblem'>
+
+const machineListOptionKinds: OptionKinds<MachineListOptions> = {
+  ...callOptionKinds,
+  after: ['string'],
+  onProblem: ['function'],
+}
 
 interface PendingCall {
   readonly op: string
@@ -124,7 +130,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     checkArgument('the options of call()', options, 'object')
     const { args, value, ...others } = options
     // `args` and `value` may have any type. They are listed so that the error for a misspelt option names them.
-    checkOptions('call', others, { args: [], value: [], ...optionKinds.call })
+    checkOptions('call', others, { args: [], value: [], ...callOptionKinds })
     const { operations, refusals } = this.#machine.definition
     if (!Object.hasOwn(operations, op)) {
       throw new TypeError(`the machine has no operation ${op}; choose from ${Object.keys(operations).join(', ')}`)
@@ -160,7 +166,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
    *   caller has replaced the value in an operation that keeps it; otherwise as `Kv.get`.
    */
   async get(name: string, options: CallOptions = {}): Promise<MachineEntry<StateOf<D>, T> | undefined> {
-    checkOptions('get', options, optionKinds.call)
+    checkOptions('get', options, callOptionKinds)
     const stored = checkedName(name)
     return readWithDeadline(this.#reader.context.replicas, options, async () => {
       await this.#checkNamespace()
@@ -171,7 +177,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
 
   /** Yields all names, in a stable but arbitrary order. Throws as {@link Machine.get}. */
   list(options: MachineListOptions = {}): AsyncGenerator<MachineEntry<StateOf<D>, T>> {
-    checkOptions('list', options, optionKinds.listStates)
+    checkOptions('list', options, machineListOptionKinds)
     return readEachWithDeadline<MachineEntry<StateOf<D>, T>>(this.#reader.context.replicas, options, ({ last }) =>
       this.#listAfter(last?.cursor ?? options.after ?? '', options),
     )

@@ -28,7 +28,8 @@ import { Envelopes, wrapInfoOf } from '../keys/envelopes.ts'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { withBodies } from '../keys/seal-command.ts'
-import { withDeadline, type CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
 import { holdsKey, isDamaged } from '../read/damaged-envelopes.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -61,6 +62,8 @@ export interface RewrapOptions extends CallOptions {
   /** Called after each page of envelopes. */
   readonly onProgress?: ((soFar: Rewrapped) => void) | undefined
 }
+
+export const rewrapOptionKinds: OptionKinds<RewrapOptions> = { ...callOptionKinds, onProgress: ['function'] }
 
 type ContentKeys = Pick<Envelopes, 'open'> & Partial<Pick<Envelopes, 'prefetch'>>
 

@@ -14,11 +14,13 @@ import { checkMayWrite } from '../keys/identity.ts'
 import type { Entry } from '../keys/keyring.ts'
 import type { Names, NameScope } from '../keys/names.ts'
 import { startHead, withBodies } from '../keys/seal-command.ts'
+import type { OptionKinds } from '../model/arguments.ts'
 import { checkedName } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
-import { isGone, type Reader } from '../read/reader.ts'
+import { isGone } from '../read/proven-put.ts'
+import type { Reader } from '../read/reader.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { requireRules, versionForErasure } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
@@ -42,6 +44,8 @@ export interface SubjectOptions {
    */
   readonly subjectId?: string | undefined
 }
+
+export const subjectOptionKinds: OptionKinds<SubjectOptions> = { subject: ['string'], subjectId: ['string'] }
 
 /**
  * The blinded form of a subject for new envelopes, under the current name key. This keyring may have a newer key, but

@@ -5,8 +5,7 @@ import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { openReceipt, receiptBytesMax, type VerifiedReceipt } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
-import type { CallOptions } from '../model/deadline.ts'
-import { optionKinds } from '../option-kinds.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
 import type { OpenLog } from './logs.ts'
@@ -45,7 +44,7 @@ export async function receiptWithin(
   options: CallOptions,
   fetch: () => Promise<Receipt>,
 ): Promise<Receipt> {
-  checkOptions('receipt', options, optionKinds.call)
+  checkOptions('receipt', options, callOptionKinds)
   return readWithDeadline(replicas, options, fetch)
 }
 

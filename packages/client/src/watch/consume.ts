@@ -4,6 +4,7 @@
  * Entries are delivered at least once. An entry counts as processed when the next one is requested, and the offset is
  * stored within a second. So after a crash, about a second's worth of entries is delivered again.
  */
+import type { OptionKinds } from '../model/arguments.ts'
 import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
 import { ConsumerOffset, type StoredOffset, type ConsumerStart } from './consumer-offset.ts'
@@ -11,7 +12,7 @@ import type { Kv } from '../values/kv.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { millisecondsOf } from './log-time.ts'
 import { retryTransient } from '../transport/read-retries.ts'
-import { follow, type WatchOptions } from './watch.ts'
+import { follow, watchOptionKinds, type WatchOptions } from './watch.ts'
 
 /**
  * Options of `consume`. `from`, `after` and `since` apply only to the first run. Later runs start at the stored offset.
@@ -21,6 +22,12 @@ export interface ConsumeOptions extends WatchOptions {
   readonly offsets?: string | undefined
   /** @deprecated Use {@link ConsumeOptions.offsets}. */
   readonly places?: string | undefined
+}
+
+export const consumeOptionKinds: OptionKinds<ConsumeOptions> = {
+  ...watchOptionKinds,
+  offsets: ['string'],
+  places: ['string'],
 }
 
 /**

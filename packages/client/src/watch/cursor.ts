@@ -6,7 +6,7 @@
  */
 import { parsePosition } from '../verify/positions.ts'
 import type { LogContext } from './log-entry.ts'
-import type { LogRange } from './read-log.ts'
+import type { LogRange } from './log-range.ts'
 
 const separator = ','
 

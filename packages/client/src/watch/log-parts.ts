@@ -7,7 +7,7 @@ import { lineageOf, parsePosition, locate } from '../verify/positions.ts'
 import { positionsOf } from './cursor.ts'
 import { contextsFor, type LogContext } from './log-entry.ts'
 import { leafAt, millisecondsOf } from './log-time.ts'
-import type { LogRange } from './read-log.ts'
+import type { LogRange } from './log-range.ts'
 import { requireKept } from './restored-cursor.ts'
 
 export interface PartStart {

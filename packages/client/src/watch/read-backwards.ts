@@ -11,7 +11,8 @@ import { presentLeaves } from './follow-log.ts'
 import { contextsFor, entriesOf, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, type LogPart, type PartEnd } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
-import type { LogPage, LogRange } from './read-log.ts'
+import type { LogRange } from './log-range.ts'
+import type { LogPage } from './read-log.ts'
 import { requireNamespace } from './watch.ts'
 
 export interface PageOptions {

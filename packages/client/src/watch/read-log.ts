@@ -4,9 +4,10 @@
  *
  * A cursor consists of positions on the log, so it stays valid across restarts, later writes and restores.
  */
-import type { CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
-import type { Moment } from './log-time.ts'
+import { logRangeKinds, type LogRange } from './log-range.ts'
 import { readBackwards, type PageOptions } from './read-backwards.ts'
 import { follow } from './watch.ts'
 import type { Value } from '../model/content.ts'
@@ -14,30 +15,6 @@ import type { Value } from '../model/content.ts'
 /** Entries are in memory together, each with its value. */
 const limitMax = 10_000
 const limitDefault = 100
-
-/** The part of the log to read: from a leaf, a position or a time, up to a position or a time. */
-export interface LogRange {
-  /**
-   * The first leaf to read, in the newest generation. By default, and with 0, reading begins at the start of the oldest
-   * generation that replicas have kept. Leaf numbers do not survive a restore, but positions do: see `after`.
-   */
-  readonly from?: number | undefined
-  /**
-   * Continues after this cursor or position (`entry.resume`, `entry.position`, `done.position`), in any generation. No
-   * command is repeated or skipped. `origin#leaf` stands for all commands of a leaf. In a cluster with many groups,
-   * only `resume` records the progress in each of them. With a position, the other groups are read from their
-   * beginning.
-   */
-  readonly after?: string | undefined
-  /** Begins with the first command at or after this log time. */
-  readonly since?: Moment | undefined
-  /**
-   * The end of the range. A cursor or position is inclusive, and groups that it does not name are not read. A time is
-   * exclusive, so that consecutive days do not overlap. `watch` ends once a command with that time or a later one has
-   * arrived, which may take long on a quiet log. `read` ends at once.
-   */
-  readonly until?: string | Moment | undefined
-}
 
 export interface ReadOptions extends LogRange, CallOptions {
   /** Only commands of this namespace, which must exist. */
@@ -48,6 +25,15 @@ export interface ReadOptions extends LogRange, CallOptions {
   readonly backwards?: boolean | undefined
   /** The `cursor` of the previous page. The other options must stay the same. */
   readonly cursor?: string | undefined
+}
+
+export const readOptionKinds: OptionKinds<ReadOptions> = {
+  ...callOptionKinds,
+  ...logRangeKinds,
+  namespace: ['string'],
+  limit: ['number'],
+  backwards: ['boolean'],
+  cursor: ['string'],
 }
 
 export interface LogPage<T = Value> {

@@ -3,14 +3,15 @@
  * {@link file://./log-entry.ts} says what is proven about a command before a checkpoint covers it.
  */
 import { PolicyError } from '@cipherlog/core'
-import { eachWithDeadline } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { eachWithDeadline, callOptionKinds } from '../model/deadline.ts'
 import { retryUntilAborted } from '../transport/read-retries.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { joinPositions, learnLogs } from './cursor.ts'
 import { followLog, type CaughtUp } from './follow-log.ts'
 import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
 import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
-import type { LogRange } from './read-log.ts'
+import { logRangeKinds, type LogRange } from './log-range.ts'
 
 export type { CaughtUp } from './follow-log.ts'
 
@@ -24,6 +25,13 @@ export interface WatchOptions extends LogRange {
   readonly timeoutMs?: number | undefined
   /** Ends the iteration without an error, as `log.close()` does. */
   readonly signal?: AbortSignal | undefined
+}
+
+export const watchOptionKinds: OptionKinds<WatchOptions> = {
+  ...callOptionKinds,
+  ...logRangeKinds,
+  namespace: ['string'],
+  waitForNamespace: ['boolean'],
 }
 
 /** As {@link follow}, for an application. Its timeout and signal take effect even if no replica answers. */

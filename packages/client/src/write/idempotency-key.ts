@@ -6,7 +6,8 @@ import { encode, utf8 } from '@cipherlog/core'
 import { blindIdempotencyKey, privateContentHash } from '@cipherlog/crypto/seal'
 import { commandArguments, idempotencyKeyBytesMax, type CommandArguments } from '@cipherlog/format'
 import { idempotencyKeysSince } from '@cipherlog/registry'
-import type { CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { requireRules } from '../verify/namespaces.ts'
 import type { WriteTarget } from './seal-context.ts'
 import type { Writer } from './writer.ts'
@@ -22,6 +23,8 @@ export interface WriteOptions extends CallOptions {
    */
   readonly idempotencyKey?: string | undefined
 }
+
+export const writeOptionKinds: OptionKinds<WriteOptions> = { ...callOptionKinds, idempotencyKey: ['string'] }
 
 /** The content of a command under a key. Equal commands have equal bytes. */
 export interface KeyedCommand extends Pick<WriteTarget, 'namespace' | 'op' | 'hides'> {

@@ -12,9 +12,8 @@ import {
 } from '@cipherlog/core'
 import { entryKinds, sentCommand, sentCommandBytesMax, type CommandBundle } from '@cipherlog/format'
 import { checkOptions } from '../model/arguments.ts'
-import { withDeadline, type CallOptions } from '../model/deadline.ts'
+import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing } from '../model/errors.ts'
-import { optionKinds } from '../option-kinds.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { BundleOutcomeUnknownError } from './bundler.ts'
 import { deliver, outcomeUnknown, type Delivered } from './delivery.ts'
@@ -84,11 +83,11 @@ export class SentCommands {
     return new CommandOutcomeUnknownError({
       bytes,
       resend: async (options = {}) => {
-        checkOptions('resend', options, optionKinds.call)
+        checkOptions('resend', options, callOptionKinds)
         return this.#sending(bytes, options, () => resume(bytes))
       },
       lookUp: async (options = {}) => {
-        checkOptions('lookUp', options, optionKinds.call)
+        checkOptions('lookUp', options, callOptionKinds)
         return withDeadline(clock, options, () => lookUp(bytes))
       },
     })

@@ -1,5 +1,6 @@
 /** A value that is read, changed and written again keeps its subject and its expiry, unless the caller gives others. */
-import type { CallOptions } from '../model/deadline.ts'
+import type { OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import type { Read } from '../read/reader.ts'
 import type { SubjectOptions } from '../values/subject.ts'
@@ -11,6 +12,15 @@ export interface UpdateOptions extends CallOptions, Omit<ExpiryOptions, 'expires
   /** As for `put`. With `null`, the new value does not expire. */
   readonly expiresAt?: Date | number | null | undefined
 }
+
+export const replacingOptionKinds: OptionKinds<Omit<UpdateOptions, keyof CallOptions>> = {
+  subject: ['string', 'null'],
+  subjectId: ['string'],
+  expiresIn: ['number', 'string'],
+  expiresAt: ['Date', 'number', 'null'],
+}
+
+export const updateOptionKinds: OptionKinds<UpdateOptions> = { ...callOptionKinds, ...replacingOptionKinds }
 
 /** The subject and the expiry of the write that replaces `read`. */
 export function subjectAndExpiryAfter(

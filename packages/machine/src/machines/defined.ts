@@ -13,7 +13,7 @@ import {
   type MachineDefinition,
   type MachineRecord,
 } from '@cipherlog/registry'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { readStored } from '../state/state.ts'
 import { positionOf } from './kv.ts'

@@ -16,7 +16,7 @@ import {
 import type { Transition } from '@cipherlog/format/own-circuit'
 import { proofBytes } from '@cipherlog/proof'
 import { checkOperation, routingKeyOf, rangeContains, transactionsSince } from '@cipherlog/registry'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import { isGone } from '../state/newest-value.ts'
 import { mayBeDeleted } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'

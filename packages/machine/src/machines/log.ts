@@ -1,6 +1,6 @@
 /** `log`: sealed records in order. They are stored in the trail, so the state keeps nothing. */
 import { sealedValueBytesMin, suites, verdicts } from '@cipherlog/format'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import type { StateMachine } from './state-machine.ts'
 
 export const logMachine: StateMachine = {

@@ -10,7 +10,7 @@ import { findAmountCircuit } from '@cipherlog/proof'
 import { elgamalCiphertextBytes, encryptedConstant } from '@cipherlog/crypto/evaluate/elgamal'
 import { suites, verdicts } from '@cipherlog/format'
 import { adjustmentsSince } from '@cipherlog/registry'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import type { StateMachine } from './state-machine.ts'
 
 function sumMachine(name: string, operations: readonly string[]): StateMachine {

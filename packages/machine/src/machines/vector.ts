@@ -4,7 +4,7 @@
  */
 import { suites, verdicts } from '@cipherlog/format'
 import { bfvSuites } from '@cipherlog/crypto/evaluate/bfv'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import type { StateMachine } from './state-machine.ts'
 
 export const vectorMachine: StateMachine = {

@@ -5,7 +5,7 @@
 import { compareBytes, concatBytes, utf8 } from '@cipherlog/core'
 import type { CommandArguments, CommandHead } from '@cipherlog/format'
 import { claimOperation, claimsSince, rangeContains, routingKeyOf, type KeyRange } from '@cipherlog/registry'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import type { KeysOfBundle } from '../state/idempotency-keys.ts'
 import type { PlanContext } from './context.ts'
 

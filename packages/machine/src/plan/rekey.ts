@@ -34,7 +34,7 @@ import { rekeyCheck, type ProofCheck } from '@cipherlog/proof'
 import { rekeySince, type Registry } from '@cipherlog/registry'
 import { renameCell } from '../cells/cell-names.ts'
 import type { Cells, MovedSlice } from '../cells/cells.ts'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import type { Transaction } from '../state/state.ts'
 
 const operation = 'rekey'

@@ -21,7 +21,7 @@ import {
   type Verdict,
 } from '@cipherlog/format'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
-import { hasExactly } from '../state/command-arguments.ts'
+import { hasExactly } from '../state/head-parts.ts'
 import { storedEnvelopeOf } from '../state/envelopes.ts'
 import { checkServes, type PlanContext } from './context.ts'
 import { stateKeys, statePrefixes } from '../state/state-keys.ts'

@@ -76,12 +76,3 @@ export function headForMachine(
 ): CommandHead {
   return argumentsOf(head, namespace, rulesVersion) === undefined ? head : { ...head, args: undefined }
 }
-
-const optionalParts = ['key', 'envelope', 'circuit', 'args', 'ciphertext', 'proof', 'wraps'] as const
-export type HeadPart = (typeof optionalParts)[number]
-
-/** Whether the head has exactly these optional parts. */
-export function hasExactly(head: CommandHead, parts: readonly HeadPart[]): boolean {
-  for (const part of optionalParts) if ((head[part] !== undefined) !== parts.includes(part)) return false
-  return true
-}

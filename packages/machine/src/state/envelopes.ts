@@ -15,7 +15,7 @@ import {
   type StoredValue,
   type Verdict,
 } from '@cipherlog/format'
-import { hasExactly } from './command-arguments.ts'
+import { hasExactly } from './head-parts.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'
 

@@ -35,7 +35,8 @@ import {
   type KeyRange,
   type Registry,
 } from '@cipherlog/registry'
-import { argumentsOf, hasExactly } from './command-arguments.ts'
+import { hasExactly } from './head-parts.ts'
+import { argumentsOf } from './command-arguments.ts'
 import { storedEnvelopeOf, type EnvelopeOwners } from './envelopes.ts'
 import { stateKeys, statePrefixes } from './state-keys.ts'
 import { decodeStored, mapKey, readStored, type State, type Transaction } from './state.ts'

@@ -1,8 +1,8 @@
 /** A diagram of the nodes: the leader, the connections between nodes, and the lag of each. */
 import { html, nothing, svg, type TemplateResult } from 'lit-html'
 import { countOfText, countText, nodeNames } from '../shell/text.ts'
-import { peerOf, type WatchedNode } from '../watch/cluster-watch.ts'
-import { isUnseen, lagMax, lagOf, leaderOf } from './summary.ts'
+import { peerOf, isUnseen, type WatchedNode } from '../watch/cluster-watch.ts'
+import { lagMax, lagOf, leaderOf } from './summary.ts'
 
 /** Larger clusters are shown only as a list. */
 const drawnMax = 12

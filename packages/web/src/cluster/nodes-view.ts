@@ -1,9 +1,9 @@
 /** The list of nodes. Each row expands to the details of its node. */
 import { html, type TemplateResult } from 'lit-html'
 import { bytesText, countOfText, countText, dateText, nodeNames, spanText } from '../shell/text.ts'
-import type { WatchedNode } from '../watch/cluster-watch.ts'
+import { isUnseen, type WatchedNode } from '../watch/cluster-watch.ts'
 import { stateText } from './nodes-picture.ts'
-import { isUnseen, leaderOf } from './summary.ts'
+import { leaderOf } from './summary.ts'
 
 export function nodesView(nodes: readonly WatchedNode[]): TemplateResult {
   const names = nodeNames(nodes.map(({ client }) => client.address))

@@ -1,10 +1,10 @@
 /** Findings that the page makes itself: nodes that it cannot reach, nodes that disagree, and development keys. */
 import type { CipherlogError } from '@cipherlog/core'
 import type { Circuit } from '@cipherlog/format'
-import type { WatchedNode } from '../watch/cluster-watch.ts'
+import { isUnseen, peerIdOf, type WatchedNode } from '../watch/cluster-watch.ts'
 import { countOfText, nodeNames } from '../shell/text.ts'
 import type { Finding } from '../watch/node-client.ts'
-import { isUnseen, peerIdOf, type ClusterFacts, type ShownFinding } from './summary.ts'
+import type { ClusterFacts, ShownFinding } from './summary.ts'
 
 /** Error codes which mean that a node shows a different history from the one that this browser has verified. */
 const splitCodes: ReadonlySet<string> = new Set(['ERR_VERIFY_CONSISTENCY', 'ERR_VERIFY_SPLIT_VIEW'])

@@ -2,7 +2,7 @@
 import type { StatusResponse } from '@cipherlog/api'
 import type { Circuit } from '@cipherlog/format'
 import type { Finding } from '../watch/node-client.ts'
-import { peerOf, type WatchedNode } from '../watch/cluster-watch.ts'
+import { peerIdOf, type WatchedNode } from '../watch/cluster-watch.ts'
 import type { WatchedGroup } from '../watch/groups.ts'
 import { leadersOf, reachedBy } from '../watch/leader.ts'
 import { capital, countOfText, nodeNames } from '../shell/text.ts'
@@ -145,13 +145,3 @@ function withNames(text: string, speaker: WatchedNode, nodes: readonly WatchedNo
     .replaceAll('this replica', names.get(speaker.client.address)!)
     .replaceAll(/replica ([0-9a-f]{32})(?: \(https:[^)]*\))?/g, (_all, peerId: string) => nameOf(peerId))
 }
-
-/** The peer id that the node reports, or else the one that another node reports for its address. */
-export function peerIdOf(node: WatchedNode, nodes: readonly WatchedNode[]): string | undefined {
-  if (node.status !== undefined) return node.status.peerId
-  return nodes.flatMap((other) => peerOf(other, node)?.peerId ?? [])[0]
-}
-
-/** Whether the other nodes reach a node that does not answer this browser. */
-export const isUnseen = (node: WatchedNode, nodes: readonly WatchedNode[]): boolean =>
-  node.answer === 'silent' && nodes.some((other) => peerOf(other, node)?.connected === true)

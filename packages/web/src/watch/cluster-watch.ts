@@ -355,3 +355,13 @@ async function pause(ms: number): Promise<void> {
     await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }))
   }
 }
+
+/** The peer id that the node reports, or else the one that another node reports for its address. */
+export function peerIdOf(node: WatchedNode, nodes: readonly WatchedNode[]): string | undefined {
+  if (node.status !== undefined) return node.status.peerId
+  return nodes.flatMap((other) => peerOf(other, node)?.peerId ?? [])[0]
+}
+
+/** Whether the other nodes reach a node that does not answer this browser. */
+export const isUnseen = (node: WatchedNode, nodes: readonly WatchedNode[]): boolean =>
+  node.answer === 'silent' && nodes.some((other) => peerOf(other, node)?.connected === true)

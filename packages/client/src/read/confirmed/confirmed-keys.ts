@@ -1,7 +1,8 @@
 /** Confirms the keys that are read at the same time together, because each request costs every member a signature. */
 import { valuesMax } from '@cipherlog/api'
 import { errorCode, Semaphore, toHex } from '@cipherlog/core'
-import type { ProvenPut, ReadContext } from '../reader.ts'
+import type { ProvenPut } from '../proven-put.ts'
+import type { ReadContext } from '../reader.ts'
 import { ConfirmedRead, type Confirmers } from './confirmed-read.ts'
 
 /** Reads in flight for one namespace. Further keys wait and share a request, so a single read never waits. */

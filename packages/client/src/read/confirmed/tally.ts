@@ -6,7 +6,7 @@
 import { compareBytes, toHex } from '@cipherlog/core'
 import type { Confirmation, ConfirmedKey } from '@cipherlog/format'
 import type { LogView } from '../../verify/log-view.ts'
-import type { ProvenPut } from '../reader.ts'
+import type { ProvenPut } from '../proven-put.ts'
 
 /** A verified confirmation, with its keys indexed. */
 export class Vote {
