@@ -7,37 +7,13 @@ import { defineConfig } from 'vitest/config'
 process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.cache/node')
 
 /** Tests with real processes that take minutes, so they are not part of `npm test`. */
-const faults = ['test/{slow,faults}/*.test.ts']
+const faults = ['test/{promises,long}/*.test.ts']
 /** Files of which `npm test` runs a short form. */
 const longForms = globSync(['{packages/*/src,test,bench}/**/*.test.ts'], { cwd: import.meta.dirname }).filter((file) =>
   readFileSync(join(import.meta.dirname, file), 'utf8').includes(`from '@cipherlog/testkit/long-form'`),
 )
 /** A test with real processes for each promise, in its long form. CI runs these after `npm test`. */
-const promises = Object.values({
-  proofs: 'integration/proofs',
-  'fast amounts': 'slow/amounts',
-  "an application's own circuit": 'slow/stock',
-  "an application's own state machine": 'slow/machines',
-  groups: 'slow/groups',
-  transactions: 'slow/bank',
-  erasure: 'faults/erasures',
-  backups: 'slow/checked-backups',
-  restore: 'faults/restored-groups',
-  'the worst day': 'slow/worst-day',
-  'recovery kits': 'slow/recovery-kit',
-  'replaced nodes': 'slow/replaced-groups',
-  'revocations in a restore': 'slow/restored-revocations',
-  'rolling upgrade': 'slow/released-upgrade',
-  'released data and programs': 'slow/released-checks',
-  'released groups': 'slow/released-groups',
-  'the manual': 'slow/coding-guide',
-  polls: 'slow/polls',
-  proxies: 'slow/proxies',
-  'the status page': 'slow/page',
-  'a vote in a browser': 'slow/browser',
-  'all features together': 'slow/model',
-  'the same with real processes': 'faults/model',
-}).map((name) => `test/${name}.test.ts`)
+const promises = ['test/promises/*.test.ts', 'test/integration/proofs.test.ts']
 /** Each known bug in a process of its own: as long. */
 const mutants = 'test/simulation/mutants.test.ts'
 /** Limits only end a test that hangs. The runner's own second for `expect.poll` would fail on a busy machine. */
@@ -100,9 +76,20 @@ export default defineConfig({
           ...patient,
         },
       },
-      { test: { name: 'promises', include: promises, env: { CIPHERLOG_LONG_TESTS: '1' }, maxWorkers: 2, ...patient } },
+      {
+        test: {
+          name: 'promises',
+          include: promises,
+          exclude: ['test/promises/package.test.ts'],
+          env: { CIPHERLOG_LONG_TESTS: '1' },
+          maxWorkers: 2,
+          ...patient,
+        },
+      },
       // It packs this checkout, and meanwhile no other test could import `cipherlog`.
-      { test: { name: 'install', include: ['test/slow/package.test.ts'], sequence: { groupOrder: 3 }, ...patient } },
+      {
+        test: { name: 'install', include: ['test/promises/package.test.ts'], sequence: { groupOrder: 3 }, ...patient },
+      },
       {
         test: {
           name: 'faults',

@@ -10,15 +10,15 @@ const reasons: Readonly<Record<string, string>> = {
     ceremony verify, trustees begin, polls list, polls result, receipt verify, audit policy, audit watch, audit evidence, demo tamper`,
   'It only calls a method of the SDK or the operator, which has a step.': `put, delete, append, add, resume, namespaces keep,
     clients change-key, keys create, keys rekey, trustees contribute, trustees register, polls create, polls vote, polls open`,
-  'It serves the SDK to other programs, and keeps no state of its own (integration/agent.test.ts, faults/bridge.test.ts).':
+  'It serves the SDK to other programs, and keeps no state of its own (integration/agent.test.ts, long/bridge.test.ts).':
     'agent, bridge in, bridge out',
-  'The model creates its clusters with the same function, and starts their nodes itself (slow/operations.test.ts).':
+  'The model creates its clusters with the same function, and starts their nodes itself (long/operations.test.ts).':
     'init, up, down',
-  'It needs a Kubernetes cluster, and uses the code of cluster add, replace and remove (faults/helm.test.ts).':
+  'It needs a Kubernetes cluster, and uses the code of cluster add, replace and remove (long/helm.test.ts).':
     'kubernetes init, kubernetes approve, kubernetes shrink',
   'It steers automatic placement, which has a simulator of its own (driver/simulation.test.ts, group-nodes.test.ts).':
     'cluster groups limits, cluster nodes zone, cluster nodes retire, cluster nodes promote, cluster nodes demote',
-  'It uploads real proving keys; the model registers a circuit with a trapdoor by the same event (slow/stock.test.ts).':
+  'It uploads real proving keys; the model registers a circuit with a trapdoor by the same event (promises/stock.test.ts).':
     'circuits register, ceremony register',
   'It changes who may sign events, which no read of an application shows (operators.test.ts).':
     'operators key, operators change, operators recover, operators refuse',

@@ -1,4 +1,4 @@
-/** The model test in `npm test`: a tour of all operations. test/slow/model.test.ts plays known faults and seeds. */
+/** The model test in `npm test`: a tour of all operations. test/promises/model.test.ts plays known faults and seeds. */
 import { expect, test } from 'vitest'
 import { allCommands, commandOf, excusedCommands } from './commands.ts'
 import { operations } from './operations/index.ts'

@@ -16,7 +16,7 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     ...['LowLevel.sealPut', 'LowLevel.sealAppend', 'LowLevel.replaceBodies', 'LowLevel.sealBundle'],
     ...['LowLevel.proposeBundle', 'Counter.sealAdd'],
   ],
-  'It is needed only if a restore has more erasures than a group start can list (faults/restored-erasures.test.ts).': [
+  'It is needed only if a restore has more erasures than a group start can list (long/restored-erasures.test.ts).': [
     ...['LowLevel.eraseBlinded', 'LowLevel.eraseHidden'],
   ],
   'A rekey of vectors needs megabytes of keys and seconds of work in each run (rekey.test.ts).': [
@@ -31,7 +31,7 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
     'Operator.quarantine',
   ],
-  'It uploads a real circuit; the model registers one with a trapdoor by the same event (slow/stock.test.ts).': [
+  'It uploads a real circuit; the model registers one with a trapdoor by the same event (promises/stock.test.ts).': [
     'Operator.registerCircuit',
   ],
   'The model has one guest with fixed rights, who joins by an invitation (granted-reads.test.ts).': [

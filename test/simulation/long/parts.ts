@@ -132,8 +132,8 @@ export const parts: Readonly<Record<string, Part>> = {
     about: 'three real replicas, 20 SIGKILLs during one import, then equal roots and a clean audit of each',
     steps: 10,
     sources: [...everything, 'test/{faults,support}/*.ts', 'test/integration/processes.ts'],
-    replay: (seed) => `CIPHERLOG_SEED=${seed} npx vitest run test/faults/crashes.test.ts`,
-    step: (seed) => vitestStep('test/faults/crashes.test.ts', { CIPHERLOG_SEED: String(seed) }),
+    replay: (seed) => `CIPHERLOG_SEED=${seed} npx vitest run test/long/crashes.test.ts`,
+    step: (seed) => vitestStep('test/long/crashes.test.ts', { CIPHERLOG_SEED: String(seed) }),
   },
   flips: {
     about: 'bytes flipped in a published trail, 500 positions a seed, each reported by the audit',

@@ -1,6 +1,6 @@
 /**
  * Promise to those who upgrade: a cluster takes writes while a node changes from a release to this version and back.
- * `faults/released.test.ts` changes all nodes, in every order.
+ * `long/released.test.ts` changes all nodes, in every order.
  */
 import type { Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
