@@ -19,7 +19,8 @@ test.each([
   ["JSON.parse('['.repeat(1e6))", 'stack overflow'],
   ['let nested = []; for (let i = 0; i < 3e4; i++) nested = [nested]; return { state: nested }', /stack/],
   ['for (const all = []; ; ) all.push(new Array(1000).fill(0))', 'out of memory'],
-  ['process.exit(1)', 'not defined'],
+  ['process.exit(1)', 'without isolation'],
+  ['return misspelt', /not defined$/],
   ["throw 'plain text'", 'plain text'],
 ])('`%s` fails with its cause, and does not affect the next call', async (body, cause) => {
   const call = await machineWith(body)
@@ -42,6 +43,12 @@ test('pure code runs as it does in Node', async () => {
   const call = await machineWith(body, 'const limit = await 5')
   const args = { text: 'ä\0😀\ud800', list: [null, 0.1] }
   expect(call('go', args)).toEqual({ state: [args, [195, 169], '1970-01-02T00:00:00.000Z', 5, 'undefined'] })
+})
+
+test('a machine that uses Buffer runs as it does in Node', async () => {
+  const call = await machineWith(`const bytes = Buffer.from(args, 'hex')
+    return { state: [bytes.toString('base64'), bytes.readUInt16BE(0), Buffer.byteLength('é😀'), [...Buffer.allocUnsafe(2)]] }`)
+  expect(call('go', '01ff00')).toEqual({ state: ['Af8A', 511, 6, [0, 0]] })
 })
 
 test('a module that reads the clock when it is loaded fails in every call', async () => {

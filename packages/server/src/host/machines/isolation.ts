@@ -4,6 +4,8 @@
  * Invariant: every call begins with the memory that the module had after it was loaded. The text of the scripts here decides
  * verdicts, so it must not change.
  */
+import { readFile } from 'node:fs/promises'
+import { createRequire } from 'node:module'
 import { CipherlogError } from '@cipherlog/core'
 import type { CallFacts, MachineOutcome } from '@cipherlog/registry'
 import type { QuickJSHandle, VmCallResult } from 'quickjs-emscripten-core'
@@ -36,6 +38,20 @@ const frame = `(onRandom) => {
   }
 }`
 
+/** Defines `Buffer` with the library that browsers use for it. Its pinned versions decide verdicts too. */
+async function bufferScript(): Promise<string> {
+  const { resolve } = createRequire(import.meta.url)
+  const loads = ['base64-js', 'ieee754', 'buffer'].map(async (name) => {
+    const source = await readFile(resolve(`${name}/index.js`), 'utf8')
+    return `((exports) => {${source}\n})(modules['${name}'] = {});`
+  })
+  return `{
+    const modules = {}, require = (name) => modules[name];
+    ${(await Promise.all(loads)).join('')}
+    globalThis.Buffer = modules.buffer.Buffer
+  }`
+}
+
 export type Apply = (op: string, state: unknown, args: unknown, facts: CallFacts) => MachineOutcome<unknown>
 
 export interface Isolate {
@@ -61,10 +77,12 @@ export async function isolate(script: string): Promise<Isolate> {
     const { name = 'Error', message = thrown ? JSON.stringify(thrown) : 'out of memory' } = Object(
       thrown,
     ) as Partial<Error>
-    throw Object.assign(new Error(message), { name })
+    throw Object.assign(new Error(message + adviceFor(message)), { name })
   }
   const onRandom = context.newFunction('random', () => void (used ??= 'Math.random()'))
   const run = valueOf(context.callFunction(valueOf(context.evalCode(frame)), context.undefined, onRandom))
+  // Every call copies the memory, so only a module that names it gets it.
+  if (/\bBuffer\b/.test(script)) valueOf(context.evalCode(await bufferScript()))
   let module: QuickJSHandle
   try {
     const evaluated = valueOf(context.evalCode(script, 'machine.js', { type: 'module' }))
@@ -94,6 +112,11 @@ export async function isolate(script: string): Promise<Isolate> {
     return (JSON.parse(output) as { outcome: MachineOutcome<unknown> }).outcome
   }
   return { apply, problem: undefined }
+}
+
+function adviceFor(message: unknown): string {
+  const [, missing = ''] = /^'(\w+)' is not defined$/.exec(String(message)) ?? []
+  return missing in globalThis ? '. Only a namespace without isolation has this part of Node' : ''
 }
 
 function notDeterministic(used: string): CipherlogError {
