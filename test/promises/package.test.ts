@@ -188,9 +188,11 @@ test('a strict TypeScript application finds no error in any declaration', async 
     (name, i) => `import * as entry${i} from '${name}'\nconsole.log(Object.keys(entry${i}).length)\n`,
   )
   await writeFile(join(app, 'entries.mts'), lines.join(''))
-  // The compiler that most people use, although the newest is many times faster.
-  const tsc = join(root, 'node_modules/typescript/bin/tsc')
-  await shell(`node ${tsc} --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
+  // The compiler that most people use, and the newest, which refuses some declarations of libraries.
+  for (const compiler of ['typescript', 'typescript-7']) {
+    const tsc = join(root, 'node_modules', compiler, 'bin/tsc')
+    await shell(`node ${tsc} --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
+  }
   const counts = (await shell('node entries.mts')).trim().split('\n').map(Number)
   expect(counts).toHaveLength(names.length)
   expect(Math.min(...counts)).toBeGreaterThan(0)

@@ -2,9 +2,9 @@
  * The part of exponential ElGamal on Baby Jubjub that needs secrets or hides amounts (docs/reference/protocol.md "ElGamal"): c1 =
  * r·G, c2 = m·G + r·PK. The functions of servers are in evaluate/elgamal.
  */
-import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, bytesToBigint, concatBytes, type Random } from '@cipherlog/core'
+import type { CurvePoint } from '../evaluate/elgamal/curve-point.ts'
 import {
   babyJubjubOrder,
   checkElgamalPublicKey,
@@ -94,7 +94,7 @@ function multipleOfG(scalar: bigint): Uint8Array {
 }
 
 /** scalar·point by noble's multiplication for secrets, which does not accept the identity. */
-export function secretMultiple(point: EdwardsPoint, scalar: bigint): EdwardsPoint {
+export function secretMultiple(point: CurvePoint, scalar: bigint): CurvePoint {
   return point.is0() ? Point.ZERO : point.multiply(scalar)
 }
 

@@ -1,10 +1,10 @@
 /** The group of prime order in which proofs are made. The protocols use nothing else of a curve. */
-import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import type { IField } from '@noble/curves/abstract/modular.js'
+import type { CurvePoint } from '../evaluate/elgamal/curve-point.ts'
 import type { Secret, SecretField } from './secret.ts'
 
 /** A public point of Baby Jubjub, in the subgroup of prime order. */
-export type Point = EdwardsPoint
+export type Point = CurvePoint
 
 /** A public multiple of a point. The factor may have any size and sign. */
 export type Term<P = Point> = readonly [factor: bigint, point: P]

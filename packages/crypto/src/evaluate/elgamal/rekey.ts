@@ -9,11 +9,11 @@
  * would cancel in B, and neither sum could be opened again.
  */
 import { interleavedMSMUnsafe, normalizeZ } from '@noble/curves/abstract/curve.js'
-import type { EdwardsPoint } from '@noble/curves/abstract/edwards.js'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, bytesToBigint, concatBytes } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '../../hash/index.ts'
 import { decodeElgamalCiphertext, encodeElgamalCiphertext } from './ciphertext.ts'
+import type { CurvePoint } from './curve-point.ts'
 import { babyJubjubOrder, decodeElgamalPoint, elgamalPointBytes, encodeElgamalPoint } from './point.ts'
 
 const { Point } = babyjubjub
@@ -37,10 +37,10 @@ export const rekeyProofBytes = 64
 
 /** The points of a statement that prover and verifier both need. */
 export interface RekeyBatch {
-  readonly a: EdwardsPoint
-  readonly b: EdwardsPoint
+  readonly a: CurvePoint
+  readonly b: CurvePoint
   /** The challenge for the commitments T1 and T2. */
-  readonly challenge: (t1: EdwardsPoint, t2: EdwardsPoint) => bigint
+  readonly challenge: (t1: CurvePoint, t2: CurvePoint) => bigint
 }
 
 /**
@@ -50,7 +50,7 @@ export interface RekeyBatch {
  */
 export function rekeyBatch({ keys, context, shifts }: ElgamalRekeyStatement): RekeyBatch {
   const seed = labelledHash(labels.rekey, keys, context, shifts)
-  const [bases, moved, weights]: [EdwardsPoint[], EdwardsPoint[], bigint[]] = [[], [], []]
+  const [bases, moved, weights]: [CurvePoint[], CurvePoint[], bigint[]] = [[], [], []]
   for (let at = 0, i = 0; at < shifts.length; at += rekeyShiftBytes, i++) {
     bases.push(Point.fromAffine(decodeElgamalPoint(shifts, at)))
     moved.push(timesCofactor(shifts, at + elgamalPointBytes))
@@ -68,16 +68,16 @@ export function rekeyBatch({ keys, context, shifts }: ElgamalRekeyStatement): Re
 }
 
 /** Public scalars, so time may depend on them. */
-function weightedSum(points: EdwardsPoint[], weights: bigint[]): EdwardsPoint {
+function weightedSum(points: CurvePoint[], weights: bigint[]): CurvePoint {
   return interleavedMSMUnsafe(Point, points, 4)(weights)
 }
 
-function timesCofactor(bytes: Uint8Array, at = 0): EdwardsPoint {
+function timesCofactor(bytes: Uint8Array, at = 0): CurvePoint {
   return Point.fromAffine(decodeElgamalPoint(bytes, at)).double().double().double()
 }
 
 /** PK′ − PK, which is d·G. */
-function keyDifference(keys: Uint8Array): EdwardsPoint {
+function keyDifference(keys: Uint8Array): CurvePoint {
   const [before, after] = [decodeElgamalPoint(keys), decodeElgamalPoint(keys, elgamalPointBytes)]
   return Point.fromAffine(after).subtract(Point.fromAffine(before))
 }
@@ -91,7 +91,7 @@ export function verifyElgamalRekey(statement: ElgamalRekeyStatement, proof: Uint
   const [challenge, response] = [bytesToBigint(proof.subarray(0, 32)), bytesToBigint(proof.subarray(32))]
   if (challenge >= babyJubjubOrder || response >= babyJubjubOrder) return false
   const { a, b, challenge: challengeFor } = rekeyBatch(statement)
-  const commitment = (base: EdwardsPoint, multiple: EdwardsPoint): EdwardsPoint =>
+  const commitment = (base: CurvePoint, multiple: CurvePoint): CurvePoint =>
     base.multiplyUnsafe(response).subtract(multiple.multiplyUnsafe(challenge))
   return challengeFor(commitment(Point.BASE, keyDifference(statement.keys)), commitment(a, b)) === challenge
 }
