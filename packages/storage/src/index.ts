@@ -61,8 +61,10 @@ export type {
   TrailFile,
   TrailLeaf,
   TrailPublication,
+  TrailReader,
   TrailSource,
   TrailStore,
+  TrailWriter,
 } from './trail/trail-store.ts'
 export { openFileSnapshots, openMemorySnapshots } from './snapshots/file-snapshots.ts'
 export {

@@ -7,6 +7,10 @@ import { readCalls, readPolicies } from '@cipherlog/format'
 import type { ReadAsked, ReadSigner } from '../keys/read-signer.ts'
 import type { Connection, RangeQuery, SignRead, WatchQuery } from './connection.ts'
 
+type OptionalCall = {
+  [Name in keyof Connection]-?: object extends Pick<Connection, Name> ? Name : never
+}[keyof Connection]
+
 /** @param signer - returns undefined while the handle has no identity. */
 export function signing(connection: Connection, signer: () => ReadSigner | undefined): Connection {
   const ask = <T>(
@@ -14,6 +18,51 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
     namespace: string | undefined,
     call: (sign: SignRead | undefined) => Promise<T>,
   ): Promise<T> => signer()?.ask(asked, namespace, call) ?? call(undefined)
+  const optional: Required<Pick<Connection, OptionalCall>> = {
+    readLeaves: (query, signal) =>
+      leavesOf(signer(), query, (rest, sign) => connection.readLeaves!(rest, signal, sign)),
+    groups: () => connection.groups!(),
+    inGroup: (group) => signing(connection.inGroup!(group), signer),
+    erasures: () => connection.erasures!(),
+    confirmLeaves: (leaves) => connection.confirmLeaves!(leaves),
+    findCommand: (query) => connection.findCommand!(query),
+    values(query) {
+      const { namespace, keys, linearizable } = query
+      const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
+      return ask(asked, namespace, (sign) => connection.values!(query, sign))
+    },
+    confirm(query) {
+      const { namespace } = query
+      const range =
+        'keys' in query
+          ? { call: readCalls.values, keys: query.keys }
+          : { call: readCalls.list, key: query.prefix, after: query.after, max: query.max }
+      return ask({ ...range, namespace, linearizable: true }, namespace, (sign) => connection.confirm!(query, sign))
+    },
+    history(query) {
+      const { namespace, key, max, linearizable, before } = query
+      const asked = { call: readCalls.history, namespace, key, max, linearizable, ...before }
+      return ask(asked, namespace, (sign) => connection.history!(query, sign))
+    },
+    cells(query) {
+      const { namespace } = query
+      return ask({ call: readCalls.cells, ...query }, namespace, (sign) => connection.cells!(query, sign))
+    },
+    envelopes(query) {
+      const { namespace } = query
+      return ask({ call: readCalls.envelopes, ...query }, namespace, (sign) => connection.envelopes!(query, sign))
+    },
+    envelopesById(query) {
+      const { namespace, ids } = query
+      const asked = { call: readCalls.envelopesById, namespace, envelopes: ids }
+      return ask(asked, namespace, (sign) => connection.envelopesById!(query, sign))
+    },
+    list(query) {
+      const { namespace, prefix, after, max, linearizable } = query
+      const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
+      return ask(asked, namespace, (sign) => connection.list!(query, sign))
+    },
+  }
   return {
     propose: (proposal) => connection.propose(proposal),
     status: (query) => connection.status(query),
@@ -41,65 +90,7 @@ export function signing(connection: Connection, signer: () => ReadSigner | undef
     },
     close: () => connection.close(),
     // Optional methods stay missing if the wrapped connection lacks them.
-    ...(connection.readLeaves && {
-      readLeaves: (query, signal) =>
-        leavesOf(signer(), query, (rest, sign) => connection.readLeaves!(rest, signal, sign)),
-    }),
-    ...(connection.groups && { groups: () => connection.groups!() }),
-    ...(connection.inGroup && { inGroup: (group) => signing(connection.inGroup!(group), signer) }),
-    ...(connection.erasures && { erasures: () => connection.erasures!() }),
-    ...(connection.confirmLeaves && { confirmLeaves: (leaves) => connection.confirmLeaves!(leaves) }),
-    ...(connection.findCommand && { findCommand: (query) => connection.findCommand!(query) }),
-    ...(connection.values && {
-      values(query) {
-        const { namespace, keys, linearizable } = query
-        const asked = { call: readCalls.values, namespace, keys: [...keys], linearizable }
-        return ask(asked, namespace, (sign) => connection.values!(query, sign))
-      },
-    }),
-    ...(connection.confirm && {
-      confirm(query) {
-        const { namespace } = query
-        const range =
-          'keys' in query
-            ? { call: readCalls.values, keys: query.keys }
-            : { call: readCalls.list, key: query.prefix, after: query.after, max: query.max }
-        return ask({ ...range, namespace, linearizable: true }, namespace, (sign) => connection.confirm!(query, sign))
-      },
-    }),
-    ...(connection.history && {
-      history(query) {
-        const { namespace, key, max, linearizable, before } = query
-        const asked = { call: readCalls.history, namespace, key, max, linearizable, ...before }
-        return ask(asked, namespace, (sign) => connection.history!(query, sign))
-      },
-    }),
-    ...(connection.cells && {
-      cells(query) {
-        const { namespace } = query
-        return ask({ call: readCalls.cells, ...query }, namespace, (sign) => connection.cells!(query, sign))
-      },
-    }),
-    ...(connection.envelopes && {
-      envelopes(query) {
-        const { namespace } = query
-        return ask({ call: readCalls.envelopes, ...query }, namespace, (sign) => connection.envelopes!(query, sign))
-      },
-    }),
-    ...(connection.envelopesById && {
-      envelopesById(query) {
-        const { namespace, ids } = query
-        const asked = { call: readCalls.envelopesById, namespace, envelopes: ids }
-        return ask(asked, namespace, (sign) => connection.envelopesById!(query, sign))
-      },
-    }),
-    ...(connection.list && {
-      list(query) {
-        const { namespace, prefix, after, max, linearizable } = query
-        const asked = { call: readCalls.list, namespace, key: prefix, after, max, linearizable }
-        return ask(asked, namespace, (sign) => connection.list!(query, sign))
-      },
-    }),
+    ...Object.fromEntries(Object.entries(optional).filter(([name]) => connection[name as OptionalCall])),
   }
 }
 

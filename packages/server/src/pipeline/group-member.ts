@@ -21,6 +21,7 @@ import { readRaftState } from './consensus/raft-state.ts'
 import { Eraser } from './erase/eraser.ts'
 import { erasuresAnswer } from './erase/statement.ts'
 import type { GroupEndpoint, GroupHeader } from './groups/group-router.ts'
+import { erasable, type ErasableTrail } from './erase/erasable-trail.ts'
 import { cleanUpState } from './groups/range-cleanup.ts'
 import { createInstaller, createReplicator, type GroupMemberOptions, type NodeLinks } from './member-options.ts'
 import { CatchUp } from './membership/catch-up.ts'
@@ -307,6 +308,7 @@ export class GroupMember implements GroupEndpoint {
         ledger,
         state,
         trail: role.servedTrail(trail, this.#sharing.holders),
+        trailWriter: trail,
         olderTrails: stores.olderTrails,
         ledgersOfNode,
         signedHead: stores.signedHead,
@@ -363,8 +365,9 @@ export class GroupMember implements GroupEndpoint {
   }
 
   /** The current trail, with missing leaves fetched from peers when they are read. */
-  get wholeTrail(): TrailStore {
-    return fetchedTrail(() => this.#applied.trail, this.#sharing.holders)
+  get wholeTrail(): ErasableTrail {
+    const current = (): TrailStore => this.#applied.trail
+    return erasable(fetchedTrail(current, this.#sharing.holders), current)
   }
 
   /** Files of the trail of another member. */

@@ -1,6 +1,6 @@
 /** The differences between a member of the root log and a member of a group. A cluster with one log has only the root log. */
 import type { Registry } from '@cipherlog/registry'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader, TrailStore } from '@cipherlog/storage'
 import type { Members } from './membership/members.ts'
 import type { MarksOfNode } from './propose/marks.ts'
 import { fetchedTrail, type TrailHolders } from './read/fetched-trail.ts'
@@ -25,7 +25,7 @@ export interface MemberRole {
   /** The peers to ask for missing leaves. */
   trailPeers(members: Members): readonly string[]
   /** The trail from which clients are answered. */
-  servedTrail(trail: TrailStore, holders: TrailHolders): TrailStore
+  servedTrail(trail: TrailStore, holders: TrailHolders): TrailReader
 }
 
 export const rootRole: MemberRole = {

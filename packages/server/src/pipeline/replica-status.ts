@@ -4,7 +4,7 @@ import { toHex } from '@cipherlog/core'
 import { modes, type NodeKeys } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { rulesVersionMax, type Registry } from '@cipherlog/registry'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { NodeStatus } from '../node-api.ts'
 import type { Problem, ProblemCode, Severity } from '../problem.ts'
 import type { ReplicaAddress, Replicator } from '../replicator.ts'
@@ -23,7 +23,7 @@ export interface ReplicaView {
   readonly ledger: Ledger
   readonly replicator: Pick<Replicator, 'status'>
   readonly keys: Pick<NodeKeys, 'peerId'>
-  readonly trail: TrailStore
+  readonly trail: TrailReader
   /** The members that the host knows, this replica included. */
   readonly members: () => readonly MemberInfo[]
   /** The role of this replica in the group, and the state of its log. */

@@ -109,6 +109,7 @@ export async function startReplica<R extends Replicator & { stop(): void }>(opti
       replicator,
       verifier,
       trail,
+      trailWriter: trail,
       state,
       logger: silentLogger,
       observer: {

@@ -25,8 +25,8 @@ import type { NodeKeys } from '@cipherlog/format'
 import { putMemberAddresses, type ClosedBatch, type Leaf } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import type { ProofVerifier } from '@cipherlog/proof'
-import type { StateStore } from '@cipherlog/storage'
-import type { NodeApi, NodeStatus, Readiness, WatchQuery } from '../node-api.ts'
+import type { StateStore, TrailWriter } from '@cipherlog/storage'
+import type { NodeStatus, Readiness, WatchQuery } from '../node-api.ts'
 import { readinessOf, type Problem } from '../problem.ts'
 import type { Replicator } from '../replicator.ts'
 import type { ApplyMarker } from './apply/apply-guard.ts'
@@ -41,6 +41,7 @@ import { confirm, confirmLeaves } from './read/confirmations.ts'
 import { Reads, type ReadsOptions } from './read/reads.ts'
 import { WitnessedReads } from './read/witnessed-reads.ts'
 import type { MemberRole } from './member-role.ts'
+import type { ReplicaCalls } from './node-facade.ts'
 import { problemsOf, statusOf, type ReplicaMoment, type ReplicaView } from './replica-status.ts'
 import { inMemoryMarker } from './marker.ts'
 
@@ -68,6 +69,8 @@ export interface ReplicaOptions extends ReplicaView, ProposerSettings {
   readonly replicator: Replicator
   readonly verifier: ProofVerifier
   readonly state: StateStore
+  /** Writes the files that `trail` reads. */
+  readonly trailWriter: TrailWriter
   readonly clock?: TimedClock
   readonly logger: Logger
   readonly observer: ReplicaObserver
@@ -100,7 +103,7 @@ export interface ReplicaOptions extends ReplicaView, ProposerSettings {
   readonly onPersisted?: (logIndex: number) => void
 }
 
-export class Replica implements Omit<NodeApi, 'erasures'> {
+export class Replica implements ReplicaCalls {
   readonly #options: ReplicaOptions
   readonly #clock: TimedClock
   readonly #proposer: Proposer
@@ -129,14 +132,14 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#options = options
     this.#clock = options.clock ?? systemClock
     this.#leaves = new Signal(this.#clock)
-    const { role, ledger, replicator, keys, trail, state, logger, observer } = options
+    const { role, ledger, replicator, keys, trail, trailWriter, state, logger, observer } = options
     this.#markedSize = ledger.treeSize
     this.#cosignerSets = ledger.signers.sets.length
     const onFatal = (error: unknown): void => this.#fail(error)
     this.#publication = new Publication(
       {
         ledger,
-        trail,
+        trailWriter,
         root: role.root,
         clock: this.#clock,
         onPublished: (size, durationMs) => {
@@ -163,7 +166,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       onFatal,
     })
     this.#persistence = new Persistence({
-      trail,
+      trail: trailWriter,
       state,
       atBatchRecord: () =>
         ledger.openLeaves === 0 && trail.size === ledger.treeSize
@@ -244,6 +247,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     this.#reads = new Reads(reading, { root: role.root, publisher: this.#publisher, note: () => trail.checkpoint() })
     this.witnessedReads = new WitnessedReads(reading, {
       root: role.root,
+      trailWriter,
       guarded: (read) => this.#guarded(read),
       nodes: () => this.#nodes(),
     })
@@ -382,9 +386,9 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
   // --- the results of applying ---
 
   #leaf(leaf: Leaf): void {
-    const { trail, observer, ledger, onMembersChanged } = this.#options
+    const { trailWriter, observer, ledger, onMembersChanged } = this.#options
     const { leafIndex: index, record: entry, signed, trailBody: body, tiles } = leaf
-    trail.append({ index, entry, signed, body, tiles })
+    trailWriter.append({ index, entry, signed, body, tiles })
     this.#persistence.leaf(entry.length + signed.length + body.length)
     observer.treeSize(index + 1)
     const sets = ledger.signers.sets.length
@@ -499,18 +503,18 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     }
   }
 
-  readonly keyEvents: NodeApi['keyEvents'] = (from, max) => this.#guarded(() => this.#reads.keyEvents(from, max))
-  readonly checkpoint: NodeApi['checkpoint'] = () => this.#guarded(() => this.#reads.checkpoint())
-  readonly leaf: NodeApi['leaf'] = (index, generation, reader) =>
+  readonly keyEvents: ReplicaCalls['keyEvents'] = (from, max) => this.#guarded(() => this.#reads.keyEvents(from, max))
+  readonly checkpoint: ReplicaCalls['checkpoint'] = () => this.#guarded(() => this.#reads.checkpoint())
+  readonly leaf: ReplicaCalls['leaf'] = (index, generation, reader) =>
     this.#guarded(() => this.#reads.leaf(index, generation, reader))
-  readonly value: NodeApi['value'] = (query) => this.#guarded(() => this.#reads.value(query))
-  readonly values: NodeApi['values'] = (query) => this.#guarded(() => this.#reads.many.values(query))
-  readonly list: NodeApi['list'] = (query) => this.#guarded(() => this.#reads.many.list(query))
-  readonly confirm: NonNullable<NodeApi['confirm']> = (query) => {
+  readonly value: ReplicaCalls['value'] = (query) => this.#guarded(() => this.#reads.value(query))
+  readonly values: ReplicaCalls['values'] = (query) => this.#guarded(() => this.#reads.many.values(query))
+  readonly list: ReplicaCalls['list'] = (query) => this.#guarded(() => this.#reads.many.list(query))
+  readonly confirm: ReplicaCalls['confirm'] = (query) => {
     const { ledger, keys } = this.#options
     return this.#guarded(() => confirm({ ledger, keys, reads: this.#reads.many }, query))
   }
-  readonly confirmLeaves: NonNullable<NodeApi['confirmLeaves']> = (leaves) => {
+  readonly confirmLeaves: ReplicaCalls['confirmLeaves'] = (leaves) => {
     const { ledger, keys, trail } = this.#options
     return this.#guarded(async () => {
       // The client may have read a leaf from a replica that is ahead of this one.
@@ -520,15 +524,15 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
       return confirmLeaves({ ledger, keys, trail }, leaves)
     })
   }
-  readonly history: NodeApi['history'] = (query) => this.#guarded(() => this.#reads.older.history(query))
-  readonly cell: NodeApi['cell'] = (query) => this.#guarded(() => this.#reads.cell(query))
-  readonly cells: NodeApi['cells'] = (query) => this.#guarded(() => this.#reads.many.cells(query))
-  readonly envelopes: NodeApi['envelopes'] = (query) => this.#guarded(() => this.#reads.envelopes(query))
-  readonly envelopesById: NonNullable<NodeApi['envelopesById']> = (query) =>
+  readonly history: ReplicaCalls['history'] = (query) => this.#guarded(() => this.#reads.older.history(query))
+  readonly cell: ReplicaCalls['cell'] = (query) => this.#guarded(() => this.#reads.cell(query))
+  readonly cells: ReplicaCalls['cells'] = (query) => this.#guarded(() => this.#reads.many.cells(query))
+  readonly envelopes: ReplicaCalls['envelopes'] = (query) => this.#guarded(() => this.#reads.envelopes(query))
+  readonly envelopesById: ReplicaCalls['envelopesById'] = (query) =>
     this.#guarded(() => this.#reads.envelopesById(query))
-  readonly envelope: NodeApi['envelope'] = (id, reader) => this.#guarded(() => this.#reads.envelope(id, reader))
-  readonly findCommand: NodeApi['findCommand'] = (query) => this.#guarded(() => this.#reads.findCommand(query))
-  readonly trailFile: NodeApi['trailFile'] = (path) => this.#guarded(() => this.#reads.trailFile(path))
+  readonly envelope: ReplicaCalls['envelope'] = (id, reader) => this.#guarded(() => this.#reads.envelope(id, reader))
+  readonly findCommand: ReplicaCalls['findCommand'] = (query) => this.#guarded(() => this.#reads.findCommand(query))
+  readonly trailFile: ReplicaCalls['trailFile'] = (path) => this.#guarded(() => this.#reads.trailFile(path))
 
   async groups(): Promise<PublishedGroups> {
     return { ...(await this.#guarded(() => this.#reads.groups())), nodes: this.#nodes() }
@@ -543,7 +547,7 @@ export class Replica implements Omit<NodeApi, 'erasures'> {
     return this.#guarded(() => this.#reads.receipt(leaf, waitMs, signal, generation))
   }
 
-  session(client: Uint8Array, number?: number, ended?: Uint8Array): ReturnType<NodeApi['session']> {
+  session(client: Uint8Array, number?: number, ended?: Uint8Array): ReturnType<ReplicaCalls['session']> {
     const { ledger } = this.#options
     return this.#guarded(() => {
       const origin = ended && this.#reads.endedOrigin(ended)

@@ -168,7 +168,7 @@ describe('old files of a trail in an archive', () => {
       const bytes = (await folder.readFile(path))!
       await replaceFile(folder, path, damage(bytes))
       await expect(read(), path).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
-      expect(trail.takeArchiveFailures!()?.count).toBe(1)
+      expect(trail.takeArchiveFailures()?.count).toBe(1)
       await replaceFile(folder, path, bytes)
       await read()
     }

@@ -75,7 +75,7 @@ export interface TrailSource {
   readonly erased?: ErasedCommands | undefined
 }
 
-export interface TrailStore {
+export interface TrailReader {
   /** Number of leaves. */
   readonly size: number
   /**
@@ -83,56 +83,8 @@ export interface TrailStore {
    * yet. Earlier leaves have no files and cannot be read (`ERR_TRAIL_NOT_HERE`).
    */
   readonly trailFrom: number
-  /** Buffers the next leaf. Its arrays must not change afterwards. @throws {@link InvariantViolation}. */
-  append(leaf: TrailLeaf): void
-  /**
-   * Writes all leaves; with `sync`, resolves once they are durable.
-   * @throws `ERR_STORAGE_FAILED`: nothing can be written any more, and the node must stop.
-   */
-  flush(options: { readonly sync: boolean }): Promise<void>
-  /**
-   * Flushes and syncs, writes the partial tiles of exactly `size`, and then replaces `checkpoint`.
-   * @throws `ERR_STORAGE_FAILED`, {@link InvariantViolation}.
-   */
-  publish(publication: TrailPublication): Promise<void>
-  /**
-   * Replaces `checkpoint.witnessed`, the newest checkpoint that outside witnesses have signed too.
-   * @param note - a checkpoint of a published size. @throws as {@link publish}.
-   */
-  publishWitnessed(note: string): Promise<void>
-  /**
-   * Fetches the 256 leaves before {@link trailFrom} from `source`, verifies them against the tree, makes them durable,
-   * and lowers `trailFrom`. Does nothing at 0. Calls run one after the other; appending, flushing and publishing
-   * continue meanwhile. Call it until `trailFrom` is 0.
-   * @throws `ERR_TRAIL_BACKFILL` if the source fails, lacks a file, or has a file that does not match the tree: ask
-   *   another source. `ERR_STORAGE_FAILED`.
-   */
-  backfill(source: TrailSource): Promise<void>
-  /**
-   * Fetches the 256 leaves around `leaf`, as {@link backfill} does, so that they can be read before the backfill
-   * reaches them. {@link trailFrom} stays as it is. Does nothing if they are here.
-   * @throws as {@link backfill}; RangeError if the tree has no such leaf.
-   */
-  bring(leaf: number, source: TrailSource): Promise<void>
-  /**
-   * Overwrites bodies with zeros, and frees their space if enough of a pack is erased. Durable when it resolves.
-   * Everything else in the trail stays as it is. It can be repeated. Calls run one after the other, pack by pack, so
-   * many bodies of 256 leaves should come in one call.
-   * @throws RangeError if a leaf is not a bundle; `ERR_TRAIL_NOT_HERE`, `ERR_STORAGE_FAILED`.
-   */
-  erase(bodies: readonly ErasedBodies[]): Promise<void>
-  /**
-   * Moves the files of the oldest 256 leaves that are still here, and not among the newest `keepLeaves`, to an archive.
-   * They are read from there.
-   * @param location - the path of a folder, or the URL of a bucket.
-   * @returns false if there are none now.
-   * @throws `ERR_UNAVAILABLE` if the archive fails. They stay here.
-   */
-  moveOldest(location: string, keepLeaves: number): Promise<boolean>
   /** Whether the files of a leaf can be in the archive. */
-  isArchived?(leaf: number): boolean
-  /** Reads and removals in the archive that have failed since the last call; undefined if none has. */
-  takeArchiveFailures?(): ArchiveFailures | undefined
+  isArchived(leaf: number): boolean
   /** The published note, if there is one. */
   checkpoint(): string | undefined
   /** The note in `checkpoint.witnessed`, if there is one. */
@@ -161,9 +113,62 @@ export interface TrailStore {
    * not stored is derived from a wider one.
    */
   file(path: string): Promise<TrailFile | undefined>
+}
+
+export interface TrailWriter {
+  /** Buffers the next leaf. Its arrays must not change afterwards. @throws {@link InvariantViolation}. */
+  append(leaf: TrailLeaf): void
+  /**
+   * Writes all leaves; with `sync`, resolves once they are durable.
+   * @throws `ERR_STORAGE_FAILED`: nothing can be written any more, and the node must stop.
+   */
+  flush(options: { readonly sync: boolean }): Promise<void>
+  /**
+   * Flushes and syncs, writes the partial tiles of exactly `size`, and then replaces `checkpoint`.
+   * @throws `ERR_STORAGE_FAILED`, {@link InvariantViolation}.
+   */
+  publish(publication: TrailPublication): Promise<void>
+  /**
+   * Replaces `checkpoint.witnessed`, the newest checkpoint that outside witnesses have signed too.
+   * @param note - a checkpoint of a published size. @throws as {@link publish}.
+   */
+  publishWitnessed(note: string): Promise<void>
+  /**
+   * Fetches the 256 leaves before `trailFrom` from `source`, verifies them against the tree, makes them durable,
+   * and lowers `trailFrom`. Does nothing at 0. Calls run one after the other; appending, flushing and publishing
+   * continue meanwhile. Call it until `trailFrom` is 0.
+   * @throws `ERR_TRAIL_BACKFILL` if the source fails, lacks a file, or has a file that does not match the tree: ask
+   *   another source. `ERR_STORAGE_FAILED`.
+   */
+  backfill(source: TrailSource): Promise<void>
+  /**
+   * Fetches the 256 leaves around `leaf`, as {@link backfill} does, so that they can be read before the backfill
+   * reaches them. `trailFrom` stays as it is. Does nothing if they are here.
+   * @throws as {@link backfill}; RangeError if the tree has no such leaf.
+   */
+  bring(leaf: number, source: TrailSource): Promise<void>
+  /**
+   * Overwrites bodies with zeros, and frees their space if enough of a pack is erased. Durable when it resolves.
+   * Everything else in the trail stays as it is. It can be repeated. Calls run one after the other, pack by pack, so
+   * many bodies of 256 leaves should come in one call.
+   * @throws RangeError if a leaf is not a bundle; `ERR_TRAIL_NOT_HERE`, `ERR_STORAGE_FAILED`.
+   */
+  erase(bodies: readonly ErasedBodies[]): Promise<void>
+  /**
+   * Moves the files of the oldest 256 leaves that are still here, and not among the newest `keepLeaves`, to an archive.
+   * They are read from there.
+   * @param location - the path of a folder, or the URL of a bucket.
+   * @returns false if there are none now.
+   * @throws `ERR_UNAVAILABLE` if the archive fails. They stay here.
+   */
+  moveOldest(location: string, keepLeaves: number): Promise<boolean>
+  /** Reads and removals in the archive that have failed since the last call; undefined if none has. */
+  takeArchiveFailures(): ArchiveFailures | undefined
   /** Waits for writes and for a backfill under way, whose source must answer. Leaves that were not flushed are lost. */
   close(): Promise<void>
 }
+
+export interface TrailStore extends TrailReader, TrailWriter {}
 
 export interface ArchiveFailures {
   readonly count: number

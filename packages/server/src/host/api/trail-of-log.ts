@@ -3,7 +3,7 @@
  * end of its origin: `<cluster>/<group>/<generation>`, or the generation alone.
  */
 import { Semaphore } from '@cipherlog/core'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { NodeApi } from '../../node-api.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { GroupMember } from '../../pipeline/group-member.ts'
@@ -29,7 +29,7 @@ export function trailOfGroup(groups: Pick<NodeGroups, 'trailOf'>, log: string): 
 /** @param olderTrails - by generation. More may be added later. */
 export function trailOfLog(
   member: { readonly ledger: Pick<GroupMember['ledger'], 'origin' | 'generation'>; readonly replica: TrailFiles },
-  olderTrails: { get(generation: number): Pick<TrailStore, 'file'> | undefined },
+  olderTrails: { get(generation: number): Pick<TrailReader, 'file'> | undefined },
 ): TrailOfLog {
   const semaphore = new Semaphore(readsAtOnceMax)
   return (log) => {

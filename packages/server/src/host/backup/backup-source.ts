@@ -17,7 +17,7 @@ import { dirname, join } from 'node:path'
 import { concatBytes, encode, errorCode, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
 import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
 import { groupsAtBackupPoint, readBackupPoint, storedEnvelopes } from '@cipherlog/machine'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { GroupMember } from '../../pipeline/group-member.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
@@ -162,13 +162,13 @@ export class BackupSource {
     return publicationAt(join(this.#options.dataDir, 'groups', group), cut.size)
   }
 
-  async #endOf(trail: TrailStore | undefined, folder: string, endedSize: number): Promise<Publication | undefined> {
+  async #endOf(trail: TrailReader | undefined, folder: string, endedSize: number): Promise<Publication | undefined> {
     if (trail === undefined || trail.trailFrom > 0 || trail.checkpoint() === undefined) return undefined
     const found = await publishedOf(join(this.#options.dataDir, folder))
     return found.size < endedSize ? undefined : found
   }
 
-  #trailOf(folder: string): TrailStore | undefined {
+  #trailOf(folder: string): TrailReader | undefined {
     const { groups } = this.#options
     if (folder === 'trail') return groups.root.trail
     const [first, group] = folder.split('/')

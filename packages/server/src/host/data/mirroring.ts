@@ -5,7 +5,7 @@
  * Invariant: no failure of the mirror stops or delays the node. It becomes a finding, and the next update tries again.
  */
 import { toHex, type Clock, type Logger } from '@cipherlog/core'
-import { openMirror, type MirroredLog, type MirroredLogs, type TrailStore } from '@cipherlog/storage'
+import { openMirror, type MirroredLog, type MirroredLogs, type TrailReader } from '@cipherlog/storage'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import type { Problem } from '../../problem.ts'
@@ -61,7 +61,7 @@ function logsToMirror(groups: NodeGroups): MirroredLogs | undefined {
   }
 }
 
-function logOf(trail: TrailStore | undefined): MirroredLog | undefined {
+function logOf(trail: TrailReader | undefined): MirroredLog | undefined {
   const checkpoint = trail?.checkpoint()
   if (trail === undefined || checkpoint === undefined || trail.trailFrom > 0) return undefined
   return { trail, checkpoint, witnessed: trail.witnessed() }

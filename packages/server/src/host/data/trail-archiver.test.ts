@@ -6,6 +6,7 @@ import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { openFileTrail, type TrailStore } from '@cipherlog/storage'
 import { afterEach, beforeEach, expect, it } from 'vitest'
+import { erasable } from '../../pipeline/erase/erasable-trail.ts'
 import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import { trailBefore } from '../../pipeline/read/trails-before.ts'
 import { unlessArchived } from '../../pipeline/read/trail-leaves.ts'
@@ -70,7 +71,7 @@ it('moves old files to a folder of its own, once the disk with the archive is mo
 
   const ofGroup = fetchedTrail(() => trail, { peers: () => [], trailFromOf: () => undefined, source: () => trail })
   const ledger = { hasEnded: true, successors: [], origin: '', treeSize: count }
-  for (const served of [trail, ofGroup, trailBefore({ ledger, wholeTrail: ofGroup })]) {
+  for (const served of [trail, ofGroup, trailBefore({ ledger, wholeTrail: erasable(ofGroup, () => trail) })]) {
     const withZeros = (leaf: number) => () =>
       unlessArchived(served, leaf, () => {
         throw new DecodeError('ERR_DECODE_BODY', 'zeros')

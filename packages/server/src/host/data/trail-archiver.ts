@@ -68,7 +68,7 @@ export class TrailArchiver {
   tick(): void {
     const { clock, logger, trails, onFailures, onFatal } = this.#options
     for (const { trail } of trails()) {
-      const failures = trail.takeArchiveFailures?.()
+      const failures = trail.takeArchiveFailures()
       if (failures === undefined) continue
       onFailures(failures.count)
       this.#failure = { error: failures.last, at: clock.monotonic() }

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { errorCode, Semaphore, sleep, type Logger, type TimedClock } from '@cipherlog/core'
-import { openIndexRecords, type IndexRecords, type TrailStore } from '@cipherlog/storage'
+import { openIndexRecords, type IndexRecords, type TrailReader } from '@cipherlog/storage'
 import type { Pace } from '../../pipeline/trail-index/leaf-terms.ts'
 import { TrailIndex } from '../../pipeline/trail-index/trail-index.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -20,7 +20,7 @@ const pauseMs = 20
 
 export interface TrailIndexerOptions {
   readonly openRecords: (discard: boolean, signal: AbortSignal) => Promise<IndexRecords>
-  readonly trails: () => Iterable<TrailStore>
+  readonly trails: () => Iterable<TrailReader>
   readonly isDiskFull: () => boolean
   readonly clock: TimedClock
   readonly logger: Logger
@@ -48,7 +48,7 @@ export class TrailIndexer {
   readonly index: TrailIndex = new TrailIndex()
   readonly #options: TrailIndexerOptions
   readonly #reads = new Semaphore(1)
-  readonly #retryAt = new WeakMap<TrailStore, number>()
+  readonly #retryAt = new WeakMap<TrailReader, number>()
   #records: IndexRecords | undefined
   #hasFailed = false
   #opening: Promise<void> | undefined

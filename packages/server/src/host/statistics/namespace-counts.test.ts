@@ -28,6 +28,7 @@ function logWith(...bundles: (readonly Command[])[]) {
   const trail = {
     size: leaves.length,
     trailFrom: 0,
+    isArchived: () => false,
     readSigned: (index) => Promise.resolve(signedOf(index)),
     readEntry(index) {
       reads.push(index)

@@ -10,7 +10,7 @@
  */
 import { decode, sleep, type Logger, type TimedClock } from '@cipherlog/core'
 import { leafKinds, leafRecord, verdicts } from '@cipherlog/format'
-import { bundleOfLeaf, type TrailStore } from '@cipherlog/storage'
+import { bundleOfLeaf, type TrailReader } from '@cipherlog/storage'
 import type { AppliedEntry } from '../../pipeline/apply/apply-loop.ts'
 
 const minuteMs = 60_000
@@ -23,7 +23,7 @@ const pauseMs = 16
 export const namespacesMax = 1_000
 
 export type CountedLeaf = Pick<AppliedEntry, 'leafIndex' | 'logTime' | 'heads' | 'verdicts'>
-export type CountedTrail = Pick<TrailStore, 'size' | 'trailFrom' | 'isArchived' | 'readEntry' | 'readSigned'>
+export type CountedTrail = Pick<TrailReader, 'size' | 'trailFrom' | 'isArchived' | 'readEntry' | 'readSigned'>
 
 export interface NamespaceFigures {
   readonly name: string
@@ -140,7 +140,7 @@ export class NamespaceCounts {
 
 /** Statistics are no reason to download an archive. */
 function hasLeafBefore({ from }: Tally, trail: CountedTrail): boolean {
-  return from > trail.trailFrom && trail.isArchived?.(from - 1) !== true
+  return from > trail.trailFrom && !trail.isArchived(from - 1)
 }
 
 async function readBundle(trail: CountedTrail, leafIndex: number): Promise<CountedLeaf | undefined> {

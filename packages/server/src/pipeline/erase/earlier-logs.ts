@@ -9,10 +9,11 @@
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
-import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
+import { zeroedInLeaf, type ErasedBodies } from '@cipherlog/storage'
 import type { GroupMember } from '../group-member.ts'
 import { readLeaf } from '../read/trail-leaves.ts'
 import { packLeaves } from './erased-leaves.ts'
+import type { ErasableTrail } from './erasable-trail.ts'
 
 /** The number of packs that are named to a node at a time. */
 const packsAtOnce = 64
@@ -46,7 +47,7 @@ export interface EarlierLogsOptions {
   /** The other nodes of the cluster. */
   readonly nodes: () => readonly string[]
   /** The trail of the log with this generation, if it is here. */
-  readonly trailOf: (generation: number) => TrailStore | undefined
+  readonly trailOf: (generation: number) => ErasableTrail | undefined
   /** Whether this node needs that trail, which may not have arrived yet. */
   readonly needsTrail: (generation: number) => boolean
   /** The replica of that log, if it runs here. */
@@ -201,7 +202,7 @@ const countOf = (bodies: readonly ErasedBodies[]): number =>
   bodies.reduce((sum, { commands }) => sum + commands.length, 0)
 
 /** The bodies in the list that are not overwritten yet. */
-async function notZeroed(trail: TrailStore, bodies: readonly ErasedBodies[]): Promise<ErasedBodies[]> {
+async function notZeroed(trail: ErasableTrail, bodies: readonly ErasedBodies[]): Promise<ErasedBodies[]> {
   const left: ErasedBodies[] = []
   for (const { leaf, commands } of bodies) {
     const { bundle } = await readLeaf(trail, leaf)

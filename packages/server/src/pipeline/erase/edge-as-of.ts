@@ -5,9 +5,9 @@
 import { decode } from '@cipherlog/core'
 import { leafRecord, trailFromOf } from '@cipherlog/format'
 import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
-import { bundleOfLeaf, withoutBodies, type TrailStore } from '@cipherlog/storage'
+import { bundleOfLeaf, withoutBodies, type TrailReader } from '@cipherlog/storage'
 
-export type EdgeTrail = Pick<TrailStore, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
+export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
 
 /** @param treeSize - the size of the tree at the batch record. The ledger may have advanced since. */
 export function edgeAsOf(trail: EdgeTrail, ledger: Pick<Ledger, 'erasures'>, treeSize: number): EdgeTrail {

@@ -2,7 +2,7 @@
 import { decode } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
 import { eraseOperation, erasedAtStart, type Ledger } from '@cipherlog/machine'
-import type { ErasedBodies, TrailStore } from '@cipherlog/storage'
+import type { ErasedBodies, TrailReader } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
 import { envelopeTerm, keyTerm } from '../trail-index/terms.ts'
 import type { TrailSearch } from '../trail-index/trail-search.ts'
@@ -18,7 +18,7 @@ type LedgerOfErasures = Pick<Ledger, 'erasures'>
  */
 export async function searchPack(
   search: Pick<TrailSearch, 'gapAt'>,
-  trail: TrailStore,
+  trail: TrailReader,
   { from, end }: { readonly from: number; readonly end: number },
 ): Promise<{ readonly leaves: number[]; readonly next: number }> {
   const to = Math.min(end, (Math.floor(from / packLeaves) + 1) * packLeaves)
@@ -35,7 +35,7 @@ export async function searchPack(
 /** The terms of the commands that are affected by the erasures in these leaves. */
 export async function termsErasedBy(
   ledger: LedgerOfErasures,
-  trail: TrailStore,
+  trail: TrailReader,
   leaves: readonly number[],
 ): Promise<number[]> {
   const terms: number[] = []
@@ -67,7 +67,7 @@ export async function termsErasedAtStart(
 /** The erased bodies in these leaves. */
 export async function erasedBodiesIn(
   ledger: LedgerOfErasures,
-  trail: TrailStore,
+  trail: TrailReader,
   leaves: readonly number[],
 ): Promise<ErasedBodies[]> {
   const found: ErasedBodies[] = []

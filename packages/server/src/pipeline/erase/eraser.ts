@@ -19,19 +19,14 @@
 import { equalBytes, errorCode, type Logger } from '@cipherlog/core'
 import { trailFromOf, type StoredErasure } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import {
-  readTrailEdge,
-  type SnapshotStore,
-  type StateStore,
-  type StoredSnapshot,
-  type TrailStore,
-} from '@cipherlog/storage'
+import { readTrailEdge, type SnapshotStore, type StateStore, type StoredSnapshot } from '@cipherlog/storage'
 import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { transientCodes, type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
 import { termsErasedAtStart } from './erased-leaves.ts'
 import { OverwritePass } from './overwrite-pass.ts'
 import { TrailIndex } from '../trail-index/trail-index.ts'
 import type { Marker } from '../marker.ts'
+import type { ErasableTrail } from './erasable-trail.ts'
 
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10
@@ -56,7 +51,7 @@ export interface EraserOptions {
   /** The current ledger and stores. They change when a snapshot is installed. */
   readonly applied: () => {
     readonly ledger: Pick<Ledger, 'erasures' | 'generation' | 'group' | 'treeSize'>
-    readonly trail: TrailStore
+    readonly trail: ErasableTrail
     readonly state: Pick<StateStore, 'purge' | 'iterate' | 'get'>
   }
   readonly olderTrails: () => TrailsByGeneration
@@ -285,7 +280,7 @@ async function lacksErased(
   { digest, manifest }: StoredSnapshot,
   leaf: number,
   snapshots: Pick<SnapshotStore, 'pairs'>,
-  trail: TrailStore,
+  trail: ErasableTrail,
 ): Promise<boolean> {
   if (manifest.treeSize <= leaf) return false
   // A snapshot from before the hand-over has the envelopes, and with them the keys of subjects that were erased since.

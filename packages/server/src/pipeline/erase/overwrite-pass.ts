@@ -4,11 +4,11 @@
  */
 import type { StoredErasure } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import type { TrailStore } from '@cipherlog/storage'
 import type { ErasedPack } from './earlier-logs.ts'
 import { erasedBodiesIn, searchPack, termsErasedBy } from './erased-leaves.ts'
 import { erasureTerm } from '../trail-index/terms.ts'
 import type { TrailSearch } from '../trail-index/trail-search.ts'
+import type { ErasableTrail } from './erasable-trail.ts'
 
 type Search = Pick<TrailSearch, 'gapAt'>
 
@@ -18,7 +18,7 @@ interface Index {
 
 export interface SearchedTrail {
   readonly generation: number
-  readonly trail: TrailStore
+  readonly trail: ErasableTrail
   /** The pass skips the leaves from this one on. */
   readonly end: number
   /** The first leaf that can hold an erasure which is not done. */

@@ -16,8 +16,9 @@
 import { decode, errorCode, Semaphore, type Logger } from '@cipherlog/core'
 import { leafRecord, trailFromOf } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
+import { zeroedInLeaf, type ErasedBodies } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
+import type { ErasableTrail } from './erasable-trail.ts'
 
 export const packLeaves = 256
 /** The number of packs whose bodies are dropped together. Each drop waits for a checkpoint. */
@@ -39,7 +40,7 @@ const pauseTicks = 10
 
 export interface SweptLog {
   readonly ledger: Pick<Ledger, 'retention' | 'erasures' | 'treeSize' | 'logTime' | 'successors'>
-  readonly trail: TrailStore
+  readonly trail: ErasableTrail
   /** The trail is that of an earlier log, whose last pack never fills. */
   readonly isEnded?: boolean
   readonly replica: { status(): { readonly publishedSize: number } }

@@ -2,10 +2,10 @@
  * Drops the expired bodies of a log, from its own trail and from those of its predecessors. The trail of a predecessor
  * has values of other groups too. Each group decides about the values in its key range, on its own members.
  */
-import type { TrailStore } from '@cipherlog/storage'
 import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { RetentionSweep, type RetentionSweepOptions, type SweptLog } from './retention-sweep.ts'
 import { ValueSweep } from './value-sweep.ts'
+import type { ErasableTrail } from './erasable-trail.ts'
 
 /** Ticks between two checks for the trails of predecessors. */
 const lookTicks = 100
@@ -20,7 +20,7 @@ export class RetentionSweeps {
   readonly #log: SweptLogs
   readonly #options: RetentionSweepOptions
   readonly #own: RetentionSweep
-  readonly #older = new Map<TrailStore, RetentionSweep>()
+  readonly #older = new Map<ErasableTrail, RetentionSweep>()
   readonly #values: ValueSweep
   #ticks = 0
 
@@ -39,7 +39,7 @@ export class RetentionSweeps {
   }
 
   /** Oldest first. */
-  #olderTrails(): TrailStore[] {
+  #olderTrails(): ErasableTrail[] {
     const { olderTrails } = this.#log
     const generations = [...new Set(olderTrails.keys())].sort((a, b) => a - b)
     return generations.flatMap((generation) => olderTrails.get(generation) ?? [])
@@ -64,7 +64,7 @@ export class RetentionSweeps {
 }
 
 /** A predecessor as its sweep sees it: the state and the checkpoints are those of the successor. */
-function endedLog(log: SweptLog, trail: TrailStore): SweptLog {
+function endedLog(log: SweptLog, trail: ErasableTrail): SweptLog {
   return {
     get ledger() {
       return log.ledger

@@ -20,7 +20,7 @@ import {
   type CommandHead,
   type LeafRecord,
 } from '@cipherlog/format'
-import { zeroedInLeaf, type TrailStore } from '@cipherlog/storage'
+import { zeroedInLeaf } from '@cipherlog/storage'
 import { readLeaf } from '../read/trail-leaves.ts'
 import {
   changeablePacks,
@@ -31,18 +31,19 @@ import {
   type RetentionSweepOptions,
   type SweptLog,
 } from './retention-sweep.ts'
+import type { ErasableTrail } from './erasable-trail.ts'
 
 /** The number of bodies whose positions a round holds in memory, beyond those of one pack. */
 const bodiesMax = 250_000
 
 export interface ValueSweepOptions extends Pick<RetentionSweepOptions, 'onFatal'> {
   /** Returns the trails of the log's predecessors, oldest first. */
-  readonly olderTrails: () => readonly TrailStore[]
+  readonly olderTrails: () => readonly ErasableTrail[]
   readonly bodiesMax?: number
 }
 
 interface Pack {
-  readonly trail: TrailStore
+  readonly trail: ErasableTrail
   readonly number: number
   /** The published leaves of its trail. */
   readonly size: number
@@ -77,7 +78,7 @@ export class ValueSweep {
   readonly #log: SweptLog
   readonly #options: ValueSweepOptions
   /** The numbers of the packs that have no value left. They hold as long as {@link #conditions} stay the same. */
-  #emptied = new WeakMap<TrailStore, Set<number>>()
+  #emptied = new WeakMap<ErasableTrail, Set<number>>()
   /** The retention periods, and the leaves that were here, in the last round. */
   #conditions = ''
   #last = { logTime: 0, publishedSize: 0, nextPacks: 0 }
@@ -120,7 +121,7 @@ export class ValueSweep {
   }
 
   /** @param keepMs - the shortest retention period. */
-  async #round(older: readonly TrailStore[], publishedSize: number, keepMs: number): Promise<void> {
+  async #round(older: readonly ErasableTrail[], publishedSize: number, keepMs: number): Promise<void> {
     const { trail } = this.#log
     const changeable = changeablePacks(this.#log)
     const packs = [
@@ -138,13 +139,13 @@ export class ValueSweep {
     this.#last = { logTime: now, publishedSize, nextPacks: changeable + Math.max(1, left) }
   }
 
-  #emptiedOf(trail: TrailStore): Set<number> {
+  #emptiedOf(trail: ErasableTrail): Set<number> {
     const emptied = this.#emptied.get(trail) ?? new Set<number>()
     this.#emptied.set(trail, emptied)
     return emptied
   }
 
-  #packsOf(trail: TrailStore, size: number, changeable: number): Pack[] {
+  #packsOf(trail: ErasableTrail, size: number, changeable: number): Pack[] {
     const emptied = this.#emptiedOf(trail)
     const packs: Pack[] = []
     for (let number = Math.ceil(trail.trailFrom / packLeaves); number * packLeaves < size; number++) {
@@ -226,7 +227,7 @@ async function bundlesIn({ trail, number, size }: Pack): Promise<BundleLeaf[]> {
   return found.flat()
 }
 
-async function logTimeAt(trail: TrailStore, leaf: number): Promise<number> {
+async function logTimeAt(trail: ErasableTrail, leaf: number): Promise<number> {
   const record = await trail.readEntry(leaf)
   // Both formats begin with a small map whose first value is the kind.
   return record[2] === leafKinds.batchRecord ? decode(batchRecord, record).logTime : decode(leafRecord, record).logTime

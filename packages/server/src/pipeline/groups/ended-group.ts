@@ -12,12 +12,11 @@ import type { PublishedCheckpoint } from '@cipherlog/api'
 import { equalBytes, toHex } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import type { NodeApi } from '../../node-api.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { GroupAnswer } from './group-questions.ts'
 import { groupEnded } from '../read/log-end.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
-import { memberApi } from '../node-facade.ts'
+import { memberApi, type MemberApi } from '../node-facade.ts'
 import { checkpointIn } from '../publish/notes.ts'
 import type { NodeView } from './group-steps.ts'
 
@@ -53,11 +52,19 @@ async function lastCheckpoint({ olderTrails, replica }: GroupMember, generation:
 }
 
 /** The API of an ended group that has no replica here. @param member - its successor. */
-export function endedGroupApi(member: GroupMember, generation: number): NodeApi {
+export function endedGroupApi(member: GroupMember, generation: number): MemberApi {
   const node = memberApi(member)
   const ended = (): Promise<never> => Promise.reject(groupEnded())
+  // No spread: the successor must not answer a new call for the ended group unless it is listed here.
   return {
-    ...node,
+    status: node.status,
+    keyEvents: node.keyEvents,
+    groups: node.groups,
+    envelopes: node.envelopes,
+    erasures: node.erasures,
+    witnessed: node.witnessed,
+    bodiesArePublic: node.bodiesArePublic,
+    ready: node.ready,
     get followed() {
       return node.followed
     },
@@ -65,15 +72,19 @@ export function endedGroupApi(member: GroupMember, generation: number): NodeApi 
     receipt: (leaf, waitMs, signal, asked = generation) => node.receipt(leaf, waitMs, signal, asked),
     leaf: (index, asked = generation, reader) => node.leaf(index, asked, reader),
     trailFile: async (path) => member.olderTrails.get(generation)?.file(path),
-    ...{ propose: ended, value: ended, values: ended, list: ended, history: ended, cell: ended, cells: ended },
-    ...{
-      confirm: ended,
-      confirmLeaves: ended,
-      envelope: ended,
-      envelopesById: ended,
-      session: ended,
-      findCommand: ended,
-    },
+    propose: ended,
+    value: ended,
+    values: ended,
+    list: ended,
+    history: ended,
+    cell: ended,
+    cells: ended,
+    confirm: ended,
+    confirmLeaves: ended,
+    envelope: ended,
+    envelopesById: ended,
+    session: ended,
+    findCommand: ended,
     watch: () => ({ [Symbol.asyncIterator]: () => ({ next: ended }) }),
   }
 }

@@ -4,6 +4,7 @@
  */
 import { errorCode, toHex, type Logger } from '@cipherlog/core'
 import { zeroedInLeaf, type KnownTree, type TrailStore } from '@cipherlog/storage'
+import { erasable, type ErasableTrail } from '../erase/erasable-trail.ts'
 import type { KeptTrailFiles } from './group-stores.ts'
 import type { GroupAnswer } from './group-questions.ts'
 import type { GroupEndpoint, GroupHeader } from './group-router.ts'
@@ -34,7 +35,7 @@ export class KeptTrail implements GroupEndpoint {
   #beginning: Promise<void> | undefined
   #stopped = false
   /** Missing leaves are fetched as they are read. */
-  readonly trail: TrailStore
+  readonly trail: ErasableTrail
 
   constructor(options: KeptTrailOptions) {
     this.#options = options
@@ -53,7 +54,7 @@ export class KeptTrail implements GroupEndpoint {
       source: (peer) => this.#exchange.source(peer),
     }
     const store = (): TrailStore => this.#store ?? this.#closed!
-    this.trail = fetchedTrail(store, holders)
+    this.trail = erasable(fetchedTrail(store, holders), store)
     this.#backfill = new Backfill({
       ...holders,
       trail: store,

@@ -5,7 +5,7 @@
 import { RefusedError, toHex } from '@cipherlog/core'
 import type { OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { Readiness } from '../../node-api.ts'
 import { readinessOf, type Problem, type ProblemCode } from '../../problem.ts'
 import type { GroupMember } from '../group-member.ts'
@@ -62,7 +62,7 @@ export class NodeGroups {
   }
 
   /** The trail of a log, also of one that has no replica here. @param group - its id in hex. */
-  trailOf(group: string): TrailStore | undefined {
+  trailOf(group: string): TrailReader | undefined {
     return this.#running.trailOf(group)
   }
 

@@ -5,7 +5,7 @@
  */
 import { equalBytes, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
-import type { TrailStore, Wal } from '@cipherlog/storage'
+import type { Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
 import type { GroupMember } from '../group-member.ts'
@@ -15,6 +15,7 @@ import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
+import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
 /** The time between two checks for trails that are missing here or no longer needed. */
 const lookMs = 1_000
@@ -45,8 +46,8 @@ export class NodeTrails {
   readonly #kept = new Map<string, { readonly trail: KeptTrail; readonly leave: () => void }>()
   /** The predecessors of each group in the directory, by generation. They never change. */
   readonly #lineages = new Map<string, ReadonlyMap<number, string>>()
-  readonly #views = new WeakMap<GroupMember, TrailStore>()
-  readonly #rootsBefore = new WeakMap<TrailStore, TrailStore>()
+  readonly #views = new WeakMap<GroupMember, ErasableTrail>()
+  readonly #rootsBefore = new WeakMap<ErasableTrail, ErasableTrail>()
   /** Removes the bodies that groups have erased from their predecessors. */
   readonly earlier: EarlierLogs
   readonly leftEntries: LeftEntries
@@ -86,7 +87,7 @@ export class NodeTrails {
   }
 
   /** The trail of the log that held data under a generation. */
-  #ofGeneration(generation: number): TrailStore | undefined {
+  #ofGeneration(generation: number): ErasableTrail | undefined {
     const { running, entries } = this.#options
     const member = this.#replicaOf(generation)
     if (member !== undefined) return member.wholeTrail
@@ -126,7 +127,7 @@ export class NodeTrails {
 
   /** The trails of a group's predecessors. */
   before(group: Uint8Array): OlderTrails {
-    const trailOf = (generation: number): TrailStore | undefined => {
+    const trailOf = (generation: number): ErasableTrail | undefined => {
       const log = this.#lineageOf(group).get(generation)
       const [root] = this.#options.running()
       if (log === toHex(group0) && generation < root!.ledger.generation) return this.#rootBefore(generation)
@@ -157,7 +158,7 @@ export class NodeTrails {
    * The root log of a generation that a restore has ended. It had handed its data over before that, and the directory
    * says at which size.
    */
-  #rootBefore(generation: number): TrailStore | undefined {
+  #rootBefore(generation: number): ErasableTrail | undefined {
     const [root] = this.#options.running()
     const wholeTrail = root!.olderTrails.get(generation)
     if (wholeTrail === undefined) return undefined
@@ -169,7 +170,7 @@ export class NodeTrails {
     return view
   }
 
-  #trail(group: string): TrailStore | undefined {
+  #trail(group: string): ErasableTrail | undefined {
     const member = this.#options.find(group)
     if (member === undefined) return this.find(group)?.trail
     let view = this.#views.get(member)

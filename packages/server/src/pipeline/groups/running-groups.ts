@@ -15,7 +15,7 @@ import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-qu
 import type { GroupRouter } from './group-router.ts'
 import { electsWithout, isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
 import { NodeTrails } from './node-trails.ts'
-import type { TrailStore, Wal } from '@cipherlog/storage'
+import type { TrailReader, Wal } from '@cipherlog/storage'
 import type { TrailPiece, TrailRequest } from '../repair/trail-exchange.ts'
 import { RangeCleanup } from './range-cleanup.ts'
 
@@ -99,7 +99,7 @@ export class RunningGroups {
   }
 
   /** The trail of a log, also if this node has no replica of it. @param group - its id in hex. */
-  trailOf(group: string): TrailStore | undefined {
+  trailOf(group: string): TrailReader | undefined {
     return this.#members.get(group)?.trail ?? this.#trails.find(group)?.trail
   }
 

@@ -5,7 +5,7 @@
 import { decode, type Clock } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader, TrailWriter } from '@cipherlog/storage'
 import type { RootLog } from '../root/root-log.ts'
 import { checkpointIn } from './notes.ts'
 
@@ -20,7 +20,7 @@ export interface Resumed {
 }
 
 /** Reads the published state from the trail. */
-export async function resumedFrom(trail: TrailStore): Promise<Resumed> {
+export async function resumedFrom(trail: TrailReader): Promise<Resumed> {
   const file = await trail.file('policy-chain')
   const chain = await file?.read(0, file.size)
   return { checkpoint: trail.checkpoint(), transitions: chain === undefined ? [] : transitionNotesIn(chain) }
@@ -33,7 +33,7 @@ export function transitionNotesIn(chain: Uint8Array): string[] {
 
 export interface PublicationOptions {
   readonly ledger: Ledger
-  readonly trail: TrailStore
+  readonly trailWriter: Pick<TrailWriter, 'publish'>
   /** Undefined if this log is the root log itself. */
   readonly root?: Pick<RootLog, 'policyChain'> | undefined
   readonly clock: Pick<Clock, 'monotonic'>
@@ -82,9 +82,9 @@ export class Publication {
   }
 
   async publish(size: number, note: string): Promise<void> {
-    const { trail, ledger, clock, onPublished } = this.#options
+    const { trailWriter, ledger, clock, onPublished } = this.#options
     if (ledger.signers.setsFor(size).length > 1 || ledger.backupPoint?.size === size) this.#transitions.set(size, note)
-    await trail.publish({ checkpoint: note, size, policyChain: this.policyChain() })
+    await trailWriter.publish({ checkpoint: note, size, policyChain: this.policyChain() })
     const closedAt = this.#closedAt.get(size)
     onPublished(size, closedAt === undefined ? undefined : clock.monotonic() - closedAt)
     for (const old of [...this.#closedAt.keys()]) if (old <= size) this.#closedAt.delete(old)

@@ -7,7 +7,7 @@
  */
 import { toHex } from '@cipherlog/core'
 import type { Ledger } from '@cipherlog/machine'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { MemberStores } from '../snapshots/installation.ts'
 import type { Problem } from '../../problem.ts'
 import type { Replica } from '../replica.ts'
@@ -23,7 +23,7 @@ export interface PublishingMonitorOptions {
   readonly self: Uint8Array
   readonly replica: () => Pick<Replica, 'publishedSize' | 'receive' | 'backupPointNote'>
   readonly ledger: () => Ledger
-  readonly trail: () => TrailStore
+  readonly trail: () => TrailReader
   readonly joinNotes: MemberStores['joinNotes']
   readonly monotonic: () => number
   readonly onFatal: (error: unknown) => void

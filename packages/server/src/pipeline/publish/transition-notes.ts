@@ -7,13 +7,13 @@ import { CipherlogError, DecodeError, InvariantViolation, type Logger } from '@c
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import type { Ledger } from '@cipherlog/machine'
 import { openPolicyChain } from '@cipherlog/registry'
-import type { TrailSource, TrailStore } from '@cipherlog/storage'
+import type { TrailSource, TrailReader } from '@cipherlog/storage'
 import type { MemberStores } from '../snapshots/installation.ts'
 import { resumedFrom, transitionNotesIn, type Resumed } from './publication.ts'
 import { checkpointIn } from './notes.ts'
 
 /** The published state that a restart found, with the notes that this replica received when it joined. */
-export async function resumedWith(trail: TrailStore, origin: string, notes: readonly string[]): Promise<Resumed> {
+export async function resumedWith(trail: TrailReader, origin: string, notes: readonly string[]): Promise<Resumed> {
   const { checkpoint, transitions } = await resumedFrom(trail)
   // The policy chain also contains notes of older generations. Their sizes belong to other trees.
   const all = [...new Set([...notes, ...transitions])].filter((note) => checkpointIn(note).origin === origin)

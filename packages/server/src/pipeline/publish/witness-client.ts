@@ -12,7 +12,7 @@ import { CipherlogError, errorCode, equalBytes, type Logger, type TimedClock } f
 import type { CosignerSet } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { Problem } from '../../problem.ts'
 import type { CosigningNames } from './cosignatures.ts'
 import { askWitness, type OfferedCheckpoint, type OutsideWitness, type SendToWitness } from './ask-witness.ts'
@@ -29,7 +29,7 @@ export interface WitnessSettings {
 
 /** The log, as the current replica object has it. */
 export interface WitnessedLog extends CosigningNames {
-  readonly trail: Pick<TrailStore, 'checkpoint' | 'readTile'>
+  readonly trail: Pick<TrailReader, 'checkpoint' | 'readTile'>
   readonly setsFor: (size: number) => readonly CosignerSet[]
   readonly witnessed: WitnessedCheckpoint
 }

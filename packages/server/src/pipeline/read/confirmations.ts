@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { leafHash } from '@cipherlog/merkle/verify'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { ConfirmRequest } from '../../node-api.ts'
 import { signAnswer } from './sign-answer.ts'
 import type { KeyPosition, ValueReads } from './value-reads.ts'
@@ -49,7 +49,7 @@ export async function confirm({ ledger, keys, reads }: ConfirmOptions, request: 
 
 /** Leaf hashes are public, so anybody may ask. @returns a `signedLeafConfirmation`. */
 export async function confirmLeaves(
-  { ledger, keys, trail }: Omit<ConfirmOptions, 'reads'> & { readonly trail: TrailStore },
+  { ledger, keys, trail }: Omit<ConfirmOptions, 'reads'> & { readonly trail: TrailReader },
   requested: readonly number[],
 ): Promise<Uint8Array> {
   const first = Math.max(trail.trailFrom, trail.size - recentLeavesMax)

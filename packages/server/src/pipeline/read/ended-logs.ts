@@ -4,7 +4,7 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { Checkpoint } from '@cipherlog/merkle/verify'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import { checkpointIn } from '../publish/notes.ts'
 
@@ -13,7 +13,7 @@ export type TrailsByGeneration = Pick<OlderTrails, 'get' | 'keys' | 'areWhole' |
 
 export interface EndedLog {
   readonly generation: number
-  readonly trail: TrailStore
+  readonly trail: TrailReader
   /** The checkpoint of its end, or of a later tree. */
   readonly note: string
   readonly checkpoint: Checkpoint

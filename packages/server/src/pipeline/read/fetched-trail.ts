@@ -4,7 +4,7 @@
  */
 import { errorCode } from '@cipherlog/core'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import type { TrailSource, TrailStore } from '@cipherlog/storage'
+import type { TrailReader, TrailSource, TrailWriter } from '@cipherlog/storage'
 import { isTrailPath } from '../repair/trail-path.ts'
 
 /** The nodes that can be asked. */
@@ -17,17 +17,16 @@ export interface TrailHolders {
   source(peer: string, generation?: number): TrailSource
 }
 
-/**
- * @param trail - returns the current trail, which every read uses.
- * @returns a trail that has the optional methods too, so that the type check finds one that is not forwarded.
- */
-export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): Required<TrailStore> {
+type FillableTrail = TrailReader & Pick<TrailWriter, 'bring'>
+
+/** @param trail - returns the current trail, which every read uses. */
+export function fetchedTrail(trail: () => FillableTrail, holders: TrailHolders): TrailReader {
   /** Fetches a missing leaf and reads again. If no peer has the leaf, the caller gets the error of the first read. */
-  async function here<T>(leaf: number, read: () => Promise<T>): Promise<T> {
+  async function readOrFetch<T>(leaf: number, read: () => Promise<T>): Promise<T> {
     try {
       return await read()
     } catch (error) {
-      if (errorCode(error) !== 'ERR_TRAIL_NOT_HERE' || !(await bring(trail(), leaf, holders))) throw error
+      if (errorCode(error) !== 'ERR_TRAIL_NOT_HERE' || !(await fetchTile(trail(), leaf, holders))) throw error
       return read()
     }
   }
@@ -41,34 +40,28 @@ export function fetchedTrail(trail: () => TrailStore, holders: TrailHolders): Re
     checkpoint: () => trail().checkpoint(),
     witnessed: () => trail().witnessed(),
     readTile: (level, index, width) =>
-      here(index * tileWidthMax ** (level + 1), () => trail().readTile(level, index, width)),
-    readEntry: (index) => here(index, () => trail().readEntry(index)),
-    readSigned: (index) => here(index, () => trail().readSigned(index)),
-    readBody: (index) => here(index, () => trail().readBody(index)),
-    readRange: (kind, index, start, length) => here(index, () => trail().readRange(kind, index, start, length)),
-    searchSigned: (pack, wanted) => here(pack * tileWidthMax, () => trail().searchSigned(pack, wanted)),
+      readOrFetch(index * tileWidthMax ** (level + 1), () => trail().readTile(level, index, width)),
+    readEntry: (index) => readOrFetch(index, () => trail().readEntry(index)),
+    readSigned: (index) => readOrFetch(index, () => trail().readSigned(index)),
+    readBody: (index) => readOrFetch(index, () => trail().readBody(index)),
+    readRange: (kind, index, start, length) => readOrFetch(index, () => trail().readRange(kind, index, start, length)),
+    searchSigned: (pack, wanted) => readOrFetch(pack * tileWidthMax, () => trail().searchSigned(pack, wanted)),
     async file(path) {
       const file = await trail().file(path)
       const leaf = firstLeafOf(path)
       if (file !== undefined || leaf === undefined || leaf >= trail().trailFrom) return file
-      return (await bring(trail(), leaf, holders)) ? trail().file(path) : undefined
+      return (await fetchTile(trail(), leaf, holders)) ? trail().file(path) : undefined
     },
-    append: (leaf) => trail().append(leaf),
-    flush: (options) => trail().flush(options),
-    publish: (publication) => trail().publish(publication),
-    publishWitnessed: (note) => trail().publishWitnessed(note),
-    backfill: (source) => trail().backfill(source),
-    erase: (bodies) => trail().erase(bodies),
-    moveOldest: (location, keepLeaves) => trail().moveOldest(location, keepLeaves),
-    isArchived: (leaf) => trail().isArchived?.(leaf) ?? false,
-    takeArchiveFailures: () => trail().takeArchiveFailures?.(),
-    bring: (leaf, source) => trail().bring(leaf, source),
-    close: () => trail().close(),
+    isArchived: (leaf) => trail().isArchived(leaf),
   }
 }
 
 /** @returns false if no peer has the leaf. */
-async function bring(trail: TrailStore, leaf: number, { peers, trailFromOf, source }: TrailHolders): Promise<boolean> {
+async function fetchTile(
+  trail: FillableTrail,
+  leaf: number,
+  { peers, trailFromOf, source }: TrailHolders,
+): Promise<boolean> {
   for (const peer of peers()) {
     if ((trailFromOf(peer) ?? Infinity) > leaf) continue
     try {

@@ -51,7 +51,7 @@ import {
 } from '@cipherlog/format'
 import type { ClosedBatch, Ledger } from '@cipherlog/machine'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, type TrailFile, type TrailStore } from '@cipherlog/storage'
+import { bodiesOfLeaf, type TrailFile, type TrailReader } from '@cipherlog/storage'
 import type { EnvelopesByIdRequest, EnvelopesRequest, CellQuery, ValueQuery, WatchQuery } from '../../node-api.ts'
 import { envelopesById, listEnvelopes } from './envelope-reads.ts'
 import { EndedLogs, type EndedLog, type TrailsByGeneration } from './ended-logs.ts'
@@ -93,7 +93,7 @@ export interface ReadsOptions {
   readonly ledger: Ledger
   /** The peer id of this replica, 16 bytes. */
   readonly self: Uint8Array
-  readonly trail: TrailStore
+  readonly trail: TrailReader
   readonly clock: Clock
   /** Wakes with every leaf and batch record. */
   readonly leaves: Signal
@@ -233,7 +233,7 @@ export class Reads {
     }
   }
 
-  #requireLeaf(leaf: number, { size }: TrailStore = this.#options.trail): void {
+  #requireLeaf(leaf: number, { size }: TrailReader = this.#options.trail): void {
     if (leaf < size) return
     throw new CipherlogError('ERR_NOT_FOUND', `There is no leaf ${leaf} yet.`, { details: { leaf } })
   }
@@ -345,7 +345,7 @@ export class Reads {
 
   /** A value, with the proof that its writer signed it. */
   async #readValue(
-    trail: TrailStore,
+    trail: TrailReader,
     { leaf, command, removed }: ValuePosition,
   ): Promise<Omit<StoredValue, 'tlogProof'>> {
     const read = await this.#cache.readLeaf(trail, leaf)
@@ -473,7 +473,7 @@ export class Reads {
    * entries.
    */
   async *#range(
-    trail: TrailStore,
+    trail: TrailReader,
     query: WatchQuery & { readonly lastLeaf: number },
     asker: Asker,
     signal: AbortSignal,
@@ -512,7 +512,7 @@ export class Reads {
   }
 
   /** Returns a function that counts the leaves which the reader of a namespace can skip. */
-  #gapsOf(trail: TrailStore, namespace: string | undefined) {
+  #gapsOf(trail: TrailReader, namespace: string | undefined) {
     if (namespace === undefined) return undefined
     const search = this.#index.search([namespaceTerm(namespace)])
     return (leaf: number, step: 1 | -1) => this.#semaphore.take(() => search.gapAt(trail, leaf, step))
@@ -523,7 +523,7 @@ export class Reads {
    * it. This replica may only lag, so it asks a quorum first.
    * @throws CipherlogError `ERR_NOT_FOUND`; `ERR_UNAVAILABLE`, … while no quorum answers.
    */
-  async #requireSize(trail: TrailStore, size: number): Promise<void> {
+  async #requireSize(trail: TrailReader, size: number): Promise<void> {
     const { ledger, caughtUp } = this.#options
     if (size <= trail.size) return
     const isPresent = trail === this.#options.trail
@@ -539,7 +539,7 @@ export class Reads {
 
   /** Undefined if the leaf has no command of the namespace. */
   async #watched(
-    trail: TrailStore,
+    trail: TrailReader,
     leaf: number,
     { namespace, singleBodies, asker }: Pick<WatchQuery, 'namespace' | 'singleBodies'> & { readonly asker: Asker },
   ): Promise<WatchedLeaf | undefined> {
@@ -566,7 +566,7 @@ export class Reads {
    * all are.
    */
   async #bodies(
-    trail: TrailStore,
+    trail: TrailReader,
     leaf: number,
     bundle: CommandBundle,
     refused: readonly number[],

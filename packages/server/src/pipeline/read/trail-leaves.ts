@@ -9,7 +9,7 @@ import { bundleBytesMax, leafKinds, type CommandBundle, type GroupEntry } from '
 import type { Ledger } from '@cipherlog/machine'
 import { InclusionProofs } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion, type Checkpoint } from '@cipherlog/merkle/verify'
-import { bundleOfLeaf, zeroedInLeaf, TrailDamagedError, type TrailStore } from '@cipherlog/storage'
+import { bundleOfLeaf, zeroedInLeaf, TrailDamagedError, type TrailReader } from '@cipherlog/storage'
 
 export interface TrailLeaf {
   readonly record: Uint8Array
@@ -22,7 +22,7 @@ export interface TrailLeaf {
 /** More than a bundle takes with its signature. */
 const signedBytesMax = bundleBytesMax + 1024
 
-export async function readLeaf(trail: TrailStore, index: number): Promise<TrailLeaf> {
+export async function readLeaf(trail: TrailReader, index: number): Promise<TrailLeaf> {
   const record = await trail.readEntry(index)
   const checked = (signed: Uint8Array) => ({ record, signed, bundle: bundleOfLeaf({ entry: record, signed }) })
   try {
@@ -38,13 +38,13 @@ export async function readLeaf(trail: TrailStore, index: number): Promise<TrailL
 export const isBundle = (record: Uint8Array): boolean => record[2] === leafKinds.commandBundle
 
 /** A number for each trail, by which the caches of a node tell its logs apart. */
-export function numberOf(trail: TrailStore): number {
+export function numberOf(trail: TrailReader): number {
   let number = trailNumbers.get(trail)
   if (number === undefined) trailNumbers.set(trail, (number = trailCount++))
   return number
 }
 
-const trailNumbers = new WeakMap<TrailStore, number>()
+const trailNumbers = new WeakMap<TrailReader, number>()
 let trailCount = 0
 
 interface LedgersOfNode {
@@ -145,11 +145,11 @@ export function unlessErased<T>(
  * Zeros that it does not expect are a fault of the archive, which must not stop this replica.
  * @throws CipherlogError `ERR_UNAVAILABLE`; the errors of `check`.
  */
-export function unlessArchived<T>(trail: Pick<TrailStore, 'isArchived'>, leaf: number, check: () => T): T {
+export function unlessArchived<T>(trail: Pick<TrailReader, 'isArchived'>, leaf: number, check: () => T): T {
   try {
     return check()
   } catch (cause) {
-    if (!(cause instanceof DecodeError) || trail.isArchived?.(leaf) !== true) throw cause
+    if (!(cause instanceof DecodeError) || !trail.isArchived(leaf)) throw cause
     const message = `The archive of this replica has lost a body of leaf ${leaf}; ask another replica.`
     throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
   }
@@ -157,9 +157,9 @@ export function unlessArchived<T>(trail: Pick<TrailStore, 'isArchived'>, leaf: n
 
 /** The number of tiles of each trail that stay in memory for proofs. They cover 65,536 leaves, and take 4 MiB. */
 const proofTilesMax = 256
-const proofsOf = new WeakMap<TrailStore, InclusionProofs>()
+const proofsOf = new WeakMap<TrailReader, InclusionProofs>()
 
-function proofs(trail: TrailStore): InclusionProofs {
+function proofs(trail: TrailReader): InclusionProofs {
   let made = proofsOf.get(trail)
   if (made === undefined) {
     made = new InclusionProofs((level, at, width) => trail.readTile(level, at, width), proofTilesMax)
@@ -170,7 +170,7 @@ function proofs(trail: TrailStore): InclusionProofs {
 
 /** Proves that `record` is at `index` of the tree with this checkpoint. */
 export async function proveLeaf(
-  trail: TrailStore,
+  trail: TrailReader,
   index: number,
   record: Uint8Array,
   { size, rootHash }: Pick<Checkpoint, 'size' | 'rootHash'>,

@@ -2,8 +2,8 @@
  * The trail of an ended log, as its successors read it. The ended log may replace its trail by that of a snapshot, so
  * each read goes to the current one.
  */
-import type { TrailStore } from '@cipherlog/storage'
 import { endOf } from './log-end.ts'
+import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
 /**
  * Hides the leaves after the end, which only the root log has.
@@ -13,13 +13,10 @@ export function trailBefore(
   log: {
     readonly ledger: Parameters<typeof endOf>[0]
     /** The current trail. */
-    readonly wholeTrail: TrailStore
+    readonly wholeTrail: ErasableTrail
   },
   end = (): number => endOf(log.ledger) ?? 0,
-): Required<TrailStore> {
-  const refuse = (): never => {
-    throw new TypeError('the trail of an earlier log is read-only')
-  }
+): ErasableTrail {
   return {
     get size() {
       return Math.min(log.wholeTrail.size, end())
@@ -37,15 +34,6 @@ export function trailBefore(
     searchSigned: (pack, wanted) => log.wholeTrail.searchSigned(pack, wanted),
     file: (path) => log.wholeTrail.file(path),
     erase: (bodies) => log.wholeTrail.erase(bodies),
-    isArchived: (leaf) => log.wholeTrail.isArchived?.(leaf) ?? false,
-    takeArchiveFailures: () => log.wholeTrail.takeArchiveFailures?.(),
-    moveOldest: refuse,
-    append: refuse,
-    flush: refuse,
-    publish: refuse,
-    publishWitnessed: refuse,
-    backfill: refuse,
-    bring: refuse,
-    close: () => Promise.resolve(),
+    isArchived: (leaf) => log.wholeTrail.isArchived(leaf),
   }
 }

@@ -9,7 +9,7 @@
 import { BoundedCache, decode, equalBytes, Semaphore } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { commandsPerBundleMax, leafRecord } from '@cipherlog/format'
-import { StorageClosedError, type TrailStore } from '@cipherlog/storage'
+import { StorageClosedError, type TrailReader } from '@cipherlog/storage'
 import type { TrailIndex } from '../trail-index/trail-index.ts'
 import { LeafLayout } from './leaf-layout.ts'
 import { numberOf, readLeaf } from './trail-leaves.ts'
@@ -32,7 +32,7 @@ const [signedPart, bodiesPart] = [commandsPerBundleMax, commandsPerBundleMax + 1
 
 export class ValueLeaf {
   /** A trail can refer to its whole replica, which the cache must not keep in memory after its group has left. */
-  readonly #trail: WeakRef<TrailStore>
+  readonly #trail: WeakRef<TrailReader>
   readonly index: number
   readonly record: Uint8Array
   readonly layout: LeafLayout
@@ -41,7 +41,7 @@ export class ValueLeaf {
   /** While all bodies are cached: 1 for each command whose ciphertext in them has been checked. */
   checked: Uint8Array | undefined
 
-  constructor(trail: TrailStore, index: number, record: Uint8Array, layout: LeafLayout, firstPart: number) {
+  constructor(trail: TrailReader, index: number, record: Uint8Array, layout: LeafLayout, firstPart: number) {
     this.#trail = new WeakRef(trail)
     this.index = index
     this.record = record
@@ -49,7 +49,7 @@ export class ValueLeaf {
     this.firstPart = firstPart
   }
 
-  get trail(): TrailStore {
+  get trail(): TrailReader {
     const trail = this.#trail.deref()
     if (trail === undefined) throw new StorageClosedError('trail')
     return trail
@@ -79,11 +79,11 @@ export class ValueCache {
   }
 
   /** Undefined if the leaf has to be read. */
-  cachedLeaf(trail: TrailStore, index: number): ValueLeaf | undefined {
+  cachedLeaf(trail: TrailReader, index: number): ValueLeaf | undefined {
     return this.#leaves.get(nameOf(trail, index))
   }
 
-  async readLeaf(trail: TrailStore, index: number): Promise<ValueLeaf> {
+  async readLeaf(trail: TrailReader, index: number): Promise<ValueLeaf> {
     const name = nameOf(trail, index)
     const known = this.#leaves.get(name) ?? this.#loading.get(name)
     if (known !== undefined) return known
@@ -98,7 +98,7 @@ export class ValueCache {
     }
   }
 
-  async #load(trail: TrailStore, index: number): Promise<ValueLeaf> {
+  async #load(trail: TrailReader, index: number): Promise<ValueLeaf> {
     const firstPart = this.#leafCount++ * (bodiesPart + 1)
     // The record is copied, because a view would keep its whole tile in memory.
     const record = (await trail.readEntry(index)).slice()
@@ -156,7 +156,7 @@ export class ValueCache {
     const { trail, index, layout, firstPart } = leaf
     return this.#readsOf(trail, index).take(async () => {
       const values = new Map<number, Uint8Array>()
-      const whole = trail.isArchived?.(index) === true ? await this.#readBodies(leaf) : undefined
+      const whole = trail.isArchived(index) ? await this.#readBodies(leaf) : undefined
       for (const run of runsOf(layout, commands)) {
         const start = whole === undefined ? layout.startOf(run[0]!) : 0
         const bytes = whole ?? (await trail.readRange('body', index, start, layout.endOf(run.at(-1)!) - start))
@@ -182,12 +182,12 @@ export class ValueCache {
   }
 
   /** An archive or a peer that does not answer must not hold up the reads from this disk. */
-  #readsOf(trail: TrailStore, index: number): Semaphore {
-    return index < trail.trailFrom || trail.isArchived?.(index) === true ? this.#archiveReads : this.#diskReads
+  #readsOf(trail: TrailReader, index: number): Semaphore {
+    return index < trail.trailFrom || trail.isArchived(index) ? this.#archiveReads : this.#diskReads
   }
 }
 
-const nameOf = (trail: TrailStore, index: number): string => `${numberOf(trail)}/${index}`
+const nameOf = (trail: TrailReader, index: number): string => `${numberOf(trail)}/${index}`
 
 /** Sorts commands, and groups those whose ciphertexts are close enough for one read. */
 function runsOf(layout: LeafLayout, commands: readonly number[]): number[][] {

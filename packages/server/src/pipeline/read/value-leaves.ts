@@ -3,7 +3,7 @@ import type { ProvenLeaf } from '@cipherlog/api'
 import { DecodeError, emptyBytes, type Semaphore } from '@cipherlog/core'
 import type { Ledger } from '@cipherlog/machine'
 import type { Checkpoint } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, zeroedInLeaf, type TrailStore } from '@cipherlog/storage'
+import { bodiesOfLeaf, zeroedInLeaf, type TrailReader } from '@cipherlog/storage'
 import type { Publisher } from '../publish/publisher.ts'
 import type { EndedLogs } from './ended-logs.ts'
 import { proveLeaf, readLeaf, unlessArchived, unlessErased } from './trail-leaves.ts'
@@ -12,7 +12,7 @@ import { checkpointIn } from '../publish/notes.ts'
 
 /** The tree under which leaves of one generation are proven. */
 export interface ProvingTree {
-  readonly trail: TrailStore
+  readonly trail: TrailReader
   readonly generation: number
   /** Undefined: no leaf can be proven yet. */
   readonly published: { readonly note: string; readonly checkpoint: Checkpoint } | undefined
@@ -20,7 +20,7 @@ export interface ProvingTree {
 
 export interface ValueLeavesOptions {
   readonly ledger: Pick<Ledger, 'generation' | 'erasures' | 'retention' | 'hasEnded'>
-  readonly trail: TrailStore
+  readonly trail: TrailReader
   readonly publisher: Pick<Publisher, 'publishedSize'>
   readonly note: () => string | undefined
   readonly ended: EndedLogs

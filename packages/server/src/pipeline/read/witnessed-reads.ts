@@ -4,12 +4,14 @@
  */
 import { CipherlogError, errorCode, type TimedClock } from '@cipherlog/core'
 import type { GroupNode } from '@cipherlog/api'
+import type { TrailWriter } from '@cipherlog/storage'
 import type { ProvenAnswers } from '../../node-api.ts'
 import { WitnessedCheckpoint } from '../publish/witnessed-checkpoint.ts'
 import { Reads, type ProofSource, type ReadsOptions } from './reads.ts'
 import { RecordedCheckpoint } from './recorded-checkpoint.ts'
 
 export interface WitnessedReadsOptions extends Pick<ProofSource, 'root'> {
+  readonly trailWriter: Pick<TrailWriter, 'publishWitnessed'>
   /** Runs a read. A fault in it stops the replica. */
   readonly guarded: <T>(read: () => Promise<T>) => Promise<T>
   readonly nodes: () => readonly GroupNode[]
@@ -20,10 +22,14 @@ export class WitnessedReads {
   /** In a group only receipts differ: the root log attests the rest. */
   readonly answers: ProvenAnswers
 
-  constructor(log: ReadsOptions & { readonly clock: TimedClock }, { root, guarded, nodes }: WitnessedReadsOptions) {
+  constructor(log: ReadsOptions & { readonly clock: TimedClock }, options: WitnessedReadsOptions) {
+    const { root, trailWriter, guarded, nodes } = options
     const { trail, clock, ledger } = log
     const ask = <T>(read: () => Promise<T>): Promise<T> => guarded(read).catch(notWitnessed)
-    this.checkpoint = new WitnessedCheckpoint(trail, clock)
+    this.checkpoint = new WitnessedCheckpoint(
+      { witnessed: () => trail.witnessed(), publishWitnessed: (note) => trailWriter.publishWitnessed(note) },
+      clock,
+    )
     if (root !== undefined) {
       const recorded = new RecordedCheckpoint({ root, group: ledger.group, clock, newest: () => trail.checkpoint() })
       const reads = new Reads(log, { root: recorded.root, publisher: recorded, note: () => recorded.note })
@@ -40,7 +46,7 @@ export class WitnessedReads {
       list: (query) => ask(() => reads.many.list(query)),
       history: (query) => ask(() => reads.older.history(query)),
       cell: (query) => ask(() => reads.cell(query)),
-    }
+    } satisfies Required<ProvenAnswers>
   }
 }
 

@@ -6,15 +6,16 @@
 import { decode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { openGroupStart, type Registry } from '@cipherlog/registry'
-import type { KnownTree, TrailSource, TrailStore } from '@cipherlog/storage'
+import type { KnownTree, TrailSource } from '@cipherlog/storage'
 import type { EarlierErasures } from '../erase/earlier-logs.ts'
+import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
 export interface OlderTree extends KnownTree {
   readonly generation: number
 }
 
 /** The trails by generation. More may be added later. */
-export interface OlderTrails extends Pick<ReadonlyMap<number, TrailStore>, 'get' | 'has'> {
+export interface OlderTrails extends Pick<ReadonlyMap<number, ErasableTrail>, 'get' | 'has'> {
   keys(): Iterable<number>
   /**
    * Fetches a missing trail from a replica that has it, and adds it to the others.

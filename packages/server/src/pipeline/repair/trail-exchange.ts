@@ -5,7 +5,7 @@
  */
 import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { pieceBytesMax, type PeerHeader } from '@cipherlog/format/peer-frame'
-import type { ErasedCommands, TrailSource, TrailStore } from '@cipherlog/storage'
+import type { ErasedCommands, TrailSource, TrailReader } from '@cipherlog/storage'
 import { isTrailPath } from './trail-path.ts'
 
 /** Ticks without an answer after which a request has failed. */
@@ -22,7 +22,7 @@ export interface TrailExchangeOptions {
    * Undefined while a snapshot replaces the trail, or if there is none.
    * @param generation - a generation before a restore; undefined: the current one.
    */
-  readonly trail: (generation?: number) => Pick<TrailStore, 'file'> | undefined
+  readonly trail: (generation?: number) => Pick<TrailReader, 'file'> | undefined
   /** @returns false if it was not sent. */
   readonly send: (to: string, header: TrailRequest | TrailPiece, body: readonly Uint8Array[]) => boolean
   readonly logger: Logger

@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/format'
 import { formatCheckpoint, formatTlogProof } from '@cipherlog/merkle/verify'
 import { backupAnnouncedMsMax, originOfGroup } from '@cipherlog/registry'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { ProvenAnswers } from '../../node-api.ts'
 import type { ReplicaAddress } from '../../replicator.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
@@ -170,7 +170,7 @@ export function rootLogOf(
 }
 
 async function noteInTrail(
-  trail: TrailStore,
+  trail: TrailReader,
   origin: string,
   { treeSize: size, rootHash }: Seen,
 ): Promise<string | undefined> {

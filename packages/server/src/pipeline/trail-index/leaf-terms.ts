@@ -8,7 +8,7 @@ import { BoundedCache, decode, equalBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafRecord, type CommandHead } from '@cipherlog/format'
 import { bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
-import { bundleOfLeaf, packTableBytes, readSlot, TrailDamagedError, type TrailStore } from '@cipherlog/storage'
+import { bundleOfLeaf, packTableBytes, readSlot, TrailDamagedError, type TrailReader } from '@cipherlog/storage'
 import { isBundle, numberOf, readLeaf } from '../read/trail-leaves.ts'
 import { fanOut, leavesAt, type Span } from './span.ts'
 import { termsOf, termsVersion } from './terms.ts'
@@ -56,7 +56,7 @@ export class LeafTerms {
   }
 
   /** The terms of one leaf. All watchers of a log share them. */
-  ofLeaf(trail: TrailStore, leaf: number): Uint32Array | Promise<Uint32Array> {
+  ofLeaf(trail: TrailReader, leaf: number): Uint32Array | Promise<Uint32Array> {
     const name = `${numberOf(trail)}/${leaf}`
     return (
       this.#terms.get(name) ??
@@ -70,7 +70,7 @@ export class LeafTerms {
   /** The terms of each leaf of a span of level 1. */
   async ofSpan({ trail, first }: Span, pace: Pace): Promise<Uint32Array[]> {
     const hashes = await this.#hashes(trail, 0, first, fanOut)
-    const archived = trail.isArchived?.(first) === true ? await readArchived(trail, first) : []
+    const archived = trail.isArchived(first) ? await readArchived(trail, first) : []
     const terms: Uint32Array[] = []
     for (let child = 0; child < fanOut; child++) {
       const leaf = first + child
@@ -99,7 +99,7 @@ export class LeafTerms {
   }
 
   /** `count` hashes of one tile, from number `first` of their level on. */
-  async #hashes(trail: TrailStore, level: number, first: number, count: number): Promise<Uint8Array> {
+  async #hashes(trail: TrailReader, level: number, first: number, count: number): Promise<Uint8Array> {
     const [index, start] = [Math.floor(first / tileWidthMax), first % tileWidthMax]
     const name = `${numberOf(trail)}/${level}/${index}`
     let tile = this.#tiles.get(name)
@@ -117,12 +117,12 @@ function verified(leaf: number, record: Uint8Array, hash: Uint8Array): Uint8Arra
   throw new TrailDamagedError(`leaf ${leaf}`, 'does not have its hash in the tree')
 }
 
-async function readHeads(trail: TrailStore, leaf: number): Promise<readonly CommandHead[]> {
+async function readHeads(trail: TrailReader, leaf: number): Promise<readonly CommandHead[]> {
   return (await readLeaf(trail, leaf)).bundle!.heads
 }
 
 /** The unverified signed bytes of 16 leaves, in one request. Empty if they have to be read one by one. */
-async function readArchived(trail: TrailStore, first: number): Promise<Uint8Array[]> {
+async function readArchived(trail: TrailReader, first: number): Promise<Uint8Array[]> {
   const file = await trail.file(bundlePath(Math.floor(first / tileWidthMax)))
   if (file === undefined || file.size < packTableBytes) return []
   try {

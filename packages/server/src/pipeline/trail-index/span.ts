@@ -1,5 +1,5 @@
 /** A span is a complete subtree of a trail. It has 16 children: leaves at level 1, and spans of the level below otherwise. */
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 
 export const fanOut = 16
 /** The level whose spans are the packs of the trail. */
@@ -8,7 +8,7 @@ export const packLevel = 2
 export const levelMax = 5
 
 export interface Span {
-  readonly trail: TrailStore
+  readonly trail: TrailReader
   readonly level: number
   /** The first leaf, a multiple of the number of leaves. */
   readonly first: number

@@ -123,7 +123,7 @@ test('archived packs are indexed, and a search that they do not concern then nee
   const trail = await fill(await openFileTrail(join(folder, 'trail'), 0), flagsAt(4700, [2000]))
   onTestFinished(() => trail.close())
   while (await trail.moveOldest(archive, 0)) continue
-  expect(trail.isArchived!(100)).toBe(true)
+  expect(trail.isArchived(100)).toBe(true)
   const records = new MemoryRecords()
   await records.openIndex().build(trail)
   const old = [keyTerm(utf8('key 100'))]

@@ -6,7 +6,7 @@
  */
 import { toHex } from '@cipherlog/core'
 import { leafHash } from '@cipherlog/merkle/verify'
-import type { IndexRecords, TrailStore } from '@cipherlog/storage'
+import type { IndexRecords, TrailReader } from '@cipherlog/storage'
 import { LeafTerms, shared, unpaced, type Pace } from './leaf-terms.ts'
 import { IndexFailure, SpanTables, type SpanTable } from './span-tables.ts'
 import { childrenOf, endOf, leavesAt, levelMax, packLevel, type Span } from './span.ts'
@@ -17,7 +17,7 @@ interface Attachment {
   readonly tables: SpanTables
   readonly onFailure: (error: Error) => void
   /** For each trail, the leaves whose spans are known to have tables. */
-  readonly built: WeakMap<TrailStore, { readonly from: number; readonly to: number }>
+  readonly built: WeakMap<TrailReader, { readonly from: number; readonly to: number }>
   /** Tables for which searches wait. */
   readonly building: Map<string, Promise<SpanTable>>
 }
@@ -63,11 +63,11 @@ export class TrailIndex implements SearchedIndex {
   }
 
   /** The number of leaves in full packs that {@link build} has yet to look at. */
-  backlogOf(trail: TrailStore): number {
+  backlogOf(trail: TrailReader): number {
     return Math.max(0, packedSize(trail) - this.#builtTo(trail))
   }
 
-  #builtTo(trail: TrailStore): number {
+  #builtTo(trail: TrailReader): number {
     const built = this.#attached?.built.get(trail)
     return built?.from === trail.trailFrom ? built.to : trail.trailFrom
   }
@@ -78,7 +78,7 @@ export class TrailIndex implements SearchedIndex {
    * @param onProgress - called with the number of leaves that were done since its last call.
    * @throws the errors of the trail.
    */
-  async build(trail: TrailStore, pace: Pace = unpaced, onProgress?: (leaves: number) => void): Promise<void> {
+  async build(trail: TrailReader, pace: Pace = unpaced, onProgress?: (leaves: number) => void): Promise<void> {
     const [from, done, to, attached] = [trail.trailFrom, this.#builtTo(trail), packedSize(trail), this.#attached]
     await this.withTables(async (tables) => {
       // A span that begins before the trail gets its table after the backfill.
@@ -114,5 +114,5 @@ export class TrailIndex implements SearchedIndex {
   }
 }
 
-const packedSize = ({ size }: TrailStore): number => size - (size % leavesAt(packLevel))
+const packedSize = ({ size }: TrailReader): number => size - (size % leavesAt(packLevel))
 const layoutKey = (record: Uint8Array): string => `layout/${toHex(leafHash(record))}`

@@ -1,5 +1,5 @@
 /** One reader's way through a trail, past the leaves that have none of its terms. */
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { LeafTerms } from './leaf-terms.ts'
 import { bucketOf, IndexFailure, type SpanTable, type SpanTables } from './span-tables.ts'
 import { fanOut, leavesAt, levelMax, type Span } from './span.ts'
@@ -36,7 +36,7 @@ export class TrailSearch {
    * one. A call reads at most 16 leaves, so its caller can stop in time.
    * @throws the errors of the trail, but none of the index.
    */
-  async gapAt(trail: TrailStore, leaf: number, step: 1 | -1): Promise<number> {
+  async gapAt(trail: TrailReader, leaf: number, step: 1 | -1): Promise<number> {
     // The newest leaves are in memory, and every watcher asks for them.
     const isNew = step === 1 && trail.size - leaf < fanOut
     const gap = isNew ? undefined : await this.#index.withTables((tables) => this.#descend(tables, trail, leaf, step))
@@ -44,7 +44,7 @@ export class TrailSearch {
   }
 
   /** Undefined if the leaf is in no complete span. */
-  async #descend(tables: SpanTables, trail: TrailStore, leaf: number, step: 1 | -1): Promise<number | undefined> {
+  async #descend(tables: SpanTables, trail: TrailReader, leaf: number, step: 1 | -1): Promise<number | undefined> {
     let hasParent = false
     for (let level = levelMax; level >= 1; level--) {
       const first = leaf - (leaf % leavesAt(level))

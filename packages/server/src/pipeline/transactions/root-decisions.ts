@@ -12,7 +12,7 @@ import {
 } from '@cipherlog/format/decisions'
 import { decideRequest, signedDecideRequest, transactionId, transactionMsMax } from '@cipherlog/format/transaction'
 import { formatTlogProof } from '@cipherlog/merkle/verify'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { GroupMember } from '../group-member.ts'
 import { checkpointIn } from '../publish/notes.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
@@ -44,7 +44,7 @@ export interface RootBatch {
 
 export class RootDecisions {
   readonly #member: Pick<GroupMember, 'ledger' | 'replica' | 'wholeTrail'>
-  #wholeTrail: TrailStore | undefined
+  #wholeTrail: TrailReader | undefined
   /** Consecutive batches. They hold every decision whose transaction can still commit. */
   #recent: RootBatch[] = []
   /** By the id of a transaction, in hex. */
@@ -56,7 +56,7 @@ export class RootDecisions {
   }
 
   /** Proofs cache their tiles by this object. It follows the member's trail across snapshots. */
-  get #trail(): TrailStore {
+  get #trail(): TrailReader {
     return (this.#wholeTrail ??= this.#member.wholeTrail)
   }
 
