@@ -34,7 +34,7 @@ export const publicEntries: readonly Entry[] = [
   { name: './operator', source: 'packages/client/src/operator/index.ts', inBrowsers: true },
   { name: './audit', source: 'packages/audit/src/node.ts' },
   { name: './server', source: 'packages/server/src/index.ts' },
-  { name: './cluster', source: 'packages/cli/src/cluster/index.ts' },
+  { name: './cluster', source: 'packages/cli/src/admin/cluster/index.ts' },
   { name: './testing', source: 'packages/testkit/src/cluster.ts' },
 ]
 

@@ -9,8 +9,8 @@ import { connectCluster, cosignerMemberOf, openBackup, readNodeKeys, type Cluste
 import { bodyPath } from '@cipherlog/merkle/verify'
 import { packTableBytes } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { fetchBackup, type FetchedBackup, type FetchOptions } from '../../packages/cli/src/backup/fetch-backup.ts'
-import { addBackupTo, backupAt, backupsIn, newerThan } from '../../packages/cli/src/backup/kept-backups.ts'
+import { fetchBackup, type FetchedBackup, type FetchOptions } from '../../packages/cli/src/admin/backup/fetch-backup.ts'
+import { addBackupTo, backupAt, backupsIn, newerThan } from '../../packages/cli/src/admin/backup/kept-backups.ts'
 import { createWorld, type World } from '../support/world.ts'
 
 let world: World

@@ -16,12 +16,12 @@ import {
 } from '@cipherlog/server'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { readManifest } from '../../packages/cli/src/backup/backup-folder.ts'
-import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/backup/checked-backup.ts'
-import { rebuildCompleted } from '../../packages/cli/src/backup/completed-backup.ts'
-import { withDecrypted } from '../../packages/cli/src/backup/decrypted-backup.ts'
-import { fetchBackup } from '../../packages/cli/src/backup/fetch-backup.ts'
-import { addBackupTo, backupsIn } from '../../packages/cli/src/backup/kept-backups.ts'
+import { readManifest } from '../../packages/cli/src/admin/backup/backup-folder.ts'
+import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/admin/backup/checked-backup.ts'
+import { rebuildCompleted } from '../../packages/cli/src/admin/backup/completed-backup.ts'
+import { withDecrypted } from '../../packages/cli/src/admin/backup/decrypted-backup.ts'
+import { fetchBackup } from '../../packages/cli/src/admin/backup/fetch-backup.ts'
+import { addBackupTo, backupsIn } from '../../packages/cli/src/admin/backup/kept-backups.ts'
 import { createWorld, type World } from '../support/world.ts'
 
 let folder: string

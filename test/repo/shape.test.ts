@@ -62,6 +62,15 @@ const importAgainstOrder: Rule = (node, { fileName }) => {
   return isAgainst ? `imports a value from ${other}/` : undefined
 }
 
+/** Commands parse and print. What another folder needs of them belongs below them. */
+const importOfCommand: Rule = (node, { fileName }) => {
+  const commands = 'packages/cli/src/commands/'
+  if (fileName.startsWith(commands) || fileName === 'packages/cli/src/program.ts') return undefined
+  // Every relative path counts, so that `import()` and `export … from` do too.
+  const isPath = ts.isStringLiteralLike(node) && node.text.startsWith('.')
+  return isPath && join(dirname(fileName), node.text).startsWith(commands) ? 'imports a command' : undefined
+}
+
 function crowdedFolders(paths: readonly string[]): string[] {
   return [...Map.groupBy(paths, (path) => dirname(path))]
     .filter(([folder, files]) => files.length > sourcesPerFolderMax && !flatFolders.includes(folder))
@@ -117,13 +126,19 @@ describe.each([
     bad: `import { type A, b } from '../values/kv.ts'`,
     good: `import type { A } from '../values/kv.ts'\nimport { b } from '../model/errors.ts'`,
   },
-])('$claim', ({ rule, bad, good }) => {
+  {
+    claim: 'only program.ts imports the commands',
+    rule: importOfCommand,
+    path: 'packages/cli/src/admin/a.ts',
+    bad: `await import('../commands/cluster/up.ts')`,
+    good: `import { a } from '../services/agent/agent.ts'`,
+  },
+])('$claim', ({ rule, bad, good, path = 'packages/client/src/write/a.ts' }) => {
   test('in the sources', () => {
     expect(sources.flatMap((source) => violations(rule, source))).toEqual([])
   })
 
   test('and the rule finds a violation', () => {
-    const path = 'packages/client/src/write/a.ts'
     expect(violations(rule, parse(path, bad))).toHaveLength(1)
     expect(violations(rule, parse(path, good))).toEqual([])
   })

@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Cipherlog, MissingKey } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import type { ConnectAsOptions, GuestOptions } from './cluster/connect.ts'
+import type { ConnectAsOptions, GuestOptions } from './admin/cluster/connect.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import { CommandEnded, type Context } from './context.ts'
@@ -24,7 +24,7 @@ export async function withLog<T>(
 ): Promise<T> {
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
-  const { connectAs } = await import('./cluster/connect.ts')
+  const { connectAs } = await import('./admin/cluster/connect.ts')
   const onKeyMissing = ({ message }: MissingKey): void => context.output.warn(message)
   const options = { endpoints, memory, readOnly, registryMaxAgeMs, proofThreads, onKeyMissing }
   context.output.progress('Connecting …')
@@ -54,7 +54,7 @@ export function withOperator<T>(
   return withLog(context, async (log) => {
     const { Operator } = await import('@cipherlog/client/operator')
     const operator = new Operator(log)
-    const { keyringWarnings } = await import('./kit/key-findings.ts')
+    const { keyringWarnings } = await import('./admin/kit/key-findings.ts')
     const { keyringFile } = await readProfile(context.directory)
     const before = log.keyring.entries
     // A command that fails may have activated a new key version first.
@@ -83,7 +83,7 @@ export async function withReadOnlyLog<T>(
   { registryMaxAgeMs, bundleStore }: Pick<ConnectAsOptions, 'registryMaxAgeMs' | 'bundleStore'> = {},
 ): Promise<T> {
   const profile = await readProfile(context.directory)
-  const { connectAs } = await import('./cluster/connect.ts')
+  const { connectAs } = await import('./admin/cluster/connect.ts')
   return using(
     await connectAs(profile, await context.passphrase(), { registryMaxAgeMs, bundleStore, readOnly: true }),
     use,
@@ -115,7 +115,7 @@ export async function withGuest<T>(
   options: GuestOptions = {},
 ): Promise<T> {
   const profile = await readProfile(context.directory)
-  const { connectAsGuest } = await import('./cluster/connect.ts')
+  const { connectAsGuest } = await import('./admin/cluster/connect.ts')
   return using(await connectAsGuest(profile, options), use)
 }
 

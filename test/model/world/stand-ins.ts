@@ -6,10 +6,10 @@
 import { registerHooks } from 'node:module'
 
 const ofEveryRun = {
-  'cli/src/cluster/circuits.ts': './stand-in-circuits.ts',
+  'cli/src/admin/cluster/circuits.ts': './stand-in-circuits.ts',
   'prover/src/index.ts': './stand-in-circuits.ts',
-  'cli/src/cluster/processes/pid-file.ts': './stand-in-processes.ts',
-  'cli/src/cluster/processes/run-nodes.ts': './stand-in-processes.ts',
+  'cli/src/admin/cluster/processes/pid-file.ts': './stand-in-processes.ts',
+  'cli/src/admin/cluster/processes/run-nodes.ts': './stand-in-processes.ts',
 }
 const ofVirtualTime = {
   'proof/src/worker/index.ts': './stand-in-threads.ts',

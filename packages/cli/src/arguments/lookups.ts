@@ -6,7 +6,7 @@ import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { withGuest } from '../session.ts'
-import { nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
+import { nodeNumbered, type NodeFiles } from '../admin/cluster/layout.ts'
 
 /**
  * @param orRevoked - if no active client has the label, finds the one that was revoked last.
@@ -65,7 +65,7 @@ export function nodeHere({ directory }: Context, name: string): Promise<NodeFile
 
 export async function peerIdNamed(context: Context, name: string): Promise<string> {
   if (isPeerId(name)) return name
-  const { peerIdOf } = await import('../cluster/node-files.ts')
+  const { peerIdOf } = await import('../admin/cluster/node-files.ts')
   return peerIdOf(await nodeHere(context, name))
 }
 

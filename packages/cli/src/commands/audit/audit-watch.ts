@@ -5,13 +5,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, formatDuration, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { Option } from 'commander'
 import { oneOf } from '../../arguments/arguments.ts'
-import { clusterFiles } from '../../cluster/layout.ts'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
-import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '../../monitor/log-watch.ts'
+import type { GroupReport, ReplicaReport, WatchReport, WatchState } from '../../services/monitor/log-watch.ts'
 
 interface WatchOptions {
   readonly policy?: string
@@ -46,8 +46,8 @@ export function addAuditWatch(audit: CliCommand): void {
       const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
       if (wrong !== undefined) throw new UsageError(`${wrong} is not a URL such as https://10.0.0.1:7443.`)
       const [{ LogWatch }, { remoteTrail }] = await Promise.all([
-        import('../../monitor/log-watch.ts'),
-        import('../../monitor/remote-trail.ts'),
+        import('../../services/monitor/log-watch.ts'),
+        import('../../services/monitor/remote-trail.ts'),
       ])
       const stop = stopSignal()
       const watch = new LogWatch({

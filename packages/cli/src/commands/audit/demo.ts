@@ -1,7 +1,7 @@
 /** `cipherlog demo tamper`: a host tries to change its stored data, and each attempt is refused. */
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
-import { clusterFiles } from '../../cluster/layout.ts'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'

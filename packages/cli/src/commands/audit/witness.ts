@@ -18,7 +18,7 @@ export function addWitness(program: CliCommand): void {
     .handle(async ({ output }, folder: string, { name, url }: { readonly name: string; readonly url: string }) => {
       if (!/^[^\s+]+$/.test(name) || !URL.canParse(url))
         throw new UsageError('Give a --name without spaces or plus signs, and a --url such as https://witness.example.')
-      const { createWitness, vkeyOf } = await import('../../witness/witness-folder.ts')
+      const { createWitness, vkeyOf } = await import('../../services/witness/witness-folder.ts')
       const vkey = vkeyOf(await createWitness(folder, name, systemRandom))
       output.result({ name, vkey, url }, `witness ${name} ${vkey} ${url}`)
       output.note(`Put the logs to sign for into ${folder}/logs: \`cipherlog audit policy\` prints the lines of a log.`)
@@ -32,7 +32,7 @@ export function addWitness(program: CliCommand): void {
     .handle(async ({ output, stopSignal }, folder: string, { listen }: { readonly listen: string }) => {
       const [{ parseAddress }, { runWitness }, { withLock }] = await Promise.all([
         import('@cipherlog/server'),
-        import('../../witness/run-witness.ts'),
+        import('../../services/witness/run-witness.ts'),
         import('@cipherlog/client/lock'),
       ])
       const address = parseAddress(listen)
@@ -61,9 +61,9 @@ export function addWitness(program: CliCommand): void {
     .argument('<file>', 'a tlog-policy with `witness` lines, and a quorum if it is not a majority')
     .handle(async ({ output, directory }, file: string) => {
       const [{ linesForHosts, useWitnesses }, { listNodes }, { runningPid }, { readProfile }] = await Promise.all([
-        import('../../cluster/witnesses.ts'),
-        import('../../cluster/layout.ts'),
-        import('../../cluster/processes/pid-file.ts'),
+        import('../../admin/cluster/witnesses.ts'),
+        import('../../admin/cluster/layout.ts'),
+        import('../../admin/cluster/processes/pid-file.ts'),
         import('@cipherlog/client/profile'),
       ])
       const { settings, changed } = await useWitnesses(directory, file)

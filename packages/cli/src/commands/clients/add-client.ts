@@ -10,7 +10,7 @@ import { toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import type { Command } from 'commander'
 import { hexBytes } from '../../arguments/arguments.ts'
-import { clusterFiles } from '../../cluster/layout.ts'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { formatProfile, readProfile, tlsOf } from '@cipherlog/client/profile'
 import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -19,7 +19,7 @@ import { makeSecretFolder } from '../../git-ignore.ts'
 import { checkGrants, collectGrants, everything, isForPolls, warnOfResets } from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { withOperator } from '../../session.ts'
-import { shown } from '../cluster/init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 interface AddOptions {
   readonly read?: boolean

@@ -2,17 +2,16 @@
 import { resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import type { Grant } from '@cipherlog/format'
-import { oneOf } from '../../arguments/arguments.ts'
 import { checkGrants, collectGrants, warnOfResets } from '../../arguments/grants.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { openStream } from '../../files.ts'
-import { parseSeparator } from '../../import/csv-separator.ts'
 import { textOfField } from '../../import/fields.ts'
-import { sourceFormats, sourceValues, type SourceFormat } from '../../import/source-values.ts'
+import { formatOption, separatorOption } from '../../import/source-options.ts'
+import { sourceValues, type SourceFormat } from '../../import/source-values.ts'
 import { withOperator } from '../../session.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
-import { shown } from '../cluster/init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 interface ImportOptions {
   readonly labelField: string
@@ -40,14 +39,8 @@ export function addImportClients(clients: CliCommand): void {
     )
     .requiredOption('--out <file>', 'the JSON Lines file that gets the secret or invitation of each client')
     .option('--request-field <name>', 'the field with the line of `cipherlog join`; default: create secrets here')
-    .option('--format <format>', `${sourceFormats.join(', ')}; default: detected from the file`, (text) =>
-      oneOf(text, sourceFormats, 'format'),
-    )
-    .option(
-      '--separator <character>',
-      "csv: the field separator, such as ';' or tab; default: detected from the file",
-      parseSeparator,
-    )
+    .addOption(formatOption())
+    .addOption(separatorOption())
     .handle(importClients)
 }
 

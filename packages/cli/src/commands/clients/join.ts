@@ -7,7 +7,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
-import { clusterFiles } from '../../cluster/layout.ts'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { withLock } from '@cipherlog/client/lock'
 import { formatProfile, readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
@@ -15,7 +15,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { readText, readTrustPolicy } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { lockFile } from '../../session.ts'
-import { shown } from '../cluster/init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 const aboutJoining = `
 Joining takes three steps:

@@ -9,12 +9,12 @@ import { CipherlogError, counted } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { integer } from '../../arguments/arguments.ts'
-import type { Completed } from '../../backup/checked-backup.ts'
-import type { FetchedBackup } from '../../backup/fetch-backup.ts'
-import type { Spared } from '../../backup/kept-backups.ts'
-import type { BackupPoint } from '../../backup/mark-backup.ts'
-import { listNodes, nodeNumbered, type NodeFiles } from '../../cluster/layout.ts'
-import { stopRunning } from '../../cluster/processes/pid-file.ts'
+import type { Completed } from '../../admin/backup/checked-backup.ts'
+import type { FetchedBackup } from '../../admin/backup/fetch-backup.ts'
+import type { Spared } from '../../admin/backup/kept-backups.ts'
+import type { BackupPoint } from '../../admin/backup/backup-barrier.ts'
+import { listNodes, nodeNumbered, type NodeFiles } from '../../admin/cluster/layout.ts'
+import { stopRunning } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -22,7 +22,7 @@ import { readBytes, readTrustPolicy, requireWritable } from '../../files.ts'
 import type { StoreOptions } from '../../replay/kept-store.ts'
 import { progressBar, showSteps } from '../../terminal/progress-bar.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
-import { shown } from './init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 interface BackupOptions {
   readonly node?: string
@@ -82,8 +82,8 @@ export function addBackup(program: CliCommand): void {
       if (from === undefined || to === undefined || identity === undefined)
         throw new UsageError('Name the backup and a new folder, and give the age identity file with --identity.')
       await requireWritable(resolve(to))
-      const { backupAt, makeBackup } = await import('../../backup/kept-backups.ts')
-      const { decryptTo } = await import('../../backup/decrypted-backup.ts')
+      const { backupAt, makeBackup } = await import('../../admin/backup/kept-backups.ts')
+      const { decryptTo } = await import('../../admin/backup/decrypted-backup.ts')
       const backup = await backupAt(resolve(from))
       await makeBackup(resolve(to), (folder) => decryptTo(folder, backup, identity))
       context.output.result({ backup, folder: resolve(to) }, `Decrypted ${shown(backup)} into ${shown(resolve(to))}.`)
@@ -94,7 +94,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   const { node: chosen, keep, encryptTo: recipients = [] } = options
   if (keep === undefined) await requireWritable(folder)
   if (recipients.length > 0) {
-    const { encrypterTo } = await import('../../backup/age-keys.ts')
+    const { encrypterTo } = await import('../../admin/backup/age-keys.ts')
     await encrypterTo(recipients)
   }
   const node = chosen === undefined ? undefined : await nodeAt(context, chosen)
@@ -108,9 +108,9 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     await copyStopped(context, folder, node!, store)
     return
   }
-  const { fetchBackup, replicaSource } = await import('../../backup/fetch-backup.ts')
-  const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../backup/kept-backups.ts')
-  const { checkedBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
+  const { fetchBackup, replicaSource } = await import('../../admin/backup/fetch-backup.ts')
+  const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../admin/backup/kept-backups.ts')
+  const { checkedBackup, requireAllGroups } = await import('../../admin/backup/checked-backup.ts')
   const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
     const start = performance.now()
     return fetchBackup(replicas.first, {
@@ -181,12 +181,12 @@ interface Replicas {
 
 /** @param node - undefined: any that does not lead. @returns undefined if that node does not run. */
 async function openReplicas(context: Context, node: ChosenNode | undefined): Promise<Replicas | undefined> {
-  const { keysOf, listedIn, logOf, othersOf, replicaOf } = await import('../../backup/replicas.ts')
+  const { keysOf, listedIn, logOf, othersOf, replicaOf } = await import('../../admin/backup/replicas.ts')
   const opened: ClusterClient[] = []
   let ownLog: Promise<Cipherlog> | undefined
   const logBy = ({ configFile }: ChosenNode): Promise<Cipherlog> => (ownLog ??= logOf(configFile))
   const all = async (): Promise<readonly ClusterClient[]> => {
-    const { openAdmin } = await import('../../cluster/members/local-members.ts')
+    const { openAdmin } = await import('../../admin/cluster/members/local-members.ts')
     const found =
       node === undefined
         ? await (await withReadOnlyLog(context, (log) => openAdmin(context.directory, log))).replicas()
@@ -214,7 +214,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       await Promise.allSettled(opened.map((client) => client.backup(`/${time}`, { method: 'POST' })))
     },
     async mark() {
-      const { markBackup } = await import('../../backup/mark-backup.ts')
+      const { markBackup } = await import('../../admin/backup/backup-barrier.ts')
       context.output.progress('Waiting for all groups …')
       const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.note(gapNotes[gap]))
       const byOperator = async (): Promise<void> => noteGap(await withOperator(context, markBackup))
@@ -319,8 +319,8 @@ async function copyStopped(
   store: StoreOptions | undefined,
 ): Promise<void> {
   const { addToBackup, backUp, readNamedFile } = await import('@cipherlog/server')
-  const { makeBackup } = await import('../../backup/kept-backups.ts')
-  const { completeBackup, requireAllGroups } = await import('../../backup/checked-backup.ts')
+  const { makeBackup } = await import('../../admin/backup/kept-backups.ts')
+  const { completeBackup, requireAllGroups } = await import('../../admin/backup/checked-backup.ts')
   const data = await dataOf(node.configFile)
   context.output.progress('Copying …')
   const made = await makeBackup(folder, async (to) => {
@@ -348,9 +348,9 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   const { output } = context
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
-  const { backupAt } = await import('../../backup/kept-backups.ts')
-  const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
-  const { testBackup } = await import('../../restore/test-restore.ts')
+  const { backupAt } = await import('../../admin/backup/kept-backups.ts')
+  const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
+  const { testBackup } = await import('../../admin/restore/test-restore.ts')
   const backup = await backupAt(folder)
   await mkdir(resolve(scratch), { recursive: true })
   // A new private folder, which no other user can have prepared or can read.
@@ -388,7 +388,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
 
 /** Runs `work` while a node is stopped, and starts the node again if it ran. */
 export async function whileStopped<T>(node: NodeFiles | undefined, work: () => Promise<T>): Promise<T> {
-  const { startNodes } = await import('../../cluster/processes/run-nodes.ts')
+  const { startNodes } = await import('../../admin/cluster/processes/run-nodes.ts')
   const ran = node !== undefined && (await stopRunning(node))
   try {
     return await work()

@@ -7,7 +7,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { zoneArgument } from '../../arguments/hosts.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { changeCluster } from './admin-session.ts'
+import { changeCluster } from '../../admin/cluster/members/admin-session.ts'
 import { peerIdNamed } from '../../arguments/lookups.ts'
 
 export function addClusterNodes(cluster: CliCommand): void {
@@ -38,7 +38,7 @@ export function addClusterNodes(cluster: CliCommand): void {
     .handle(async (context, name: string) => {
       const peerId = await peerIdNamed(context, name)
       await changeCluster(context, async (log, admin, progress) => {
-        const { promoteNode } = await import('../../cluster/members/change-part.ts')
+        const { promoteNode } = await import('../../admin/cluster/members/change-part.ts')
         await promoteNode(log, admin, peerId, progress)
       })
       context.output.result({ peerId, isCosigner: true }, `${peerId} signs for the root log, and votes.`)
@@ -51,7 +51,7 @@ export function addClusterNodes(cluster: CliCommand): void {
     .handle(async (context, name: string) => {
       const peerId = await peerIdNamed(context, name)
       await changeCluster(context, async (log, admin, progress) => {
-        const { demoteNode } = await import('../../cluster/members/change-part.ts')
+        const { demoteNode } = await import('../../admin/cluster/members/change-part.ts')
         await demoteNode(log, admin, peerId, progress)
       })
       context.output.result({ peerId, isCosigner: false }, `${peerId} follows the root log, and has no vote in it.`)

@@ -1,21 +1,22 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
 import { toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import type { ClusterAdmin, ClusterStatus } from '../../cluster/members/admin.ts'
-import type { NewMember } from '../../cluster/members/change-members.ts'
-import type { AddedNode } from '../../cluster/members/local-members.ts'
-import type { NodeAddress } from '../../cluster/node-files.ts'
-import { readStatus, type ReplicaRow } from '../../cluster/members/replica-rows.ts'
+import type { ClusterAdmin, ClusterStatus } from '../../admin/cluster/members/admin.ts'
+import type { NewMember } from '../../admin/cluster/members/change-members.ts'
+import type { AddedNode } from '../../admin/cluster/members/local-members.ts'
+import type { NodeAddress } from '../../admin/cluster/node-files.ts'
+import { readStatus, type ReplicaRow } from '../../admin/cluster/members/replica-rows.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
-import { asGuest, changeCluster } from './admin-session.ts'
+import { asGuest, changeCluster } from '../../admin/cluster/members/admin-session.ts'
 import { addClusterGroups } from '../groups/groups.ts'
 import { addClusterNodes } from './cluster-nodes.ts'
 import { addClusterRules } from './rules.ts'
-import { movingSteps, shown } from './init.ts'
+import { movingSteps } from './init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 import { nodeHere, peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A replica on another machine: its host, or the output of `cipherlog-node member` there and its addresses. */
@@ -52,7 +53,7 @@ export function addCluster(program: CliCommand): void {
       if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        const { addLocal, addRemote } = await import('../../cluster/members/local-members.ts')
+        const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
         return addLocal(context.directory, log, admin, progress, options)
       })
@@ -68,7 +69,7 @@ export function addCluster(program: CliCommand): void {
       }
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        const { replaceLocal, replaceRemote } = await import('../../cluster/members/local-members.ts')
+        const { replaceLocal, replaceRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
           return replaceRemote(context.directory, log, admin, instead, elsewhere, progress, options.force)
@@ -87,8 +88,8 @@ export function addCluster(program: CliCommand): void {
     .handle(async (context, replica: string, { force = false }: { force?: boolean }) => {
       const peerId = await peerIdNamed(context, replica)
       const { files, warnings } = await changeCluster(context, async (log, admin, progress) => {
-        const { removeReplica } = await import('../../cluster/members/local-members.ts')
-        const { forcedWarning } = await import('../../cluster/members/group-safety.ts')
+        const { removeReplica } = await import('../../admin/cluster/members/local-members.ts')
+        const { forcedWarning } = await import('../../admin/cluster/members/group-safety.ts')
         const aside = await removeReplica(context.directory, log, admin, peerId, { force, progress })
         return { files: aside, warnings: force && log.view.logs.areMany ? [forcedWarning] : undefined }
       })
@@ -125,7 +126,7 @@ async function fromHost(
   await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
-    const { bringInFromHost } = await import('../../cluster/members/host-members.ts')
+    const { bringInFromHost } = await import('../../admin/cluster/members/host-members.ts')
     return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, force, instead }, progress)
   })
   if (!('folder' in node)) {
@@ -177,7 +178,7 @@ async function readMember(options: RemoteOptions): Promise<NewMember | undefined
     throw new UsageError('--member needs --peers-address and --api: the others must know where the replica listens.')
   }
   await requireReachable(peersAddress, api)
-  const { readMemberFile } = await import('../../cluster/members/member-file.ts')
+  const { readMemberFile } = await import('../../admin/cluster/members/member-file.ts')
   const described = await readMemberFile(file)
   return { ...described, address: { peerId: toHex(described.member.peerId), peers: peersAddress, api }, forGroups }
 }

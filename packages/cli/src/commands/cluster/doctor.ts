@@ -2,16 +2,16 @@
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
-import { listNodes } from '../../cluster/layout.ts'
+import { listNodes } from '../../admin/cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { merged, type Finding } from '../../doctor/finding.ts'
-import type { Probe } from '../../doctor/probe.ts'
+import { merged, type Finding } from '../../admin/doctor/finding.ts'
+import type { Probe } from '../../admin/doctor/probe.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { unlessMissing } from '../../files.ts'
 import { style } from '../../terminal/output.ts'
 import { withGuest } from '../../session.ts'
-import { shown } from './init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 export function addDoctor(program: CliCommand): void {
   program
@@ -37,8 +37,8 @@ function exitCodeOf(findings: readonly Finding[]) {
 
 async function examineCluster(context: Context): Promise<Finding[]> {
   const profile = await readProfile(context.directory)
-  const { judge, peerPorts, unasked } = await import('../../doctor/judge.ts')
-  const { closedAmong, probe } = await import('../../doctor/probe.ts')
+  const { judge, peerPorts, unasked } = await import('../../admin/doctor/judge.ts')
+  const { closedAmong, probe } = await import('../../admin/doctor/probe.ts')
   context.output.progress('Asking the replicas …')
   const probes: Probe[] = await Promise.all(profile.endpoints.map(probe))
   probes.push(...(await Promise.all(unasked(probes).map(probe))))
@@ -59,7 +59,7 @@ async function examineCluster(context: Context): Promise<Finding[]> {
 async function examineLog(context: Context, profile: Profile, probes: readonly Probe[]): Promise<Finding[]> {
   if (probes.every(({ status }) => status === undefined)) return []
   context.output.progress('Verifying the log …')
-  const { judgeKits } = await import('../../kit/key-findings.ts')
+  const { judgeKits } = await import('../../admin/kit/key-findings.ts')
   try {
     return await withGuest(context, (log) => log.status().then(() => judgeKits(log.view.current.registry, profile)), {
       readMsMax: 10_000,
@@ -156,8 +156,8 @@ async function examineFiles(folder: string): Promise<Finding[]> {
 async function examineNode({ output }: Context, folder: string): Promise<Finding[]> {
   const findings = await examineFiles(folder)
   const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
-  const { closedAmong, probe } = await import('../../doctor/probe.ts')
-  const { peersAddress } = await import('../../cluster/node-files.ts')
+  const { closedAmong, probe } = await import('../../admin/doctor/probe.ts')
+  const { peersAddress } = await import('../../admin/cluster/node-files.ts')
   const loaded = await loadConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} }).catch(() => undefined)
   // The wrong setting is among the findings.
   if (loaded === undefined) return findings

@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { expect, test, vi } from 'vitest'
-import { movingSteps, shown } from './init.ts'
+import { movingSteps } from './init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 test('a service, which works in the root folder, says whole paths', () => {
   const cwd = vi.spyOn(process, 'cwd').mockReturnValue('/')

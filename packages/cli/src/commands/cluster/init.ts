@@ -1,40 +1,19 @@
 /** `cipherlog init`: creates the keys and the genesis of a new cluster. */
-import { relative } from 'node:path'
 import { isIP } from 'node:net'
-import { modes } from '@cipherlog/format'
 import { Option } from 'commander'
-import { integer, oneOf } from '../../arguments/arguments.ts'
-import type { Founder } from '../../cluster/create-cluster.ts'
-import { hostDirectory } from '../../cluster/layout.ts'
-import type { Profile } from '@cipherlog/client/profile'
+import { integer } from '../../arguments/arguments.ts'
+import { initCluster, initDefaults, modeNames, type InitOptions } from '../../admin/cluster/init-cluster.ts'
+import { hostDirectory } from '../../admin/cluster/layout.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, parseHosts, requireHosts, type Host } from '../../arguments/hosts.ts'
+import { shown } from '../../terminal/shown-path.ts'
 import { table } from '../../terminal/table.ts'
-
-export interface InitOptions {
-  readonly name: string
-  readonly nodes: number
-  /** 0: any free ports. */
-  readonly basePort: number
-  readonly mode: string
-  readonly token?: string
-  /** Default: the newest. */
-  readonly rules?: number
-  /** File with outside witnesses. */
-  readonly witnesses?: string
-  /** The replicas, if their hosts have made their keys. */
-  readonly founders?: readonly Founder[]
-}
 
 interface InitArguments extends InitOptions {
   readonly host?: readonly string[]
   readonly hosts?: string
 }
-
-export const modeNames = Object.keys(modes) as (keyof typeof modes)[]
-
-export const initDefaults: InitOptions = { name: 'example.test/dev', nodes: 3, basePort: 7101, mode: 'development' }
 
 /** `--host`, once for each replica: the older spelling of `--hosts`. */
 export function hostAlias(): Option {
@@ -133,64 +112,6 @@ export function movingSteps(folder: string, host: string): string[] {
   ]
 }
 
-/**
- * Creates the cluster and prints the facts that its owner should know.
- * @param hosts - one for each replica; default: this machine.
- */
-export async function initCluster(context: Context, options: InitOptions, hosts?: readonly Host[]): Promise<Profile> {
-  const mode = oneOf(options.mode, modeNames, 'mode')
-  const { isClusterName } = await import('@cipherlog/merkle/verify')
-  if (!isClusterName(options.name)) {
-    throw new UsageError(
-      `${JSON.stringify(options.name)} is not a name such as example.com/ledger: lower case, digits, dots, dashes, slashes.`,
-    )
-  }
-  const { name, basePort, rules } = options
-  const { rulesVersionMax } = await import('@cipherlog/registry')
-  if (rules !== undefined && rules > rulesVersionMax)
-    throw new UsageError(`This version knows rules 1 to ${rulesVersionMax}.`)
-  const passphrase = await context.passphrase(true)
-  const { createCluster } = await import('../../cluster/create-cluster.ts')
-  const profile = await createCluster(context.directory, {
-    name,
-    nodes: hosts?.length ?? options.nodes,
-    passphrase,
-    mode,
-    basePort,
-    token: options.token,
-    founders: options.founders,
-    ...(rules === undefined ? {} : { rulesVersion: rules }),
-    ...(hosts === undefined ? {} : { hosts }),
-  })
-  const { output } = context
-  if (mode === 'development') {
-    output.note(
-      'Development proving keys: their author can forge the proofs of counters that use Groth16. Do not use this cluster in production.',
-    )
-  } else if (rules !== undefined && rules < (await import('@cipherlog/registry')).rangeProofsSince) {
-    output.note('Counters need proving keys from a ceremony: see `cipherlog ceremony --help`.')
-  }
-  // A development cluster is often thrown away, so it gets only a hint.
-  output[mode === 'production' ? 'warn' : 'note'](
-    `${shown(profile.keyringFile)} holds the only copy of the cluster's keys. Once the cluster runs, make a recovery kit with \`cipherlog kit create FILE\`, and keep it offline.`,
-  )
-  if (options.witnesses !== undefined) {
-    const { useWitnesses } = await import('../../cluster/witnesses.ts')
-    await useWitnesses(context.directory, options.witnesses)
-    output.note(
-      'Give each witness what `cipherlog audit policy` prints, before `cipherlog up`: nobody can write without them.',
-    )
-    return profile
-  }
-  output.note(
-    'No outside witness is configured, so a party that runs all nodes could show a different history to a new client.',
-  )
-  output.note(
-    "Keep receipts and checkpoints out of that party's reach; `cipherlog audit verify --earlier` checks a trail against a checkpoint.",
-  )
-  return profile
-}
-
 function nextSteps(context: Context): string[] {
   const dir = shown(context.directory) === '.cipherlog' ? '' : ` --dir ${shown(context.directory)}`
   return [
@@ -201,11 +122,3 @@ function nextSteps(context: Context): string[] {
 }
 
 export const countOf = (nodes: number): string => (nodes === 1 ? 'one node' : `${nodes} nodes`)
-
-/** The path in the form that a person would type into a shell. */
-export function shown(path: string): string {
-  const short = relative(process.cwd(), path)
-  // A service works in the root folder, and its journal is read elsewhere.
-  const typed = short !== '' && !short.startsWith('..') && process.cwd() !== '/' ? short : path
-  return /[\s'"`$&|;()<>*?]/.test(typed) ? `'${typed.replaceAll("'", `'\\''`)}'` : typed
-}

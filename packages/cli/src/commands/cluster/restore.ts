@@ -3,17 +3,18 @@ import { access } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
-import { clusterFiles, listNodes } from '../../cluster/layout.ts'
-import { runningPid } from '../../cluster/processes/pid-file.ts'
+import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
+import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
-import type { Restored } from '../../restore/restore-cluster.ts'
+import type { Restored } from '../../admin/restore/restore-cluster.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 import { hostList, requireHosts } from '../../arguments/hosts.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
-import { hostAlias, shown } from './init.ts'
+import { hostAlias } from './init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 export function addRestore(program: CliCommand): void {
   program
@@ -48,12 +49,12 @@ export function addRestore(program: CliCommand): void {
       await ignoreInGit(context.directory)
       // Fails early, before the long audit.
       for (const path of options.erasures ?? []) await access(path)
-      const { restoreCluster } = await import('../../restore/restore-cluster.ts')
+      const { restoreCluster } = await import('../../admin/restore/restore-cluster.ts')
       const passphrase = await context.passphrase()
       const onProgress = showSteps(context.output)
-      const { backupAt } = await import('../../backup/kept-backups.ts')
-      const { withDecrypted } = await import('../../backup/decrypted-backup.ts')
-      const { withSources } = await import('../../restore/opened-sources.ts')
+      const { backupAt } = await import('../../admin/backup/kept-backups.ts')
+      const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
+      const { withSources } = await import('../../admin/restore/opened-sources.ts')
       const chosen = await backupAt(resolve(backup))
       const open = { identity: options.identity, scratch: context.directory }
       const restored = await withDecrypted(chosen, open, (folder) =>

@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Command } from 'commander'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
-import { nodeFiles } from '../../cluster/layout.ts'
-import { runningPid } from '../../cluster/processes/pid-file.ts'
+import { nodeFiles } from '../../admin/cluster/layout.ts'
+import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { contextOf } from '../../context.ts'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
-import { problemOf, registerIfNew } from './up.ts'
+import { problemOf, registerIfNew } from '../../admin/cluster/await-quorum.ts'
 
 // The fake clock does not reach Node's own promises of timers.
 vi.mock('node:timers/promises', () => ({

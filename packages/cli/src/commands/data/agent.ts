@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { join, resolve } from 'node:path'
 import { readProfile } from '@cipherlog/client/profile'
-import type { AgentOptions } from '../../agent/agent.ts'
+import type { AgentOptions } from '../../services/agent/agent.ts'
 import { integer } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -45,9 +45,9 @@ export function addAgent(program: CliCommand): void {
           'With CIPHERLOG_SECRET there is no cluster directory for the socket. Give --socket or --port.',
         )
       const [{ Agent }, { listenOnPort, listenOnSocket }, { MemoryGuard }] = await Promise.all([
-        import('../../agent/agent.ts'),
-        import('../../agent/listen.ts'),
-        import('../../agent/memory-guard.ts'),
+        import('../../services/agent/agent.ts'),
+        import('../../services/agent/listen.ts'),
+        import('../../services/agent/memory-guard.ts'),
       ])
       const onError = (error: unknown) => printError(error, output.json, context)
       const agent = await Agent.start({
@@ -77,7 +77,7 @@ async function connectorOf(context: Context): Promise<AgentOptions['connect']> {
   const { Cipherlog } = await import('@cipherlog/client')
   const secret = sidecarSecret(context)
   if (secret !== undefined) return (options) => Cipherlog.fromSecret(secret, options)
-  const { dialOf } = await import('../../cluster/connect.ts')
+  const { dialOf } = await import('../../admin/cluster/connect.ts')
   // A wrong folder is reported before the prompt.
   const dial = await dialOf(await readProfile(context.directory))
   const passphrase = await context.passphrase()

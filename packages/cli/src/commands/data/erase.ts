@@ -4,7 +4,7 @@ import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
-import { listNodes } from '../../cluster/layout.ts'
+import { listNodes } from '../../admin/cluster/layout.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { parseDuration } from '../../arguments/units.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
@@ -64,7 +64,7 @@ export function addErase(program: CliCommand): void {
         })
         return
       }
-      const { blindedOf, parseErasures } = await import('../../restore/erasure-list.ts')
+      const { blindedOf, parseErasures } = await import('../../admin/restore/erasure-list.ts')
       const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
       context.output.note(outOfReach)
       const one = subject === undefined ? `${name} in ${namespace}` : `everything about ${subject}`
@@ -121,9 +121,10 @@ function withoutReading(error: unknown): true | undefined {
 
 /** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
-  const { changesInSource } = await import('../../restore/changes-since.ts')
-  const { formatChanges, formatErasures, joinChanges, parseChanges } = await import('../../restore/erasure-list.ts')
-  const { mattersToRestore } = await import('../../restore/revocations/lost-events.ts')
+  const { changesInSource } = await import('../../admin/restore/changes-since.ts')
+  const { formatChanges, formatErasures, joinChanges, parseChanges } =
+    await import('../../admin/restore/erasure-list.ts')
+  const { mattersToRestore } = await import('../../admin/restore/revocations/lost-events.ts')
   const folders = from === undefined ? (await listNodes(directory)).map((node) => node.dataDirectory) : [resolve(from)]
   if (folders.length === 0)
     throw new UsageError('This directory has no node. Give --from with a backup or the folder of a node.')

@@ -1,15 +1,14 @@
 /** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
 import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
-import { integer, oneOf } from '../../arguments/arguments.ts'
+import { integer } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { parseSeparator } from '../../import/csv-separator.ts'
 import { runImport } from '../../import/import-run.ts'
 import { decimalsMax, plannedRecords, type ImportPlan, type PlannedRecord } from '../../import/planned-records.ts'
 import { checkSubjectPlan } from '../../import/record-subject.ts'
-import { sourceFormats } from '../../import/source-values.ts'
+import { formatOption, separatorOption } from '../../import/source-options.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withPartition } from './partition.ts'
 
@@ -28,14 +27,8 @@ export function addImport(program: CliCommand): void {
     .description('encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter')
     .argument('<namespace>', 'the namespace')
     .argument('<file>', 'the file, or - for standard input')
-    .option('--format <format>', `${sourceFormats.join(', ')}; default: detected from the file`, (text) =>
-      oneOf(text, sourceFormats, 'format'),
-    )
-    .option(
-      '--separator <character>',
-      "csv: the field separator, such as ';' or tab; default: detected from the file",
-      parseSeparator,
-    )
+    .addOption(formatOption())
+    .addOption(separatorOption())
     .option(
       '--key-field <names>',
       'the fields that identify each record, such as id or source,id; records that were written in the last eight days are skipped',

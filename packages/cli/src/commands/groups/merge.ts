@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import type { GroupInfo } from '@cipherlog/client/operator'
 import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { ClusterAdmin } from '../../cluster/members/admin.ts'
+import type { ClusterAdmin } from '../../admin/cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest } from '../cluster/admin-session.ts'
+import { asGuest } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const mergeMsMax = 60_000

@@ -2,11 +2,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { ClusterAdmin } from '../../cluster/members/admin.ts'
+import type { ClusterAdmin } from '../../admin/cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest, showProgress } from '../cluster/admin-session.ts'
+import { asGuest, showProgress } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups, peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A group gives up after 10 minutes. */
@@ -40,13 +40,14 @@ export function addGroupsMove(groups: CliCommand): void {
       const goes = from === undefined ? undefined : await peerIdNamed(context, from)
       const comes = to === undefined ? undefined : await peerIdNamed(context, to)
       const moved = await asGuest(context, async (admin, log) => {
-        const { forcedWarning, requireMovable, settleGroups } = await import('../../cluster/members/group-safety.ts')
+        const { forcedWarning, requireMovable, settleGroups } =
+          await import('../../admin/cluster/members/group-safety.ts')
         const { group, members } = groupNamed(name, await listGroups(log))
         const exchange = { group, comes, goes }
         const session = { log, admin, progress: showProgress(context) }
         // A mistyped peer id is no member either, and the root log refuses it.
         const { registry } = log.view.current
-        const { listedMembers } = await import('../../cluster/members/local-members.ts')
+        const { listedMembers } = await import('../../admin/cluster/members/local-members.ts')
         const isKnown = goes === undefined || listedMembers(registry).some(({ peerId }) => toHex(peerId) === goes)
         const isRepeated = isKnown && isCarriedOut(exchange, members)
         if (!isRepeated && !force) await requireMovable(session, exchange)

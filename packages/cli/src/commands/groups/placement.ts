@@ -6,7 +6,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { asGuest } from '../cluster/admin-session.ts'
+import { asGuest } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const aboutLimits = `

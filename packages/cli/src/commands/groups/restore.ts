@@ -11,7 +11,7 @@ import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readTrustPolicy } from '../../files.ts'
-import { asGuest, showProgress } from '../cluster/admin-session.ts'
+import { asGuest, showProgress } from '../../admin/cluster/members/admin-session.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { dataOf, whileStopped } from '../cluster/backup.ts'
 import { groupNamed, listGroups, nodeHere } from '../../arguments/lookups.ts'
@@ -56,10 +56,10 @@ export function addGroupsRestore(groups: CliCommand): void {
       })
       const { addRestoredGroups, copyOnNode, openBackup } = await import('@cipherlog/server')
       const { withScratchTables } = await import('@cipherlog/storage')
-      const { openedBackupAt } = await import('../../backup/decrypted-backup.ts')
-      const { rebuildGroup } = await import('../../restore/restore-group.ts')
-      const { erasuresOfGroup } = await import('../../restore/group-erasures.ts')
-      const { withSources } = await import('../../restore/opened-sources.ts')
+      const { openedBackupAt } = await import('../../admin/backup/decrypted-backup.ts')
+      const { rebuildGroup } = await import('../../admin/restore/restore-group.ts')
+      const { erasuresOfGroup } = await import('../../admin/restore/group-erasures.ts')
+      const { withSources } = await import('../../admin/restore/opened-sources.ts')
       const chosenBackup = backup === undefined ? undefined : await openedBackupAt(resolve(backup))
       const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
       const data = await dataOf(node.configFile)
@@ -97,7 +97,7 @@ export function addGroupsRestore(groups: CliCommand): void {
         }
       })
       const next = toHex(group.started.ledger.group)
-      const { settleGroups } = await import('../../cluster/members/group-safety.ts')
+      const { settleGroups } = await import('../../admin/cluster/members/group-safety.ts')
       const warnings = await asGuest(context, async (admin, log) => {
         // The replica that answers may not have published the new directory yet.
         await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>

@@ -4,7 +4,7 @@ import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand } from '../../context.ts'
 import { lockFile } from '../../session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
-import { shown } from '../cluster/init.ts'
+import { shown } from '../../terminal/shown-path.ts'
 
 export function addChangePassphrase(keys: CliCommand): void {
   keys

@@ -83,7 +83,7 @@ export function addKeyLife(keys: CliCommand): void {
       }
       if ((Object.keys(rules).length === 0) !== none) throw new UsageError('Give either --rotate-after… or --none.')
       const [keyset, event] = await changeKeyset(context, text, async (operator, id, { view }) => {
-        const { scheduleWarnings } = await import('../../kit/key-findings.ts')
+        const { scheduleWarnings } = await import('../../admin/kit/key-findings.ts')
         const { registry } = view.current
         for (const warning of none ? [] : scheduleWarnings(registry, id)) context.output.warn(warning)
         if (!none && registry.operators.threshold > 1) context.output.note(needsRequest)
@@ -154,7 +154,7 @@ function rotateWhenDue(context: Context, graceMs: number, signal: AbortSignal): 
       await rotateDue(context, graceMs)
       for (const key of found) done.add(key)
     }
-    const { scheduleWarnings } = await import('../../kit/key-findings.ts')
+    const { scheduleWarnings } = await import('../../admin/kit/key-findings.ts')
     const { registry } = log.view.current
     const scheduled = registry.keysets().filter(({ rules }) => rules !== undefined)
     for (const warning of new Set(scheduled.flatMap(({ id }) => scheduleWarnings(registry, id))))

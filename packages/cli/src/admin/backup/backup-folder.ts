@@ -1,0 +1,128 @@
+/**
+ * The folder of a backup while it is written. Files that an earlier backup has unchanged become links to it, so that they take no
+ * extra space. With recipients, each file is encrypted in the format of age (https://age-encryption.org/v1) and its name ends
+ * with `.age`.
+ *
+ * Invariant: a file has its name only once it is complete and durable.
+ */
+import { link, mkdir, open, readFile, rename, stat, utimes } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { Readable } from 'node:stream'
+import { utf8 } from '@cipherlog/core'
+import { writeFileWithHoles } from '@cipherlog/storage'
+import { encrypterTo } from './age-keys.ts'
+import { unlessMissing } from '../../files.ts'
+
+/** Beside the files of a backup, never encrypted. */
+export const manifestName = 'backup.json'
+
+export interface Manifest {
+  readonly version: 1
+  /** When it was begun, in milliseconds. */
+  readonly time: number
+  /** Recipients of age; none: the files are not encrypted. */
+  readonly encryptedTo: readonly string[]
+  readonly logs: readonly { readonly folder: string; readonly origin: string; readonly size: number }[]
+  /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
+  readonly checked?: string
+}
+
+/** Returns undefined if the folder has no manifest, like the backups of earlier versions. */
+export async function readManifest(folder: string): Promise<Manifest | undefined> {
+  try {
+    const manifest = JSON.parse(await readFile(join(folder, manifestName), 'utf8')) as Manifest
+    return (manifest as { version: number }).version === 1 ? manifest : undefined
+  } catch (error) {
+    const { code = '' } = error as NodeJS.ErrnoException
+    if (['ENOENT', 'ENOTDIR'].includes(code) || error instanceof SyntaxError) return undefined
+    throw error
+  }
+}
+
+type Content = AsyncIterable<Uint8Array> | readonly Uint8Array[]
+
+export class BackupFolder {
+  readonly #folder: string
+  readonly #recipients: readonly string[]
+  readonly #made = new Set<string>()
+
+  constructor(folder: string, recipients: readonly string[]) {
+    this.#folder = folder
+    this.#recipients = recipients
+  }
+
+  #fileOf(path: string, folder = this.#folder): string {
+    return join(folder, this.#recipients.length === 0 ? path : `${path}.age`)
+  }
+
+  /** @param tag - the version of the content: a time in milliseconds, stored as the file's modification time. */
+  async write(path: string, content: Content, tag?: string): Promise<void> {
+    const file = this.#fileOf(path)
+    await this.#make(dirname(file))
+    await writeDurably(file, await this.#encrypted(content), tag)
+  }
+
+  /** Writes a file that is never encrypted. */
+  async writePlain(name: string, text: string): Promise<void> {
+    await this.#make(this.#folder)
+    await writeDurably(join(this.#folder, name), [utf8(text)])
+  }
+
+  async #encrypted(content: Content): Promise<Content> {
+    if (this.#recipients.length === 0) return content
+    const encrypter = await encrypterTo(this.#recipients)
+    return encrypter.encrypt(Readable.toWeb(Readable.from(content)) as ReadableStream<Uint8Array>)
+  }
+
+  /** The tag of a file in an earlier backup; undefined if it has none. */
+  async tagIn(earlier: string, path: string): Promise<string | undefined> {
+    const found = await unlessMissing(stat(this.#fileOf(path, earlier)))
+    return found && String(Math.round(found.mtimeMs))
+  }
+
+  /** Links or copies a file from an earlier backup. @returns false if that backup lacks it. */
+  async reuse(earlier: string, from: string, path: string): Promise<boolean> {
+    const [source, file] = [this.#fileOf(from, earlier), this.#fileOf(path)]
+    await this.#make(dirname(file))
+    try {
+      await link(source, file)
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException
+      if (code === 'ENOENT') return false
+      // Another disk, or a file system without links.
+      if (!['EXDEV', 'EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'EMLINK'].includes(code ?? '')) throw error
+      const { mtimeMs } = await stat(source)
+      await writeDurably(file, (await open(source)).createReadStream(), String(Math.round(mtimeMs)))
+    }
+    return true
+  }
+
+  async #make(directory: string): Promise<void> {
+    if (this.#made.has(directory)) return
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    for (let each = directory; !this.#made.has(each) && each.length >= this.#folder.length; each = dirname(each)) {
+      this.#made.add(each)
+    }
+  }
+
+  /** Makes the names of all files durable. */
+  async end(): Promise<void> {
+    for (const directory of this.#made) await syncDirectory(directory)
+  }
+}
+
+async function writeDurably(file: string, content: Content, tag?: string): Promise<void> {
+  await writeFileWithHoles(`${file}.part`, content, { durable: true })
+  // If a crash loses the time, the next backup fetches the file again.
+  if (tag !== undefined) await utimes(`${file}.part`, Number(tag) / 1000, Number(tag) / 1000)
+  await rename(`${file}.part`, file)
+}
+
+export async function syncDirectory(directory: string): Promise<void> {
+  const handle = await open(directory, 'r')
+  try {
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * Makes a backup and proves that a restore can use it.
+ *
+ * The replicas serve while they are copied. An erasure, a rewrap or retention after the chosen checkpoint can remove what that
+ * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
+ */
+import { hash } from 'node:crypto'
+import { lstat, mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { AuditProgress } from '@cipherlog/audit'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import { openBackup, readNamedFile, type BackupContents } from '@cipherlog/server'
+import { withReplayStore, type StoreOptions } from '../../replay/kept-store.ts'
+import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
+import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
+import { encryptBackup } from './encrypted-backup.ts'
+import type { FetchedBackup } from './fetch-backup.ts'
+import { policyOf, rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
+
+/**
+ * The state that every retry reuses. The files of the last attempt make it fast, so that little can change meanwhile.
+ * One attempt reuses nothing, in case these files are damaged.
+ */
+const retries = ['last attempt', 'nothing', 'last attempt'] as const
+
+/**
+ * `restore`: a restore can use the backup. `files`: its files are intact, and it lacks the module of an application's state machine,
+ * without which the verdicts cannot be computed. `nothing`: it lacks groups.
+ * `incremental`: as `restore`, but an earlier run has replayed some of its leaves.
+ */
+export type Checked = 'restore' | 'incremental' | 'files' | 'nothing'
+
+export interface Completed {
+  readonly checked: Checked
+  /** For `incremental`: the number of leaves, in all logs, that were not replayed again. */
+  readonly leavesReplayedBefore?: number
+  /** The circuits and state machines whose files no source has. */
+  readonly filesLacking: readonly string[]
+}
+
+export interface CheckedOptions {
+  /** The folder that the user has named. The caller holds its lock. */
+  readonly target: string
+  /** New folder. */
+  readonly to: string
+  /** Folders of earlier backups, complete or not. */
+  readonly earlier: readonly string[]
+  /** Recipients of age; none: nothing is encrypted. */
+  readonly recipients: readonly string[]
+  /** The id of the cluster, from a file that the user trusts. */
+  readonly cluster: Uint8Array
+  /** Where the files are that the log names. */
+  readonly files?: readonly FileSource[]
+  readonly store?: StoreOptions | undefined
+  /** Writes a backup that is not encrypted. */
+  readonly fetch: (to: string, earlier: readonly string[]) => Promise<FetchedBackup>
+  readonly onProgress: (progress: AuditProgress) => void
+}
+
+/**
+ * A backup that lacks groups is returned too: see {@link requireAllGroups}.
+ * @throws as `fetch` and {@link checkBackup}.
+ */
+export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
+  const { to, earlier, recipients, fetch, cluster, files, store, onProgress } = options
+  if (recipients.length === 0) return fetchUntilUsable(options)
+  // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
+  const scratch = await scratchFor(options.target)
+  try {
+    const plain = join(scratch, 'plain')
+    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, cluster, files, store, onProgress })
+    return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+/** A new folder that only this user can read. It removes the plain copies that killed runs for the same target have left. */
+async function scratchFor(target: string): Promise<string> {
+  const prefix = `cipherlog-backup-${hash('sha256', `${process.getuid?.()} ${target}`).slice(0, 16)}-`
+  for (const name of (await readdir(tmpdir())).filter((each) => each.startsWith(prefix))) {
+    const left = join(tmpdir(), name)
+    // Anybody can make a folder with such a name.
+    if ((await lstat(left)).uid === (process.getuid?.() ?? 0)) await rm(left, { recursive: true, force: true })
+  }
+  return mkdtemp(join(tmpdir(), prefix))
+}
+
+async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipients'>) {
+  const { to, earlier, fetch, cluster, files = [], store, onProgress } = options
+  const last = `${to}.last`
+  try {
+    for (let attempt = 0, reused = earlier; ; attempt++) {
+      try {
+        const made = await fetch(to, reused)
+        const sources = [...reused.map(folderSource), ...files]
+        return { ...made, ...(await completeBackup(to, made, { cluster, files: sources, store, onProgress })) }
+      } catch (error) {
+        const next = retries[attempt]
+        if (next === undefined || !isTransient(error)) throw error
+        await rm(last, { recursive: true, force: true })
+        await mkdir(to, { recursive: true })
+        await rename(to, last)
+        reused = next === 'nothing' ? [] : [last]
+      }
+    }
+  } finally {
+    await rm(last, { recursive: true, force: true })
+  }
+}
+
+/** A copy can fail its check, and a transfer can break off, such as when the replica installs a snapshot. */
+function isTransient(error: unknown): boolean {
+  if (errorCode(error) === 'ERR_UNAVAILABLE') return (error as Error).cause !== undefined
+  return errorCode(error) === 'ERR_AUDIT_INVALID' || errorCode(error) === 'ERR_BACKUP_WRAPS'
+}
+
+/** Adds the files that the log names to a copy, checks it, and records the result in its manifest. @throws as {@link checkBackup}. */
+export async function completeBackup(
+  folder: string,
+  contents: Pick<BackupContents, 'groups'>,
+  { cluster, files = [], store, onProgress }: Pick<CheckedOptions, 'store' | 'cluster' | 'files' | 'onProgress'>,
+): Promise<Completed> {
+  const ofHost: FileSource = (path) => readNamedFile({ machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }, path)
+  const filesLacking = await addNamedFiles(await openBackup(folder), cluster, [...files, ofHost])
+  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store)
+  const manifest = await readManifest(folder)
+  if (manifest !== undefined) {
+    const writer = new BackupFolder(folder, [])
+    await writer.writePlain(manifestName, `${JSON.stringify({ ...manifest, checked }, undefined, 2)}\n`)
+    await writer.end()
+  }
+  return { checked, ...counts, filesLacking }
+}
+
+/**
+ * Runs the first step of a restore: audits all trails, and computes the state with its wrapped
+ * keys.
+ * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_BACKUP_WRAPS`
+ */
+export async function checkBackup(
+  folder: string,
+  { groups }: Pick<BackupContents, 'groups'>,
+  onProgress: (progress: AuditProgress) => void,
+  cluster?: Uint8Array,
+  kept?: StoreOptions,
+): Promise<Omit<Completed, 'filesLacking'>> {
+  if (groups !== undefined && groups.missing.length > 0) return { checked: 'nothing' }
+  try {
+    const options = { name: folder, onProgress, trustPolicy: cluster && policyOf(cluster), checksOnly: true }
+    let leavesReplayedBefore = 0
+    await withReplayStore(kept, async (store) => {
+      const { report } = await rebuildBackup(store, await openBackup(folder), options)
+      leavesReplayedBefore = store.leavesSkipped
+      return report
+    })
+    return leavesReplayedBefore === 0 ? { checked: 'restore' } : { checked: 'incremental', leavesReplayedBefore }
+  } catch (error) {
+    if (error instanceof UnusableBackupError && error.needsMachine) return { checked: 'files' }
+    throw error
+  }
+}
+
+/** @param advice - a sentence. @throws CipherlogError `ERR_BACKUP_TRAIL` if the backup lacks groups. */
+export function requireAllGroups({ groups }: Pick<BackupContents, 'groups'>, advice: string): void {
+  if (groups === undefined || groups.missing.length === 0) return
+  const { missing } = groups
+  throw new CipherlogError(
+    'ERR_BACKUP_TRAIL',
+    `The backup lacks group ${missing.join(', ')}, so it cannot be restored. ${advice}`,
+    { details: { groups: missing } },
+  )
+}

@@ -1,0 +1,173 @@
+/**
+ * One `cipherlog-node` process: starts it, waits until it serves, stops or kills it. A node never runs inside this
+ * process, which holds keys that no node may hold.
+ *
+ * Its output goes directly into its log file, so the node can outlive this process. Messages are read from that file.
+ */
+import { spawn, type ChildProcess } from 'node:child_process'
+import { open, type FileHandle } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { CipherlogError } from '@cipherlog/core'
+import type { NodeFiles } from '../layout.ts'
+import { unlessMissing } from '../../../files.ts'
+
+/** Time limit for a node to serve. */
+const upMsMax = 60_000
+const pollMs = 40
+/** Bytes of a log that are read for its last lines. */
+const tailBytes = 65_536
+
+export interface NodeProcess {
+  readonly number: number
+  readonly pid: number
+  /** `https://host:port`. */
+  readonly apiUrl: string
+  /** Resolves with the exit code, or the signal that ended it. */
+  readonly exited: Promise<number | NodeJS.Signals>
+  /** Asks the process to stop, and waits for its end. */
+  stop(): Promise<void>
+  /** Ends the process at once, as a crash would. */
+  kill(): Promise<void>
+}
+
+export interface NodeProcessOptions {
+  /** The process continues when this one ends, and does not get the terminal's Ctrl-C. */
+  readonly detached?: boolean | undefined
+  /** A wrapper program that executes the node, and its arguments. Use it for a namespace, a limit or another user. */
+  readonly startWith?: ((node: NodeFiles) => readonly string[]) | undefined
+  /** Called at once with the process id, long before the node serves. */
+  readonly onSpawn?: (pid: number) => void
+}
+
+/** The same flags as in the program's first line, which only a shell reads. */
+const nodeFlags = ['--max-semi-space-size=32']
+
+/**
+ * Starts a node and waits until it serves.
+ * @throws CipherlogError `ERR_NODE_START` with the last lines of the node's log
+ */
+export async function startNodeProcess(
+  node: NodeFiles,
+  { detached = false, startWith = () => [], onSpawn }: NodeProcessOptions = {},
+): Promise<NodeProcess> {
+  const log = await open(node.logFile, 'a+')
+  try {
+    const from = (await log.stat()).size
+    const program = fileURLToPath(import.meta.resolve('@cipherlog/server/bin'))
+    const run = [process.execPath, ...nodeFlags, program, 'run', '--config', node.configFile]
+    const [command, ...words] = [...startWith(node), ...run]
+    const child = spawn(command!, words, { stdio: ['ignore', log.fd, log.fd], detached, env: nodeEnvironment() })
+    const exited = exitOf(child)
+    try {
+      if (child.pid !== undefined) onSpawn?.(child.pid)
+    } catch (error) {
+      await end(child, exited, 'SIGKILL')
+      throw error
+    }
+    const apiUrl = await waitUntilUp(node, child, exited, log, from)
+    if (detached) child.unref()
+    return {
+      number: node.number,
+      pid: child.pid!,
+      apiUrl,
+      exited,
+      stop: () => end(child, exited, 'SIGTERM'),
+      kill: () => end(child, exited, 'SIGKILL'),
+    }
+  } finally {
+    await log.close()
+  }
+}
+
+/** The last lines of a node's log, without empty ones; none if the log was moved away meanwhile. */
+export async function logTail(node: NodeFiles, lines = 3): Promise<string[]> {
+  const log = await unlessMissing(open(node.logFile, 'r'))
+  if (log === undefined) return []
+  try {
+    const { size } = await log.stat()
+    const text = await readFrom(log, Math.max(0, size - tailBytes))
+    return text
+      .split('\n')
+      .filter((line) => line.trim() !== '')
+      .slice(-lines)
+  } finally {
+    await log.close()
+  }
+}
+
+/** @deprecated Use {@link logTail}. */
+export function lastWords(node: NodeFiles, lines?: number): Promise<string[]> {
+  return logTail(node, lines)
+}
+
+/** A node reads its settings from its file, which has none for all native code. It must not get a person's passphrase. */
+function nodeEnvironment(): NodeJS.ProcessEnv {
+  return Object.fromEntries(
+    Object.entries(process.env).filter(
+      ([name]) => !name.startsWith('CIPHERLOG_') || ['CIPHERLOG_NATIVE', 'CIPHERLOG_MACHINES_DIR'].includes(name),
+    ),
+  )
+}
+
+function exitOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
+  return new Promise((resolve) => {
+    child.once('exit', (code, signal) => resolve(code ?? signal ?? 0))
+    // If the program could not be started, this event comes instead of `exit`.
+    child.once('error', () => resolve(127))
+  })
+}
+
+async function waitUntilUp(
+  node: NodeFiles,
+  child: ChildProcess,
+  exited: Promise<number | NodeJS.Signals>,
+  log: FileHandle,
+  from: number,
+): Promise<string> {
+  let ended: number | NodeJS.Signals | undefined
+  void exited.then((how) => (ended = how))
+  const deadline = performance.now() + upMsMax
+  for (;;) {
+    // The log is read after this check, so that its last line is not missed.
+    const over = ended
+    const apiUrl = announcedUrl(await readFrom(log, from))
+    if (apiUrl !== undefined) return apiUrl
+    if (over !== undefined) throw await startFailed(node, `ended with ${over}`)
+    if (performance.now() > deadline) {
+      await end(child, exited, 'SIGKILL')
+      throw await startFailed(node, `did not serve within ${upMsMax / 1000} s`)
+    }
+    await sleep(pollMs)
+  }
+}
+
+async function startFailed(node: NodeFiles, how: string): Promise<CipherlogError> {
+  const tail = await logTail(node)
+  const last = tail.at(-1) ?? 'its log is empty'
+  const problem = last.startsWith('ERR_WAL_LOST:')
+    ? `has lost its data: mount its disk, or if that is gone, replace the node with \`cipherlog cluster replace ${node.number}\``
+    : `${how}: ${last.replace(/\.$/, '')}`
+  return new CipherlogError('ERR_NODE_START', `Node ${node.number} ${problem}. Its log is ${node.logFile}.`, {
+    details: { node: node.number, logFile: node.logFile, lastWords: tail },
+  })
+}
+
+async function readFrom(log: FileHandle, from: number): Promise<string> {
+  const { size } = await log.stat()
+  const { buffer, bytesRead } = await log.read(Buffer.alloc(Math.max(0, size - from)), 0, null, from)
+  return buffer.toString('utf8', 0, bytesRead)
+}
+
+/** The API address in the line that a node prints when it serves. */
+function announcedUrl(log: string): string | undefined {
+  const line = log.split('\n').find((candidate) => candidate.startsWith('{"event":"up"') && candidate.endsWith('}'))
+  return line === undefined ? undefined : (JSON.parse(line) as { api: string }).api
+}
+
+async function end(child: ChildProcess, exited: Promise<unknown>, signal: NodeJS.Signals): Promise<void> {
+  // A detached node does not keep this process alive, so it is referenced again while a caller waits for its end.
+  child.ref()
+  if (child.exitCode === null && child.signalCode === null) child.kill(signal)
+  await exited
+}

@@ -1,0 +1,162 @@
+/**
+ * Finds the erasures and key events that came after a backup: in the trails of old nodes and newer backups, and in
+ * exported lists. It also says how far the search reaches.
+ */
+import { existsSync } from 'node:fs'
+import { readdir, readFile, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { errorCode } from '@cipherlog/core'
+import { groupsIn } from '@cipherlog/machine'
+import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
+import { majorityOf, originOfGroup, type Registry } from '@cipherlog/registry'
+import { createLevelStateStore, loggedChanges } from '@cipherlog/storage'
+import { readText, unlessMissing } from '../../files.ts'
+import { generationOf, joinChanges, parseChanges, type Changes, type Erasure } from './erasure-list.ts'
+import { hasGroups } from '../backup/backup-barrier.ts'
+
+/** Returns the number of leaves that a backup has of a log. Later leaves were written after the backup. */
+export type EndOf = (origin: string) => number
+
+export const isAfterBackup = ({ position }: Erasure, endOf: EndOf): boolean =>
+  position === undefined || position.leaf >= endOf(position.origin)
+
+/** The changes that were found on the local nodes. */
+export interface ChangesOnNodes extends Changes {
+  /** False: there is no node here whose trail can be read. */
+  readonly isKnown: boolean
+  /** Origins of groups whose trails no node here has. */
+  readonly unknown: readonly string[]
+  /** Whether so many nodes were read that one of them has every key event that was ever published. */
+  readonly hasAllEvents: boolean
+  readonly hasAllErasures: boolean
+}
+
+/**
+ * Searches the stopped nodes of a cluster, and those that earlier restores have set aside.
+ * @param log - the log that was backed up.
+ */
+export async function changesOnNodes(
+  clusterDirectory: string,
+  endOf: EndOf,
+  log: Pick<Registry, 'cluster' | 'genesis' | 'generation' | 'origin' | 'cosignerSets'>,
+): Promise<ChangesOnNodes> {
+  const cosigners = log.cosignerSets.at(-1)!.set.members.length
+  // An earlier restore has dealt with the generations before the backup's, and their erased names may be in use again.
+  const aside = (await readdir(clusterDirectory)).filter(
+    (name) => /^nodes\.\d+$/.test(name) && Number(name.slice('nodes.'.length)) >= log.generation,
+  )
+  const found: Changes[] = []
+  const wanted = new Set<string>()
+  const folders: { generation: number; total: number; missing: number }[] = []
+  for (const folder of [...aside, 'nodes']) {
+    const nodes = await dataDirectoriesIn(join(clusterDirectory, folder))
+    const generations: number[] = []
+    let isOlder = false
+    for (const dataDirectory of nodes.filter((each) => existsSync(each))) {
+      const root = await changesIn(join(dataDirectory, 'trail'), endOf)
+      const [end] = root?.ends ?? []
+      if (end !== undefined && generationOf(end.origin) < log.generation) {
+        isOlder = true
+        continue
+      }
+      for (const origin of await groupsOf(dataDirectory, log)) if (endOf(origin) < Infinity) wanted.add(origin)
+      found.push(...(root === undefined ? [] : [root]), ...(await changesBeside(dataDirectory, endOf)))
+      if (end !== undefined && end.size >= endOf(end.origin)) generations.push(generationOf(end.origin))
+    }
+    if (isOlder && folder !== 'nodes') continue
+    const generation = generations[0] ?? -1
+    const total = Math.max(nodes.length, generation === log.generation ? cosigners : 1)
+    folders.push({ generation, total, missing: total - generations.length })
+  }
+  const changes = joinChanges(found)
+  const unknown = [...wanted].filter((origin) => !changes.ends.some((end) => end.origin === origin))
+  const hasAllEvents =
+    folders.some(({ generation }) => generation === log.generation) &&
+    folders.every(({ total, missing }) => missing < majorityOf(Math.min(total, cosigners)))
+  // Two missing nodes may have been the majority of a group.
+  const hasAllGroups = wanted.size === 0 || (unknown.length === 0 && folders.every(({ missing }) => missing < 2))
+  const isKnown = folders.some(({ generation }) => generation >= 0)
+  return { ...changes, isKnown, unknown, hasAllEvents, hasAllErasures: hasAllEvents && hasAllGroups }
+}
+
+async function dataDirectoriesIn(folder: string): Promise<string[]> {
+  const names = (await unlessMissing(readdir(folder))) ?? []
+  return names.filter((name) => /^[1-9]\d?$/.test(name)).map((name) => join(folder, name, 'data'))
+}
+
+/** Searches the groups on the local nodes, which may be running or may have lost their disks. */
+export async function changesInLogs(clusterDirectory: string, endOf: EndOf): Promise<Changes> {
+  const found: Changes[] = []
+  for (const dataDirectory of await dataDirectoriesIn(join(clusterDirectory, 'nodes'))) {
+    if (existsSync(dataDirectory)) found.push(...(await changesBeside(dataDirectory, endOf)))
+  }
+  return joinChanges(found)
+}
+
+/**
+ * Searches a list, or the folder of a newer backup or a node.
+ * @returns undefined if the folder has no trail that can be read.
+ * @throws UsageError if the file is not a list; CipherlogError `ERR_FILE`.
+ */
+export async function changesInSource(source: string, endOf: EndOf): Promise<Changes | undefined> {
+  if (!(await stat(source)).isDirectory()) {
+    const { erasures, ...others } = parseChanges(await readText(source))
+    return { ...others, erasures: erasures.filter((each) => isAfterBackup(each, endOf)) }
+  }
+  const folder = existsSync(join(source, 'trail')) ? source : join(source, 'data')
+  const root = await changesIn(join(folder, 'trail'), endOf)
+  return root && joinChanges([root, ...(await changesBeside(folder, endOf))])
+}
+
+/** Searches the older generations and the groups beside a trail, skipping unreadable ones. */
+async function changesBeside(folder: string, endOf: EndOf): Promise<Changes[]> {
+  const older = (await readdir(folder)).filter((name) => /^trail-\d+$/.test(name)).map((name) => join(folder, name))
+  const groups = hasGroups(folder) ? await readdir(join(folder, 'groups')) : []
+  const trails = [...older, ...groups.map((group) => join(folder, 'groups', group, 'trail'))]
+  return (await Promise.all(trails.map((trail) => changesIn(trail, endOf)))).flatMap((found) => found ?? [])
+}
+
+/** The log of a trail, as its checkpoint says. */
+export const originOfTrail = async (trail: string): Promise<string> => (await checkpointOfTrail(trail)).origin
+
+export async function checkpointOfTrail(trail: string): Promise<Checkpoint> {
+  return parseCheckpoint(parseNote(await readFile(join(trail, 'checkpoint'), 'utf8')).text)
+}
+
+/** Undefined if the trail is damaged or incomplete, like that of a node that has just joined. */
+export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefined> {
+  try {
+    const origin = await originOfTrail(trail)
+    const end = endOf(origin)
+    if (end === Infinity) return { erasures: [], events: [], ends: [{ origin, size: 0, logTime: 0 }] }
+    const logged = await loggedChanges(trail, end)
+    if (logged === undefined) return undefined
+    const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects }): Erasure[] => [
+      ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
+      ...subjects.map((subject) => ({ subject, position: { origin, leaf }, logTime })),
+    ])
+    const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
+    return { erasures, events, ends: [{ origin, size: logged.size, logTime: logged.logTime }] }
+  } catch (error) {
+    // The disk may be damaged, which is why there is a restore.
+    if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error
+    return undefined
+  }
+}
+
+/** Origins of the groups that a stopped node knows. */
+async function groupsOf(dataDirectory: string, log: Pick<Registry, 'cluster' | 'genesis'>): Promise<string[]> {
+  if (!hasGroups(dataDirectory) || !existsSync(join(dataDirectory, 'state'))) return []
+  try {
+    const state = await createLevelStateStore(join(dataDirectory, 'state'))
+    try {
+      return (await groupsIn(state)).map((entry) => originOfGroup(log, entry))
+    } finally {
+      await state.close()
+    }
+  } catch (error) {
+    if (errorCode(error) === undefined) throw error
+    // No trail has this origin, so it counts as unknown.
+    return [`the groups in ${dataDirectory}`]
+  }
+}

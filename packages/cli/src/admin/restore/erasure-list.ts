@@ -1,0 +1,154 @@
+/**
+ * Lists of erasures, which a restore from an older backup must repeat. Their names are blinded, as on the log. A line
+ * is `name`, namespace and key, or `subject` and its bytes, in hex, followed by the position of the erasure:
+ * origin#leaf. A line `event` has a signed key event in base64 and its position, and a line `end` says how far a log was
+ * searched: origin#size and the log time there.
+ */
+import type { BlindedErasures } from '@cipherlog/client'
+import { encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
+import { listedErasures, listedErasuresBytesMax, type ListedErasures } from '@cipherlog/format'
+import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
+import { decodeKeyEvent } from '@cipherlog/registry'
+import { UsageError } from '../../exit-codes.ts'
+
+/** One name or one subject. */
+export interface Erasure {
+  readonly name?: BlindedErasures['names'][number]
+  readonly subject?: Uint8Array
+  /** Absent in a list that was written by hand: the erasure is newer than any backup. */
+  readonly position?: { readonly origin: string; readonly leaf: number }
+  /** In milliseconds. Only trails have it. */
+  readonly logTime?: number
+}
+
+export interface ListedEvent {
+  readonly signed: Uint8Array
+  readonly position: NonNullable<Erasure['position']>
+}
+
+/** The result of a search of logs. */
+export interface Changes {
+  readonly erasures: readonly Erasure[]
+  readonly events: readonly ListedEvent[]
+  /** The logs that were searched. */
+  readonly ends: readonly { readonly origin: string; readonly size: number; readonly logTime: number }[]
+}
+
+export const joinChanges = (all: readonly Changes[]): Changes => ({
+  erasures: all.flatMap(({ erasures }) => erasures),
+  events: all.flatMap(({ events }) => events),
+  ends: all.flatMap(({ ends }) => ends),
+})
+
+export const generationOf = (origin: string): number => Number(origin.slice(origin.lastIndexOf('/') + 1))
+
+const hex = '((?:[0-9a-f]{2}){1,512})'
+const position = '(?: (\\S{1,256})#(0|[1-9][0-9]{0,14}))?'
+const namePattern = new RegExp(`^name (\\S+) ${hex}${position}$`)
+const subjectPattern = new RegExp(`^subject ${hex}${position}$`)
+const logPosition = '(\\S{1,256}/[0-9]{1,15})#(0|[1-9][0-9]{0,14})'
+const eventPattern = new RegExp(`^event (\\S+) ${logPosition}$`)
+const endPattern = new RegExp(`^end ${logPosition} ([0-9]{1,15})$`)
+
+export function formatChanges({ erasures, events, ends }: Changes): string {
+  const lines = [
+    ...events.map(({ signed, position: at }) => `event ${toBase64(signed)} ${at.origin}#${at.leaf}\n`),
+    ...ends.map(({ origin, size, logTime }) => `end ${origin}#${size} ${logTime}\n`),
+  ]
+  return formatErasures(erasures) + [...new Set(lines)].join('')
+}
+
+/** @throws UsageError that names the first line that is malformed. */
+export function parseChanges(text: string): Changes {
+  const events: ListedEvent[] = []
+  const ends: Changes['ends'][number][] = []
+  for (const [i, line] of text.split(/\r?\n/).entries()) {
+    const [event, end] = [eventPattern.exec(line), endPattern.exec(line)]
+    if (end !== null) ends.push({ origin: end[1]!, size: Number(end[2]), logTime: Number(end[3]) })
+    if (event === null) continue
+    try {
+      const { signed } = decodeKeyEvent(fromBase64(event[1]!))
+      events.push({ signed, position: { origin: event[2]!, leaf: Number(event[3]) } })
+    } catch (error) {
+      throw errorCode(error) === undefined ? error : malformed(i)
+    }
+  }
+  return { erasures: parseErasures(text), events, ends }
+}
+
+const malformed = (line: number): UsageError =>
+  new UsageError(`Line ${line + 1} is not part of a list of erasures as \`cipherlog erase --export\` writes it.`)
+
+/** A line for each erasure. */
+export function formatErasures(erasures: readonly Erasure[]): string {
+  const lines = erasures.map(({ name, subject, position: at }) => {
+    const what = name === undefined ? `subject ${toHex(subject!)}` : `name ${name.namespace} ${toHex(name.key)}`
+    return at === undefined ? what : `${what} ${at.origin}#${at.leaf}`
+  })
+  return [...new Set(lines)].map((line) => `${line}\n`).join('')
+}
+
+/** @throws UsageError that names the first line that is malformed. */
+export function parseErasures(text: string): Erasure[] {
+  const positionOf = (origin: string | undefined, leaf: string | undefined): Pick<Erasure, 'position'> =>
+    origin === undefined ? {} : { position: { origin, leaf: Number(leaf) } }
+  return text.split(/\r?\n/).flatMap((line, i): Erasure[] => {
+    const [name, subject] = [namePattern.exec(line), subjectPattern.exec(line)]
+    if (name !== null) {
+      return [{ name: { namespace: name[1]!, key: fromHex(name[2]!) }, ...positionOf(name[3], name[4]) }]
+    }
+    if (subject !== null) return [{ subject: fromHex(subject[1]!), ...positionOf(subject[2], subject[3]) }]
+    if (line.trim() === '' || eventPattern.test(line) || endPattern.test(line)) return []
+    throw malformed(i)
+  })
+}
+
+/** The blinded names and subjects of a list, without positions and duplicates. */
+export function blindedOf(erasures: readonly Erasure[]): BlindedErasures {
+  const names = new Map(erasures.flatMap(({ name }) => (name ? [[`${name.namespace} ${toHex(name.key)}`, name]] : [])))
+  const subjects = new Map(erasures.flatMap(({ subject }) => (subject ? [[toHex(subject), subject]] : [])))
+  return { names: [...names.values()], subjects: [...subjects.values()] }
+}
+
+/** Bytes of a policy chain that are reserved for all past and future cosigner sets. */
+const setsBytesMax = 1_048_576
+
+/**
+ * Room for the list of a group start, which is in every later policy chain. Clients take a chain of limited length, so three quarters
+ * of what is left stay for later restores.
+ */
+export function roomBeside(policyChain: Uint8Array): number {
+  return Math.min(listedErasuresBytesMax, Math.floor((policyChainBytesMax - setsBytesMax - policyChain.length) / 4))
+}
+
+/** Splits a list into parts that a key event can hold. */
+export function inLists(erasures: readonly Erasure[]): ListedErasures[] {
+  const lists: ListedErasures[] = []
+  for (let rest = erasures; rest.length > 0;) {
+    const next = fitting(rest)
+    lists.push(next.first)
+    rest = next.rest
+  }
+  return lists
+}
+
+/** Splits a list into the items that fit within a limit of bytes, and the rest. */
+export function fitting(
+  erasures: readonly Erasure[],
+  bytesMax = listedErasuresBytesMax,
+): { readonly first: ListedErasures; readonly rest: Erasure[] } {
+  const { names, subjects } = blindedOf(erasures)
+  const listed: ListedErasures = { names: [], subjects: [] }
+  const rest: Erasure[] = []
+  let bytes = encode(listedErasures, listed).length + 8
+  const takes = (length: number): boolean => (bytes += length + 8) <= bytesMax
+  for (const subject of subjects) {
+    if (takes(subject.length)) listed.subjects.push(subject)
+    else rest.push({ subject })
+  }
+  for (const name of names) {
+    if (takes(name.namespace.length + name.key.length)) listed.names.push([name.namespace, name.key])
+    else rest.push({ name })
+  }
+  return { first: listed, rest }
+}

@@ -1,0 +1,74 @@
+/** Collects what a restore of a cluster must repeat, from the old nodes and the given sources, and says what stays unknown. */
+import type { Ledger } from '@cipherlog/machine'
+import { erasuresSince } from '@cipherlog/registry'
+import { UsageError } from '../../exit-codes.ts'
+import { changesInSource, changesOnNodes, type EndOf } from './changes-since.ts'
+import { generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { withoutApplied } from './repeated-erasures.ts'
+
+export interface SearchOptions {
+  /** Exported lists, and folders of newer backups or nodes, that know later erasures and revocations. */
+  readonly erasures?: readonly string[]
+  /** Further such folders. One that cannot be read counts for nothing. */
+  readonly newerBackups?: readonly string[]
+  /**
+   * Called if nobody can say what was erased or revoked after the backup. Nothing has changed yet, so it may throw.
+   * @param groups - empty: nothing is known at all. Else the origins of groups of which nothing is known.
+   */
+  readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
+}
+
+export interface LostChanges extends Pick<Changes, 'erasures' | 'events'> {
+  /** The newest generation of the root log that any source has. */
+  readonly generation: number
+  /** The kinds of changes that may be undone if they came after `searchedUntil`. */
+  readonly mayHaveReturned: readonly ('revocations' | 'erasures')[]
+  /** The log time at which the backup ends, or the newest source. */
+  readonly searchedUntil: number
+}
+
+/** Searches the sources that the user has named. @throws UsageError if one cannot be read. */
+export async function changesInNamed(sources: readonly string[], endOf: EndOf): Promise<Changes[]> {
+  const found: Changes[] = []
+  for (const source of sources) {
+    const changes = await changesInSource(source, endOf)
+    if (changes === undefined) {
+      throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
+    }
+    found.push(changes)
+  }
+  return found
+}
+
+/** @param endOf - where the backup ends each log. */
+export async function lostChanges(
+  directory: string,
+  endOf: EndOf,
+  { registry, logTime, origin }: Ledger,
+  { erasures: named = [], newerBackups = [], onUnknownErasures }: SearchOptions,
+): Promise<LostChanges> {
+  const found = await changesInNamed(named, endOf)
+  for (const backup of newerBackups) {
+    const changes = await changesInSource(backup, endOf)
+    if (changes !== undefined) found.push(changes)
+  }
+  const local = await changesOnNodes(directory, endOf, registry)
+  const { isKnown, unknown, hasAllEvents, hasAllErasures } = local
+  if (found.length === 0 && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
+  const { erasures, events, ends } = joinChanges([...found, local])
+  const rootPrefix = origin.slice(0, origin.lastIndexOf('/') + 1)
+  const roots = ends.filter((end) => end.origin.startsWith(rootPrefix))
+  // A later generation says nothing about the end of the backup's own.
+  const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
+  const canErase = registry.rulesVersion >= erasuresSince
+  return {
+    erasures: canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : [],
+    events,
+    generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
+    mayHaveReturned: [
+      ...(hasAllEvents ? [] : (['revocations'] as const)),
+      ...(hasAllErasures && (canErase || erasures.length === 0) ? [] : (['erasures'] as const)),
+    ],
+    searchedUntil: hasAllEvents ? logTime : Math.max(logTime, ...times),
+  }
+}

@@ -1,0 +1,100 @@
+/** `cipherlog kubernetes`: creates, grows and shrinks a cluster that runs from the Helm chart. */
+import { CipherlogError } from '@cipherlog/core'
+import { integer } from '../../arguments/arguments.ts'
+import { initDefaults, modeNames } from '../../admin/cluster/init-cluster.ts'
+import { shown } from '../../terminal/shown-path.ts'
+import type { CliCommand, Context } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import type { ApproveOptions } from '../../admin/kubernetes/approve.ts'
+import type { Consent } from '../../admin/kubernetes/consent.ts'
+import type { Pods } from '../../admin/kubernetes/pods.ts'
+
+interface InitArguments extends Consent {
+  readonly name: string
+  readonly mode: string
+  readonly namespace?: string
+  readonly context?: string
+}
+
+const yes = ['--yes', 'do not ask for confirmation'] as const
+
+export function addKubernetes(program: CliCommand): void {
+  const kubernetes = program.command('kubernetes').description('manage a cluster that runs from the Helm chart')
+
+  kubernetes
+    .command('init')
+    .summary('create a cluster in the pods of a new release')
+    .description(
+      'create a cluster in the pods of a new Helm release. Later commands in this directory reach it through kubectl',
+    )
+    .argument('<release>', 'the name of the Helm release')
+    .option('--namespace <name>', "its Kubernetes namespace; default: that of kubectl's context")
+    .option('--context <name>', 'the context of kubectl; default: the current one')
+    .option('--name <name>', 'the public name of the log, which cannot be changed', initDefaults.name)
+    .option('--mode <mode>', modeNames.join(' or '), initDefaults.mode)
+    .option(...yes)
+    .handle(init)
+
+  kubernetes
+    .command('approve')
+    .description('show the pods that ask to join, and add them to the cluster')
+    .option('--backup <folder>', 'in a restored cluster: the backup from which it was restored')
+    .option('--force', 'continue even if a group loses its majority or history, and do not wait for the groups')
+    .option(...yes)
+    .handle(async (context, options: ApproveOptions) => {
+      const pods = await podsOf(context)
+      await (await import('../../admin/kubernetes/bootstrap.ts')).start(context, pods)
+      await (await import('../../admin/kubernetes/approve.ts')).approve(context, pods, options)
+    })
+
+  kubernetes
+    .command('shrink')
+    .description('move the groups off the last pods, remove their nodes, and delete their volumes')
+    .argument('<nodes>', 'the number of pods that stay', integer(1, 64))
+    .option(...yes)
+    .handle(async (context, count: number, options: Consent) => {
+      await (await import('../../admin/kubernetes/shrink.ts')).shrink(context, await podsOf(context), count, options)
+    })
+}
+
+async function init(context: Context, name: string, options: InitArguments): Promise<void> {
+  refuseRequest(context)
+  const [{ bootstrap, start }, { kubectl, Pods }, { readRelease, releaseSchema }] = await Promise.all([
+    import('../../admin/kubernetes/bootstrap.ts'),
+    import('../../admin/kubernetes/pods.ts'),
+    import('../../admin/cluster/helm/release.ts'),
+  ])
+  const config = async (...args: string[]): Promise<string> => (await kubectl(['config', ...args])).trim()
+  // Both are stored, so that a later change of kubectl's settings cannot redirect a command.
+  const chosen = options.context ?? (await config('current-context'))
+  const namespace =
+    options.namespace ?? (await config('view', '--minify', `--context=${chosen}`, '--output=jsonpath={..namespace}'))
+  const release = releaseSchema.safeParse({ context: chosen, namespace: namespace || 'default', name }).data
+  if (release === undefined)
+    throw new UsageError('The names of a release and a namespace have lowercase letters, digits and dashes.')
+  const pods = new Pods(release)
+  const isBegun = JSON.stringify(await readRelease(context.directory)) === JSON.stringify(release)
+  if (!isBegun) await bootstrap(context, pods, options)
+  await start(context, pods)
+  context.output.result(
+    { directory: context.directory, release },
+    `The cluster is up. Its operator's key exists only in ${shown(context.directory)}, so back that folder up.`,
+  )
+}
+
+async function podsOf(context: Context): Promise<Pods> {
+  refuseRequest(context)
+  const [{ Pods }, { readRelease }] = await Promise.all([
+    import('../../admin/kubernetes/pods.ts'),
+    import('../../admin/cluster/helm/release.ts'),
+  ])
+  const release = await readRelease(context.directory)
+  if (release !== undefined) return new Pods(release)
+  const message = `${shown(context.directory)} has no cluster on Kubernetes; run \`cipherlog kubernetes init\`, or name another folder with --dir.`
+  throw new CipherlogError('ERR_DIRECTORY', message)
+}
+
+/** The option promises that nothing is sent, and these commands send several changes that depend on each other. */
+function refuseRequest({ requestFile }: Context): void {
+  if (requestFile !== undefined) throw new UsageError('`cipherlog kubernetes` does not work with --request.')
+}

@@ -1,0 +1,196 @@
+/** `cipherlog bridge`: seals a NATS JetStream stream into a namespace, or feeds a namespace to a stream. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Cipherlog } from '@cipherlog/client'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import { formatDuration, parseDuration, parseMoment } from '../../arguments/units.ts'
+import type { CliCommand, Context } from '../../context.ts'
+import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
+import { withSidecarLog } from '../../session.ts'
+import type { Broker } from '../../services/bridge/nats.ts'
+
+/** The pause after a failure, or after another bridge was faster. It grows while no message passes, because an attempt can cost a write. */
+const [pauseMsMin, pauseMsMax] = [1000, 60_000]
+/** A busy bridge prints its progress at most this often. */
+const reportMs = 5000
+
+interface BrokerOptions {
+  readonly server?: string
+  readonly once?: boolean
+}
+
+interface InOptions extends BrokerOptions {
+  readonly partition?: string
+  readonly since?: string
+  readonly expiresIn?: string
+  readonly skipGaps?: boolean
+}
+
+interface OutOptions extends BrokerOptions {
+  readonly offsets: string
+}
+
+export function addBridge(program: CliCommand): void {
+  const bridge = program.command('bridge').description('connect a namespace to a NATS JetStream stream')
+  const withServer = (command: CliCommand): CliCommand =>
+    command.option('--server <urls>', 'NATS servers, separated by commas; default: $NATS_URL, or nats://127.0.0.1:4222')
+  withServer(bridge.command('in'))
+    .description('seal each message of a stream exactly once and in order, until Ctrl-C')
+    .argument('<stream>', 'the JetStream stream')
+    .argument('<namespace>', 'a kv namespace; each message is stored under its sequence number')
+    .option('--partition <name>', 'the partition for the messages and the offset; default: the name of the stream')
+    .option('--since <time>', 'on the first run, start at this time, such as 2026-12-24T18:00 (UTC) or 2h (ago)')
+    .option('--expires-in <duration>', 'each sealed message expires after this time, such as 90d')
+    .option('--skip-gaps', 'continue if the stream has deleted messages before they were sealed, and record that')
+    .option('--once', 'end when no message is pending, and do not wait for a broker or cluster that is down')
+    .handle(bridgeIn)
+  withServer(bridge.command('out'))
+    .description('publish each applied command of a namespace as JSON, at least once, until Ctrl-C')
+    .argument('<namespace>', 'the namespace; its values reach the broker decrypted')
+    .argument('<subject>', 'a subject that a JetStream stream captures')
+    .requiredOption('--offsets <namespace>', 'another kv namespace, which stores how far the bridge has come')
+    .handle(bridgeOut)
+}
+
+async function bridgeIn(context: Context, name: string, namespace: string, options: InOptions): Promise<void> {
+  const { output } = context
+  const { partition = name, skipGaps, once } = options
+  const since = options.since === undefined ? undefined : new Date(parseMoment(options.since, Date.now()))
+  const expiresIn = options.expiresIn === undefined ? undefined : parseDuration(options.expiresIn)
+  if (expiresIn === 0) throw new UsageError('--expires-in must be above 0.')
+  const { sealStream } = await import('../../services/bridge/seal-stream.ts')
+  const progress = new Progress(context, 'sealed')
+  await keepRunning(context, options, progress, async (log, broker, signal) => {
+    const stream = await broker.stream(name)
+    progress.connected({ stream: name, namespace, partition }, `Sealing stream ${name} into ${namespace}.`)
+    await sealStream(log, stream, {
+      ...{ namespace, partition, since, expiresIn, skipGaps, once, signal },
+      onSealed: ({ count, sequence, pending }) =>
+        progress.add(count, { sequence, pending }, `, up to number ${sequence}; ${pending} pending`),
+      onWarning: (message) => progress.warn(message),
+      onGap: ({ first, last }) =>
+        output.result({ event: 'gap', first, last }, `Messages ${first} to ${last} were deleted, and are not sealed.`),
+    })
+  })
+}
+
+async function bridgeOut(context: Context, namespace: string, subject: string, options: OutOptions): Promise<void> {
+  const { offsets } = options
+  if (offsets === namespace) throw new UsageError('--offsets must name another namespace, or each offset is published.')
+  if (/[\s*>]/.test(subject)) throw new UsageError('The subject must have no wildcards and no spaces.')
+  const { feedStream } = await import('../../services/bridge/feed-stream.ts')
+  const progress = new Progress(context, 'published')
+  await keepRunning(context, options, progress, async (log, broker, signal) => {
+    const publisher = await broker.publisher(subject)
+    const { stream, duplicateWindowMs } = publisher
+    progress.connected(
+      { stream, namespace, subject, duplicateWindowMs },
+      `Feeding ${namespace} to stream ${stream}, which drops repeated messages for ${formatDuration(duplicateWindowMs)}.`,
+    )
+    const onPublished = (position: string, problem: string | undefined): void => {
+      progress.add(1, { position }, '')
+      if (problem === undefined) return
+      context.output.result({ event: 'problem', position, problem }, `${position} has no value: ${problem}`)
+    }
+    await feedStream(log, publisher, {
+      namespace,
+      offsets,
+      signal,
+      onPublished,
+      onWarning: (message) => progress.warn(message),
+    })
+  })
+}
+
+/** Starts `attempt` again, with a new connection to the broker, after every failure that may pass. */
+async function keepRunning(
+  context: Context,
+  { server = context.env['NATS_URL'] ?? 'nats://127.0.0.1:4222', once = false }: BrokerOptions,
+  progress: Progress,
+  attempt: (log: Cipherlog, broker: Broker, signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const { connectionOptions, withBroker } = await import('../../services/bridge/nats.ts')
+  await connectionOptions(server, context.env)
+  await withSidecarLog(context, async (log) => {
+    const signal = context.stopSignal()
+    try {
+      for (let pauseMs = 0; !signal.aborted;) {
+        const before = progress.count
+        let hasConnected = false
+        try {
+          // The files are read again, so that renewed credentials need no restart.
+          return await withBroker(await connectionOptions(server, context.env), (broker) => {
+            hasConnected = true
+            return attempt(log, broker, signal)
+          })
+        } catch (error) {
+          const isDown = exitCodeOf(error) === exitCodes.unavailable || errorCode(error) === 'ERR_KEY_UNPROVEN'
+          if (signal.aborted && (isDown || errorCode(error) === 'ERR_ABORTED')) return
+          const hasLostRace = errorCode(error) === 'ERR_REJECTED_CHANGED'
+          if (!(error instanceof CipherlogError) || !(hasLostRace || (isDown && !once))) throw error
+          progress.retrying(error.code, hasLostRace ? 'Another bridge has moved the offset.' : error.message)
+          const isStuck = hasConnected && !hasLostRace && progress.count === before
+          pauseMs = Math.min(pauseMsMax, Math.max(pauseMsMin, isStuck ? 2 * pauseMs : 0))
+        }
+        // An abort ends the pause, and then the loop.
+        await sleep(pauseMs, undefined, { signal }).catch(() => undefined)
+      }
+    } finally {
+      progress.report('stopped')
+    }
+  })
+}
+
+/** Prints events as lines, which suit a service's log. A terminal also gets a line that changes in place. */
+class Progress {
+  readonly #output: Context['output']
+  readonly #verb: string
+  #count = 0
+  #last = { fields: {}, text: '' }
+  #timer: NodeJS.Timeout | undefined
+  /** Repeated events of an outage are printed once, until messages pass again. */
+  readonly #printed = new Set<string>()
+
+  constructor({ output }: Context, verb: 'sealed' | 'published') {
+    this.#output = output
+    this.#verb = verb
+  }
+
+  get count(): number {
+    return this.#count
+  }
+
+  warn(message: string): void {
+    this.#output.result({ event: 'warning', message }, message)
+  }
+
+  connected(fields: object, text: string): void {
+    this.#printOnce({ event: 'connected', ...fields }, text)
+  }
+
+  retrying(code: string, message: string): void {
+    this.#printOnce({ event: 'retrying', code, message }, `${message} Trying again.`)
+  }
+
+  add(count: number, fields: object, text: string): void {
+    this.#count += count
+    this.#last = { fields, text }
+    this.#printed.clear()
+    this.#output.progress(this.#text)
+    this.#timer ??= setTimeout(() => this.report('progress'), reportMs)
+  }
+
+  report(event: 'progress' | 'stopped'): void {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    this.#output.result({ event, [this.#verb]: this.#count, ...this.#last.fields }, this.#text)
+  }
+
+  get #text(): string {
+    return `Messages ${this.#verb}: ${this.#count}${this.#last.text}.`
+  }
+
+  #printOnce(value: object, text: string): void {
+    if (!this.#printed.has(text)) this.#output.result(value, text)
+    this.#printed.add(text)
+  }
+}
