@@ -104,7 +104,7 @@ export async function requireWritable(path: string): Promise<void> {
 }
 
 /** Reads and decodes a file. @throws CipherlogError `ERR_FILE` with the file's name, for any error of `decode` */
-export async function readDecoded<T>(path: string, what: string, decode: (bytes: Uint8Array) => T): Promise<T> {
+async function readDecoded<T>(path: string, what: string, decode: (bytes: Uint8Array) => T): Promise<T> {
   const bytes = await readBytes(path)
   try {
     return decode(bytes)

@@ -53,7 +53,7 @@ export interface SnapshotMeta {
 }
 
 /** Largest number of members of a configuration, and of steps of a change. */
-export const membersMax = 255
+const membersMax = 255
 
 /** A configuration of voters only. */
 export function confStateOf(voters: readonly PeerId[]): ConfState {

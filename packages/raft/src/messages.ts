@@ -166,7 +166,7 @@ export type Message =
   | QuiesceMessage
 
 /** Proposals in one message. */
-export const proposedEntriesMax = 65_536
+const proposedEntriesMax = 65_536
 
 const knownTypes: ReadonlySet<string> = new Set<Message['type']>([
   ...(['preVote', 'preVoteResp', 'vote', 'voteResp', 'append', 'appendResp', 'heartbeat', 'heartbeatResp'] as const),

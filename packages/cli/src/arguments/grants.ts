@@ -49,7 +49,7 @@ export function parseGrant(text: string): Grant {
 
 export const isForPolls = ({ operations }: Grant): boolean => operations.some((name) => pollOperations.includes(name))
 
-export const isBuiltIn = ({ operations }: Grant): boolean =>
+const isBuiltIn = ({ operations }: Grant): boolean =>
   operations.every((name) => [...everything.operations, ...pollOperations].includes(name))
 
 /**

@@ -10,8 +10,8 @@ export type ExportedFields = { readonly [name: string]: Value }
 
 const own = 'cipherlog.'
 /** Marks a record as exported. */
-export const positionField = `${own}position`
-export const nameField = `${own}name`
+const positionField = `${own}position`
+const nameField = `${own}name`
 const timeField = `${own}time`
 const partitionField = `${own}partition`
 const expiryField = `${own}expiresAt`

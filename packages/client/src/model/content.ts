@@ -41,7 +41,7 @@ export type Value =
   | { readonly [name: string]: Value }
 
 /** The maximum nesting depth of arrays and objects. */
-export const depthMax = 64
+const depthMax = 64
 /** CBOR integers have 64 bits. */
 const integerMax = 2n ** 64n - 1n
 /** ECMAScript's last date. */

@@ -464,7 +464,7 @@ function errorOf(error: unknown): CipherlogError {
 }
 
 /** A plain copy, because the library returns views of its receive buffer. */
-export function copyOf(bytes: Uint8Array): Uint8Array {
+function copyOf(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(plainBytes(bytes))
 }
 

@@ -30,7 +30,7 @@ import { readSuccessors, writeSuccessors } from './successors.ts'
 const ordersOfGeneration = 2 ** 32
 
 /** The groups that serve data, by number. */
-export function servingGroups(directory: Pick<Directory, 'entries'> | undefined): readonly GroupEntry[] {
+function servingGroups(directory: Pick<Directory, 'entries'> | undefined): readonly GroupEntry[] {
   return directory?.entries.filter(({ endedAt, successors }) => (endedAt ?? successors) === undefined) ?? []
 }
 

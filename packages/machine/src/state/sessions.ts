@@ -30,7 +30,7 @@ export interface StoredAnswer {
   readonly verdicts: readonly number[]
 }
 
-export function clientSessions(state: State, owner: SessionOwner): { highWaterMark: number; open: number[] } {
+function clientSessions(state: State, owner: SessionOwner): { highWaterMark: number; open: number[] } {
   return readStored(state, ownerKeys.clientSessions(owner), storedClientSessions) ?? { highWaterMark: 0, open: [] }
 }
 

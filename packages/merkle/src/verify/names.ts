@@ -8,7 +8,7 @@ import { toHex } from '@cipherlog/core'
 import { formatDecimal } from './decimal.ts'
 
 /** Bytes of a cluster's name. */
-export const clusterNameBytesMax = 128
+const clusterNameBytesMax = 128
 
 /** Whether `name` can be a cluster's name: `[a-z0-9.-]+(/[a-z0-9.-]+)*`, at most 128 bytes. */
 export function isClusterName(name: string): boolean {

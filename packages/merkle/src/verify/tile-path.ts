@@ -9,7 +9,7 @@ import { parseDecimal } from './decimal.ts'
 /** Hashes of a full tile, entries of a full entry bundle, leaves of a pack. */
 export const tileWidthMax = 256
 /** Highest tile level (C2SP); a tree of 2^53 leaves reaches 6. */
-export const tileLevelMax = 63
+const tileLevelMax = 63
 
 /** The file that a path names. `width` is 1 to 256; 256 is a full tile, whose path has no `.p/`. */
 export type TilePath =

@@ -12,11 +12,11 @@ import { type CheckpointKeys, openCheckpoint, type OpenedCheckpoint } from './op
 import { decodePart } from './decode-part.ts'
 
 /** Hashes of an inclusion proof. A tree of 2^63 leaves, the largest in C2SP, takes 63. */
-export const proofHashesMax = 63
+const proofHashesMax = 63
 /** Largest `extra`, which is data of the application. */
 export const proofExtraBytesMax = 65_536
 /** Largest file: all its parts are at their limits. */
-export const tlogProofBytesMax = noteBytesMax + Math.ceil(proofExtraBytesMax / 3) * 4 + proofHashesMax * 45 + 64
+const tlogProofBytesMax = noteBytesMax + Math.ceil(proofExtraBytesMax / 3) * 4 + proofHashesMax * 45 + 64
 
 const header = 'c2sp.org/tlog-proof@v1'
 

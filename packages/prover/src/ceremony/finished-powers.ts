@@ -11,7 +11,7 @@ import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
  * BLAKE2b-512 of `powersOfTau28_hez_final_08.ptau` to `_13.ptau`, from the Perpetual Powers of Tau, as the README of snarkjs
  * lists them. Larger files do not fit into a ceremony.
  */
-export const wellKnownPowers: readonly string[] = [
+const wellKnownPowers: readonly string[] = [
   'd6a8fb3a04feb600096c3b791f936a578c4e664d262e4aa24beed1b7a9a96aa5eb72864d628db247e9293384b74b36ffb52ca8d148d6e1b8b51e279fdf57b583',
   '94f108a80e81b5d932d8e8c9e8fd7f46cf32457e31462deeeef37af1b71c2c1b3c71fb0d9b59c654ec266b042735f50311f9fd1d4cadce47ab234ad163157cb5',
   '6cfeb8cda92453099d20120bdd0e8a5c4e7706c2da9a8f09ccc157ed2464d921fd0437fb70db42104769efd7d6f3c1f964bcf448c455eab6f6c7d863e88a5849',

@@ -14,7 +14,7 @@ import { compile } from './compile.ts'
 import type { RuleSource } from './frame.ts'
 
 /** With the public signals, they fit the 2^12 powers of tau of this release. */
-export const constraintsMax = 4000
+const constraintsMax = 4000
 
 export interface BuiltCircuit {
   readonly r1cs: Uint8Array

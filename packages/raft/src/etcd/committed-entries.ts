@@ -55,7 +55,7 @@ export class CommittedEntries {
 const sumBytes = (entries: readonly Entry[]): number => entries.reduce((sum, entry) => sum + entryBytes(entry), 0)
 
 /** Size of an entry in etcd's protobuf: type, term, index, data. */
-export function entryBytes({ term, index, data }: Entry): number {
+function entryBytes({ term, index, data }: Entry): number {
   const payload = data.length === 0 ? 0 : 1 + varintBytes(data.length) + data.length
   return 2 + 1 + varintBytes(term) + 1 + varintBytes(index) + payload
 }

@@ -8,14 +8,14 @@ import { EtcdError } from './errors.ts'
 import { toPeerId } from './ids.ts'
 
 /** The order is that of the protobuf enum. */
-export const confChangeTypes = [
+const confChangeTypes = [
   'ConfChangeAddNode',
   'ConfChangeRemoveNode',
   'ConfChangeUpdateNode',
   'ConfChangeAddLearnerNode',
 ] as const
 
-export const confChangeTransitions = [
+const confChangeTransitions = [
   'ConfChangeTransitionAuto',
   'ConfChangeTransitionJointImplicit',
   'ConfChangeTransitionJointExplicit',

@@ -15,7 +15,7 @@ import {
   type SoftState,
 } from './types.ts'
 
-export function describeEntry({ term, index, type, data }: Entry): string {
+function describeEntry({ term, index, type, data }: Entry): string {
   const text =
     type === 'EntryNormal'
       ? JSON.stringify(new TextDecoder().decode(data))
@@ -28,22 +28,22 @@ export function describeEntries(entries: readonly Entry[]): string {
   return entries.map((entry) => `${describeEntry(entry)}\n`).join('')
 }
 
-export function describeConfState(conf: ConfState): string {
+function describeConfState(conf: ConfState): string {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = conf
   const list = (ids: readonly number[]): string => `[${ids.join(' ')}]`
   const incoming = `Voters:${list(voters)} VotersOutgoing:${list(votersOutgoing)}`
   return `${incoming} Learners:${list(learners)} LearnersNext:${list(learnersNext)} AutoLeave:${autoLeave}`
 }
 
-export function describeSnapshot({ metadata: { index, term, confState } }: Snapshot): string {
+function describeSnapshot({ metadata: { index, term, confState } }: Snapshot): string {
   return `Index:${index} Term:${term} ConfState:${describeConfState(confState)}`
 }
 
-export function describeHardState({ term, vote, commit }: HardState): string {
+function describeHardState({ term, vote, commit }: HardState): string {
   return `Term:${term}${vote === 0 ? '' : ` Vote:${vote}`} Commit:${commit}`
 }
 
-export function describeSoftState({ lead, raftState }: SoftState): string {
+function describeSoftState({ lead, raftState }: SoftState): string {
   return `Lead:${lead} State:${raftState}`
 }
 

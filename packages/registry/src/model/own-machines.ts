@@ -65,7 +65,7 @@ export function runnerFor(
 }
 
 /** The size limit of a state, and of the arguments of a call, as JSON. A head has room for both. */
-export const machineJsonBytesMax = 1920
+const machineJsonBytesMax = 1920
 export const firstRefusal = verdicts.command + 1
 
 /** A state as JSON, and the salted digest of the sealed value. Each is empty if there is none. */

@@ -9,7 +9,7 @@ import type { Disk, DiskFile } from '../disk/disk.ts'
 const pieceBytes = 4096
 
 /** Reads `length` bytes, or fewer at the end of the file. Unreadable bytes are ff. */
-export async function readable(file: DiskFile, position: number, length: number): Promise<Uint8Array> {
+async function readable(file: DiskFile, position: number, length: number): Promise<Uint8Array> {
   try {
     return await file.read(position, length)
   } catch {

@@ -264,7 +264,7 @@ export class RaftChecker {
 }
 
 /** Whether a majority of the voters agrees and, in a joint configuration, one of the outgoing voters. */
-export function isQuorum({ voters, votersOutgoing }: ConfState, holds: (voter: PeerId) => boolean): boolean {
+function isQuorum({ voters, votersOutgoing }: ConfState, holds: (voter: PeerId) => boolean): boolean {
   return [voters, votersOutgoing].every((each) => each.length === 0 || each.filter(holds).length > each.length / 2)
 }
 

@@ -30,7 +30,7 @@ export function recordsView({ ends, proof }: ClusterWatch): TemplateResult | typ
 }
 
 /** Such as `put in orders`, or `12 × put in orders`. */
-export function whatText({ commands }: Pick<ShownBundle, 'commands'>): string {
+function whatText({ commands }: Pick<ShownBundle, 'commands'>): string {
   const counts = new Map<string, number>()
   for (const { operation, namespace } of commands) {
     const what = operation === 'envelope' ? 'a new key' : operation

@@ -107,7 +107,7 @@ export function lagOf({ status }: WatchedNode, nodes: readonly WatchedNode[]): n
 }
 
 /** Merges the findings of all nodes without duplicates, and replaces node ids with the names that the page uses. */
-export function mergeFindings(nodes: readonly WatchedNode[]): Finding[] {
+function mergeFindings(nodes: readonly WatchedNode[]): Finding[] {
   const merged = new Map<string, Finding>()
   for (const node of nodes) {
     if (node.answer !== 'here') continue

@@ -66,14 +66,14 @@ export function chartView({ title, format, lines }: Chart, { times, index, move 
 }
 
 /** The next round number whose half is round too; 1 for 0. */
-export function roundUp(value: number): number {
+function roundUp(value: number): number {
   if (value <= 0) return 1
   const unit = 10 ** Math.floor(Math.log10(value))
   return ([1, 2, 4, 6, 8].find((factor) => factor * unit >= value) ?? 10) * unit
 }
 
 /** A gap interrupts the line. Each piece begins with a dot, so that a single value is visible. */
-export function pathOf(values: readonly (number | undefined)[], top: number): string {
+function pathOf(values: readonly (number | undefined)[], top: number): string {
   const parts = values.map((value, i) => {
     if (value === undefined) return ''
     const point = `${((i / (values.length - 1)) * width).toFixed(1)} ${(height - (value / top) * height).toFixed(1)}`

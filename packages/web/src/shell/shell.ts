@@ -165,7 +165,7 @@ export class Shell implements PageContext {
 const shownTab = (): Tab => tabs.find(({ id }) => location.hash.slice(1).split('/', 1)[0] === id) ?? tabs[0]!
 
 /** The node that served the page, or the one that `?node=https://host:port` names. */
-export function nodeOfPage(page: Pick<Location, 'protocol' | 'origin' | 'search'>): string | undefined {
+function nodeOfPage(page: Pick<Location, 'protocol' | 'origin' | 'search'>): string | undefined {
   const named = originOf(new URLSearchParams(page.search).get('node') ?? '')
   return named ?? (page.protocol === 'https:' ? page.origin : undefined)
 }

@@ -39,7 +39,7 @@ export type FileSource = (path: string) => Promise<Uint8Array | undefined>
 type Trails = Pick<Backup, 'signedGenesis' | 'trail' | 'olderTrails'>
 
 /** @param cluster - the id that the caller trusts. @returns nothing for a backup of another cluster. */
-export async function namedFiles(backup: Trails, cluster: Uint8Array): Promise<NamedFile[]> {
+async function namedFiles(backup: Trails, cluster: Uint8Array): Promise<NamedFile[]> {
   const { genesis, cluster: found } = openGenesis(backup.signedGenesis)
   if (!equalBytes(found, cluster)) return []
   const files = genesis.circuits.flatMap(filesOfCircuit)

@@ -1,7 +1,7 @@
 /** A problem of a cluster and its remedy, in the form that nodes report at `GET /findings`. */
 import { z } from 'zod'
 
-export const severities = ['critical', 'warning', 'info'] as const
+const severities = ['critical', 'warning', 'info'] as const
 export type Severity = (typeof severities)[number]
 
 export interface Finding {

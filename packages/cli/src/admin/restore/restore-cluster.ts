@@ -379,7 +379,7 @@ export const ledgerOptions = (machines: readonly StateMachine[]): LedgerOptions 
  * @param root - the restored root log, which names them.
  * @param rootState - its state.
  */
-export async function beginGroups(
+async function beginGroups(
   root: Ledger,
   rootState: State,
   groups: readonly RebuiltGroup[],

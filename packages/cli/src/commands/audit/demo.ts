@@ -57,7 +57,7 @@ async function onStage<T>(context: Context, use: (stage: StageOptions) => Promis
   return withTemporaryCluster(use)
 }
 
-export function formatResults(results: readonly AttackResult[]): string {
+function formatResults(results: readonly AttackResult[]): string {
   const rows = results.map(({ attack, refused, noticedBy, code, message }) => [
     attack,
     refused ? noticedBy : 'NOBODY',

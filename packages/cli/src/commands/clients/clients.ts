@@ -83,7 +83,7 @@ help if someone has the whole keyring, because they can change the key too, and
 have your decryption keys. In that case, have an operator revoke the client.
 `
 
-export function addChangeKey(clients: CliCommand): void {
+function addChangeKey(clients: CliCommand): void {
   clients
     .command('change-key')
     .description('rotate the signing key of this client')

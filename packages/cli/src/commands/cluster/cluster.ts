@@ -204,7 +204,7 @@ const partOf = ({ votes }: AddedNode): string =>
   votes ? 'takes part and votes' : 'follows the root log, and can have groups'
 const described = ({ peerId, api }: NodeAddress): string => `Replica ${peerId} (${api})`
 
-export function formatClusterStatus({ leader, replicas }: { leader: ClusterStatus; replicas: ReplicaRow[] }): string {
+function formatClusterStatus({ leader, replicas }: { leader: ClusterStatus; replicas: ReplicaRow[] }): string {
   const { configuration, term, commitIndex } = leader
   const joint = configuration.votersOutgoing.length > 0 ? ', in a joint configuration' : ''
   const rows = replicas.map(({ own, ...peer }) => [

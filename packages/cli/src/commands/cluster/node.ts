@@ -56,7 +56,7 @@ function showProgress(output: Output) {
     output.progress(`${store.padEnd(6)} ${progressBar(done, of, performance.now() - start)}`)
 }
 
-export function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: FsckReport): string {
+function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: FsckReport): string {
   const logs = wal?.groups.map(
     ({ group, firstIndex, lastIndex, term, holes, doubt }) =>
       `log       group ${group}: entries ${firstIndex} to ${lastIndex}, term ${term}, ${holes.length} damaged${doubt === undefined ? '' : ', NEEDS RECOVERY'}`,

@@ -91,7 +91,7 @@ function raisedText(rulesVersion: number, { leaf }: AppliedEvent): string {
 }
 
 /** @throws RefusedError `ERR_RULES_UNSUPPORTED` that names the nodes to be updated or started. */
-export function requireKnown(
+function requireKnown(
   replicas: readonly Pick<ReplicaRow, 'peerId' | 'api' | 'rulesVersionMax' | 'own'>[],
   rulesVersion: number,
 ): void {

@@ -32,7 +32,7 @@ export function formatDisk(disk: ReplicaStatus['disk']): string {
   ].join(', ')
 }
 
-export function formatStatus({ origin, proven, replicas }: LogStatus): string {
+function formatStatus({ origin, proven, replicas }: LogStatus): string {
   const rows = replicas.map(({ endpoint, status }) =>
     status === undefined
       ? [endpoint, 'no answer']

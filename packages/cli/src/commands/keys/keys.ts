@@ -189,7 +189,7 @@ interface RekeyOptions {
   readonly with?: string
 }
 
-export function addRekey(keys: CliCommand): void {
+function addRekey(keys: CliCommand): void {
   keys
     .command('rekey')
     .description('move sums to the active version without decrypting them; can be resumed')
@@ -229,7 +229,7 @@ command, so that nobody can substitute a wrong key. If the command is
 interrupted, run it again.
 `
 
-export function addRewrapKeys(keys: CliCommand): void {
+function addRewrapKeys(keys: CliCommand): void {
   keys
     .command('rewrap')
     .description('re-encrypt the keys of older values for the current readers only')
@@ -271,7 +271,7 @@ existing names. Applications pick up the new key by themselves. See "Names" in
 docs/operating/keys.md for what stays visible.
 `
 
-export function addRotateNames(keys: CliCommand): void {
+function addRotateNames(keys: CliCommand): void {
   keys
     .command('rotate-names')
     .description('rotate the key that blinds names, after one of its holders has left')

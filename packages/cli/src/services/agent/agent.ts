@@ -29,7 +29,7 @@ import {
 import { anyValue, requestHeaders, type Answer, type HeaderName, type Route, type ServerEvent } from './route.ts'
 
 /** The bodies of all calls in progress. The SDK holds a few copies of each. */
-export const heldBytesMax = 32 * 2 ** 20
+const heldBytesMax = 32 * 2 ** 20
 /** The copies that sealing, or opening and answering, makes of a value. */
 const copies = 4
 const connectionsMax = 2048

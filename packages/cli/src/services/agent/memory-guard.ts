@@ -6,7 +6,7 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
 /** Growth since the start. The rest of 512 MB is for the program, for one step past the limit, and for the allocator's waste. */
-export const memoryBytesMax = 128 * 2 ** 20
+const memoryBytesMax = 128 * 2 ** 20
 /** Refusals in a row share one collection, unless memory has grown by this much, or this much time has passed. */
 const [regrowthBytes, collectionPauseMs] = [8 * 2 ** 20, 100]
 

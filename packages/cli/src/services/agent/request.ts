@@ -7,7 +7,7 @@ import type { z } from 'zod'
 import { parseExactJson, syntaxProblem } from '../../arguments/exact-json.ts'
 import { RequestError } from './errors.ts'
 
-export const bodyBytesMax = 8 * 2 ** 20
+const bodyBytesMax = 8 * 2 ** 20
 
 export const mediaTypes = { json: 'application/json', text: 'text/plain', bytes: 'application/octet-stream' } as const
 

@@ -79,7 +79,7 @@ export function kitsBeside(
 const isSame = (a: KeysetMember, b: KeysetMember): boolean => equalBytes(a.signingKey, b.signingKey)
 
 /** The versions under which something may have been written that readers still open. */
-export function neededVersions({ versions }: KeysetEntry): KeyVersionEntry[] {
+function neededVersions({ versions }: KeysetEntry): KeyVersionEntry[] {
   return [...versions.values()].filter(
     ({ activatedBy, end = keyEnds.decryptOnly, version }) =>
       activatedBy !== undefined && end === keyEnds.decryptOnly && version.trustees === undefined,

@@ -50,7 +50,7 @@ export class Vote {
 }
 
 /** @param reach - the last key of a range; undefined if it has no end. */
-export function isWithin(key: Uint8Array, reach: Uint8Array | undefined): boolean {
+function isWithin(key: Uint8Array, reach: Uint8Array | undefined): boolean {
   return reach === undefined || compareBytes(key, reach) <= 0
 }
 

@@ -195,7 +195,7 @@ async function noteInTrail(
  * @returns undefined if the group has synced the newest backup.
  * @throws CipherlogError `ERR_NOT_PUBLISHED`, `ERR_UNAVAILABLE`: ask again soon.
  */
-export async function backupAttestation(
+async function backupAttestation(
   { ledger, replica, trail }: Pick<GroupMember, 'ledger' | 'replica' | 'trail'>,
   known: number,
 ): Promise<RootAttestation | undefined> {

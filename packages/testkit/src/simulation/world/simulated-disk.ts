@@ -27,7 +27,7 @@ export interface SignedHead {
 }
 
 /** The parts of a disk that are made of files. */
-export const fileStores = ['wal', 'trail', 'snapshots'] as const
+const fileStores = ['wal', 'trail', 'snapshots'] as const
 export type FileStore = (typeof fileStores)[number]
 
 interface Records {

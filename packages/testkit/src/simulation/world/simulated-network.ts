@@ -17,7 +17,7 @@ export interface NetworkFaults {
   readonly clogMsMax: number
 }
 
-export const noNetworkFaults: NetworkFaults = { loss: 0, replay: 0, delayMsMean: 1, clog: 0, clogMsMax: 0 }
+const noNetworkFaults: NetworkFaults = { loss: 0, replay: 0, delayMsMean: 1, clog: 0, clogMsMax: 0 }
 
 const delayMsMin = 0.2
 

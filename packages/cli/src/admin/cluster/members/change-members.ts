@@ -226,7 +226,7 @@ export async function retireNode(log: Cipherlog, peerId: Uint8Array): Promise<vo
 }
 
 /** Adds a learner. The change tells the others its address. */
-export async function addLearner(admin: ClusterAdmin, address: NodeAddress): Promise<void> {
+async function addLearner(admin: ClusterAdmin, address: NodeAddress): Promise<void> {
   const { configuration } = await admin.status()
   if ([...configuration.learners, ...configuration.voters].includes(address.peerId)) return
   await admin.changeMembership({

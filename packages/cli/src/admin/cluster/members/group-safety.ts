@@ -121,7 +121,7 @@ const isGone = ({ nodes }: Survey, peerId: string, { leaving }: Settling): boole
   !nodes.has(peerId) || peerId === leaving
 
 /** The moves that give a group its members again, the best first. The root log may refuse one for its zones. */
-export function repairsOf(survey: Survey, { group, members }: SurveyedGroup, settling: Settling): Move[] {
+function repairsOf(survey: Survey, { group, members }: SurveyedGroup, settling: Settling): Move[] {
   const { nodes, groups, membersMin } = survey
   const goes = members.find((member) => isGone(survey, member, settling))
   if (goes === undefined && members.length >= membersMin) return []
