@@ -1,4 +1,4 @@
-import { messageOf } from '@cipherlog/raft/etcd'
+import { messageOf } from '../etcd-raw-node/index.ts'
 import { describe, expect, test } from 'vitest'
 import { parseScenario } from './datadriven.ts'
 import { InteractionEnvironment } from './environment.ts'

@@ -28,7 +28,7 @@ import {
   RawNode,
   type Snapshot,
   unmarshalConfChange,
-} from '@cipherlog/raft/etcd'
+} from '../etcd-raw-node/index.ts'
 import { type Argument, type Command, type Directive, parseCommand } from './datadriven.ts'
 
 export interface InteractionOptions {

@@ -21,7 +21,7 @@ import {
   Raft,
   type RaftConfig,
   type RaftStatus,
-} from '../index.ts'
+} from '@cipherlog/raft'
 import { CommittedEntries } from './committed-entries.ts'
 import { type ConfChange, marshalConfChange, toCoreChange, unmarshalConfChange } from './conf-change.ts'
 import { EtcdError } from './errors.ts'

@@ -1,5 +1,5 @@
 /** Starts a core from etcd's configuration and storage. */
-import { type PersistedState, Raft, type RaftConfig } from '../index.ts'
+import { type PersistedState, Raft, type RaftConfig } from '@cipherlog/raft'
 import { toPeerId } from './ids.ts'
 import { fromConfState, toRef } from './translation.ts'
 import type { Config } from './types.ts'

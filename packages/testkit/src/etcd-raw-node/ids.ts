@@ -1,5 +1,5 @@
 /** Converts etcd's ids, positive integers below 2^32, to peer ids of the core and back; 0 is no replica. */
-import type { PeerId } from '../index.ts'
+import type { PeerId } from '@cipherlog/raft'
 
 /** @throws {@link RangeError} if `id` is out of range. */
 export function toPeerId(id: number): PeerId {

@@ -3,7 +3,7 @@
  * and writes their payloads (protobuf, as in etcd) and their short notation `v1 l2 r3 u4`, and translates them for the
  * core.
  */
-import type { ConfChange as CoreConfChange, PeerId } from '../index.ts'
+import type { ConfChange as CoreConfChange, PeerId } from '@cipherlog/raft'
 import { EtcdError } from './errors.ts'
 import { toPeerId } from './ids.ts'
 

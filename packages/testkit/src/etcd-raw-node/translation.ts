@@ -11,7 +11,7 @@ import {
   membershipKind,
   type Message as CoreMessage,
   type SnapshotMeta,
-} from '../index.ts'
+} from '@cipherlog/raft'
 import { toCoreChange, unmarshalConfChange } from './conf-change.ts'
 import { fromPeerId, toPeerId } from './ids.ts'
 import { type ConfState, type Entry, type Message, messageOf, type Snapshot } from './types.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { isConfChange, leaveJoint } from '../index.ts'
+import { isConfChange, leaveJoint } from '@cipherlog/raft'
 import {
   asV2,
   type ConfChange,
