@@ -2,7 +2,7 @@
  * A group as the log that a writer or reader works on. The root log names its members, and they sign for it. Key events
  * come from the root log's registry.
  */
-import { CipherlogError, decode, equalBytes, PolicyError, VerificationError } from '@cipherlog/core'
+import { BoundedCache, CipherlogError, decode, equalBytes, PolicyError, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
   groupReceipt,
@@ -59,7 +59,7 @@ export class GroupView implements LogView {
   readonly logTime = undefined
   #lineage: Lineage | undefined
   readonly #options: GroupViewOptions
-  readonly #opened = new Map<string, Promise<VerifiedCheckpoint>>()
+  readonly #opened = new BoundedCache<string, Promise<VerifiedCheckpoint>>(openedMax)
 
   constructor(options: GroupViewOptions) {
     const { entry, trusted } = options
@@ -168,7 +168,6 @@ export class GroupView implements LogView {
       opened = equalBytes(log.group, root.group) ? openRoot(note) : this.#verify(log, note)
       this.#opened.set(note, opened)
       opened.catch(() => this.#opened.delete(note))
-      if (this.#opened.size > openedMax) this.#opened.delete(this.#opened.keys().next().value!)
     }
     return opened
   }

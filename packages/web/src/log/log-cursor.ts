@@ -5,7 +5,7 @@
  * Invariant: every record is proven against the log's tree before it is used, also one that is skipped or only guides a
  * search. So a node can neither add nor hide a leaf.
  */
-import { CipherlogError, emptyBytes, equalBytes, readU32, VerificationError } from '@cipherlog/core'
+import { BoundedCache, CipherlogError, emptyBytes, equalBytes, readU32, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { folderOf, type KnownLog } from '../watch/known-logs.ts'
@@ -41,7 +41,7 @@ export class LogCursor {
   #records: Uint8Array[] = []
   /** Where each leaf of the current tile begins in its pack, and the bytes that were fetched last. */
   #pack: { readonly offsets: readonly number[]; readonly start: number; readonly bytes: Uint8Array } | undefined
-  readonly #hashTiles = new Map<string, Uint8Array>()
+  readonly #hashTiles = new BoundedCache<string, Uint8Array>(hashTilesMax)
   /** The address of the node that is asked first. */
   #preferred: string | undefined
   /** Nodes that have sent wrong bytes are asked last. */
@@ -85,7 +85,7 @@ export class LogCursor {
     this.index = index
     if (this.record === undefined) this.#pack = undefined
     else this.time = timeOfRecord(this.record)
-    if (index < 0) this.#hashTiles.clear()
+    if (index < 0) this.#hashTiles.deleteWhere(() => true)
   }
 
   /** The signed bytes of the current leaf. @param digest - from its record. @throws as {@link load} */
@@ -129,8 +129,6 @@ export class LogCursor {
       const trailFile = async (path: string): Promise<Uint8Array | undefined> => {
         const file = cached.get(path) ?? (await node.trailFile(`${folderOf(this.log.origin)}/${path}`))
         if (file === undefined || path.startsWith('tile/entries/')) return file
-        cached.delete(path)
-        if (cached.size >= hashTilesMax) cached.delete(cached.keys().next().value!)
         cached.set(path, file)
         return file
       }
@@ -163,7 +161,7 @@ export class LogCursor {
 
   #forgetUnproven(): void {
     this.#pack = undefined
-    this.#hashTiles.clear()
+    this.#hashTiles.deleteWhere(() => true)
   }
 }
 

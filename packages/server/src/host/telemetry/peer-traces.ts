@@ -3,7 +3,7 @@
  * appends the command, and each records a span when it has applied it. What a peer says here affects only traces.
  */
 import { tracing } from '@cipherlog/api/tracing'
-import { toHex } from '@cipherlog/core'
+import { BoundedCache, toHex } from '@cipherlog/core'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 
 type TraceHeader = Extract<PeerHeader, { readonly type: 'trace' }>
@@ -20,7 +20,7 @@ export interface TracedPeers {
 export class PeerTraces {
   #peers: TracedPeers | undefined
   /** `traceparent` by the digest of the signed bytes, oldest first. */
-  readonly #traces = new Map<string, string>()
+  readonly #traces = new BoundedCache<string, string>(tracesMax)
 
   connect(peers: TracedPeers): void {
     this.#peers = peers
@@ -40,7 +40,6 @@ export class PeerTraces {
   receive({ digest, traceparent }: Pick<TraceHeader, 'digest' | 'traceparent'>): void {
     if (tracing() === undefined) return
     this.#traces.set(toHex(digest), traceparent)
-    if (this.#traces.size > tracesMax) this.#traces.delete(this.#traces.keys().next().value!)
   }
 
   applied({ digest, durationMs }: { readonly digest: Uint8Array; readonly durationMs: number }): void {

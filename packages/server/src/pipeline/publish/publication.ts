@@ -2,7 +2,7 @@
  * Writes the checkpoint and the policy chain to the trail, with the checkpoints of transition sizes that the chain
  * needs.
  */
-import { decode, type Clock } from '@cipherlog/core'
+import { BoundedCache, decode, type Clock } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { TrailReader, TrailWriter } from '@cipherlog/storage'
@@ -53,7 +53,7 @@ export class Publication {
    */
   readonly #transitions: Map<number, string>
   /** When batches were closed, by tree size. */
-  readonly #closedAt = new Map<number, number>()
+  readonly #closedAt = new BoundedCache<number, number>(timedBatchesMax)
 
   constructor(options: PublicationOptions, { checkpoint, transitions }: Resumed) {
     this.#options = options
@@ -78,7 +78,6 @@ export class Publication {
 
   closed(size: number): void {
     this.#closedAt.set(size, this.#options.clock.monotonic())
-    if (this.#closedAt.size > timedBatchesMax) this.#closedAt.delete(this.#closedAt.keys().next().value!)
   }
 
   async publish(size: number, note: string): Promise<void> {
@@ -87,6 +86,6 @@ export class Publication {
     await trailWriter.publish({ checkpoint: note, size, policyChain: this.policyChain() })
     const closedAt = this.#closedAt.get(size)
     onPublished(size, closedAt === undefined ? undefined : clock.monotonic() - closedAt)
-    for (const old of [...this.#closedAt.keys()]) if (old <= size) this.#closedAt.delete(old)
+    this.#closedAt.deleteWhere((_at, old) => old <= size)
   }
 }

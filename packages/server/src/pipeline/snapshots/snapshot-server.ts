@@ -1,5 +1,5 @@
 /** Sends this replica's snapshots to peers: the manifest and the chunks, by digest. */
-import { errorCode, toHex, type Logger } from '@cipherlog/core'
+import { BoundedCache, errorCode, toHex, type Logger } from '@cipherlog/core'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import type { SnapshotStore } from '@cipherlog/storage'
 
@@ -23,7 +23,7 @@ export interface SnapshotServerOptions {
 export class SnapshotServer {
   readonly #options: SnapshotServerOptions
   /** Digests by index, oldest first. */
-  readonly #made = new Map<number, Uint8Array>()
+  readonly #made = new BoundedCache<number, Uint8Array>(rememberedMax)
   readonly #reading = new Map<string, number>()
 
   constructor(options: SnapshotServerOptions) {
@@ -34,7 +34,6 @@ export class SnapshotServer {
   /** This replica has made, or installed, a snapshot. */
   made(index: number, digest: Uint8Array): void {
     this.#made.set(index, digest)
-    if (this.#made.size > rememberedMax) this.#made.delete(this.#made.keys().next().value!)
   }
 
   receive(from: string, header: SnapshotRequest): void {
