@@ -111,6 +111,8 @@ function parseRows(text: string, separator: string, file: string): Row[] {
     const problem = unclosed
       ? 'a field begins with a quotation mark that nothing closes'
       : 'a quotation mark is inside a field'
-    throw new StepFailed(`${file}:${line}: ${problem}; write the field in quotes, and each mark in it twice`)
+    throw new StepFailed(
+      `${file}:${line}: ${problem}; write the field in quotes, and double each quotation mark inside it`,
+    )
   }
 }

@@ -97,7 +97,7 @@ const [decisions, secondLeaf] = ['transactions/decisions', 'transactions/second-
 const nodeMutants: readonly UnitMutant[] = [
   ledger(
     'checks-starve-a-write',
-    [locks, ' && !(isPrepared && this.#isWanted(key, logTime))', ''],
+    [locks, ' && !(isPrepared && this.#isReserved(key, logTime))', ''],
     locks,
     'keeps new check locks off',
   ),

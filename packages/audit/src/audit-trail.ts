@@ -216,7 +216,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
         erased,
         watchers: options,
       })
-      if (older !== 'not at hand') {
+      if (older !== 'unavailable') {
         const { cluster } = trusted.policy
         replayed = await replay(reader, trusted.checkpoint, tools, {
           cluster,
@@ -294,7 +294,7 @@ async function replayOlder(
   trusted: TrustedTree,
   remarks: Remarks,
   options: OlderOptions,
-): Promise<(OlderGeneration & { readonly groups?: AuditedGroups | undefined }) | undefined | 'not at hand'> {
+): Promise<(OlderGeneration & { readonly groups?: AuditedGroups | undefined }) | undefined | 'unavailable'> {
   const starts = trusted.policy.cosignerSets.flatMap(({ groupStart }, link) =>
     groupStart === undefined ? [] : [{ start: groupStart.start, link: link - 1 }],
   )
@@ -305,7 +305,7 @@ async function replayOlder(
     if (source === undefined) {
       const message = `The trail of generation ${generation} was not provided, so the initial state of generation ${start.generation} and all verdicts since rest on the signatures of operators and cosigners.`
       remarks.finding('older generation not at hand', `generation ${generation}`, message)
-      return 'not at hand'
+      return 'unavailable'
     }
     const own = new Remarks()
     const transactions = new TransactionCheck(options.store.scratch)
@@ -325,7 +325,7 @@ async function replayOlder(
       }))
     if (groups !== undefined) transactions.finish(endsOfGroups(replayed!, groups), own)
     remarks.include(own, `generation ${generation}, `)
-    if (replayed?.state === undefined) return 'not at hand'
+    if (replayed?.state === undefined) return 'unavailable'
     noteWraps(wrapDigests, replayed, groups)
     older = { state: replayed.state, policyChain: chainBefore(trusted, link), groups }
   }

@@ -109,7 +109,7 @@ export const anyRegistryAge = { registryMaxAgeMs: 100 * 365 * 86_400_000 } as co
 export const bestEffort: GuestOptions = { ...anyRegistryAge, readMsMax: 3_000, withoutWitnesses: true }
 
 /** Connects without a key, to public data. */
-export async function withGuest<T>(
+export async function withAnonymousClient<T>(
   context: Context,
   use: (log: Cipherlog) => Promise<T>,
   options: GuestOptions = {},

@@ -16,7 +16,7 @@ export type {
   WalContents,
   WalDamage,
   WalDamagePolicy,
-  WalDoubt,
+  WalRecovery,
   WalEntry,
   WalGroupContents,
   WalIdentity,
@@ -25,7 +25,7 @@ export type {
   WalRepairs,
   WalRetention,
   WalScrub,
-  WalSettlement,
+  WalRecoveryEnd,
 } from './wal/wal.ts'
 export { fsck } from './fsck/fsck.ts'
 export type { FsckGroup, FsckOptions, FsckProblem, FsckReport, FsckStore } from './fsck/report.ts'

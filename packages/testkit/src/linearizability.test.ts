@@ -92,7 +92,7 @@ describe('a register', () => {
     expect(checkRegister([...history, ...stale])).toMatchObject({ linearizable: false, stuck: stale })
   })
 
-  it('gives up with a word, not with all memory', () => {
+  it('stops with an error when the search exceeds its limit', () => {
     const puts = Array.from({ length: 30 }, (_, n): [string, number, number] => [`put ${n}`, 0, 100])
     const history = register(...puts, ['get none', 0, 100])
     expect(() => checkLinearizable(registerModel, history, { configurationsMax: 1000 })).toThrow(

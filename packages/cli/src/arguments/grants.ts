@@ -6,7 +6,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { Grant, NamespaceDefinition } from '@cipherlog/format'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
-import { withGuest } from '../session.ts'
+import { withAnonymousClient } from '../session.ts'
 
 /**
  * The operations of the built-in state machines, plus `envelope`, which every writer of sealed values needs, `read`,
@@ -69,13 +69,13 @@ export async function requireOperations(grants: readonly Grant[], { view }: Pick
 
 /** Checked before a command asks for a passphrase. */
 export async function checkGrants(context: Context, grants: readonly Grant[]): Promise<void> {
-  if (!grants.every(isBuiltIn)) await withGuest(context, (log) => requireOperations(grants, log))
+  if (!grants.every(isBuiltIn)) await withAnonymousClient(context, (log) => requireOperations(grants, log))
 }
 
 /** Warns of grants with which a client can reset a rule. */
 export async function warnOfResets(context: Context, grants: readonly Grant[]): Promise<void> {
   if (!grants.some(({ operations }) => operations.includes('delete'))) return
-  await withGuest(context, async (log) => {
+  await withAnonymousClient(context, async (log) => {
     const names = await resettableBy(grants, log.view.current.registry.namespaces())
     if (names.length === 0) return
     context.output.warn(

@@ -5,7 +5,7 @@ import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
 import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
-import { withGuest } from '../session.ts'
+import { withAnonymousClient } from '../session.ts'
 import { nodeNumbered, type NodeFiles } from '../admin/cluster/layout.ts'
 
 /**
@@ -14,7 +14,7 @@ import { nodeNumbered, type NodeFiles } from '../admin/cluster/layout.ts'
  */
 export async function clientNamed(context: Context, text: string, orRevoked = false): Promise<Uint8Array> {
   if (/^[0-9a-fA-F]{32}$/.test(text)) return id(text, 'client')
-  const clients = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
+  const clients = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
   const named = namedLike(
     clients.filter(({ revoked }) => revoked === undefined),
     text,

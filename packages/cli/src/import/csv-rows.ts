@@ -141,7 +141,7 @@ class RowParser {
       ? 'a field begins with a quotation mark that nothing closes'
       : 'a quotation mark is inside a field'
     return new UsageError(
-      `${this.#name}, ${where}: ${says}. Put the whole field in quotes, and write each mark in it twice.`,
+      `${this.#name}, ${where}: ${says}. Put the whole field in quotes, and double each quotation mark inside it.`,
     )
   }
 }

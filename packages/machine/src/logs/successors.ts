@@ -108,7 +108,7 @@ export async function becomeSuccessor(
   for (const key of [groupKeys.successors, groupKeys.lastOrder, groupKeys.handedOver]) state.delete(key)
   // The root log may have decided transactions by now. A group has locks here only if operators restore it after its loss.
   for (const prefix of Object.values(transactionPrefixes)) await clear(state, prefix)
-  for (const key of [transactionKeys.wanted, transactionKeys.decisionChain]) state.delete(key)
+  for (const key of [transactionKeys.reserved, transactionKeys.decisionChain]) state.delete(key)
   // The root log may be further ahead. The successor syncs the later key events like any group.
   for (const [key] of await pairs(state, statePrefixes.keyEvents)) {
     if (readU64(key, 1) > start.registryHead.number) state.delete(key)

@@ -141,7 +141,7 @@ export const transactionKeys = {
   /** In a group: the locks of a prepared bundle. */
   lock: (digest: Uint8Array) => concatBytes(transactionPrefixes.locks, digest),
   /** In a group: the keys that writers wait for. */
-  wanted: utf8('W'),
+  reserved: utf8('W'),
   /** In the root log: the answer to a request to decide. */
   decideAnswer: (digest: Uint8Array) => concatBytes(transactionPrefixes.decideAnswers, digest),
   /** In the root log: a transaction that it has decided. */

@@ -21,7 +21,7 @@ import { transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, mapKey, readStored, type State } from '../state/state.ts'
 
 /** A key is reserved this long for a rejected writer to try again. Checks that overlap could otherwise keep it out forever. */
-const wantedMs = 1_000
+const reservedMs = 1_000
 
 /** The locks of one prepared bundle. */
 export interface Lock extends StoredLock {
@@ -51,12 +51,12 @@ export class Locks {
   /** By digest. */
   readonly #bundles = new Map<string, Lock>()
   readonly #keys = new Map<string, { key: Uint8Array; mode: LockMode; holders: Map<string, Uint8Array> }>()
-  #wanted: readonly { key: Uint8Array; until: number }[]
+  #reserved: readonly { key: Uint8Array; until: number }[]
 
   /** For a state without locks. */
   constructor(state: State) {
     this.#state = state
-    this.#wanted = readStored(state, transactionKeys.wanted, storedWantedKeys) ?? []
+    this.#reserved = readStored(state, transactionKeys.reserved, storedWantedKeys) ?? []
   }
 
   static async open(state: State): Promise<Locks> {
@@ -99,11 +99,12 @@ export class Locks {
 
   /** Whether no command can be rejected as `locked`. Commands then skip all other checks of this class. */
   isIdle(logTime: number): boolean {
-    return this.#bundles.size === 0 && (this.#wanted.at(-1)?.until ?? -1) < logTime
+    return this.#bundles.size === 0 && (this.#reserved.at(-1)?.until ?? -1) < logTime
   }
 
   /**
-   * Whether a command may use a key now. A write that meets checks reserves its turn.
+   * Whether a command may use a key now. A write that is blocked by read locks reserves the key, so that new readers
+   * cannot starve it.
    * @param isPrepared - the command would lock the key.
    */
   admit({ key, mode }: LockedKey, isPrepared: boolean, logTime: number): boolean {
@@ -111,33 +112,33 @@ export class Locks {
     if (mode !== lockModes.write) {
       // A value can expire under its lock. A check that finds it absent must then wait for the checks that found it.
       const isShared = held === undefined || held.mode === mode
-      return isShared && !(isPrepared && this.#isWanted(key, logTime))
+      return isShared && !(isPrepared && this.#isReserved(key, logTime))
     }
-    if (held?.mode !== lockModes.write) this.#setWanted(key, held !== undefined, logTime)
+    if (held?.mode !== lockModes.write) this.#setReserved(key, held !== undefined, logTime)
     return held === undefined
   }
 
   /** Whether a subject may be erased now. Its values can be under any key, so the erasure waits for all locks. */
   admitErasure(logTime: number): boolean {
-    this.#setWanted(emptyBytes, this.size > 0, logTime)
+    this.#setReserved(emptyBytes, this.size > 0, logTime)
     return this.size === 0
   }
 
   isErasureWaiting(logTime: number): boolean {
-    return this.#isWanted(emptyBytes, logTime)
+    return this.#isReserved(emptyBytes, logTime)
   }
 
-  #isWanted(key: Uint8Array, logTime: number): boolean {
-    return this.#wanted.some((each) => logTime <= each.until && equalBytes(each.key, key))
+  #isReserved(key: Uint8Array, logTime: number): boolean {
+    return this.#reserved.some((each) => logTime <= each.until && equalBytes(each.key, key))
   }
 
-  #setWanted(key: Uint8Array, isWanted: boolean, logTime: number): void {
-    if (!isWanted && !this.#isWanted(key, logTime)) return
-    const others = this.#wanted.filter((each) => logTime <= each.until && !equalBytes(each.key, key))
-    const wanted = isWanted ? [...others, { key, until: logTime + wantedMs }].slice(-wantedKeysMax) : others
-    this.#wanted = wanted
-    if (wanted.length === 0) this.#state.delete(transactionKeys.wanted)
-    else this.#state.put(transactionKeys.wanted, encode(storedWantedKeys, wanted))
+  #setReserved(key: Uint8Array, isReserved: boolean, logTime: number): void {
+    if (!isReserved && !this.#isReserved(key, logTime)) return
+    const others = this.#reserved.filter((each) => logTime <= each.until && !equalBytes(each.key, key))
+    const reserved = isReserved ? [...others, { key, until: logTime + reservedMs }].slice(-wantedKeysMax) : others
+    this.#reserved = reserved
+    if (reserved.length === 0) this.#state.delete(transactionKeys.reserved)
+    else this.#state.put(transactionKeys.reserved, encode(storedWantedKeys, reserved))
   }
 
   /** Locks the keys of a bundle whose commands were all admitted. */

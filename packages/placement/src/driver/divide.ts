@@ -22,7 +22,7 @@ export function split(draft: Draft, group: DraftGroup, why: string): boolean {
   } else if (silent !== undefined) {
     draft.not('split', 'away', about, `${silent.view.id} is silent, and both halves would miss a member. But ${why}.`)
   } else {
-    return draft.order(group, { kind: 'split', group: view.id, at: view.splitAt }, { wish: 'split', why })
+    return draft.order(group, { kind: 'split', group: view.id, at: view.splitAt }, { goal: 'split', why })
   }
   return false
 }
@@ -59,7 +59,7 @@ export function mergeCold(draft: Draft): void {
       draft.not('merge', 'away', about, `It and its neighbour ${other} are cold, but a member is silent.`)
     } else {
       const why = `both have hardly had any load for ${Math.round(settings.coldMs / 3_600_000)} h`
-      if (!draft.order(left, { kind: 'merge', group: id, with: other }, { wish: 'merge', why })) return
+      if (!draft.order(left, { kind: 'merge', group: id, with: other }, { goal: 'merge', why })) return
       right.order = left.order
       count--
     }

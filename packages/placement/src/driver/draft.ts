@@ -5,7 +5,7 @@
 import type { ChosenNode } from '../choices/index.ts'
 import { boundedGroup, boundedNode } from './reports.ts'
 import type { PlacementSettings } from './settings.ts'
-import type { ClusterView, GroupView, Transfer, Move, NodeView, Obstacle, Order, Plan, Reason, Wish } from './view.ts'
+import type { ClusterView, GroupView, Transfer, Move, NodeView, Obstacle, Order, Plan, Reason, Goal } from './view.ts'
 
 export interface DraftNode {
   readonly view: NodeView
@@ -34,7 +34,7 @@ export interface DraftGroup {
 
 /** The goal of an order, and its explanation for people. */
 interface Motive {
-  readonly wish: Wish
+  readonly goal: Goal
   readonly why: string
   /** The node that the order relieves, if its goal is not about the group. */
   readonly node?: string
@@ -117,17 +117,17 @@ export class Draft {
    * @param urgent - the order may use the whole limit of open orders
    * @returns whether it was given
    */
-  order(group: DraftGroup, order: Order, { wish, why, node }: Motive, urgent = false): boolean {
+  order(group: DraftGroup, order: Order, { goal, why, node }: Motive, urgent = false): boolean {
     const { ordersMax, paused } = this.settings
     const about = node === undefined ? { group: group.view.id } : { node }
     const allowed = urgent ? ordersMax : Math.ceil(ordersMax / 2)
     if (paused) {
-      this.not(wish, 'paused', about, `Placement is paused. Otherwise it would ${textOf(order)}: ${why}.`)
+      this.not(goal, 'paused', about, `Placement is paused. Otherwise it would ${textOf(order)}: ${why}.`)
       return false
     }
     if (this.#openOrders >= allowed) {
       this.not(
-        wish,
+        goal,
         'ordersMax',
         about,
         `${this.#openOrders} orders are open. This waits until there are fewer than ${allowed}.`,
@@ -138,7 +138,7 @@ export class Draft {
     this.#orders.push({ ...order, why })
     group.order = order
     if (order.kind === 'move') this.#move(group, order)
-    if (wish === 'spread') group.movedMs = this.view.nowMs
+    if (goal === 'spread') group.movedMs = this.view.nowMs
     return true
   }
 
@@ -164,12 +164,12 @@ export class Draft {
 
   /** Records a change that is desirable but not made, with the reason. */
   not(
-    wish: Wish,
+    goal: Goal,
     obstacle: Obstacle,
     about: { readonly group: string } | { readonly node: string },
     says: string,
   ): void {
-    this.#reasons.push({ wish, obstacle, ...about, says })
+    this.#reasons.push({ wish: goal, obstacle, ...about, says })
   }
 
   finish(spreading: boolean): Plan {

@@ -3,7 +3,7 @@
  */
 import { textOf, type Draft, type DraftGroup, type DraftNode } from './draft.ts'
 import { findRoom, shareOf, zonesOf, least } from './room.ts'
-import type { Move, Wish } from './view.ts'
+import type { Move, Goal } from './view.ts'
 
 export function repair(draft: Draft): void {
   const all = draft.groups.map((group) => {
@@ -23,7 +23,7 @@ function repairGroup(draft: Draft, group: DraftGroup, hasQuorum: boolean): void 
     members.filter(({ leaves }) => leaves !== undefined),
     (member) => (member.alive ? 1 : 0) + (member === leader ? 0.5 : 0),
   )
-  const wish: Wish | undefined =
+  const goal: Goal | undefined =
     goes !== undefined
       ? 'replace'
       : members.length < membersMin
@@ -31,31 +31,31 @@ function repairGroup(draft: Draft, group: DraftGroup, hasQuorum: boolean): void 
         : zonesOf(members) < zonesMin
           ? 'zones'
           : undefined
-  if (wish === undefined) {
+  if (goal === undefined) {
     const silent = members.find(({ alive }) => !alive)
     if (silent !== undefined) draft.not('replace', 'away', about, awayText(draft, silent))
     return
   }
-  if (order !== undefined) return draft.not(wish, 'orderOpen', about, `It is asked to ${textOf(order)}.`)
+  if (order !== undefined) return draft.not(goal, 'orderOpen', about, `It is asked to ${textOf(order)}.`)
   if (!hasQuorum) {
-    return draft.not(wish, 'noQuorum', about, 'Most of its members are gone. Restore it with restoreGroup.')
+    return draft.not(goal, 'noQuorum', about, 'Most of its members are gone. Restore it with restoreGroup.')
   }
-  const leaves = goes ?? (wish === 'zones' ? doubled(group) : undefined)
+  const leaves = goes ?? (goal === 'zones' ? doubled(group) : undefined)
   const staying = members.filter((member) => member !== leaves)
-  const comes = findRoom(draft, group, staying, wish === 'zones')
+  const comes = findRoom(draft, group, staying, goal === 'zones')
   const why =
     goes !== undefined
       ? `${goes.view.id} is ${goes.leaves}`
-      : wish === 'add'
+      : goal === 'add'
         ? `it has ${members.length} of ${membersMin} members`
         : `it is in ${zonesOf(members)} of ${zonesMin} zones`
   const move = (change: Omit<Move, 'kind' | 'group'>): boolean =>
-    draft.order(group, { kind: 'move', group: view.id, ...change }, { wish, why }, true)
+    draft.order(group, { kind: 'move', group: view.id, ...change }, { goal, why }, true)
   const gone = leaves === undefined ? {} : { goes: leaves.view.id }
   if (!('obstacle' in comes)) move({ comes: comes.view.id, ...gone })
   // A retired node is drained even if no other node can replace it.
   else if (goes?.leaves === 'retired' && staying.length >= membersMin && zonesOf(staying) >= zonesMin) move(gone)
-  else draft.not(wish, comes.obstacle, about, `It should get a member, because ${why}. ${comes.says}`)
+  else draft.not(goal, comes.obstacle, about, `It should get a member, because ${why}. ${comes.says}`)
 }
 
 /** The busiest follower among the members that share a zone. */

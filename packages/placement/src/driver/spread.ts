@@ -127,7 +127,7 @@ function mayMove(draft: Draft, group: DraftGroup, from: DraftNode, to: DraftNode
 function apply(draft: Draft, { group, from, to }: Change, why: string, { view: { id } }: DraftNode): boolean {
   if (group.members.includes(to)) return draft.transfer(group, to, id, why)
   const order = { kind: 'move', group: group.view.id, comes: to.view.id, goes: from.view.id } as const
-  return draft.order(group, order, { wish: 'spread', why, node: id })
+  return draft.order(group, order, { goal: 'spread', why, node: id })
 }
 
 /**

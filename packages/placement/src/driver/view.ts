@@ -96,7 +96,7 @@ export interface GroupMemory {
 }
 
 /** The goal of a change. */
-export type Wish = 'replace' | 'add' | 'zones' | 'split' | 'spread' | 'merge'
+export type Goal = 'replace' | 'add' | 'zones' | 'split' | 'spread' | 'merge'
 
 /** The reason why a change is not made. `says` has the numbers. */
 export type Obstacle =
@@ -124,7 +124,8 @@ export type Obstacle =
   | 'otherMembers'
 
 export interface Reason {
-  readonly wish: Wish
+  /** The goal. The admin API and the metrics have released it under this name. */
+  readonly wish: Goal
   readonly obstacle: Obstacle
   readonly group?: string
   readonly node?: string

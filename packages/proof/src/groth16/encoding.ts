@@ -82,15 +82,15 @@ export interface CompressedKey {
  * @throws {@link DecodeError} `ERR_PROOF_LENGTH` unless 128 bytes, `ERR_PROOF_FLAGS` on top bits 00 or 01
  * (uncompressed, infinity), `ERR_PROOF_COORDINATE` on one not below p.
  */
-export function cutProof(bytes: Uint8Array): CompressedProof {
+export function splitProof(bytes: Uint8Array): CompressedProof {
   if (bytes.length !== proofBytes) {
     throw new DecodeError('ERR_PROOF_LENGTH', `A proof has ${proofBytes} bytes, not ${bytes.length}; send it whole.`)
   }
-  return { a: cutG1(bytes, 0, 'A'), b: cutG2(bytes, 32, 'B'), c: cutG1(bytes, 96, 'C') }
+  return { a: compressedG1At(bytes, 0, 'A'), b: compressedG2At(bytes, 32, 'B'), c: compressedG1At(bytes, 96, 'C') }
 }
 
-/** Splits the bytes of a verification key into compressed points. @throws {@link DecodeError} as {@link cutProof}. */
-export function cutVerificationKey(bytes: Uint8Array): CompressedKey {
+/** Splits the bytes of a verification key into compressed points. @throws {@link DecodeError} as {@link splitProof}. */
+export function splitVerificationKey(bytes: Uint8Array): CompressedKey {
   const icCount = (bytes.length - 224) / 32
   if (!Number.isInteger(icCount) || icCount < 1 || icCount > publicSignalsMax + 1) {
     throw new DecodeError(
@@ -99,11 +99,11 @@ export function cutVerificationKey(bytes: Uint8Array): CompressedKey {
     )
   }
   return {
-    alpha: cutG1(bytes, 0, 'alpha'),
-    beta: cutG2(bytes, 32, 'beta'),
-    gamma: cutG2(bytes, 96, 'gamma'),
-    delta: cutG2(bytes, 160, 'delta'),
-    ic: Array.from({ length: icCount }, (_, i) => cutG1(bytes, 224 + 32 * i, `IC[${i}]`)),
+    alpha: compressedG1At(bytes, 0, 'alpha'),
+    beta: compressedG2At(bytes, 32, 'beta'),
+    gamma: compressedG2At(bytes, 96, 'gamma'),
+    delta: compressedG2At(bytes, 160, 'delta'),
+    ic: Array.from({ length: icCount }, (_, i) => compressedG1At(bytes, 224 + 32 * i, `IC[${i}]`)),
   }
 }
 
@@ -130,9 +130,9 @@ export function decodeSignals(bytes: Uint8Array, count: number): bigint[] {
   })
 }
 
-/** @throws {@link DecodeError} as {@link cutProof}; `ERR_PROOF_POINT` off the curve, `ERR_PROOF_SUBGROUP` outside the subgroup. */
+/** @throws {@link DecodeError} as {@link splitProof}; `ERR_PROOF_POINT` off the curve, `ERR_PROOF_SUBGROUP` outside the subgroup. */
 export function decodeProof(bytes: Uint8Array): Groth16Proof {
-  const { a, b, c } = cutProof(bytes)
+  const { a, b, c } = splitProof(bytes)
   return { a: liftG1(a, 'A'), b: liftG2(b, 'B'), c: liftG1(c, 'C') }
 }
 
@@ -149,7 +149,7 @@ export function encodeProof(proof: Groth16Proof): Uint8Array {
 
 /** @throws {@link DecodeError} as {@link decodeProof}. */
 export function decodeVerificationKey(bytes: Uint8Array): VerificationKey {
-  const key = cutVerificationKey(bytes)
+  const key = splitVerificationKey(bytes)
   return {
     alpha: liftG1(key.alpha, 'alpha'),
     beta: liftG2(key.beta, 'beta'),
@@ -173,11 +173,11 @@ export function encodeVerificationKey(key: VerificationKey): Uint8Array {
   return out
 }
 
-function cutG1(bytes: Uint8Array, at: number, what: string): CompressedG1 {
+function compressedG1At(bytes: Uint8Array, at: number, what: string): CompressedG1 {
   return { x: coordinate(bytes, at, true, what), largerY: largerYOf(bytes[at]!, what) }
 }
 
-function cutG2(bytes: Uint8Array, at: number, what: string): CompressedG2 {
+function compressedG2At(bytes: Uint8Array, at: number, what: string): CompressedG2 {
   return {
     x: { c1: coordinate(bytes, at, true, what), c0: coordinate(bytes, at + 32, false, what) },
     largerY: largerYOf(bytes[at]!, what),

@@ -10,8 +10,8 @@ import { bigintToBytes, bytesToBigint, invariant, toHex } from '@cipherlog/core'
 import { bn254 } from '@noble/curves/bn254.js'
 import mcl, { type Fp, type Fp2, type Fr, type G1, type G2, type PrecomputedG2 } from 'mcl-wasm'
 import {
-  cutProof,
-  cutVerificationKey,
+  splitProof,
+  splitVerificationKey,
   halfOrder,
   offCurve,
   offSubgroup,
@@ -63,7 +63,7 @@ export async function loadMclEngine(): Promise<Groth16Engine<MclKey, MclProof>> 
     },
     decodeProof(bytes) {
       assertSameInstance()
-      const { a, b, c } = cutProof(bytes)
+      const { a, b, c } = splitProof(bytes)
       return { a: liftG1(a, 'A'), b: liftG2(b, 'B'), c: liftG1(c, 'C') }
     },
     signalCount: (key) => key.ic.length - 1,
@@ -100,7 +100,7 @@ export async function loadMclEngine(): Promise<Groth16Engine<MclKey, MclProof>> 
 }
 
 function liftKey(bytes: Uint8Array): MclKey {
-  const key = cutVerificationKey(bytes)
+  const key = splitVerificationKey(bytes)
   const alpha = liftG1(key.alpha, 'alpha')
   const ic = key.ic.map((point, i) => liftG1(point, `IC[${i}]`))
   const [beta, gamma, delta] = [liftG2(key.beta, 'beta'), liftG2(key.gamma, 'gamma'), liftG2(key.delta, 'delta')]

@@ -106,7 +106,7 @@ export function assembleGroupStart(startBytes: Uint8Array, signatures: readonly 
   return encode(signedGroupStart, [startBytes, [...signatures]])
 }
 
-/** A group start signed by operators whose keys are at hand. */
+/** A group start signed by operators whose keys are available. */
 export function signGroupStart(startBytes: Uint8Array, signers: readonly OperatorSigner[]): Uint8Array {
   return assembleGroupStart(
     startBytes,

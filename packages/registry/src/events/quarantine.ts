@@ -62,7 +62,7 @@ export function assembleQuarantine(quarantineBytes: Uint8Array, signatures: read
   return encode(signedQuarantine, [quarantineBytes, [...signatures]])
 }
 
-/** A quarantine signed by operators whose keys are at hand. */
+/** A quarantine signed by operators whose keys are available. */
 export function signQuarantine(quarantineBytes: Uint8Array, signers: readonly OperatorSigner[]): Uint8Array {
   return assembleQuarantine(
     quarantineBytes,

@@ -90,7 +90,7 @@ export function assembleGenesis(genesis: Genesis, possessions: readonly Possessi
 }
 
 /**
- * Signs a genesis whose keys are all at hand.
+ * Signs a genesis whose keys are all available.
  * @param secretKeys - 32-byte seeds of every operator, recovery and answer key, in any order.
  * @throws RangeError if one is missing.
  */

@@ -18,7 +18,7 @@ import { valueKeys } from '@cipherlog/machine'
 import { JoiningMember } from '../pipeline/groups/joining-member.ts'
 import { beginGroup, isUnused } from '../pipeline/groups/begin-log.ts'
 import type { GroupStores, KeptTrailFiles, LeftGroup } from '../pipeline/groups/group-stores.ts'
-import { emptyLog, endDoubt, noLaterOrder } from '../pipeline/groups/left-log.ts'
+import { emptyLog, skipRecovery, noLaterOrder } from '../pipeline/groups/left-log.ts'
 import type { GroupMember } from '../pipeline/group-member.ts'
 import type { OpenMember } from '../pipeline/node.ts'
 import type { OlderTrails } from '../pipeline/repair/older-trails.ts'
@@ -84,11 +84,11 @@ export function fileGroupStores(
         if (marker !== undefined && disk.contents.readOnly) {
           known.left.push({ group, order: orderIn(leftMarkerOf(group), marker) })
         } else if (marker !== undefined) {
-          const isInDoubt = logOf(group).doubt !== undefined
-          if (isInDoubt) await stores.leave(group, noLaterOrder)
-          await endDoubt(wal, { group, self }, logOf(group))
+          const isRecovering = logOf(group).recovery !== undefined
+          if (isRecovering) await stores.leave(group, noLaterOrder)
+          await skipRecovery(wal, { group, self }, logOf(group))
           await clear(group)
-          known.left.push({ group, order: isInDoubt ? noLaterOrder : orderIn(leftMarkerOf(group), marker) })
+          known.left.push({ group, order: isRecovering ? noLaterOrder : orderIn(leftMarkerOf(group), marker) })
         } else known[(await isWhole(group)) ? 'whole' : 'lacking'].push(group)
       }
       return known
@@ -126,7 +126,7 @@ export function fileGroupStores(
       const name = toHex(group)
       if (!(await directory.groups()).includes(name)) {
         // A node takes part in a group only once the group has a folder.
-        await endDoubt(wal, { group, self }, logOf(group))
+        await skipRecovery(wal, { group, self }, logOf(group))
         const isNew = isUnused(logOf(group))
         await directory.createGroup(name, async (folder) => {
           await openSignedHead(join(folder, 'signed-head'), { isNew })

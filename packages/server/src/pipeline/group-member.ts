@@ -153,7 +153,7 @@ export class GroupMember implements GroupEndpoint {
       repair,
       peers: () => this.#members.connected(),
       send,
-      install: (meta, from) => this.#installer.installInDoubt(meta, from),
+      install: (meta, from) => this.#installer.installInRecovery(meta, from),
       random: raft.random,
       logger,
       onFatal,

@@ -10,7 +10,7 @@ import { groupFolders, lockDataDirectory, readIdentity } from '../data-directory
 import { createFileDisk } from '../disk/file-disk.ts'
 import { createLevelStateStore } from '../state-store/level-state-store.ts'
 import { readLog } from '../wal/recover.ts'
-import { doubtOf } from '../wal/group-log.ts'
+import { recoveryOf } from '../wal/group-log.ts'
 import { segmentNames } from '../wal/segment.ts'
 import type { WalIdentity } from '../wal/wal.ts'
 import { archivedDisk } from '../trail/open-trail.ts'
@@ -86,7 +86,7 @@ async function checkWal(
       const { baseIndex, lastIndex, hardState, damaged } = log
       const holes = damaged.map(({ ref }) => ref.index)
       const term = hardState?.term ?? 0
-      return { group: hex, firstIndex: baseIndex + 1, lastIndex, term, holes, doubt: doubtOf(log) }
+      return { group: hex, firstIndex: baseIndex + 1, lastIndex, term, holes, doubt: recoveryOf(log) }
     })
     return { segments: plan.segments.length, groups }
   } catch (error) {

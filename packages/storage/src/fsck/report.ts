@@ -1,5 +1,5 @@
 /** The report of an offline check of a data directory. */
-import type { WalDoubt, WalIdentity } from '../wal/wal.ts'
+import type { WalRecovery, WalIdentity } from '../wal/wal.ts'
 
 export type FsckStore = 'wal' | 'state' | 'trail'
 
@@ -29,7 +29,7 @@ export interface FsckGroup {
   readonly lastIndex: number
   readonly term: number
   readonly holes: readonly number[]
-  readonly doubt: WalDoubt | undefined
+  readonly doubt: WalRecovery | undefined
 }
 
 /** State and trail of a log. Undefined if there is none, or if it cannot be read. */

@@ -90,9 +90,9 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         baseTime: 0,
         refs: [],
         holes: [],
-        doubt: undefined,
+        recovery: undefined,
       })
-      expect(contents.repairs).toEqual({ bytesCut: 0, recordsMended: 0, refsMended: 0 })
+      expect(contents.repairs).toEqual({ bytesCut: 0, recordsRepaired: 0, refsRepaired: 0 })
     })
 
     it('returns after a restart what was appended, with payloads', async () => {
@@ -328,7 +328,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(wal.bytes).toBeLessThan(before / 3)
       expect(await wal.read(other, 3, 5, 1e6)).toEqual(entries(3, 3, 5).entries)
       const contents = (await reopen({ segmentBytes: 600 })).group(other)
-      expect(contents).toMatchObject({ baseIndex: 2, baseTerm: 3, hardState, doubt: undefined })
+      expect(contents).toMatchObject({ baseIndex: 2, baseTerm: 3, hardState, recovery: undefined })
       expect(await wal.read(other, 3, 5, 1e6)).toEqual(entries(3, 3, 5).entries)
       await wal.append({ ...entries(3, 6, 6), group: other })
       expect(listOf((await reopen()).group(other))).toEqual(['3/3', '3/4', '3/5', '3/6'])
@@ -357,7 +357,13 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect([await wal.purge(), await wal.purge()]).toEqual([true, true])
       expect(await wal.read(other, 1, 4, 1e6)).toEqual(entries(3, 1, 4).entries)
       const contents = await reopen()
-      expect(contents.group(group)).toMatchObject({ baseIndex: 7, baseTerm: 3, refs: [], hardState, doubt: undefined })
+      expect(contents.group(group)).toMatchObject({
+        baseIndex: 7,
+        baseTerm: 3,
+        refs: [],
+        hardState,
+        recovery: undefined,
+      })
       expect(listOf(contents.group(other))).toEqual(['3/1', '3/2', '3/3', '3/4'])
     })
 
@@ -440,7 +446,10 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
         wal.repair(group, 2, utf8('2/2')),
         wal.compactTo(group, 1),
         wal.scrub(1),
-        wal.settle(group, { hardState: { term: 3, votedFor: undefined, commit: 0 }, through: { index: 3, term: 2 } }),
+        wal.finishRecovery(group, {
+          hardState: { term: 3, votedFor: undefined, commit: 0 },
+          through: { index: 3, term: 2 },
+        }),
       ]) {
         expect(await codeOf(write)).toBe('ERR_WAL_READ_ONLY')
       }
@@ -470,11 +479,11 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       await wal.close()
       await flip(place, firstWal, 512 + 127 + 2 * 107 + 20)
       await flip(place, firstRefs, 512 + 3 * 100 + 20)
-      const doubt = { reason: 'headersLost', fromIndex: 3, termUnknown: false, termAtLeast: 3 }
+      const recovery = { reason: 'headersLost', fromIndex: 3, termUnknown: false, termAtLeast: 3 }
       const contents = (await reopen()).group(group)
-      expect(contents).toMatchObject({ doubt, hardState: { term: 3, votedFor: peer, commit: 1 } })
+      expect(contents).toMatchObject({ recovery, hardState: { term: 3, votedFor: peer, commit: 1 } })
       expect(listOf(contents)).toEqual(['2/1', '2/2'])
-      expect(listOf({ refs: contents.doubt!.known })).toEqual(['2/4', '2/5', '2/6'])
+      expect(listOf({ refs: contents.recovery!.known })).toEqual(['2/4', '2/5', '2/6'])
       expect(await wal.read(group, 4, 5, 1e6)).toEqual(entries(2, 4, 5).entries)
       // A leader of term 5 has another entry 5.
       await wal.append({ ...entries(2, 3, 4), fencingTerm: 5 })
@@ -500,15 +509,15 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
           { index: 6, term: 5 },
         ],
       ] as const) {
-        expect(await codeOf(wal.settle(group, { hardState: wrong, through: where }))).toBe('ERR_INVARIANT')
+        expect(await codeOf(wal.finishRecovery(group, { hardState: wrong, through: where }))).toBe('ERR_INVARIANT')
       }
       const hardState = { term: 6, votedFor: undefined, commit: 4 }
-      await wal.settle(group, { hardState, through })
-      expect(await codeOf(wal.settle(group, { hardState, through }))).toBe('ERR_INVARIANT')
+      await wal.finishRecovery(group, { hardState, through })
+      expect(await codeOf(wal.finishRecovery(group, { hardState, through }))).toBe('ERR_INVARIANT')
       await wal.append(entries(6, 6, 6))
       for (let round = 0; round < 2; round++) {
         const after = (await reopen()).group(group)
-        expect(after).toMatchObject({ doubt: undefined, hardState })
+        expect(after).toMatchObject({ recovery: undefined, hardState })
         expect(listOf(after)).toEqual(['2/1', '2/2', '2/3', '2/4', '5/5', '6/6'])
         expect((await wal.read(group, 1, 6, 1e6)).length).toBe(6)
       }
@@ -524,47 +533,52 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       const other = new Uint8Array(16).fill(1)
       for (let round = 0; round < 2; round++) {
         const contents = await reopen()
-        const doubt = { reason: 'tailUnproven', termUnknown: true, known: [] }
-        expect(contents.group(group).doubt).toEqual({ ...doubt, fromIndex: 3, termAtLeast: 2 })
-        expect(contents.group(other).doubt).toEqual({ ...doubt, fromIndex: 1, termAtLeast: 0 })
+        const recovery = { reason: 'tailUnproven', termUnknown: true, known: [] }
+        expect(contents.group(group).recovery).toEqual({ ...recovery, fromIndex: 3, termAtLeast: 2 })
+        expect(contents.group(other).recovery).toEqual({ ...recovery, fromIndex: 1, termAtLeast: 0 })
       }
       // Entries that are written during recovery say nothing about the lost term.
       await wal.append(entries(2, 3, 3))
-      expect((await reopen()).group(group).doubt).toMatchObject({ termUnknown: true })
+      expect((await reopen()).group(group).recovery).toMatchObject({ termUnknown: true })
       await wal.append({ group, truncateFrom: 3, entries: [], fencingTerm: 2 })
       const hardState = { term: 9, votedFor: peer, commit: 1 }
-      await wal.settle(group, { hardState, through: { index: 2, term: 2 } })
+      await wal.finishRecovery(group, { hardState, through: { index: 2, term: 2 } })
       let contents = await reopen()
-      expect(contents.group(group)).toMatchObject({ doubt: undefined, hardState })
-      expect(contents.group(other).doubt?.termUnknown).toBe(true)
+      expect(contents.group(group)).toMatchObject({ recovery: undefined, hardState })
+      expect(contents.group(other).recovery?.termUnknown).toBe(true)
       await wal.append({
         group: other,
         snapshot: { index: 4, term: 2, time: 7 },
         entries: [entry(5, 3)],
         fencingTerm: 3,
       })
-      await wal.settle(other, { hardState: { ...hardState, commit: 4 }, through: { index: 4, term: 2 } })
+      await wal.finishRecovery(other, { hardState: { ...hardState, commit: 4 }, through: { index: 4, term: 2 } })
       await wal.append(entries(9, 3, 3))
       contents = await reopen()
-      expect(contents.group(group)).toMatchObject({ doubt: undefined, hardState })
-      expect(contents.group(other)).toMatchObject({ doubt: undefined, baseIndex: 4, baseTime: 7, refs: [{ index: 5 }] })
+      expect(contents.group(group)).toMatchObject({ recovery: undefined, hardState })
+      expect(contents.group(other)).toMatchObject({
+        recovery: undefined,
+        baseIndex: 4,
+        baseTime: 7,
+        refs: [{ index: 5 }],
+      })
     })
 
     it('distrust() gives up what follows, and the doubt survives a restart until it is settled', async () => {
       await wal.open()
       const hardState = { term: 2, votedFor: peer, commit: 4 }
       await wal.append({ ...entries(2, 1, 5), hardState })
-      const doubt = { reason: 'headersLost', fromIndex: 3, termUnknown: false, termAtLeast: 2, known: [] }
+      const recovery = { reason: 'headersLost', fromIndex: 3, termUnknown: false, termAtLeast: 2, known: [] }
       const given = await wal.distrust(group, 3)
-      expect([listOf(given), given.hardState, given.doubt]).toEqual([['2/1', '2/2'], hardState, doubt])
+      expect([listOf(given), given.hardState, given.recovery]).toEqual([['2/1', '2/2'], hardState, recovery])
       expect(await codeOf(wal.distrust(group, 2))).toBe('ERR_INVARIANT')
       for (let round = 0; round < 2; round++) {
         const found = (await reopen()).group(group)
-        expect([listOf(found), found.hardState, found.doubt]).toEqual([['2/1', '2/2'], hardState, doubt])
+        expect([listOf(found), found.hardState, found.recovery]).toEqual([['2/1', '2/2'], hardState, recovery])
       }
       await wal.append(entries(2, 3, 4))
-      const settled = await wal.settle(group, { hardState, through: { index: 4, term: 2 } })
-      expect([listOf(settled), settled.doubt]).toEqual([['2/1', '2/2', '2/3', '2/4'], undefined])
+      const settled = await wal.finishRecovery(group, { hardState, through: { index: 4, term: 2 } })
+      expect([listOf(settled), settled.recovery]).toEqual([['2/1', '2/2', '2/3', '2/4'], undefined])
       expect((await reopen()).group(group)).toEqual(settled)
     })
 
@@ -574,11 +588,11 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       await wal.close()
       const good = [await place.readFile(firstWal), await place.readFile(firstRefs)]
       await reopen({ segmentBytes: 1000 })
-      expect(await wal.scrub(1e6)).toMatchObject({ mended: 0, holes: [], headersLost: 0, finished: true })
+      expect(await wal.scrub(1e6)).toMatchObject({ repaired: 0, holes: [], headersLost: 0, finished: true })
       await flip(place, firstWal, 512 + 20)
       await flip(place, firstRefs, 512 + 100 + 20)
-      expect(await wal.scrub(1)).toMatchObject({ mended: 1, finished: false })
-      expect(await wal.scrub(1)).toMatchObject({ mended: 1, finished: false })
+      expect(await wal.scrub(1)).toMatchObject({ repaired: 1, finished: false })
+      expect(await wal.scrub(1)).toMatchObject({ repaired: 1, finished: false })
       expect(await place.readFile(firstWal)).toEqual(good[0])
       expect(await place.readFile(firstRefs)).toEqual(good[1])
       await flip(place, firstWal, 512 + 107 + 101)
@@ -621,7 +635,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(after.damage).toEqual([])
       const expected = [...entries(3, 1, 3).entries, ...entries(4, 4, 5).entries]
       expect(await wal.read(group, 1, 5, 1e6)).toEqual(expected)
-      expect(await wal.scrub(1e6)).toMatchObject({ mended: 0, holes: [], finished: true })
+      expect(await wal.scrub(1e6)).toMatchObject({ repaired: 0, holes: [], finished: true })
       expect(await wal.compactTo(group, 3)).toBe(3)
       expect((await reopen()).group(group)).toMatchObject({ baseIndex: 3, baseTerm: 3, hardState: { term: 4 } })
     })

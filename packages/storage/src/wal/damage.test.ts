@@ -33,8 +33,8 @@ async function openAndHeal(disk: MemoryDisk, models: readonly Model[], total: Ou
           contents,
           again ? { ...model, hardState: contents.group(model.group).hardState! } : model,
         )
-        if (again) expect(outcome).toMatchObject({ holes: 0, doubts: 0 })
-        for (const name of ['holes', 'doubts', 'abstained', 'termsUnknown'] as const) total[name] += outcome[name]
+        if (again) expect(outcome).toMatchObject({ holes: 0, recoveries: 0 })
+        for (const name of ['holes', 'recoveries', 'abstained', 'termsUnknown'] as const) total[name] += outcome[name]
       }
     } finally {
       await wal.close()
@@ -46,7 +46,7 @@ type Damage = (disk: MemoryDisk, random: () => number) => Promise<void>
 
 /** Runs lives with damage, one for each seed, and counts their outcomes. */
 async function survive(seeds: number, damage: Damage): Promise<Outcome & { refused: number }> {
-  const total = { holes: 0, doubts: 0, abstained: 0, termsUnknown: 0, refused: 0 }
+  const total = { holes: 0, recoveries: 0, abstained: 0, termsUnknown: 0, refused: 0 }
   for (let seed = 0; seed < seeds; seed++) {
     const { disk, models } = await written(seed, seed % 2 === 0)
     await damage(disk, seededRandom(seed + 1e6))
@@ -107,7 +107,7 @@ describe('a damaged log is repaired, has holes, is in doubt or refused, and neve
         }
       }
     })
-    expect(total.doubts).toBeGreaterThan(byForm(100, 300))
+    expect(total.recoveries).toBeGreaterThan(byForm(100, 300))
     expect(total.termsUnknown).toBeGreaterThan(byForm(2, 10))
     expect(total.abstained).toBeGreaterThan(byForm(2, 10))
     expect(total.refused).toBe(0)
@@ -123,7 +123,7 @@ describe('a damaged log is repaired, has holes, is in doubt or refused, and neve
       else if (number > 0 && number < firsts.length - 1) for (const path of [wal, refs]) await disk.remove(path)
     })
     expect(total.holes).toBeGreaterThan(100)
-    expect(total.doubts).toBeGreaterThan(10)
+    expect(total.recoveries).toBeGreaterThan(10)
     expect(total.refused).toBe(0)
   })
 
@@ -133,6 +133,6 @@ describe('a damaged log is repaired, has holes, is in doubt or refused, and neve
       disk.damage(name, (bytes) => bytes.fill(0, walSegmentHeaderBytes + Math.floor(random() * 400)))
     })
     expect(total.holes).toBeGreaterThan(100)
-    expect(total).toMatchObject({ doubts: 0, refused: 0 })
+    expect(total).toMatchObject({ recoveries: 0, refused: 0 })
   })
 })

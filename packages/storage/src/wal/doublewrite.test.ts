@@ -69,8 +69,8 @@ function failingDuring(disk: MemoryDisk, at: number, random = () => 1, path?: st
 async function expectWhole(disk: MemoryDisk, acknowledged: number): Promise<number> {
   const wal = createMemoryWal(options, disk)
   const { damage, group: contentsOf } = await wal.open()
-  const { refs, holes, doubt } = contentsOf(group)
-  expect([holes, doubt]).toEqual([[], undefined])
+  const { refs, holes, recovery } = contentsOf(group)
+  expect([holes, recovery]).toEqual([[], undefined])
   expect(damage.filter(({ outcome }) => outcome !== 'cut' && outcome !== 'mended')).toEqual([])
   expect(refs.length).toBeGreaterThanOrEqual(acknowledged)
   if (refs.length > 0) expect(await wal.read(group, 1, refs.length, 1e6)).toEqual(entries(1, 1, refs.length).entries)

@@ -111,15 +111,15 @@ export class FlushEncoder {
 
   /**
    * The records that a new segment repeats, so that it can be read without earlier segments. They must not end the
-   * recovery of a group in doubt.
+   * recovery of a group that has lost records.
    */
   #segmentStart(): Batch[] {
     const out: Batch[] = []
     for (const group of this.#groups.all()) {
-      const { hardState, doubt, ...at } = group.written
-      if (group.token.flush === 0 || doubt === 'open') continue
-      const drafts = [plainDraft(walRecordKinds[doubt === 'resumed' ? 'resume' : 'start'], at.index, at)]
-      if (hardState !== undefined && doubt === undefined) drafts.push(hardStateDraft(hardState))
+      const { hardState, recovery, ...at } = group.written
+      if (group.token.flush === 0 || recovery === 'open') continue
+      const drafts = [plainDraft(walRecordKinds[recovery === 'resumed' ? 'resume' : 'start'], at.index, at)]
+      if (hardState !== undefined && recovery === undefined) drafts.push(hardStateDraft(hardState))
       out.push({ group, drafts, payloadBytes: 0, fencingTerm: group.token.term })
     }
     return out

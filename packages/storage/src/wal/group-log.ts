@@ -7,7 +7,7 @@ import { InvariantViolation, invariant } from '@cipherlog/core'
 import { walRecordBytes } from '@cipherlog/format/wal-record'
 import type { EntryRef, HardState } from '@cipherlog/raft'
 import type { Segment } from './segment.ts'
-import type { WalBase, WalDoubt } from './wal.ts'
+import type { WalBase, WalRecovery } from './wal.ts'
 
 /** An entry. Its payload is in memory, on disk, or both. */
 export interface Slot {
@@ -27,13 +27,13 @@ export function markDamaged(slot: Slot): void {
   slot.segment!.hasDamage = true
 }
 
-/** A group's data that this disk may have lost (wal.ts, {@link WalDoubt}). */
-export interface Doubt extends Pick<WalDoubt, 'reason' | 'fromIndex' | 'termUnknown'> {
+/** A group's data that this disk may have lost (wal.ts, {@link WalRecovery}). */
+export interface GroupRecovery extends Pick<WalRecovery, 'reason' | 'fromIndex' | 'termUnknown'> {
   /** Entries after the gap, a run without gaps. */
   known: Slot[]
   /** A `resume` record says after which entry the log continues. */
   resumed: boolean
-  /** Something was written during this doubt. Only a `settled` record ends it then, even if more records are lost. */
+  /** Something was written during this recovery. Only a `settled` record ends it then, even if more records are lost. */
   entered?: boolean
 }
 
@@ -48,7 +48,7 @@ export class GroupLog {
   #slots: Slot[] = []
   /** Newest term in which a batch was written. */
   fencingTerm = 0
-  doubt: Doubt | undefined
+  recovery: GroupRecovery | undefined
 
   constructor(id: Uint8Array) {
     this.id = id.slice()
@@ -67,7 +67,7 @@ export class GroupLog {
     return this.#slots.filter((slot) => slot.damaged)
   }
 
-  /** Entry `index`, or the one of that index after the gap of a doubt. @throws RangeError if there is none. */
+  /** Entry `index`, or the one of that index after the gap that a recovery fills. @throws RangeError if there is none. */
   slot(index: number): Slot {
     const slot = this.find(index)
     if (slot === undefined) {
@@ -78,7 +78,7 @@ export class GroupLog {
 
   /** As {@link slot}, but undefined if there is none. */
   find(index: number): Slot | undefined {
-    const known = this.doubt?.known ?? []
+    const known = this.recovery?.known ?? []
     return this.#slots[index - this.baseIndex - 1] ?? known[index - (known[0]?.ref.index ?? 0)]
   }
 
@@ -169,9 +169,9 @@ export function termAtLeast({ hardState, fencingTerm }: GroupLog): number {
   return Math.max(hardState?.term ?? 0, fencingTerm)
 }
 
-/** A log's doubt in the form that callers see. */
-export function doubtOf(log: GroupLog): WalDoubt | undefined {
-  if (log.doubt === undefined) return undefined
-  const { reason, fromIndex, termUnknown, known } = log.doubt
+/** A log's recovery in the form that callers see. */
+export function recoveryOf(log: GroupLog): WalRecovery | undefined {
+  if (log.recovery === undefined) return undefined
+  const { reason, fromIndex, termUnknown, known } = log.recovery
   return { reason, fromIndex, termUnknown, termAtLeast: termAtLeast(log), known: known.map((slot) => slot.ref) }
 }

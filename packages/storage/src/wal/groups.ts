@@ -3,12 +3,12 @@ import { invariant, toHex } from '@cipherlog/core'
 import { walRecordKinds } from '@cipherlog/format/wal-record'
 import type { HardState } from '@cipherlog/raft'
 import type { Draft } from './drafts.ts'
-import { type Doubt, GroupLog } from './group-log.ts'
+import { type GroupRecovery, GroupLog } from './group-log.ts'
 import type { Replay } from './replay.ts'
 import type { WalBase } from './wal.ts'
 
 /** A group's log as of the last record that was handed to the disk. */
-type Written = WalBase & { hardState: HardState | undefined; doubt: 'open' | 'resumed' | undefined }
+type Written = WalBase & { hardState: HardState | undefined; recovery: 'open' | 'resumed' | undefined }
 
 /** A group's log, and the part of it that records hold already. A new segment must repeat that part's end. */
 export interface Group {
@@ -23,21 +23,21 @@ export interface Group {
 
 export class Groups {
   readonly #byHex = new Map<string, Group>()
-  /** The doubt of a group that no record names. */
-  #doubtOfUnknown: Doubt | undefined
+  /** The recovery of a group that no record names. */
+  #recoveryOfUnknown: GroupRecovery | undefined
 
   /** Takes the groups from the records on disk. */
-  restore({ doubtOfUnknown, groups }: Replay): void {
-    this.#doubtOfUnknown = doubtOfUnknown
+  restore({ recoveryOfUnknown, groups }: Replay): void {
+    this.#recoveryOfUnknown = recoveryOfUnknown
     for (const { hex, log, token } of groups.values()) {
-      const { doubt, hardState } = log
-      const inDoubt = doubt === undefined ? undefined : doubt.resumed ? 'resumed' : 'open'
+      const { recovery, hardState } = log
+      const stage = recovery === undefined ? undefined : recovery.resumed ? 'resumed' : 'open'
       // Segments of version 1 have no tokens. Nothing in the group was written in a later term than its HardState's.
       log.fencingTerm = Math.max(log.fencingTerm, hardState?.term ?? 0)
       this.#byHex.set(hex, {
         hex,
         log,
-        written: { ...log.baseAt(log.lastIndex), hardState, doubt: inDoubt },
+        written: { ...log.baseAt(log.lastIndex), hardState, recovery: stage },
         token: { term: log.fencingTerm, flush: Math.max(1, token.flush), flushNumber: 0 },
         // Earlier segments can have entries that a snapshot has replaced.
         compactedTo: log.baseIndex,
@@ -63,7 +63,7 @@ export class Groups {
       group = {
         hex,
         log: this.#newLog(id),
-        written: { index: 0, term: 0, time: 0, hardState: undefined, doubt: this.#doubtOfUnknown && 'open' },
+        written: { index: 0, term: 0, time: 0, hardState: undefined, recovery: this.#recoveryOfUnknown && 'open' },
         token: { term: 0, flush: 0, flushNumber: 0 },
         compactedTo: 0,
       }
@@ -79,7 +79,7 @@ export class Groups {
 
   #newLog(id: Uint8Array): GroupLog {
     const log = new GroupLog(id)
-    if (this.#doubtOfUnknown !== undefined) log.doubt = { ...this.#doubtOfUnknown, known: [] }
+    if (this.#recoveryOfUnknown !== undefined) log.recovery = { ...this.#recoveryOfUnknown, known: [] }
     return log
   }
 }
@@ -91,6 +91,7 @@ export function recordWritten(group: Group, { kind, index, term, time, hardState
     group.written = { ...written, hardState }
     return
   }
-  const doubt = kind === walRecordKinds.resume ? 'resumed' : kind === walRecordKinds.settled ? undefined : written.doubt
-  group.written = { ...written, index: kind === walRecordKinds.truncate ? index - 1 : index, term, time, doubt }
+  const recovery =
+    kind === walRecordKinds.resume ? 'resumed' : kind === walRecordKinds.settled ? undefined : written.recovery
+  group.written = { ...written, index: kind === walRecordKinds.truncate ? index - 1 : index, term, time, recovery }
 }

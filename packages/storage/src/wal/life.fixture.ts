@@ -77,7 +77,7 @@ export function randomLife(random: () => number, length: number): { appends: Wal
 
 export interface Outcome {
   holes: number
-  doubts: number
+  recoveries: number
   abstained: number
   termsUnknown: number
 }
@@ -89,14 +89,14 @@ export interface Outcome {
 export async function checkAndHeal(wal: Wal, contents: WalContents, model: Model): Promise<Outcome> {
   const { group } = model
   const found = contents.group(group)
-  const { doubt, refs, baseIndex } = found
+  const { recovery, refs, baseIndex } = found
   const names = refs.map((ref) => `${ref.term}/${ref.index}`)
   const expected = model.entries.map(({ ref }) => `${ref.term}/${ref.index}`)
-  const lists = JSON.stringify({ baseIndex, names, doubt, model: model.base, expected })
-  const outcome = { holes: found.holes.length, doubts: 0, abstained: 0, termsUnknown: 0 }
+  const lists = JSON.stringify({ baseIndex, names, recovery, model: model.base, expected })
+  const outcome = { holes: found.holes.length, recoveries: 0, abstained: 0, termsUnknown: 0 }
 
   const { term = 0, votedFor } = found.hardState ?? {}
-  const termUnknown = doubt?.termUnknown === true
+  const termUnknown = recovery?.termUnknown === true
   if (!termUnknown) {
     expect(term, `a promised term is forgotten: ${lists}`).toBeGreaterThanOrEqual(model.hardState.term)
     const same = term === model.hardState.term && votedFor === model.hardState.votedFor
@@ -105,16 +105,16 @@ export async function checkAndHeal(wal: Wal, contents: WalContents, model: Model
   }
   expect(found.hardState?.commit ?? 0).toBeLessThanOrEqual(model.hardState.commit)
 
-  if (doubt === undefined) {
+  if (recovery === undefined) {
     // A lost snapshot record at an entry that the log held anyway: the log is the same, and begins earlier.
     const early = model.base.index - baseIndex
     expect(early, lists).toBeGreaterThanOrEqual(0)
     if (early > 0) expect(refs[early - 1]!.term, lists).toBe(model.base.term)
     expect(names.slice(early), lists).toEqual(expected)
   } else {
-    outcome.doubts++
+    outcome.recoveries++
     outcome.termsUnknown += termUnknown ? 1 : 0
-    const below = (list: string[], from: number) => list.slice(0, Math.max(0, doubt.fromIndex - from - 1))
+    const below = (list: string[], from: number) => list.slice(0, Math.max(0, recovery.fromIndex - from - 1))
     if (baseIndex === model.base.index) expect(below(names, baseIndex), lists).toEqual(below(expected, baseIndex))
     await settleFrom(wal, contents, model)
   }
@@ -132,13 +132,13 @@ export async function checkAndHeal(wal: Wal, contents: WalContents, model: Model
 /** Ends a recovery as a server does: follows the leader's log from the first entry in doubt, then settles. */
 async function settleFrom(wal: Wal, contents: WalContents, model: Model): Promise<void> {
   const { group } = model
-  const { doubt, refs, baseIndex, hardState } = contents.group(group)
-  const fencingTerm = doubt!.termAtLeast
+  const { recovery, refs, baseIndex, hardState } = contents.group(group)
+  const fencingTerm = recovery!.termAtLeast
   const last = baseIndex + refs.length
   if (baseIndex < model.base.index) {
     await wal.append({ group, snapshot: model.base, entries: model.entries, fencingTerm: model.hardState.term })
   } else {
-    let from = Math.min(Math.max(doubt!.fromIndex, baseIndex + 1), last + 1)
+    let from = Math.min(Math.max(recovery!.fromIndex, baseIndex + 1), last + 1)
     const leaderTerm = (index: number) => model.entries[index - model.base.index - 1]?.ref.term
     while (from <= last && refs[from - baseIndex - 1]!.term === leaderTerm(from)) from++
     const rest = model.entries.slice(from - model.base.index - 1)
@@ -152,9 +152,9 @@ async function settleFrom(wal: Wal, contents: WalContents, model: Model): Promis
     })
     await wal.append({ group, entries: rest.slice(1), fencingTerm: Math.max(fencingTerm, model.hardState.term) })
   }
-  const term = Math.max(doubt!.termAtLeast, model.hardState.term) + 1
+  const term = Math.max(recovery!.termAtLeast, model.hardState.term) + 1
   const through = { index: lastIndex(model), term: model.entries.at(-1)?.ref.term ?? model.base.term }
-  await wal.settle(group, { hardState: { term, votedFor: undefined, commit: hardState?.commit ?? 0 }, through })
+  await wal.finishRecovery(group, { hardState: { term, votedFor: undefined, commit: hardState?.commit ?? 0 }, through })
 }
 
 export async function runLife(wal: Wal, appends: readonly WalAppend[]): Promise<void> {

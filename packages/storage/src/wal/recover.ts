@@ -45,7 +45,7 @@ export async function readLog(
   const firsts = await listSegments(disk)
   const segments: SegmentPlan[] = []
   const empty: number[] = []
-  const repairs = { bytesCut: 0, recordsMended: 0, refsMended: 0 }
+  const repairs = { bytesCut: 0, recordsRepaired: 0, refsRepaired: 0 }
   const damage: ScannedDamage[] = []
   const replay = new Replay(identity.peerId)
   for (const [number, firstSequence] of firsts.entries()) {
@@ -58,8 +58,8 @@ export async function readLog(
     const whole = isLast ? await withDoublewrite(disk, files, found) : undefined
     const scanned = whole === undefined ? found : scanSegment(whole, identity, checkDigests)
     repairs.bytesCut += scanned.bytesCut
-    repairs.recordsMended += scanned.recordsMended
-    repairs.refsMended += scanned.refsMended
+    repairs.recordsRepaired += scanned.recordsRepaired
+    repairs.refsRepaired += scanned.refsRepaired
     for (const one of scanned.damage) damage.push(one)
     if (scanned.items.length === 0) {
       empty.push(firstSequence)
@@ -73,12 +73,12 @@ export async function readLog(
   }
   replay.finish()
   const groups = [...replay.groups.values()]
-  const slots = groups.flatMap(({ log }) => [...log.damaged, ...(log.doubt?.known ?? [])])
+  const slots = groups.flatMap(({ log }) => [...log.damaged, ...(log.recovery?.known ?? [])])
   const votes = groups.flatMap(({ lostVote }) => lostVote ?? [])
   const missing = new Set(
     [...slots, ...votes].map(({ segment, offset }) => positionKey({ segment: segment?.name, offset })),
   )
-  const inDoubt = groups.length === 0 || groups.some(({ log }) => log.doubt !== undefined)
+  const isRecovering = groups.length === 0 || groups.some(({ log }) => log.recovery !== undefined)
   return {
     segments,
     empty,
@@ -87,7 +87,7 @@ export async function readLog(
     damage: foldDamage(
       damage.map((one) => {
         const mayBeKnown = one.outcome === 'hole' || one.kind === 'vote'
-        const isMissed = one.outcome === 'doubt' ? inDoubt : !mayBeKnown || missing.has(positionKey(one))
+        const isMissed = one.outcome === 'doubt' ? isRecovering : !mayBeKnown || missing.has(positionKey(one))
         return isMissed ? one : { ...one, outcome: 'unneeded' }
       }),
     ).slice(0, damageMax),

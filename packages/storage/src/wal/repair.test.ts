@@ -75,8 +75,8 @@ describe('a power loss at any write or sync', () => {
         await wal.repair(group, 4, utf8('1/4'))
       },
       async (wal, contents, done) => {
-        const { holes, refs, doubt } = contents.group(group)
-        expect([refs.length, doubt]).toEqual([6, undefined])
+        const { holes, refs, recovery } = contents.group(group)
+        expect([refs.length, recovery]).toEqual([6, undefined])
         if (done) expect(holes).toEqual([])
         for (const { index } of holes) await wal.repair(group, index, utf8(`1/${index}`))
         expect(await wal.read(group, 1, 6, 1e6)).toEqual(entries(1, 1, 6).entries)
@@ -95,7 +95,7 @@ describe('a power loss at any write or sync', () => {
         const found = contents.group(group)
         const isNew = found.baseIndex === 9
         if (done) expect(isNew).toBe(true)
-        if (isNew) expect(found).toMatchObject({ baseTerm: 2, baseTime: 77, hardState, doubt: undefined })
+        if (isNew) expect(found).toMatchObject({ baseTerm: 2, baseTime: 77, hardState, recovery: undefined })
         else expect(found.hardState).toEqual({ term: 1, votedFor: peer, commit: 2 })
         const list = isNew ? entries(3, 10, 11).entries : entries(1, 1, 6).entries
         expect(found.refs).toEqual(list.map(({ ref }) => ref))
@@ -114,21 +114,21 @@ describe('a power loss at any write or sync', () => {
       return disk
     }
     const learn = async (wal: Wal, contents: WalContents) => {
-      const { refs, doubt } = contents.group(group)
-      if (doubt === undefined) return
+      const { refs, recovery } = contents.group(group)
+      if (recovery === undefined) return
       for (let index = refs.length + 1; index <= 6; index++) {
-        await wal.append({ ...entries(1, index, index), fencingTerm: doubt.termAtLeast })
+        await wal.append({ ...entries(1, index, index), fencingTerm: recovery.termAtLeast })
       }
-      await wal.settle(group, { hardState, through: { index: 6, term: 1 } })
+      await wal.finishRecovery(group, { hardState, through: { index: 6, term: 1 } })
     }
-    let doubts = 0
+    let recoveries = 0
     const steps = await atEachPowerLoss(lose, learn, async (wal, contents, done) => {
-      const { doubt, refs, hardState: found } = contents.group(group)
-      if (done) expect(doubt).toBeUndefined()
-      if (doubt === undefined) {
+      const { recovery, refs, hardState: found } = contents.group(group)
+      if (done) expect(recovery).toBeUndefined()
+      if (recovery === undefined) {
         expect(found).toEqual(hardState)
       } else {
-        doubts++
+        recoveries++
         expect(refs.length).toBeGreaterThanOrEqual(2)
         expect(listOf({ refs })).toEqual(refs.map((_, at) => `1/${at + 1}`))
         await learn(wal, contents)
@@ -136,7 +136,7 @@ describe('a power loss at any write or sync', () => {
       expect(await wal.read(group, 1, 6, 1e6)).toEqual(entries(1, 1, 6).entries)
     })
     expect(steps).toBeGreaterThan(8)
-    expect(doubts).toBeGreaterThan(20)
+    expect(recoveries).toBeGreaterThan(20)
   })
 })
 
@@ -158,8 +158,8 @@ describe('a full disk', () => {
       if (acknowledged === 15) continue
       disk.fault = () => undefined
       const { wal: again, contents } = await opened(disk)
-      const { refs, doubt } = contents.group(group)
-      expect(doubt).toBeUndefined()
+      const { refs, recovery } = contents.group(group)
+      expect(recovery).toBeUndefined()
       expect(refs.length).toBeGreaterThanOrEqual(acknowledged)
       if (refs.length > 0) {
         expect(await again.read(group, 1, refs.length, 1e6)).toEqual(entries(1, 1, refs.length).entries)
@@ -198,8 +198,8 @@ describe('a disk that cannot read single sectors', () => {
     )
     const contents = await bad.open()
     // The piece that cannot be read is larger than this log's first segment, whose headers come from their copies.
-    const { holes, refs, doubt, hardState } = contents.group(group)
-    expect([refs.length, doubt, hardState]).toEqual([6, undefined, { term: 1, votedFor: peer, commit: 2 }])
+    const { holes, refs, recovery, hardState } = contents.group(group)
+    expect([refs.length, recovery, hardState]).toEqual([6, undefined, { term: 1, votedFor: peer, commit: 2 }])
     expect(holes.length).toBeGreaterThan(0)
     expect(await bad.read(group, 5, 6, 1e6)).toEqual(entries(1, 5, 6).entries)
     await bad.close()

@@ -11,14 +11,14 @@
  *   single lost record the next entry is enough too: it continues the log, or the lost record was the truncation that
  *   it needs. A snapshot replaces all entries.
  *
- * The remaining uncertainty is a {@link Doubt}.
+ * The remaining uncertainty is a {@link GroupRecovery}.
  */
 import { equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { decodeHardState } from '@cipherlog/format/hard-state'
 import { type WalLayout, type WalRecordHeader, walRecordKinds } from '@cipherlog/format/wal-record'
 import type { PeerId } from '@cipherlog/raft'
 import { WalCorruptError } from '../errors.ts'
-import { type Doubt, GroupLog, markDamaged, type Slot } from './group-log.ts'
+import { type GroupRecovery, GroupLog, markDamaged, type Slot } from './group-log.ts'
 import type { ScannedRecord, ScannedSegment } from './scan.ts'
 import type { Segment } from './segment.ts'
 
@@ -64,17 +64,18 @@ export class Replay {
     for (const group of this.groups.values()) {
       const { log, lostLog, lostTerm, certain } = group
       const reason = lostTerm ? 'tailUnproven' : 'headersLost'
-      if (lostLog > 0 && log.doubt === undefined) {
-        log.doubt = newDoubt(reason, lostLog === 1 ? log.lastIndex + 1 : certain + 1)
+      if (lostLog > 0 && log.recovery === undefined) {
+        log.recovery = newRecovery(reason, lostLog === 1 ? log.lastIndex + 1 : certain + 1)
       }
-      if (lostTerm) log.doubt ??= newDoubt(reason, log.lastIndex + 1)
-      if (log.doubt !== undefined) log.doubt = { ...log.doubt, termUnknown: log.doubt.termUnknown || lostTerm }
+      if (lostTerm) log.recovery ??= newRecovery(reason, log.lastIndex + 1)
+      if (log.recovery !== undefined)
+        log.recovery = { ...log.recovery, termUnknown: log.recovery.termUnknown || lostTerm }
     }
   }
 
-  /** The doubt of a group without any record. */
-  get doubtOfUnknown(): Doubt | undefined {
-    return this.#lost === 0 ? undefined : { ...newDoubt('tailUnproven', 1), termUnknown: true }
+  /** The recovery of a group without any record. */
+  get recoveryOfUnknown(): GroupRecovery | undefined {
+    return this.#lost === 0 ? undefined : { ...newRecovery('tailUnproven', 1), termUnknown: true }
   }
 
   #lose(count: number): void {
@@ -85,9 +86,9 @@ export class Replay {
       group.certain = group.lostLog > 0 ? Math.min(group.certain, certain) : certain
       group.lostLog += count
       group.lostTerm = true
-      if (log.doubt === undefined) continue
-      const fromIndex = Math.min(log.doubt.fromIndex, group.certain + 1)
-      log.doubt = { ...log.doubt, fromIndex, resumed: false }
+      if (log.recovery === undefined) continue
+      const fromIndex = Math.min(log.recovery.fromIndex, group.certain + 1)
+      log.recovery = { ...log.recovery, fromIndex, resumed: false }
     }
   }
 
@@ -103,7 +104,7 @@ export class Replay {
     log.fencingTerm = term
     if (header.kind === walRecordKinds.entry) segment.recordEntry(hex, header.index)
     this.#apply(group, segment, record, layout, isNew)
-    const isCertain = group.lostLog === 0 && log.doubt === undefined
+    const isCertain = group.lostLog === 0 && log.recovery === undefined
     if (header.endOfBatch && isCertain) group.commit = log.hardState?.commit ?? 0
   }
 
@@ -112,7 +113,7 @@ export class Replay {
     const { header } = record
     const corrupt = (reason: string, cause?: unknown) => new WalCorruptError(segment.name, record.offset, reason, cause)
     // A record that was written during recovery says nothing about the lost term.
-    const tellsTerm = header.kind !== walRecordKinds.resume && log.doubt?.resumed !== true
+    const tellsTerm = header.kind !== walRecordKinds.resume && log.recovery?.resumed !== true
     try {
       if (group.lostTerm && tellsTerm && layout.version > 1) {
         this.#abstain(log, header.fencingTerm)
@@ -127,8 +128,8 @@ export class Replay {
       }
       if (header.kind === walRecordKinds.resume) {
         resume(group, header, isNew)
-      } else if (log.doubt !== undefined) {
-        if (inDoubt(log, log.doubt, segment, record)) group.lostLog = 0
+      } else if (log.recovery !== undefined) {
+        if (applyInRecovery(log, log.recovery, segment, record)) group.lostLog = 0
       } else if (group.lostLog > 0) {
         if (!afterLoss(group, segment, record)) return
         group.lostLog = 0
@@ -224,20 +225,20 @@ function afterLoss(group: ReplayedGroup, segment: Segment, record: ScannedRecord
         log.push(slotOf(segment, record))
         return true
       }
-      log.doubt = newDoubt('headersLost', one && index === lastIndex + 2 ? index - 1 : certain + 1)
-      log.doubt.known.push(slotOf(segment, record))
+      log.recovery = newRecovery('headersLost', one && index === lastIndex + 2 ? index - 1 : certain + 1)
+      log.recovery.known.push(slotOf(segment, record))
       return true
     }
     case walRecordKinds.truncate:
       if (index <= baseIndex) log.startAfter({ index: index - 1, term, time })
       else if (log.matches(index - 1, term)) log.truncate(index)
-      else log.doubt = newDoubt('headersLost', certain + 1)
+      else log.recovery = newRecovery('headersLost', certain + 1)
       return true
     case walRecordKinds.start:
     case walRecordKinds.settled:
       // If the group had no record before, compacted entries cannot be told from lost ones. So only index 0 matches.
       if (log.matches(index, term)) log.truncate(index + 1)
-      else log.doubt = newDoubt('headersLost', one && index === lastIndex + 1 ? index : certain + 1)
+      else log.recovery = newRecovery('headersLost', one && index === lastIndex + 1 ? index : certain + 1)
       return true
     case walRecordKinds.snapshot:
       log.startAfter({ index, term, time })
@@ -248,40 +249,40 @@ function afterLoss(group: ReplayedGroup, segment: Segment, record: ScannedRecord
   }
 }
 
-/** Applies a record to a group in doubt. Returns true if it ends the doubt. */
-function inDoubt(log: GroupLog, doubt: Doubt, segment: Segment, record: ScannedRecord): boolean {
+/** Applies a record to a recovering group. Returns true if it ends the recovery. */
+function applyInRecovery(log: GroupLog, recovery: GroupRecovery, segment: Segment, record: ScannedRecord): boolean {
   const { kind, index, term, time } = record.header
   switch (kind) {
     case walRecordKinds.entry:
-      if (doubt.resumed && index === log.lastIndex + 1 && term >= log.termOf(log.lastIndex)) {
+      if (recovery.resumed && index === log.lastIndex + 1 && term >= log.termOf(log.lastIndex)) {
         log.push(slotOf(segment, record))
       } else {
-        doubt.resumed = false
-        if (index !== (doubt.known.at(-1)?.ref.index ?? -1) + 1) doubt.known = []
-        doubt.known.push(slotOf(segment, record))
+        recovery.resumed = false
+        if (index !== (recovery.known.at(-1)?.ref.index ?? -1) + 1) recovery.known = []
+        recovery.known.push(slotOf(segment, record))
       }
       return false
     case walRecordKinds.truncate:
     case walRecordKinds.start: {
       const last = kind === walRecordKinds.truncate ? index - 1 : index
       const isHere = log.matches(last, term)
-      if (doubt.resumed && isHere) {
+      if (recovery.resumed && isHere) {
         log.truncate(last + 1)
         return false
       }
-      doubt.resumed = false
-      if (isHere && last < doubt.fromIndex && doubt.entered !== true) return endDoubt(log, last)
-      const first = doubt.known[0]?.ref.index ?? 0
-      doubt.known.length = Math.max(0, Math.min(doubt.known.length, last + 1 - first))
+      recovery.resumed = false
+      if (isHere && last < recovery.fromIndex && recovery.entered !== true) return skipRecovery(log, last)
+      const first = recovery.known[0]?.ref.index ?? 0
+      recovery.known.length = Math.max(0, Math.min(recovery.known.length, last + 1 - first))
       return false
     }
     case walRecordKinds.snapshot:
       log.startAfter({ index, term, time })
       // Before `resume`, the writer knew its whole log. After it, acknowledged entries above the snapshot are unknown.
-      if (doubt.entered !== true) log.doubt = undefined
-      return doubt.entered !== true
+      if (recovery.entered !== true) log.recovery = undefined
+      return recovery.entered !== true
     case walRecordKinds.settled:
-      return doubt.resumed && index === log.lastIndex && log.matches(index, term) ? endDoubt(log, index) : false
+      return recovery.resumed && index === log.lastIndex && log.matches(index, term) ? skipRecovery(log, index) : false
     case walRecordKinds.hardState:
     case walRecordKinds.resume:
       return false
@@ -289,30 +290,30 @@ function inDoubt(log: GroupLog, doubt: Doubt, segment: Segment, record: ScannedR
 }
 
 /**
- * The following records, up to `settled`, were written in doubt. The writer was certain of the entry that they
+ * The following records, up to `settled`, were written during recovery. The writer was certain of the entry that they
  * continue.
  */
 function resume(group: ReplayedGroup, { index, term, time }: WalRecordHeader, isNew: boolean): void {
   const { log, lostTerm, lostLog, certain } = group
   // Nothing is lost here, so the writer itself distrusted the entries that follow.
   const from = lostLog > 0 || lostTerm ? certain + 1 : index + 1
-  const doubt = log.doubt ?? newDoubt(lostTerm ? 'tailUnproven' : 'headersLost', from)
+  const recovery = log.recovery ?? newRecovery(lostTerm ? 'tailUnproven' : 'headersLost', from)
   const matches = log.matches(index, term)
   if (matches) log.truncate(index + 1)
   else if (isNew) log.startAfter({ index, term, time })
-  const termUnknown = doubt.termUnknown || lostTerm || isNew
-  log.doubt = { ...doubt, known: [], resumed: matches || isNew, entered: true, termUnknown }
+  const termUnknown = recovery.termUnknown || lostTerm || isNew
+  log.recovery = { ...recovery, known: [], resumed: matches || isNew, entered: true, termUnknown }
   group.lostTerm = false
   group.lostLog = 0
 }
 
-function endDoubt(log: GroupLog, lastIndex: number): true {
+function skipRecovery(log: GroupLog, lastIndex: number): true {
   log.truncate(lastIndex + 1)
-  log.doubt = undefined
+  log.recovery = undefined
   return true
 }
 
-function newDoubt(reason: Doubt['reason'], fromIndex: number): Doubt {
+function newRecovery(reason: GroupRecovery['reason'], fromIndex: number): GroupRecovery {
   return { reason, fromIndex, termUnknown: false, known: [], resumed: false }
 }
 

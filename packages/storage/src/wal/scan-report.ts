@@ -36,8 +36,8 @@ export class ScanReport {
   readonly raws: (Uint8Array | undefined)[] = []
   readonly patches: Patch[] = []
   readonly damage: ScannedDamage[] = []
-  recordsMended = 0
-  refsMended = 0
+  recordsRepaired = 0
+  refsRepaired = 0
   /** Where the next record begins. */
   offset = walSegmentHeaderBytes
   /** The end of the last whole append. */
@@ -54,26 +54,26 @@ export class ScanReport {
 
   /** Drops everything after the last whole append. */
   cutToWhole(): void {
-    const { items, raws, patches, damage, offset, recordsMended, refsMended } = this.#whole
+    const { items, raws, patches, damage, offset, recordsRepaired, refsRepaired } = this.#whole
     this.items.length = items
     this.raws.length = raws
     this.patches.length = patches
     this.damage.length = damage
     this.offset = offset
-    this.recordsMended = recordsMended
-    this.refsMended = refsMended
+    this.recordsRepaired = recordsRepaired
+    this.refsRepaired = refsRepaired
   }
 
   #end() {
-    const { items, raws, patches, damage, offset, recordsMended, refsMended } = this
+    const { items, raws, patches, damage, offset, recordsRepaired, refsRepaired } = this
     return {
       items: items.length,
       raws: raws.length,
       patches: patches.length,
       damage: damage.length,
       offset,
-      recordsMended,
-      refsMended,
+      recordsRepaired,
+      refsRepaired,
     }
   }
 }

@@ -53,8 +53,8 @@ export interface ScannedSegment {
   /** Nonzero bytes beyond that length. */
   readonly refsCut: number
   readonly refsPatch: Patch | undefined
-  readonly recordsMended: number
-  readonly refsMended: number
+  readonly recordsRepaired: number
+  readonly refsRepaired: number
   readonly damage: readonly ScannedDamage[]
 }
 
@@ -94,7 +94,7 @@ class SegmentScan {
     }
     if (found.raws.length > 0 && walHeader === undefined) this.#repairSegmentHeader()
     const { refsBytes, refsPatch } = this.#refsFile()
-    const { items, raws, offset, patches, recordsMended, refsMended, damage } = found
+    const { items, raws, offset, patches, recordsRepaired, refsRepaired, damage } = found
     return {
       layout,
       items,
@@ -107,8 +107,8 @@ class SegmentScan {
       refsBytes,
       refsCut: Math.max(0, refsEnd - refsBytes),
       refsPatch,
-      recordsMended,
-      refsMended,
+      recordsRepaired,
+      refsRepaired,
       damage,
     }
   }
@@ -161,7 +161,7 @@ class SegmentScan {
       // The record may be in the page cache only, after a sync that failed. Writing it again makes it durable.
       found.patches.push({ position: offset, bytes: wal.slice(offset, end) })
     }
-    if (copy === undefined) found.refsMended++
+    if (copy === undefined) found.refsRepaired++
     found.items.push({
       header,
       offset,
@@ -234,7 +234,7 @@ class SegmentScan {
       throw new WalCorruptError(name, 0, 'nothing in the segment or its copy is readable')
     }
     patches.unshift({ position: 0, bytes: encodeWalSegmentHeader({ ...this.#expected, magic: layout.magic }) })
-    this.#found.recordsMended++
+    this.#found.recordsRepaired++
     damage.push({ segment: name, offset: 0, reason: 'the segment header is damaged', outcome: 'mended' })
   }
 
@@ -259,7 +259,7 @@ class SegmentScan {
   /** Repairs the record at the current offset. */
   #repair(bytes: Uint8Array): void {
     this.#found.patches.push({ position: this.#found.offset, bytes })
-    this.#found.recordsMended++
+    this.#found.recordsRepaired++
   }
 
   #report(reason: string, outcome: WalDamage['outcome'], what: Pick<ScannedDamage, 'kind' | 'number'> = {}): void {

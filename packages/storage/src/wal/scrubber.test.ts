@@ -3,7 +3,7 @@ import { createScrubber } from './scrubber.ts'
 import type { WalScrub } from './wal.ts'
 
 function scrubbed(bytes: number, more: Partial<WalScrub> = {}): WalScrub {
-  return { bytes, mended: 0, holes: [], headersLost: 0, finished: false, ...more }
+  return { bytes, repaired: 0, holes: [], headersLost: 0, finished: false, ...more }
 }
 
 /** A scrubber of a log that rereads whole records of `recordBytes`, on a clock that stands still. */
@@ -58,7 +58,7 @@ describe('createScrubber()', () => {
 
   it('counts passes, and tells only of steps that found something', async () => {
     const { found, scrubber, after, answer } = setUp(100)
-    const damaged = scrubbed(100, { mended: 1 })
+    const damaged = scrubbed(100, { repaired: 1 })
     answer(damaged)
     await after(100)
     await after(100)

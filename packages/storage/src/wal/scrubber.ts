@@ -68,7 +68,7 @@ export function createScrubber(wal: Pick<Wal, 'scrub'>, { clock, bytesPerSecond,
           // A short log is reread once a second and not at every tick.
           budget = Math.min(budget, 1 - bytesPerSecond)
         }
-        if (found.mended > 0 || found.holes.length > 0 || found.headersLost > 0) onFound(found)
+        if (found.repaired > 0 || found.holes.length > 0 || found.headersLost > 0) onFound(found)
       } finally {
         busy = false
       }
@@ -93,7 +93,7 @@ export class LogScrub {
 
   /** @param inPlace - runs a write into existing records. */
   async step(bytesMax: number, inPlace: <T>(write: () => Promise<T>) => Promise<T>): Promise<WalScrub> {
-    const found = { bytes: 0, mended: 0, headersLost: 0, finished: false }
+    const found = { bytes: 0, repaired: 0, headersLost: 0, finished: false }
     const holes: { group: Uint8Array; ref: EntryRef }[] = []
     while (found.bytes < bytesMax && !found.finished) {
       const segment = this.#nextSegment()
@@ -108,7 +108,7 @@ export class LogScrub {
       const stretch = await inPlace(() => scrubSegment(segment, cursor, bytesMax - found.bytes))
       this.#last = { firstSequence: segment.firstSequence, next: stretch.next }
       found.bytes += stretch.bytes
-      found.mended += stretch.mended
+      found.repaired += stretch.repaired
       if (!segment.lossReported) found.headersLost += stretch.headersLost
       segment.lossReported ||= stretch.headersLost > 0
       for (const { groupHex, index, offset } of stretch.damaged) {
@@ -144,7 +144,7 @@ interface ScrubbedStretch {
   /** Undefined at the end of the segment. */
   readonly next: ScrubCursor | undefined
   readonly bytes: number
-  readonly mended: number
+  readonly repaired: number
   readonly headersLost: number
   /** Entries whose payload does not fit their header. */
   readonly damaged: readonly { readonly groupHex: string; readonly index: number; readonly offset: number }[]
@@ -161,7 +161,7 @@ async function scrubSegment(segment: Segment, from: ScrubCursor, bytesMax: numbe
   const [readWal, readRefs] = [readingAhead(segment.wal, aheadBytes), readingAhead(segment.refs, aheadBytes)]
   let { sequence, offset } = from
   let bytes = 0
-  let mended = 0
+  let repaired = 0
   while (sequence < segment.nextSequence && bytes < bytesMax) {
     const refsAt = segment.refsPosition(sequence)
     const [ownBytes, copyBytes] = [await readWal(offset, headerBytes), await readRefs(refsAt, headerBytes)]
@@ -170,11 +170,11 @@ async function scrubSegment(segment: Segment, from: ScrubCursor, bytesMax: numbe
     const header = own ?? copy
     if (header === undefined || (own !== undefined && copy !== undefined && !equalBytes(ownBytes, copyBytes))) {
       // The position of the next record is unknown too.
-      return { next: undefined, bytes, mended, headersLost: segment.nextSequence - sequence, damaged }
+      return { next: undefined, bytes, repaired, headersLost: segment.nextSequence - sequence, damaged }
     }
     if (own === undefined) await segment.wal.write(copyBytes, offset)
     if (copy === undefined) await segment.refs.write(ownBytes, refsAt)
-    if (own === undefined || copy === undefined) mended++
+    if (own === undefined || copy === undefined) repaired++
     const payload = await readWal(segment.payloadPosition(offset), header.bytes)
     const isWhole = payload.length === header.bytes && equalBytes(hash('sha256', payload, 'buffer'), header.digest)
     if (!isWhole && header.kind === walRecordKinds.entry) {
@@ -186,7 +186,7 @@ async function scrubSegment(segment: Segment, from: ScrubCursor, bytesMax: numbe
     sequence++
   }
   const next = sequence < segment.nextSequence ? { sequence, offset } : undefined
-  return { next, bytes, mended, headersLost: 0, damaged }
+  return { next, bytes, repaired, headersLost: 0, damaged }
 }
 
 function headerOf(bytes: Uint8Array, segment: Segment, sequence: number): WalRecordHeader | undefined {

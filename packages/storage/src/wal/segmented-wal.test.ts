@@ -165,7 +165,7 @@ describe('the write-ahead log when the machine stops', () => {
       disk.restart(seededRandom(at))
       disk.fault = () => undefined
       const { wal, contents } = await openOn(disk)
-      expect(contents.group(silent)).toMatchObject({ baseIndex: 0, doubt: undefined })
+      expect(contents.group(silent)).toMatchObject({ baseIndex: 0, recovery: undefined })
       expect(await wal.read(silent, 1, 2, 1e6)).toEqual(list)
     }
   })
@@ -263,13 +263,13 @@ describe('a snapshot that is installed with the term of its leader', () => {
         disk.restart(seededRandom(1000 * at + seed))
         disk.fault = () => undefined
         const { contents } = await openOn(disk)
-        const { baseIndex, baseTerm, hardState, refs, doubt } = contents.group(group)
+        const { baseIndex, baseTerm, hardState, refs, recovery } = contents.group(group)
         const isNew = baseIndex === 9
         const wanted = isNew
           ? { baseIndex: 9, baseTerm: 7, hardState: install.hardState, last: 10 }
           : { baseIndex: 0, baseTerm: 0, hardState: before.hardState, last: 2 }
         expect({ baseIndex, baseTerm, hardState, last: refs.at(-1)?.index }).toEqual(wanted)
-        expect([doubt, acknowledged && !isNew]).toEqual([undefined, false])
+        expect([recovery, acknowledged && !isNew]).toEqual([undefined, false])
         found[isNew ? 'new' : 'old']++
         if (contents.repairs.bytesCut > 0) found.torn++
       }
@@ -358,8 +358,8 @@ describe('the write-ahead log on a damaged disk', () => {
         })
         const wal = createMemoryWal(twoSegments, disk)
         const contents = await wal.open()
-        const { holes, doubt } = contents.group(group)
-        expect(doubt).toBeUndefined()
+        const { holes, recovery } = contents.group(group)
+        expect(recovery).toBeUndefined()
         for (const { index, term } of holes) {
           expect(await codeOf(wal.read(group, index, index, 1))).toBe('ERR_WAL_PAYLOAD_DAMAGED')
           await wal.repair(group, index, payloads.get(`${term}/${index}`)!)
@@ -385,7 +385,7 @@ describe('the write-ahead log on a damaged disk', () => {
   })
 
   it('loses nothing acknowledged when a power loss and one bit flip anywhere come together', async () => {
-    const outcomes = { whole: 0, holes: 0, doubts: 0 }
+    const outcomes = { whole: 0, holes: 0, recoveries: 0 }
     for (let seed = 0; seed < 1000; seed++) {
       const random = seededRandom(seed)
       const disk = createMemoryDisk()
@@ -408,12 +408,14 @@ describe('the write-ahead log on a damaged disk', () => {
       }
       const wal = createMemoryWal({ ...options, preallocate }, disk)
       const contents = await wal.open()
-      const { holes, doubt, refs, hardState } = contents.group(group)
-      if (doubt !== undefined) {
-        outcomes.doubts++
+      const { holes, recovery, refs, hardState } = contents.group(group)
+      if (recovery !== undefined) {
+        outcomes.recoveries++
         const { list } = modelAfter(acknowledged)
         const names = refs.map((ref) => `${ref.term}/${ref.index}`)
-        expect(list.slice(0, doubt.fromIndex - 1)).toEqual(names.slice(0, Math.min(list.length, doubt.fromIndex - 1)))
+        expect(list.slice(0, recovery.fromIndex - 1)).toEqual(
+          names.slice(0, Math.min(list.length, recovery.fromIndex - 1)),
+        )
         continue
       }
       for (const { index, term } of holes) await wal.repair(group, index, payloads.get(`${term}/${index}`)!)
@@ -444,12 +446,12 @@ describe('the write-ahead log on a damaged disk', () => {
       disk.damage(refs, () => good[1].with(512 + record * 100, 0xff))
       // The header in the segment is whole: a hole.
       disk.damage(walName, () => good[0].with(512 + record * 107 + 101, 0xff))
-      expect(await openAgain()).toMatchObject({ doubt: undefined, holes: [{ index: record + 1 }] })
+      expect(await openAgain()).toMatchObject({ recovery: undefined, holes: [{ index: record + 1 }] })
       // The record is not repaired, since its content is unknown.
       disk.damage(refs, () => good[1].with(512 + record * 100, 0xff))
       disk.damage(walName, () => good[0].with(512 + record * 107, 0xff))
       const isLast = record === 3
-      expect((await openAgain()).doubt).toMatchObject({
+      expect((await openAgain()).recovery).toMatchObject({
         reason: isLast ? 'tailUnproven' : 'headersLost',
         fromIndex: record + 1,
         termUnknown: isLast,
@@ -461,7 +463,7 @@ describe('the write-ahead log on a damaged disk', () => {
     disk.damage(walName, () => good[0].with(512 + 3 * 107, 0xff))
     await disk.remove(refs)
     for (let again = 0; again < 2; again++) {
-      expect((await openAgain()).doubt).toMatchObject({ reason: 'tailUnproven', fromIndex: 4, termUnknown: true })
+      expect((await openAgain()).recovery).toMatchObject({ reason: 'tailUnproven', fromIndex: 4, termUnknown: true })
     }
   })
 
@@ -506,7 +508,10 @@ describe('the write-ahead log on a damaged disk', () => {
     await wal.close()
     disk.damage(segmentNames(0).wal, (bytes) => bytes.with(-5, bytes.at(-5)! ^ 1))
     const { contents } = await openOn(disk)
-    expect(contents.group(group)).toMatchObject({ hardState: { term: 4, votedFor: peer, commit: 0 }, doubt: undefined })
+    expect(contents.group(group)).toMatchObject({
+      hardState: { term: 4, votedFor: peer, commit: 0 },
+      recovery: undefined,
+    })
   })
 
   it('rebuilds a segment header when its copy is gone too, and refuses a segment of which nothing can be read', async () => {
@@ -600,7 +605,7 @@ describe('a log of which little can be read', () => {
       const { disk } = await life()
       disk.damage(segmentNames(0).wal, (bytes) => bytes.with(offset + 20, bytes[offset + 20]! ^ 1))
       disk.damage(segmentNames(0).refs, (bytes) => bytes.with(532 + 100 * lost, bytes[532 + 100 * lost]! ^ 1))
-      expect((await openOn(disk)).contents.group(group).doubt, `without record ${lost}`).toBeDefined()
+      expect((await openOn(disk)).contents.group(group).recovery, `without record ${lost}`).toBeDefined()
     }
     expect(records).toBeGreaterThan(6)
   })
@@ -634,8 +639,8 @@ it('purge() leaves no byte of a dropped entry in any file, and all of the others
     disk.restart(seededRandom(at))
     disk.fault = () => undefined
     const { wal, contents } = await openOn(disk)
-    const { baseIndex, refs, doubt } = contents.group(group)
-    expect(doubt).toBeUndefined()
+    const { baseIndex, refs, recovery } = contents.group(group)
+    expect(recovery).toBeUndefined()
     const last = baseIndex + refs.length
     // Until the entries were acknowledged, they may be missing.
     if (last >= 4) expect(await wal.read(group, 3, 4, 1e6)).toEqual(kept)

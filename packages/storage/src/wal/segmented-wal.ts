@@ -16,9 +16,9 @@ import {
   WalRepairMismatchError,
 } from '../errors.ts'
 import { Appender } from './appender.ts'
-import { checkAppend, checkSettlement, type Draft, hardStateDraft, plainDraft } from './drafts.ts'
+import { checkAppend, checkRecoveryEnd, type Draft, hardStateDraft, plainDraft } from './drafts.ts'
 import type { Batch } from './flush.ts'
-import { doubtOf, type GroupLog, type Slot } from './group-log.ts'
+import { recoveryOf, type GroupLog, type Slot } from './group-log.ts'
 import { type Group, Groups } from './groups.ts'
 import { readSlots, rewritePayloads } from './read-slots.ts'
 import { type LogPlan, repairSegment, readLog, type SegmentPlan } from './recover.ts'
@@ -34,7 +34,7 @@ import type {
   WalRepair,
   WalRetention,
   WalScrub,
-  WalSettlement,
+  WalRecoveryEnd,
 } from './wal.ts'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
@@ -116,7 +116,7 @@ class SegmentedWal implements Wal {
     this.#groups.restore(plan.replay)
     this.#appender = await this.#continue(plan)
     return {
-      repairs: this.#readOnly ? { bytesCut: 0, recordsMended: 0, refsMended: 0 } : plan.repairs,
+      repairs: this.#readOnly ? { bytesCut: 0, recordsRepaired: 0, refsRepaired: 0 } : plan.repairs,
       damage: plan.damage,
       readOnly: this.#readOnly,
       groups: this.#groups.all().map(({ log }) => log.id.slice()),
@@ -185,7 +185,7 @@ class SegmentedWal implements Wal {
     const drafts: Draft[] = []
     let payloadBytes = 0
     log.fencingTerm = append.fencingTerm
-    if (log.doubt !== undefined) drafts.push(...resume(log))
+    if (log.recovery !== undefined) drafts.push(...resume(log))
     if (append.snapshot !== undefined) {
       log.startAfter(append.snapshot)
       const { index } = append.snapshot
@@ -261,19 +261,19 @@ class SegmentedWal implements Wal {
     const appender = this.#writable()
     const group = this.#groups.get(groupId)
     const { log } = group
-    invariant(log.doubt === undefined, 'Only a log that is certain can be distrusted')
+    invariant(log.recovery === undefined, 'Only a log that is certain can be distrusted')
     log.truncate(from)
-    log.doubt = { reason: 'headersLost', fromIndex: from, termUnknown: false, known: [], resumed: false }
+    log.recovery = { reason: 'headersLost', fromIndex: from, termUnknown: false, known: [], resumed: false }
     await appender.append({ group, drafts: resume(log), payloadBytes: 0, fencingTerm: log.fencingTerm })
     return contentsOf(log)
   }
 
-  async settle(groupId: Uint8Array, settlement: WalSettlement): Promise<WalGroupContents> {
+  async finishRecovery(groupId: Uint8Array, recoveryEnd: WalRecoveryEnd): Promise<WalGroupContents> {
     const appender = this.#writable()
     const group = this.#groups.get(groupId)
     const { log } = group
-    const { hardState } = settlement
-    checkSettlement(log, settlement, toHex(this.#options.identity.peerId))
+    const { hardState } = recoveryEnd
+    checkRecoveryEnd(log, recoveryEnd, toHex(this.#options.identity.peerId))
     const drafts = [
       ...resume(log),
       hardStateDraft(hardState),
@@ -282,7 +282,7 @@ class SegmentedWal implements Wal {
     const fencingTerm = Math.max(hardState.term, log.fencingTerm)
     log.hardState = hardState
     log.fencingTerm = fencingTerm
-    log.doubt = undefined
+    log.recovery = undefined
     await appender.append({ group, drafts, payloadBytes: 0, fencingTerm })
     return contentsOf(log)
   }
@@ -367,10 +367,10 @@ class SegmentedWal implements Wal {
     const { log } = group
     const needed = log.slotsAbove(group.compactedTo)
     const first = needed[0]?.ref.index
-    if (log.doubt !== undefined || first === undefined || needed.some(({ damaged }) => damaged)) return false
+    if (log.recovery !== undefined || first === undefined || needed.some(({ damaged }) => damaged)) return false
     const entries = await this.#usingFiles(readSlots(needed))
     const present = log.slotsAbove(first - 1)
-    if (log.doubt !== undefined || present.length !== needed.length) return false
+    if (log.recovery !== undefined || present.length !== needed.length) return false
     if (present.some((slot, at) => slot !== needed[at])) return false
     const base = log.baseAt(first - 1)
     const { hardState, fencingTerm } = log
@@ -388,7 +388,7 @@ class SegmentedWal implements Wal {
   async purge(): Promise<boolean> {
     const appender = this.#writable()
     const newest = this.#segments.at(-1)
-    const group = this.#groups.all().find(({ log }) => log.hardState !== undefined && log.doubt === undefined)
+    const group = this.#groups.all().find(({ log }) => log.hardState !== undefined && log.recovery === undefined)
     if (newest === undefined || group === undefined) return newest === undefined
     appender.roll()
     const { hardState, fencingTerm } = group.log
@@ -416,9 +416,9 @@ class SegmentedWal implements Wal {
   /** Removes the first segments, as far as nobody needs them. */
   async #dropSegments(appender: Appender): Promise<void> {
     let count = 0
-    // A group in doubt may need any segment.
-    const inDoubt = this.#groups.all().some(({ log }) => log.doubt !== undefined)
-    while (!inDoubt && count + 1 < this.#segments.length && this.#isDroppable(count, appender)) count++
+    // A recovering group may need any segment.
+    const isRecovering = this.#groups.all().some(({ log }) => log.recovery !== undefined)
+    while (!isRecovering && count + 1 < this.#segments.length && this.#isDroppable(count, appender)) count++
     const dropped = this.#segments.splice(0, count)
     const gone = new Set(dropped)
     for (const { log } of this.#groups.all()) log.compact(gone)
@@ -460,9 +460,9 @@ class SegmentedWal implements Wal {
   }
 }
 
-/** Records that begin each batch in a doubt. There are two, so that the loss of one cannot hide the doubt. */
+/** Records that begin each batch during recovery. There are two, so that the loss of one cannot hide it. */
 function resume(log: GroupLog): Draft[] {
-  log.doubt = { ...log.doubt!, resumed: true }
+  log.recovery = { ...log.recovery!, resumed: true }
   const draft = plainDraft(walRecordKinds.resume, log.lastIndex, log.baseAt(log.lastIndex))
   return [draft, { ...draft }]
 }
@@ -470,5 +470,5 @@ function resume(log: GroupLog): Draft[] {
 function contentsOf(log: GroupLog): WalGroupContents {
   const { hardState, baseIndex, baseTerm, baseTime, refs } = log
   const holes = log.damaged.map(({ ref }) => ref)
-  return { hardState, baseIndex, baseTerm, baseTime, refs, holes, doubt: doubtOf(log) }
+  return { hardState, baseIndex, baseTerm, baseTime, refs, holes, recovery: recoveryOf(log) }
 }

@@ -10,13 +10,13 @@ import type { EntryRef, HardState } from '@cipherlog/raft'
 /** How `open` treats damage that no second copy on this disk repairs; docs/reference/formats/wal.md "Damage". */
 export type WalDamagePolicy =
   /**
-   * Truncates a torn tail, but only bytes that were certainly never acknowledged. Reports holes and doubts. The
+   * Truncates a torn tail, but only bytes that were certainly never acknowledged. Reports holes and lost records. The
    * default.
    */
   | 'truncateToLastGood'
   /** Throws `ERR_WAL_CORRUPT`, even for a torn tail. Changes nothing on disk. */
   | 'refuseStart'
-  /** If there is a hole or a doubt, the log opens read-only, and nothing on disk is changed. */
+  /** If there is a hole or a lost record, the log opens read-only, and nothing on disk is changed. */
   | 'alertAndContinue'
 
 /** The entry after which a log begins. */
@@ -47,16 +47,16 @@ export interface WalGroupContents {
    * Elections do not need them.
    */
   readonly holes: readonly EntryRef[]
-  /** Set if this replica must ask the others before it takes part: see {@link WalDoubt}. */
-  readonly doubt: WalDoubt | undefined
+  /** Set if this replica must ask the others before it takes part: see {@link WalRecovery}. */
+  readonly recovery: WalRecovery | undefined
 }
 
 /**
- * This disk has lost data of a group that the replica may have promised or acknowledged. The group is then "in doubt",
- * and its replica is recovering. Until {@link Wal.settle} it must not vote, campaign or acknowledge: for the other
+ * This disk has lost data of a group that the replica may have promised or acknowledged. The replica is then recovering.
+ * Until {@link Wal.finishRecovery} it must not vote, campaign or acknowledge: for the other
  * replicas it is down.
  */
-export interface WalDoubt {
+export interface WalRecovery {
   /**
    * `headersLost`: records in the middle are lost with their second copy. `tailUnproven`: the last records are lost, or
    * nothing proves that they were never acknowledged.
@@ -69,13 +69,13 @@ export interface WalDoubt {
   /** The highest term on this disk in which the replica promised something. */
   readonly termAtLeast: number
   /**
-   * Entries after the gap whose headers are readable, without gaps. `read` returns those with a payload until `settle`.
+   * Entries after the gap whose headers are readable, without gaps. `read` returns those with a payload until `finishRecovery`.
    */
   readonly known: readonly EntryRef[]
 }
 
-/** The end of a doubt. docs/reference/formats/wal.md "Doubt" says how the replica learns these values. */
-export interface WalSettlement {
+/** The end of a recovery. docs/reference/formats/wal.md "Doubt" says how the replica learns these values. */
+export interface WalRecoveryEnd {
   /** Its term is at least `termAtLeast`, and later than every term in which this replica may have voted. */
   readonly hardState: HardState
   /** Last entry of the leader's log, as its answer said. The log here must reach and match it. */
@@ -96,16 +96,16 @@ export interface WalRepairs {
   /** Bytes of a torn, never acknowledged tail that were truncated. */
   readonly bytesCut: number
   /** Record headers and payload checksums rewritten from their second copy. */
-  readonly recordsMended: number
+  readonly recordsRepaired: number
   /** Headers written into a refs file again, after a crash or because of damage. */
-  readonly refsMended: number
+  readonly refsRepaired: number
 }
 
 export interface WalContents {
   readonly repairs: WalRepairs
   /** The first 1,000 damaged or torn ranges. */
   readonly damage: readonly WalDamage[]
-  /** Policy `alertAndContinue` met damage: `append`, `repair`, `settle` and `compactTo` throw `ERR_WAL_READ_ONLY`. */
+  /** Policy `alertAndContinue` met damage: `append`, `repair`, `finishRecovery` and `compactTo` throw `ERR_WAL_READ_ONLY`. */
   readonly readOnly: boolean
   /** Ids of the groups in the log. */
   readonly groups: readonly Uint8Array[]
@@ -176,10 +176,10 @@ export interface WalScrub {
   /** Bytes of segments reread. */
   readonly bytes: number
   /** Headers repaired from their second copy. */
-  readonly mended: number
+  readonly repaired: number
   /** Entries that this step found to be holes. */
   readonly holes: readonly { readonly group: Uint8Array; readonly ref: EntryRef }[]
-  /** Records that lost both copies of their header. Each is reported once. The next start finds a doubt. */
+  /** Records that lost both copies of their header. Each is reported once. The next start begins a recovery. */
   readonly headersLost: number
   /** This step reached the last segment that no longer grows. The next step begins with the first segment. */
   readonly finished: boolean
@@ -200,7 +200,7 @@ export interface Wal {
   open(): Promise<WalContents>
   /**
    * Resolves once `batch` and all earlier batches are durable. Batches that arrive during a write share the next one. A
-   * group in doubt accepts no HardState, only entries that it learns again from a leader.
+   * recovering group accepts no HardState, only entries that it learns again from a leader.
    * @throws `ERR_STORAGE_FAILED`: a write failed, and every later append will fail. `ERR_STORAGE_CLOSED`,
    *   `ERR_WAL_READ_ONLY`. `ERR_WAL_FENCED`: the fencing term is older than the newest one, and nothing is written.
    * @throws {@link InvariantViolation} for a batch that does not continue the log; nothing is written.
@@ -224,16 +224,16 @@ export interface Wal {
   /** As `repair`, for many payloads with one sync. If one is wrong, none is written. */
   repairAll(group: Uint8Array, payloads: readonly WalRepair[]): Promise<void>
   /**
-   * Drops the damaged entry `from`, which no peer can send, and all later ones. The group is then in doubt, as if the
+   * Drops the damaged entry `from`, which no peer can send, and all later ones. The group is then recovering, as if the
    * disk had lost them. Resolves with the group's log once that is durable.
-   * @throws {@link InvariantViolation} if the group is in doubt already.
+   * @throws {@link InvariantViolation} if the group is recovering already.
    */
   distrust(group: Uint8Array, from: number): Promise<WalGroupContents>
   /**
-   * Ends a doubt after the other replicas have answered. Resolves with the group's log once that is durable.
-   * @throws {@link InvariantViolation} if there is no doubt, or if the settlement contradicts the data on this disk.
+   * Ends a recovery after the other replicas have answered. Resolves with the group's log once that is durable.
+   * @throws {@link InvariantViolation} if the group is not recovering, or if `recoveryEnd` contradicts its data.
    */
-  settle(group: Uint8Array, settlement: WalSettlement): Promise<WalGroupContents>
+  finishRecovery(group: Uint8Array, recoveryEnd: WalRecoveryEnd): Promise<WalGroupContents>
   /**
    * Drops the first segments that hold no entry of `group` above `index` and nothing that another group needs. Returns
    * the new base index, at most `index`. The dropped entries must be persisted elsewhere.
@@ -252,7 +252,7 @@ export interface Wal {
   holders(): readonly Uint8Array[]
   /**
    * Writes the entries that a group still needs again, at the end of the log. So a group that is seldom written holds
-   * no old segments. Resolves once that is durable. False: it is in doubt, has damaged entries, or was written
+   * no old segments. Resolves once that is durable. False: it is recovering, has damaged entries, or was written
    * meanwhile.
    * @throws as `append` and `read`.
    */
@@ -260,7 +260,7 @@ export interface Wal {
   /**
    * Removes every record from the disk that no group needs, also those in the newest segment. Records that are still
    * needed are written again.
-   * @returns false if that is not possible now: a group is in doubt, or has damaged entries.
+   * @returns false if that is not possible now: a group is recovering, or has damaged entries.
    * @throws as `append` and `read`.
    */
   purge(): Promise<boolean>

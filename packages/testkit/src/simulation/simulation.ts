@@ -58,7 +58,7 @@ const serviceMsMax = 60_000
 const unlockMsMax = 20_000
 
 /** A group waits ten minutes for a node that was wiped while it was joining. */
-const mendMsMax = 12 * 60_000
+const repairMsMax = 12 * 60_000
 
 export interface SimulationOptions {
   /** The operator gives the cluster many logs, and clients run transactions. */
@@ -335,7 +335,7 @@ class SimulationWorld {
     const former = new FormerMember(this.#workload, this.#fleet)
     this.#client('directories', undefined).start((each) => former.keepDirectories(each))
     return async (hasSlept) => {
-      await this.#expectations.expect(() => this.#fleet.isMended, 'groups without wiped members', mendMsMax)
+      await this.#expectations.expect(() => this.#fleet.isRepaired, 'groups without wiped members', repairMsMax)
       await this.#serveWithAMajority()
       await this.#expectations.expect(() => sleeper.finished || laptop.isAsleep, 'answer for the laptop')
       laptop.wake()

@@ -33,13 +33,13 @@ export interface BackupPoint {
  * Resolves once every replica that answers has published the backup point of each group that it has.
  * @param node - signs in place of an operator.
  */
-export async function markBackup(operator: Operator, log: Cipherlog, node?: NodeKeys): Promise<BackupPoint> {
+export async function submitBackupBarrier(operator: Operator, log: Cipherlog, node?: NodeKeys): Promise<BackupPoint> {
   const start = performance.now()
   const signing = { node, end: start + msMax }
   const mayAnnounce = (await log.view.refresh()).registry.rulesVersion >= announcedBackupsSince
-  const announcement = mayAnnounce ? await marked(operator, 'announceBackup', signing) : undefined
+  const announcement = mayAnnounce ? await submitBackupEvent(operator, 'announceBackup', signing) : undefined
   if (announcement !== undefined) await syncedByAll(log, announcement, signing.end)
-  const backup = await marked(operator, 'backup', signing)
+  const backup = await submitBackupEvent(operator, 'backup', signing)
   const isInTime = performance.now() - start < backupAnnouncedMsMax
   await syncedByAll(log, backup ?? log.view.current.registry.lastBackup, performance.now() + msMax)
   if (backup === undefined) return { isNew: false }
@@ -62,7 +62,7 @@ const transient: ReadonlySet<string | undefined> = new Set([
 ])
 
 /** @returns the number of the key event; undefined if the node may not sign yet. */
-async function marked(
+async function submitBackupEvent(
   operator: Operator,
   type: 'announceBackup' | 'backup',
   { node, end }: { readonly node: NodeKeys | undefined; readonly end: number },

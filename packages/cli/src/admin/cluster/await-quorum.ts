@@ -4,7 +4,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
 import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/core'
 import type { Context } from '../../context.ts'
-import { bestEffort, withGuest, withLog } from '../../session.ts'
+import { bestEffort, withAnonymousClient, withLog } from '../../session.ts'
 
 /** An election and a first checkpoint take seconds. Other replicas that start at the same time need a few more. */
 const quorumMsMax = 30_000
@@ -97,12 +97,12 @@ async function isKnown(context: Context, client: Uint8Array): Promise<boolean> {
     }
   }
   try {
-    return (await withGuest(context, look, { readMsMax: attemptMsMax })).known
+    return (await withAnonymousClient(context, look, { readMsMax: attemptMsMax })).known
   } catch (error) {
     if (errorCode(error) !== 'ERR_KEY_UNPROVEN') throw error
     // There may be no new checkpoint until a new cosigner signs. The command that starts this cosigner needs the nodes
     // running.
-    const { known, waits } = await withGuest(context, look, bestEffort)
+    const { known, waits } = await withAnonymousClient(context, look, bestEffort)
     if (!known || !waits) throw error
     context.output.note(
       'Nothing new is published: the last change of cosigners waits for signatures. Repeat the `cluster` command that began it.',

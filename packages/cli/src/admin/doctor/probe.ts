@@ -52,7 +52,7 @@ export async function probe(api: string): Promise<Probe> {
 }
 
 /** @param addresses - `host:port`. @returns why nobody can connect to those that are closed. */
-export async function closedAmong(addresses: readonly string[]): Promise<ReadonlyMap<string, string>> {
+export async function findClosedPorts(addresses: readonly string[]): Promise<ReadonlyMap<string, string>> {
   const closed = new Map<string, string>()
   const looks = addresses.map(async (address) => {
     const { host, port } = parseAddress(address)!

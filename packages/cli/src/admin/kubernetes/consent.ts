@@ -31,9 +31,9 @@ export function showRequests({ output }: Context, release: Release, changes: rea
     return { pod: pod.name, kind, replaces, address: hostOf(release, pod.ordinal), zone: pod.zone, ...member }
   })
   const blocks = requests.map(({ pod, kind, replaces, address, zone = 'none', ...member }) => {
-    const wish = replaces === undefined ? 'asks to join' : `has a new volume, and asks to REPLACE node ${replaces}`
+    const request = replaces === undefined ? 'asks to join' : `has a new volume, and asks to REPLACE node ${replaces}`
     return [
-      `Pod ${pod} ${kind === 'zone' ? 'is a member, and gets its zone' : wish}:`,
+      `Pod ${pod} ${kind === 'zone' ? 'is a member, and gets its zone' : request}:`,
       `  node          ${toHex(member.peerId)}`,
       `  address       ${address}`,
       `  zone          ${zone}`,

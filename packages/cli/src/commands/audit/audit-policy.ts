@@ -7,7 +7,7 @@ import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { readBytes, readTrustPolicy } from '../../files.ts'
-import { bestEffort, withGuest } from '../../session.ts'
+import { bestEffort, withAnonymousClient } from '../../session.ts'
 
 export function addAuditPolicy(audit: CliCommand): void {
   audit
@@ -52,7 +52,7 @@ async function currentPolicy(
   trustPolicy: TrustPolicy,
 ): Promise<{ readonly found: Pick<PolicyView, 'openedGenesis' | 'cosignerSets'>; readonly size: number }> {
   try {
-    return await withGuest(
+    return await withAnonymousClient(
       context,
       ({ view: { current } }) => Promise.resolve({ found: current.policy, size: current.checkpoint.size }),
       bestEffort,

@@ -14,7 +14,7 @@ import {
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent } from '../../files.ts'
-import { withGuest, withOperator } from '../../session.ts'
+import { withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { verifiedCeremony, withTrust, type TrustOptions } from '../keys/ceremony.ts'
 import { testCases } from './cases.ts'
@@ -194,7 +194,7 @@ async function withKeysOfCeremony(context: Context, name: string, ceremony: stri
 }
 
 async function list(context: Context): Promise<void> {
-  const all = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.circuits))
+  const all = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.circuits))
   const own = all.flatMap(({ id, r1cs, ceremony, rule }) => (rule === undefined ? [] : { id, ...rule, r1cs, ceremony }))
   const rows = own.map(({ id, fields, ceremony, r1cs }) => [
     id,

@@ -5,7 +5,7 @@ import type { Circuit } from '@cipherlog/format'
 import type { CircuitFile } from '@cipherlog/format/own-circuit'
 import type { Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { withGuest } from '../../session.ts'
+import { withAnonymousClient } from '../../session.ts'
 import { readCircuit } from './circuit-files.ts'
 import { formatFields } from './fields.ts'
 
@@ -22,7 +22,7 @@ export async function compareWithCluster(context: Context, ceremony: Ceremony, f
   const { output } = context
   let registered: readonly Circuit[]
   try {
-    registered = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.circuits))
+    registered = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.circuits))
   } catch (error) {
     // A participant needs no cluster, and a ceremony may come before the first start.
     const isOrdinary = error instanceof UsageError || error instanceof CipherlogError

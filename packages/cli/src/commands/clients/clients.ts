@@ -3,7 +3,7 @@ import { toHex } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import type { CliCommand } from '../../context.ts'
 import { checkGrants, collectGrants, formatGrant, warnOfResets } from '../../arguments/grants.ts'
-import { withGuest, withLog, withOperator } from '../../session.ts'
+import { withAnonymousClient, withLog, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addAddClient } from './add-client.ts'
 import { addImportClients } from './import-clients.ts'
@@ -43,7 +43,7 @@ export function addClients(program: CliCommand): void {
     .command('list')
     .description('list the clients, their grants and the namespaces that they can decrypt')
     .handle(async (context) => {
-      const { list, readers } = await withGuest(context, async ({ view }) => {
+      const { list, readers } = await withAnonymousClient(context, async ({ view }) => {
         const { namespacesOpenedBy, readersWithoutClient } = await import('../../arguments/keysets.ts')
         const { registry } = view.current
         const list = registry.clients().map(({ reader, ...client }) => ({

@@ -214,10 +214,10 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
       await Promise.allSettled(opened.map((client) => client.backup(`/${time}`, { method: 'POST' })))
     },
     async mark() {
-      const { markBackup } = await import('../../admin/backup/backup-barrier.ts')
+      const { submitBackupBarrier } = await import('../../admin/backup/backup-barrier.ts')
       context.output.progress('Waiting for all groups …')
       const noteGap = ({ gap }: BackupPoint): void => void (gap && context.output.note(gapNotes[gap]))
-      const byOperator = async (): Promise<void> => noteGap(await withOperator(context, markBackup))
+      const byOperator = async (): Promise<void> => noteGap(await withOperator(context, submitBackupBarrier))
       if (node === undefined) return byOperator()
       const log = await logBy(node)
       const { threshold } = log.view.current.registry.operators
@@ -226,7 +226,7 @@ async function openReplicas(context: Context, node: ChosenNode | undefined): Pro
         throw new CipherlogError('ERR_KEY_MISSING', message)
       }
       const { Operator } = await import('@cipherlog/client/operator')
-      const point = await markBackup(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))
+      const point = await submitBackupBarrier(new Operator(log, { signers: [] }), log, await keysOf(node.configFile))
       if (point.isNew) return noteGap(point)
       // The folder of the cluster has an operator's key.
       if (node.files !== undefined) return byOperator()

@@ -11,7 +11,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
-import { asGuest, changeCluster } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin, changeCluster } from '../../admin/cluster/members/admin-session.ts'
 import { addClusterGroups } from '../groups/groups.ts'
 import { addClusterNodes } from './cluster-nodes.ts'
 import { addClusterRules } from './rules.ts'
@@ -39,7 +39,7 @@ export function addCluster(program: CliCommand): void {
     .command('status')
     .description('show the Raft state and disk health of each replica')
     .handle(async (context) => {
-      const status = await asGuest(context, readStatus)
+      const status = await withAnonymousAdmin(context, readStatus)
       context.output.result(status, formatClusterStatus(status))
     })
 
@@ -107,7 +107,7 @@ export function addCluster(program: CliCommand): void {
     .argument('[replica]', 'the number of a local node, or a peer id; default: the most up-to-date voter')
     .handle(async (context, replica: string | undefined) => {
       const to = replica === undefined ? undefined : await peerIdNamed(context, replica)
-      const { leaderId, before } = await asGuest(context, (admin) => transfer(admin, to))
+      const { leaderId, before } = await withAnonymousAdmin(context, (admin) => transfer(admin, to))
       context.output.result({ leaderId }, `${leaderId} leads${before ? ' already' : ''}.`)
     })
 

@@ -10,7 +10,7 @@ import type { Probe } from '../../admin/doctor/probe.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { unlessMissing } from '../../files.ts'
 import { style } from '../../terminal/output.ts'
-import { withGuest } from '../../session.ts'
+import { withAnonymousClient } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 export function addDoctor(program: CliCommand): void {
@@ -38,11 +38,11 @@ function exitCodeOf(findings: readonly Finding[]) {
 async function examineCluster(context: Context): Promise<Finding[]> {
   const profile = await readProfile(context.directory)
   const { judge, peerPorts, unasked } = await import('../../admin/doctor/judge.ts')
-  const { closedAmong, probe } = await import('../../admin/doctor/probe.ts')
+  const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
   context.output.progress('Asking the replicas …')
   const probes: Probe[] = await Promise.all(profile.endpoints.map(probe))
   probes.push(...(await Promise.all(unasked(probes).map(probe))))
-  const closedPorts = await closedAmong(peerPorts(probes))
+  const closedPorts = await findClosedPorts(peerPorts(probes))
   const nodes = (await listNodes(context.directory)).map(({ directory }) => examineFiles(directory))
   return [
     ...judge({ probes, closedPorts, endpoints: profile.endpoints }),
@@ -61,9 +61,13 @@ async function examineLog(context: Context, profile: Profile, probes: readonly P
   context.output.progress('Verifying the log …')
   const { judgeKits } = await import('../../admin/kit/key-findings.ts')
   try {
-    return await withGuest(context, (log) => log.status().then(() => judgeKits(log.view.current.registry, profile)), {
-      readMsMax: 10_000,
-    })
+    return await withAnonymousClient(
+      context,
+      (log) => log.status().then(() => judgeKits(log.view.current.registry, profile)),
+      {
+        readMsMax: 10_000,
+      },
+    )
   } catch (error) {
     const code = errorCode(error)
     if (code === undefined) throw error
@@ -156,7 +160,7 @@ async function examineFiles(folder: string): Promise<Finding[]> {
 async function examineNode({ output }: Context, folder: string): Promise<Finding[]> {
   const findings = await examineFiles(folder)
   const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
-  const { closedAmong, probe } = await import('../../admin/doctor/probe.ts')
+  const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
   const { peersAddress } = await import('../../admin/cluster/node-files.ts')
   const loaded = await loadConfig({ file: join(folder, 'node.toml'), env: {}, flags: {} }).catch(() => undefined)
   // The wrong setting is among the findings.
@@ -173,7 +177,9 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
       action: 'start it, and check its log file',
     })
   }
-  const closed = await closedAmong(loaded.config.peers.map(({ address: { host, port } }) => peersAddress(port, host)))
+  const closed = await findClosedPorts(
+    loaded.config.peers.map(({ address: { host, port } }) => peersAddress(port, host)),
+  )
   const unreached = [...closed].map(([address, why]): Finding => ({
     code: 'link-cut',
     severity: 'warning',

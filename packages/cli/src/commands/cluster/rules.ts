@@ -6,7 +6,7 @@ import { integer } from '../../arguments/arguments.ts'
 import { readStatus, withAdmin, type ReplicaRow } from '../../admin/cluster/members/replica-rows.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { withGuest, withOperator } from '../../session.ts'
+import { withAnonymousClient, withOperator } from '../../session.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import { table } from '../../terminal/table.ts'
 
@@ -64,7 +64,7 @@ export function addRulesAliases(program: CliCommand): void {
 
 async function showRules(context: Context): Promise<void> {
   const { rulesVersionMax } = await import('@cipherlog/registry')
-  const current = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
+  const current = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
   const rows = features.map(([version, adds]) => [version, adds, Number(version) <= current ? 'active' : ''])
   context.output.result({ rulesVersion: current, rulesVersionMax }, table(['rules', 'adds', ''], rows))
   if (current < rulesVersionMax)

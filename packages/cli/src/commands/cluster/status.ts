@@ -1,7 +1,7 @@
 /** `cipherlog status`: shows the proven state, and each replica's own unverified status. */
 import type { LogStatus, ReplicaStatus } from '@cipherlog/client'
 import type { CliCommand } from '../../context.ts'
-import { bestEffort, withGuest } from '../../session.ts'
+import { bestEffort, withAnonymousClient } from '../../session.ts'
 import { formatSize } from '../../arguments/units.ts'
 import { table } from '../../terminal/table.ts'
 import { warningLines } from '../../terminal/warnings.ts'
@@ -11,7 +11,7 @@ export function addStatus(program: CliCommand): void {
     .command('status')
     .description('show the verified state of the log, and each replica')
     .handle(async (context) => {
-      const [status, hasGroups] = await withGuest(
+      const [status, hasGroups] = await withAnonymousClient(
         context,
         async (log) => [await log.status(), log.view.logs.areMany] as const,
         bestEffort,

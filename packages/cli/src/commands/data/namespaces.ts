@@ -17,7 +17,7 @@ import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { withGuest, withOperator } from '../../session.ts'
+import { withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 interface CreateOptions {
@@ -198,7 +198,7 @@ export function addNamespaces(program: CliCommand): void {
     .command('list')
     .description('list all namespaces')
     .handle(async (context) => {
-      const list = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.namespaces()))
+      const list = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.namespaces()))
       const rows = list.map(({ name, machine, suite, keyset, readPolicy, retention }) => [
         name,
         machine,

@@ -12,7 +12,7 @@ import { parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { asGuest } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
 import { addGroupsMerge } from './merge.ts'
 import { addGroupsMove } from './move.ts'
 import { addGroupsRestore } from './restore.ts'
@@ -93,7 +93,7 @@ export function addClusterGroups(cluster: CliCommand): void {
     .argument('<group>', "the group's id, or a prefix of it")
     .option('--at <namespace>', 'start the second group at this namespace; default: near the middle')
     .handle(async (context, name: string, { at }: { readonly at?: string }) => {
-      const halves = await asGuest(context, (admin, log) => split(context, admin, log, { name, at }))
+      const halves = await withAnonymousAdmin(context, (admin, log) => split(context, admin, log, { name, at }))
       context.output.result(halves.map(printed), rows(halves))
     })
 

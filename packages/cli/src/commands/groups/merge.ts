@@ -6,7 +6,7 @@ import { CipherlogError, equalBytes, fromHex, RefusedError, toHex } from '@ciphe
 import type { ClusterAdmin } from '../../admin/cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const mergeMsMax = 60_000
@@ -19,7 +19,7 @@ export function addGroupsMerge(groups: CliCommand): void {
     .argument('<group>', "the group's id, or a prefix of it")
     .argument('[other]', 'the adjacent group; default: the next one in key order')
     .handle(async (context, name: string, other: string | undefined) => {
-      const merged = await asGuest(context, async (admin, log) => {
+      const merged = await withAnonymousAdmin(context, async (admin, log) => {
         const all = await listGroups(log)
         const pair = neighbours(groupNamed(name, all), other === undefined ? undefined : groupNamed(other, all), all)
         return merge(context, admin, log, pair)

@@ -6,7 +6,7 @@ import type { ClusterAdmin } from '../../admin/cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { asGuest, showProgress } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin, showProgress } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups, peerIdNamed } from '../../arguments/lookups.ts'
 
 /** A group gives up after 10 minutes. */
@@ -39,7 +39,7 @@ export function addGroupsMove(groups: CliCommand): void {
         throw new UsageError('Give --from for the node that leaves, --to for the node that joins, or both.')
       const goes = from === undefined ? undefined : await peerIdNamed(context, from)
       const comes = to === undefined ? undefined : await peerIdNamed(context, to)
-      const moved = await asGuest(context, async (admin, log) => {
+      const moved = await withAnonymousAdmin(context, async (admin, log) => {
         const { forcedWarning, requireMovable, settleGroups } =
           await import('../../admin/cluster/members/group-safety.ts')
         const { group, members } = groupNamed(name, await listGroups(log))

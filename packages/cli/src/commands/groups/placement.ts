@@ -6,7 +6,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
-import { asGuest } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups } from '../../arguments/lookups.ts'
 
 const aboutLimits = `
@@ -85,7 +85,7 @@ export function addPlacement(groups: CliCommand): void {
     .description('explain the decisions of automatic placement')
     .argument('[group]', "the group's id, or a prefix of it; default: all groups")
     .handle(async (context, name: string | undefined) => {
-      const found = await asGuest(context, async (admin, log) => {
+      const found = await withAnonymousAdmin(context, async (admin, log) => {
         const group = name === undefined ? undefined : groupNamed(name, await listGroups(log)).group
         return about(await admin.placement(), group)
       })

@@ -11,7 +11,7 @@ import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readTrustPolicy } from '../../files.ts'
-import { asGuest, showProgress } from '../../admin/cluster/members/admin-session.ts'
+import { withAnonymousAdmin, showProgress } from '../../admin/cluster/members/admin-session.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { dataOf, whileStopped } from '../cluster/backup.ts'
 import { groupNamed, listGroups, nodeHere } from '../../arguments/lookups.ts'
@@ -98,7 +98,7 @@ export function addGroupsRestore(groups: CliCommand): void {
       })
       const next = toHex(group.started.ledger.group)
       const { settleGroups } = await import('../../admin/cluster/members/group-safety.ts')
-      const warnings = await asGuest(context, async (admin, log) => {
+      const warnings = await withAnonymousAdmin(context, async (admin, log) => {
         // The replica that answers may not have published the new directory yet.
         await pollUntil(systemClock, { msMax: listedMsMax, pollMs: 100 }, async () =>
           (await log.view.logs.servingGroups()).some((entry) => toHex(entry.group) === next),

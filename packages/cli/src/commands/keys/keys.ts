@@ -7,7 +7,7 @@ import type { KeysetEntry, KeyVersionEntry } from '@cipherlog/registry'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
-import { withGuest, withOperator } from '../../session.ts'
+import { withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addChangePassphrase } from './change-passphrase.ts'
 import { addKeyLife } from './key-life.ts'
@@ -91,7 +91,7 @@ export function addKeys(program: CliCommand): void {
     .command('list')
     .description('list all keysets with the state of each version')
     .handle(async (context) => {
-      const list = await withGuest(context, async (log) => {
+      const list = await withAnonymousClient(context, async (log) => {
         const { registry, batchRecord } = log.view.current
         const { activeVersionOf, keyStateAt } = await import('@cipherlog/registry')
         const { namespacesOf } = await import('../../arguments/keysets.ts')

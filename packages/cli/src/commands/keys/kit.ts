@@ -9,7 +9,7 @@ import { shown } from '../../terminal/shown-path.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { exists, readText, readTrustPolicy, requireWritable } from '../../files.ts'
-import { withGuest, withOperator } from '../../session.ts'
+import { withAnonymousClient, withOperator } from '../../session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 
 interface KitOptions {
@@ -135,7 +135,7 @@ async function check(context: Context, file: string, { kitPassphraseFile }: KitO
   requireCluster(kit, file, trustPolicy.cluster)
   if (kit.token !== undefined) (await import('@cipherlog/crypto/signature/token')).openToken(kit.token)
   const keys = Keyring.fromBytes(kit.keyring)
-  const gaps = await withGuest(context, ({ view }) => checkRecoveryKit(keys, view.current.registry))
+  const gaps = await withAnonymousClient(context, ({ view }) => checkRecoveryKit(keys, view.current.registry))
   if (!equalBytes(encodeTrustPolicy(kit.trustPolicy), encodeTrustPolicy(trustPolicy))) {
     gaps.push({
       kind: 'trust-policy',

@@ -11,7 +11,7 @@ import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
 import { toJson } from '../../terminal/output.ts'
-import { lockFile, withGuest, withOperator } from '../../session.ts'
+import { lockFile, withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 const aboutChanging = `
@@ -146,7 +146,7 @@ function changeOf(options: ChangeOptions): NewOperatorsOptions {
 }
 
 async function list(context: Context): Promise<void> {
-  const { quorum, recovery, announced } = await withGuest(context, ({ view }) =>
+  const { quorum, recovery, announced } = await withAnonymousClient(context, ({ view }) =>
     Promise.resolve(view.current.registry.operatorSet),
   )
   const rows = [

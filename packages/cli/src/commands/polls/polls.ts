@@ -9,7 +9,7 @@ import { parseDuration, parseMoment } from '../../arguments/units.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readTrustPolicy } from '../../files.ts'
-import { withGuest, withLog, withOperator } from '../../session.ts'
+import { withAnonymousClient, withLog, withOperator } from '../../session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
 import { table } from '../../terminal/table.ts'
@@ -30,7 +30,7 @@ interface VoteOptions extends WriteOptions {
   readonly blank?: true
 }
 
-interface StrangerOptions {
+interface AnonymousOptions {
   readonly node?: string
   readonly policy?: string
 }
@@ -48,7 +48,7 @@ export function addPolls(program: CliCommand): void {
     .command('list')
     .description('list all polls with their options')
     .handle(async (context) => {
-      const list = await withGuest(context, (log) => {
+      const list = await withAnonymousClient(context, (log) => {
         const names = log.view.current.registry.namespaces().flatMap(({ name, poll }) => (poll ? [name] : []))
         return Promise.all(names.map((name) => log.poll(name).info()))
       })
@@ -100,8 +100,10 @@ export function addPolls(program: CliCommand): void {
     .argument('<name>', 'the poll')
     .option('--node <url>', 'the address of a node, instead of a cluster directory')
     .option('--policy <file>', 'with --node: the trust policy of the cluster')
-    .handle(async (context, name: string, options: StrangerOptions) => {
-      const result = await asStranger(context, options, (log) => pollOf(log, name).result(progressOn(context.output)))
+    .handle(async (context, name: string, options: AnonymousOptions) => {
+      const result = await withAnonymousReader(context, options, (log) =>
+        pollOf(log, name).result(progressOn(context.output)),
+      )
       context.output.result(result, countsOf(result))
       const { ballots, openedBy, position, treeSize } = result
       context.output.note(
@@ -157,12 +159,12 @@ function pollOf(log: Cipherlog, name: string): ReturnType<Cipherlog['poll']> {
   return log.poll(name)
 }
 
-async function asStranger<T>(
+async function withAnonymousReader<T>(
   context: Context,
-  { node, policy }: StrangerOptions,
+  { node, policy }: AnonymousOptions,
   use: (log: Cipherlog) => Promise<T>,
 ): Promise<T> {
-  if (node === undefined && policy === undefined) return withGuest(context, use)
+  if (node === undefined && policy === undefined) return withAnonymousClient(context, use)
   if (node === undefined || policy === undefined) throw new UsageError('Give both --node and --policy, or neither.')
   if (!URL.canParse(node) || `${new URL(node).origin}/` !== new URL(node).href || !node.startsWith('https://')) {
     throw new UsageError(`${JSON.stringify(node)} is not the address of a node; write it like https://host:7443.`)

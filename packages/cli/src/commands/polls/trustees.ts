@@ -5,7 +5,7 @@ import { integer } from '../../arguments/arguments.ts'
 import { clientNamed } from '../../arguments/lookups.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { readText, replaceContent, requireAbsent, writeNew } from '../../files.ts'
-import { withGuest, withLog, withOperator } from '../../session.ts'
+import { withAnonymousClient, withLog, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 interface BeginOptions {
@@ -39,7 +39,9 @@ export function addTrustees(program: CliCommand): void {
       const ids: Uint8Array[] = []
       for (const name of of.split(',')) ids.push(await clientNamed(context, name.trim()))
       const { beginTrusteesKey } = await import('@cipherlog/client/operator')
-      const progress = await withGuest(context, (log) => beginTrusteesKey(log, { trustees: ids, threshold, label }))
+      const progress = await withAnonymousClient(context, (log) =>
+        beginTrusteesKey(log, { trustees: ids, threshold, label }),
+      )
       await writeNew(file, `${progress.text}\n`)
       report(context, file, progress)
     })

@@ -57,7 +57,7 @@ export function timedDriver(module: string, callMsMax: number): Pkcs11 {
 }
 
 /** A message turns each Buffer into a Uint8Array, but drivers and their callers need Buffers. */
-function withBuffers(value: unknown): unknown {
+export function withBuffers(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value)
   if (Array.isArray(value)) return value.map(withBuffers)
   if (typeof value !== 'object' || value === null) return value

@@ -137,9 +137,9 @@ export class BackupSource {
       return { replica, logs, missing: [], serving: [toHex(group0)] }
     }
     const { serving } = this.#held()
-    const cut = readBackupPoint(root.state)
-    const ofRoot = cut && cut.size > 0 ? await publicationAt(dataDir, cut.size) : undefined
-    if (cut === undefined || ofRoot === undefined) return { replica, logs: [], event: 0, missing: [], serving }
+    const point = readBackupPoint(root.state)
+    const ofRoot = point && point.size > 0 ? await publicationAt(dataDir, point.size) : undefined
+    if (point === undefined || ofRoot === undefined) return { replica, logs: [], event: 0, missing: [], serving }
     add('trail', ofRoot)
     const missing: string[] = []
     for (const { group: id, endedSize } of await groupsAtBackupPoint(root.state)) {
@@ -147,19 +147,23 @@ export class BackupSource {
       const folder = `groups/${group}/trail`
       const found =
         endedSize === undefined
-          ? await this.#cutOf(groups.find(group), group, cut.event)
+          ? await this.#publicationAtPoint(groups.find(group), group, point.event)
           : await this.#endOf(groups.trailOf(group), folder, endedSize)
       if (found === undefined) missing.push(group)
       else add(folder, found, endedSize === undefined ? group : undefined)
     }
-    return { replica, logs, event: cut.event, missing, serving }
+    return { replica, logs, event: point.event, missing, serving }
   }
 
   /** Undefined if the group has not reached the backup point here, or its trail is incomplete. */
-  async #cutOf(member: GroupMember | undefined, group: string, event: number): Promise<Publication | undefined> {
-    const cut = member && readBackupPoint(member.state)
-    if (member?.trail.trailFrom !== 0 || cut?.event !== event || cut.size === 0) return undefined
-    return publicationAt(join(this.#options.dataDir, 'groups', group), cut.size)
+  async #publicationAtPoint(
+    member: GroupMember | undefined,
+    group: string,
+    event: number,
+  ): Promise<Publication | undefined> {
+    const point = member && readBackupPoint(member.state)
+    if (member?.trail.trailFrom !== 0 || point?.event !== event || point.size === 0) return undefined
+    return publicationAt(join(this.#options.dataDir, 'groups', group), point.size)
   }
 
   async #endOf(trail: TrailReader | undefined, folder: string, endedSize: number): Promise<Publication | undefined> {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { openDataDirectory } from '@cipherlog/storage'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { addToBackup, backUp } from './backup.ts'
-import { rootCutOf } from './group-backups.ts'
+import { readRootBackupPoint } from './group-backups.ts'
 
 let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-backup-'))))
@@ -27,8 +27,8 @@ test('logs of many are not copied without a key event that cuts them', async () 
   const state = (...letters: readonly string[]) => ({
     get: (key: Uint8Array) => (letters.includes(String.fromCharCode(key[0]!)) ? Uint8Array.of(1) : undefined),
   })
-  await expect(rootCutOf(state('d') as Parameters<typeof rootCutOf>[0])).rejects.toMatchObject({
+  await expect(readRootBackupPoint(state('d') as Parameters<typeof readRootBackupPoint>[0])).rejects.toMatchObject({
     code: 'ERR_BACKUP_TRAIL',
   })
-  expect(await rootCutOf(state() as Parameters<typeof rootCutOf>[0])).toBeUndefined()
+  expect(await readRootBackupPoint(state() as Parameters<typeof readRootBackupPoint>[0])).toBeUndefined()
 })

@@ -33,12 +33,12 @@ import {
 } from '@cipherlog/storage'
 import {
   badTrail,
-  copyCutTrail,
+  copyTrailToPoint,
   copyGroups,
   copyTrail,
   groupTrailsIn,
   isPartial,
-  rootCutOf,
+  readRootBackupPoint,
   type CopiedGroups,
 } from './group-backups.ts'
 import { olderTrailName, olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
@@ -77,10 +77,10 @@ export function backUp(options: BackedUpReplica): Promise<BackupContents> {
     const published = await publishedSizeOf(directory.trail)
     if (published === undefined) throw badTrail('has no published checkpoint', directory.trail)
     if (await isPartial(directory.trail)) throw badTrail('does not begin with leaf 0 yet', directory.trail)
-    const cut = await rootCutOf(state)
+    const point = await readRootBackupPoint(state)
     await createEmpty(to)
-    if (cut === undefined) await copyTrail(directory.trail, join(to, 'trail'), published)
-    else if (!(await copyCutTrail(dataDir, join(to, 'trail'), cut.size))) {
+    if (point === undefined) await copyTrail(directory.trail, join(to, 'trail'), published)
+    else if (!(await copyTrailToPoint(dataDir, join(to, 'trail'), point.size))) {
       throw badTrail('has no checkpoint of the newest key event `backup`', directory.trail)
     }
     const older = await olderTrailsIn(dataDir)
@@ -93,9 +93,9 @@ export function backUp(options: BackedUpReplica): Promise<BackupContents> {
     await writeFile(join(to, 'genesis.cbor'), signedGenesis)
     const envelopes = new EnvelopeFiles(join(to, 'envelopes'), tables)
     await envelopes.add(state)
-    const groups = cut && (await copyGroups(directory, { to, ...cut, onState: (group) => envelopes.add(group) }))
+    const groups = point && (await copyGroups(directory, { to, ...point, onState: (group) => envelopes.add(group) }))
     return {
-      treeSize: cut?.size ?? published,
+      treeSize: point?.size ?? published,
       envelopes: await envelopes.end(),
       olderGenerations: older.map(({ generation }) => generation),
       ...(groups === undefined ? {} : { groups }),
@@ -115,8 +115,8 @@ export function addToBackup(options: BackedUpReplica, contents: BackupContents):
   return withReplica(options, async (directory, state, tables) => {
     const envelopes = new EnvelopeFiles(join(to, 'envelopes'), tables, contents.envelopes)
     const { event, missing } = before
-    const cut = await rootCutOf(state)
-    const wanted = cut?.event === event ? cut.wanted.filter(({ group }) => missing.includes(toHex(group))) : []
+    const point = await readRootBackupPoint(state)
+    const wanted = point?.event === event ? point.wanted.filter(({ group }) => missing.includes(toHex(group))) : []
     if (wanted.length < missing.length) {
       throw badTrail('has another key event `backup` than the copy from the first node', directory.trail)
     }

@@ -78,7 +78,7 @@ export async function publishedOf(trail: string): Promise<Publication> {
  * @returns false if this replica does not have the checkpoint of that size: it was not a member when that was
  *   published.
  */
-export async function copyCutTrail(folder: string, to: string, size: number): Promise<boolean> {
+export async function copyTrailToPoint(folder: string, to: string, size: number): Promise<boolean> {
   const from = join(folder, 'trail')
   const publication = await publicationAt(folder, size)
   if (publication === undefined) return false
@@ -103,7 +103,7 @@ export interface CopiedGroups {
 }
 
 /** The backup point of the root log. */
-export interface RootCut {
+export interface RootBackupPoint {
   readonly event: number
   /** Leaves of the root log up to there. */
   readonly size: number
@@ -116,10 +116,10 @@ export interface RootCut {
  * @returns undefined if the cluster has one log.
  * @throws CipherlogError `ERR_BACKUP_TRAIL` if it has many, and the key event is missing.
  */
-export async function rootCutOf(state: StateStore): Promise<RootCut | undefined> {
-  const cut = readBackupPoint(state)
-  if (cut !== undefined && cut.size > 0) {
-    return { event: cut.event, size: cut.size, wanted: await groupsAtBackupPoint(state) }
+export async function readRootBackupPoint(state: StateStore): Promise<RootBackupPoint | undefined> {
+  const point = readBackupPoint(state)
+  if (point !== undefined && point.size > 0) {
+    return { event: point.event, size: point.size, wanted: await groupsAtBackupPoint(state) }
   }
   if (!hasDirectory(state)) return undefined
   throw new CipherlogError(
@@ -134,7 +134,7 @@ export async function rootCutOf(state: StateStore): Promise<RootCut | undefined>
  */
 export async function copyGroups(
   directory: DataDirectory,
-  from: Pick<RootCut, 'event' | 'wanted'> & {
+  from: Pick<RootBackupPoint, 'event' | 'wanted'> & {
     readonly to: string
     readonly onState: (state: StateStore) => Promise<void>
   },
@@ -168,8 +168,8 @@ async function copyServing(
   if (!existsSync(join(folder, 'state', 'generation')) || (await isPartial(join(folder, 'trail')))) return false
   const state = await createLevelStateStore(join(folder, 'state'))
   try {
-    const cut = readBackupPoint(state)
-    if (cut?.event !== event || cut.size === 0 || !(await copyCutTrail(folder, to, cut.size))) return false
+    const point = readBackupPoint(state)
+    if (point?.event !== event || point.size === 0 || !(await copyTrailToPoint(folder, to, point.size))) return false
     await onState(state)
     return true
   } finally {
@@ -196,10 +196,10 @@ export async function isPartial(trail: string): Promise<boolean> {
 }
 
 /** The published policy chain without the cosigner sets that came after the backup point. */
-async function policyChainAt(trail: string, cut: Pick<Checkpoint, 'origin' | 'size'>): Promise<Uint8Array> {
+async function policyChainAt(trail: string, point: Pick<Checkpoint, 'origin' | 'size'>): Promise<Uint8Array> {
   const [signedGenesis, links] = decode(policyChain, new Uint8Array(await readFile(join(trail, 'policy-chain'))))
   const isBefore = ({ origin, leafIndex }: (typeof links)[number]): boolean =>
-    origin !== cut.origin || leafIndex < cut.size
+    origin !== point.origin || leafIndex < point.size
   return encode(policyChain, [signedGenesis, links.filter(isBefore)])
 }
 

@@ -83,8 +83,8 @@ export async function openData(
   opened.defer(async () => {
     for (const trail of olderTrails.values()) await trail.close()
   })
-  const { hardState, refs, baseIndex, doubt } = disk.contents.group(group0)
-  const isEmpty = hardState === undefined && refs.length === 0 && baseIndex === 0 && doubt === undefined
+  const { hardState, refs, baseIndex, recovery } = disk.contents.group(group0)
+  const isEmpty = hardState === undefined && refs.length === 0 && baseIndex === 0 && recovery === undefined
   const data = await openFolder(context, disk, opened, {
     folder: dataDir,
     group: group0,

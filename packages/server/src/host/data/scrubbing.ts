@@ -12,11 +12,11 @@ export function scrubbingOf(
   return createScrubber(wal, {
     clock,
     bytesPerSecond,
-    onFound: ({ mended, holes, headersLost }) => {
-      const found = mended + holes.length + headersLost
+    onFound: ({ repaired, holes, headersLost }) => {
+      const found = repaired + holes.length + headersLost
       diskDamage.found(found)
       metrics.scrubFindings.inc(found)
-      logger.warn({ mended, holes: holes.length, headersLost }, 'rereading the log found damage')
+      logger.warn({ mended: repaired, holes: holes.length, headersLost }, 'rereading the log found damage')
     },
   })
 }

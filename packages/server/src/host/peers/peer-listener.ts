@@ -24,7 +24,7 @@ import {
 } from './peer-link.ts'
 import { peerTlsKey, peerTlsOptions } from '../net/tls.ts'
 
-/** Open sockets at one time: one for each of the other nodes, and those of strangers during their handshake. */
+/** Open sockets at one time: one for each of the other nodes, and those of unknown peers during their handshake. */
 const connectionsMax = 512
 /** Bytes of unread pongs above which the connection ends: the peer does not read. */
 const answerBytesMax = 65_536
@@ -44,7 +44,7 @@ export interface PeerListenerOptions extends Pick<
 > {
   /** Without this replica itself. */
   readonly members: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
-  /** Replicas that the log lists. One that is not a member is told so. The connection of a stranger is closed. */
+  /** Replicas that the log lists. One that is not a member is told so. The connection of an unknown peer is closed. */
   readonly listed: () => readonly Pick<PeerMember, 'peerId' | 'tlsKey'>[]
   readonly notMember: () => NotMember
   /**
@@ -82,7 +82,9 @@ export class PeerListener {
       socket.on('close', () => this.#sockets.delete(socket))
     })
     this.#server.on('secureConnection', (socket) => this.#accept(socket))
-    this.#server.on('tlsClientError', (error) => logger.debug({ error }, 'A TLS handshake with a stranger failed.'))
+    this.#server.on('tlsClientError', (error) =>
+      logger.debug({ error }, 'A TLS handshake with an unknown peer failed.'),
+    )
   }
 
   /** @throws CipherlogError `ERR_LISTEN_*` */
@@ -133,12 +135,12 @@ export class PeerListener {
       return
     }
     if (key === undefined) {
-      fail(strangerWith(key))
+      fail(unknownPeerError(key))
       return
     }
     if (socket.alpnProtocol === forwardingProtocol) {
       if (onForwarding !== undefined && members().some(({ tlsKey }) => equalBytes(tlsKey, key))) onForwarding(socket)
-      else fail(strangerWith(key))
+      else fail(unknownPeerError(key))
       return
     }
     const peerIds = [...members(), ...listed()].flatMap((member) =>
@@ -147,7 +149,7 @@ export class PeerListener {
     /** Tells the other side why no more frames are read. */
     const turnAway = (): void => {
       if (peerIds.length > 0) this.#dismiss(socket)
-      else fail(strangerWith(key))
+      else fail(unknownPeerError(key))
     }
     socket.setNoDelay(true)
     /** The peer id in the hello, while this replica does not know it as a member. */
@@ -227,8 +229,8 @@ export class PeerListener {
   }
 }
 
-function strangerWith(key: Uint8Array | undefined): CipherlogError {
-  return new CipherlogError('ERR_PEER_KEY', 'A stranger connected: its TLS key is not listed for any peer.', {
+function unknownPeerError(key: Uint8Array | undefined): CipherlogError {
+  return new CipherlogError('ERR_PEER_KEY', 'An unknown peer connected: its TLS key is not listed for any peer.', {
     details: { key: key === undefined ? 'none' : toHex(key) },
   })
 }

@@ -61,7 +61,7 @@ export interface PeerHandlers {
   readonly introduction: () => Introduction
   /**
    * Called with the introduction of a replica that is not in `members`. Returns whether it is a member from now on.
-   * Without this function it stays a stranger. @throws CipherlogError: its connection ends.
+   * Without this function it stays an unknown peer. @throws CipherlogError: its connection ends.
    */
   readonly introduced?: (peerId: string, tlsKey: Uint8Array, said: Introduction) => boolean
   /** Called when a dialled peer says that this replica is not a member. */

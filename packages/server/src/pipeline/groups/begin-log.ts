@@ -8,7 +8,7 @@ import {
   type Successor,
 } from '@cipherlog/machine'
 import type { StateStore, TrailStore, Wal, WalGroupContents } from '@cipherlog/storage'
-import { endDoubt, firstTerm } from './left-log.ts'
+import { skipRecovery, firstTerm } from './left-log.ts'
 
 /** The new log's part of the disk. */
 export interface BegunStores {
@@ -16,7 +16,7 @@ export interface BegunStores {
   readonly state: StateStore
   /** Empty. */
   readonly trail: TrailStore
-  readonly wal: Pick<Wal, 'append' | 'settle'>
+  readonly wal: Pick<Wal, 'append' | 'finishRecovery'>
   readonly contents: WalGroupContents
   /** Peer id of this replica, 16 bytes. */
   readonly self: Uint8Array
@@ -36,7 +36,7 @@ export async function beginGroup(
   const started = await Ledger.startSuccessor(state, successor, options, right)
   await writeFirstLeaves(trail, started)
   await state.persist(state.checkpoint())
-  if (contents.doubt !== undefined) await beginWalInDoubt({ wal, self }, started.ledger, contents)
+  if (contents.recovery !== undefined) await beginWalInRecovery({ wal, self }, started.ledger, contents)
   else if (contents.baseIndex === 0) await beginWal(wal, started.ledger)
 }
 
@@ -58,14 +58,14 @@ export async function beginWal(wal: Pick<Wal, 'append'>, ledger: Ledger): Promis
  * in a group only once the group has a folder. So no peer has to be asked. The peers may be recovering too, and the
  * group would wait forever.
  */
-async function beginWalInDoubt(
+async function beginWalInRecovery(
   { wal, self }: Pick<BegunStores, 'wal' | 'self'>,
   { group, appliedIndex: index, logTime: time }: Ledger,
   contents: WalGroupContents,
 ): Promise<void> {
-  const fencingTerm = Math.max(firstTerm, contents.doubt!.termAtLeast)
+  const fencingTerm = Math.max(firstTerm, contents.recovery!.termAtLeast)
   await wal.append({ group, snapshot: { index, term: firstTerm, time }, entries: [], fencingTerm })
-  await endDoubt(wal, { group, self }, { ...contents, baseIndex: index, baseTerm: firstTerm, refs: [] })
+  await skipRecovery(wal, { group, self }, { ...contents, baseIndex: index, baseTerm: firstTerm, refs: [] })
 }
 
 /** Whether this replica has never taken part in a group. Otherwise it may have voted, and signed its tree. */

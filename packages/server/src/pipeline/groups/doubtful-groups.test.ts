@@ -23,7 +23,7 @@ test('a group begins although the disks of most nodes have once lost records, wh
   for (const node of [first, second]) {
     await many.write(writer, 'one more')
     await loseRecords(node)
-    expect(node.logOf(new Uint8Array(16).fill(1)).doubt, 'of a group that nobody knows').toBeDefined()
+    expect(node.logOf(new Uint8Array(16).fill(1)).recovery, 'of a group that nobody knows').toBeDefined()
   }
   const root = await leaderOf(many.nodes, ({ groups }) => groups.root)
   const { groups } = many.nodes.find((node) => node.groups.root === root)!

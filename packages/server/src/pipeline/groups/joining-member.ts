@@ -35,7 +35,7 @@ interface Parts extends Pick<GroupMemberOptions, 'send' | 'onFatal'> {
   readonly selfId: string
   readonly group: Uint8Array
   readonly members: Members
-  readonly isInDoubt: boolean
+  readonly isRecovering: boolean
   readonly replicator: RaftReplicator
   readonly installer: SnapshotInstaller
   readonly receiver: SnapshotReceiver
@@ -66,10 +66,10 @@ export class JoiningMember implements GroupEndpoint {
   ): Promise<JoiningMember> {
     const { stores, keys, logger, send, connected, onFatal } = options
     const { wal, contents } = stores
-    const isInDoubt = contents.doubt !== undefined || stores.readOnly === true
+    const isRecovering = contents.recovery !== undefined || stores.readOnly === true
     const selfId = toHex(keys.peerId)
     const confState = confStateOf(members.map(({ peerId }) => toHex(peerId)))
-    const log = isInDoubt ? emptyLog : contents
+    const log = isRecovering ? emptyLog : contents
     const state = await readRaftState({ group, wal, contents: log, applied: 0, confState, confIndex: 0 })
     const replicator = createReplicator(options, root.registry, { group, state, onFatal })
     // The files of an earlier trail are kept, and the new trail reuses those that fit.
@@ -110,7 +110,7 @@ export class JoiningMember implements GroupEndpoint {
       receiver,
       group,
       members: known,
-      isInDoubt,
+      isRecovering,
       replicator,
       installer,
       joined,
@@ -121,15 +121,15 @@ export class JoiningMember implements GroupEndpoint {
   }
 
   receive(from: string, header: GroupHeader, bodies: Uint8Array): void {
-    const { selfId, isInDoubt, replicator, installer, onFatal } = this.#parts
+    const { selfId, isRecovering, replicator, installer, onFatal } = this.#parts
     if ('term' in header) {
-      if (isInDoubt || !handledTypes.has(header.type)) return
+      if (isRecovering || !handledTypes.has(header.type)) return
       const message = toRaftMessage(header, from, selfId)
       const payloads = header.type === 'append' ? splitPayloads(header.entries, bodies) : []
       if (message !== undefined) replicator.receive(message, payloads)
     } else if (header.type === 'snapshotAnswer' || header.type === 'chunk') {
       installer.receive(from, header, bodies)
-    } else if (header.type === 'doubtAnswer' && isInDoubt && header.log?.snapshot !== undefined) {
+    } else if (header.type === 'doubtAnswer' && isRecovering && header.log?.snapshot !== undefined) {
       const { index, digest, confState } = header.log.snapshot
       const offer = { index, digest, configuration: fromStoredConfState(confState) }
       this.#installing ??= this.#install(offer, from)
@@ -142,7 +142,7 @@ export class JoiningMember implements GroupEndpoint {
    * Asks the members for their newest snapshot, and installs it. The member that follows this one completes the
    * recovery.
    */
-  #askInDoubt(): void {
+  #askInRecovery(): void {
     const { group, members, send } = this.#parts
     if (this.#installing !== undefined || this.#ticks++ % askTicks !== 0) return
     for (const peer of members.connected()) {
@@ -162,7 +162,7 @@ export class JoiningMember implements GroupEndpoint {
   /** The Raft core gets no ticks, so it never starts an election. */
   tick(): void {
     this.#parts.installer.tick()
-    if (this.#parts.isInDoubt) this.#askInDoubt()
+    if (this.#parts.isRecovering) this.#askInRecovery()
   }
 
   /** Resolves when no write is in progress. */

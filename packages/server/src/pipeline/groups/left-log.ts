@@ -13,8 +13,8 @@ export const noLaterOrder = Number.MAX_SAFE_INTEGER
  * Its log is then empty like that of any new replica, so it is sent a snapshot first.
  */
 export async function emptyLog(wal: Pick<Wal, 'append'>, group: Uint8Array, log: WalGroupContents): Promise<void> {
-  const { hardState, baseIndex, refs, doubt } = log
-  if (hardState === undefined || doubt !== undefined || (baseIndex === 0 && refs.length === 0)) return
+  const { hardState, baseIndex, refs, recovery } = log
+  if (hardState === undefined || recovery !== undefined || (baseIndex === 0 && refs.length === 0)) return
   const fencingTerm = hardState.term
   // The group's members have the committed entries. The commit index is reset before the entries are dropped.
   await wal.append({ group, hardState: { ...hardState, commit: 0 }, entries: [], fencingTerm })
@@ -22,23 +22,23 @@ export async function emptyLog(wal: Pick<Wal, 'append'>, group: Uint8Array, log:
 }
 
 /**
- * Ends the doubt about a group in which this replica has promised nothing, or to which it never comes back
- * ({@link noLaterOrder}). No segment can be dropped while a group is in doubt.
+ * Ends the recovery of a group in which this replica has promised nothing, or to which it never comes back
+ * ({@link noLaterOrder}). No segment can be dropped while a group is recovering.
  * @param self - peer id of the replica, 16 bytes.
  */
-export async function endDoubt(
-  wal: Pick<Wal, 'settle'>,
+export async function skipRecovery(
+  wal: Pick<Wal, 'finishRecovery'>,
   { group, self }: { readonly group: Uint8Array; readonly self: Uint8Array },
-  { doubt, refs, baseIndex, baseTerm, hardState }: WalGroupContents,
+  { recovery, refs, baseIndex, baseTerm, hardState }: WalGroupContents,
 ): Promise<void> {
-  if (doubt === undefined) return
+  if (recovery === undefined) return
   const through = refs.at(-1) ?? { index: baseIndex, term: baseTerm }
   const commit = hardState?.commit ?? 0
   // The disk has lost entries that are known to be committed.
   if (commit > through.index) return
-  const term = Math.max(firstTerm, doubt.termAtLeast)
+  const term = Math.max(firstTerm, recovery.termAtLeast)
   const votedFor = (hardState?.term === term ? hardState.votedFor : undefined) ?? toHex(self)
-  await wal.settle(group, {
+  await wal.finishRecovery(group, {
     hardState: { term, votedFor, commit },
     through: { index: through.index, term: through.term },
   })

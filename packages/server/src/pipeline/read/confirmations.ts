@@ -21,7 +21,7 @@ import type { ConfirmRequest } from '../../node-api.ts'
 import { signAnswer } from './sign-answer.ts'
 import type { KeyPosition, ValueReads } from './value-reads.ts'
 
-/** Only this many of the newest leaves are confirmed, so that a stranger cannot make a replica read its whole trail. */
+/** Only this many of the newest leaves are confirmed, so that no anonymous client can make a replica read its whole trail. */
 const recentLeavesMax = 4096
 
 export interface ConfirmOptions {

@@ -25,7 +25,7 @@ export interface Asker {
   readonly client: Uint8Array | undefined
 }
 
-const stranger: Asker = { client: undefined }
+const anonymous: Asker = { client: undefined }
 
 /** Operation that a grant names. */
 const operation = 'read'
@@ -54,7 +54,7 @@ export class ReadPermission {
    *   replica and this time.
    */
   async identify(reader: SignedReader | undefined, asked: ReadAsked): Promise<Asker> {
-    if (reader === undefined || this.#isPublic(asked)) return stranger
+    if (reader === undefined || this.#isPublic(asked)) return anonymous
     const { clock, caughtUp, ledger } = this.#options
     const { client, time, replica, signature } = reader
     const late = clock.now() - time
@@ -132,7 +132,7 @@ export class ReadPermission {
     const { ledger } = this.#options
     if (namespace !== undefined) return ledger.registry.namespace(namespace)?.readPolicy === readPolicies.public
     const keyset = envelope && ledger.reads.envelope(envelope)?.envelope.keyset
-    return keyset !== undefined && this.mayReadKeyset(stranger, keyset)
+    return keyset !== undefined && this.mayReadKeyset(anonymous, keyset)
   }
 
   /**
@@ -165,7 +165,7 @@ export class ReadPermission {
     const known = new Map<string, boolean>()
     return heads.flatMap(({ namespace }, command) => {
       const isAsked = asked === undefined || asked === namespace
-      const may = known.get(namespace) ?? this.mayRead(isAsked ? asker : stranger, namespace)
+      const may = known.get(namespace) ?? this.mayRead(isAsked ? asker : anonymous, namespace)
       known.set(namespace, may)
       return may ? [] : [command]
     })

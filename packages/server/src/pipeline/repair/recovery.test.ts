@@ -32,7 +32,7 @@ function replicaWith({
     ...contents,
     refs: contents.refs.slice(0, 4),
     holes: [],
-    doubt: { reason: 'entries', fromIndex: 5, termAtLeast: 2, termUnknown: false },
+    recovery: { reason: 'entries', fromIndex: 5, termAtLeast: 2, termUnknown: false },
   }
   const member = { peerId: new Uint8Array(16) }
   const options = {

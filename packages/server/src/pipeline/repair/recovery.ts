@@ -2,7 +2,7 @@
  * Brings a replica with an unreliable log back into the group. The replica takes no part until the others have sent the
  * entries and terms that it lacks. This module also answers other recovering replicas, and exchanges damaged payloads.
  * A recovery has one of three causes:
- * - Its disk lost records (doubt-settlement.ts).
+ * - Its disk lost records (log-recovery.ts).
  * - The payload of a change of membership is damaged.
  * - Another payload is damaged, and no peer can send it, because a snapshot has replaced the entry on all of them.
  *
@@ -12,13 +12,8 @@ import { errorCode, type Logger } from '@cipherlog/core'
 import { type PeerHeader, splitPayloads } from '@cipherlog/format/peer-frame'
 import type { Ledger } from '@cipherlog/machine'
 import type { WalGroupContents } from '@cipherlog/storage'
-import { answerDoubt } from './doubt-answers.ts'
-import {
-  DoubtSettlement,
-  type DoubtfulContents,
-  type DoubtQuestion,
-  type DoubtSettlementOptions,
-} from './doubt-settlement.ts'
+import { answerRecovering } from './recovery-answers.ts'
+import { LogRecovery, type RecoveringContents, type RecoveryQuestion, type LogRecoveryOptions } from './log-recovery.ts'
 import { coreStart, type MemberStores, emptyRaftState } from '../snapshots/installation.ts'
 import { LostEntries } from './lost-entries.ts'
 import { payloadAnswer, type PayloadAnswer } from './payload-answer.ts'
@@ -31,7 +26,7 @@ type RecoveryFrame = Extract<
   { readonly type: 'doubtQuestion' | 'doubtAnswer' | 'payloadRequest' | 'payloads' }
 >
 
-export interface RecoveryOptions extends Pick<DoubtSettlementOptions, 'selfId' | 'peers' | 'install' | 'random'> {
+export interface RecoveryOptions extends Pick<LogRecoveryOptions, 'selfId' | 'peers' | 'install' | 'random'> {
   readonly stores: MemberStores
   /** The current ledger. */
   readonly ledger: () => Ledger
@@ -54,7 +49,7 @@ class PayloadGone extends Error {
 export class Recovery {
   readonly #options: RecoveryOptions
   readonly #lostEntries: LostEntries
-  #settlement: DoubtSettlement | undefined
+  #logRecovery: LogRecovery | undefined
   /** The payload that the recovery waits for. */
   #awaited: { readonly index: number; readonly gone: () => void } | undefined
   /** For each peer, the index up to which it claims to have no payloads to send. */
@@ -77,12 +72,12 @@ export class Recovery {
   }
 
   tick(): void {
-    this.#settlement?.tick()
+    this.#logRecovery?.tick()
   }
 
   stop(): void {
     this.#stopped = true
-    this.#settlement?.stop()
+    this.#logRecovery?.stop()
   }
 
   /** @throws CipherlogError `ERR_PEER_PAYLOAD`, `ERR_DECODE_*`: the peer is at fault. */
@@ -91,7 +86,7 @@ export class Recovery {
       case 'doubtQuestion':
         return this.#run(this.#answer(from, header))
       case 'doubtAnswer':
-        return this.#settlement?.receive(from, header, splitPayloads(header.log?.entries ?? [], bodies))
+        return this.#logRecovery?.receive(from, header, splitPayloads(header.log?.entries ?? [], bodies))
       case 'payloadRequest':
         return this.#run(this.#answerPayloads(from, header.entries))
       case 'payloads':
@@ -148,7 +143,8 @@ export class Recovery {
     const { group } = ledger()
     let contents = found
     for (;;) {
-      if (contents.doubt !== undefined) contents = await this.#settle({ ...contents, doubt: contents.doubt })
+      if (contents.recovery !== undefined)
+        contents = await this.#recoverLog({ ...contents, recovery: contents.recovery })
       const { appliedIndex: applied } = ledger()
       const start = coreStart(stores, contents, ledger())
       const filled = (index: number): Promise<void> => this.#filled(index)
@@ -173,14 +169,14 @@ export class Recovery {
     this.#awaited = undefined
   }
 
-  async #settle(contents: DoubtfulContents): Promise<WalGroupContents> {
+  async #recoverLog(contents: RecoveringContents): Promise<WalGroupContents> {
     const { selfId, stores, ledger, peers, send, install, random, logger } = this.#options
-    const { reason, fromIndex, termUnknown } = contents.doubt
+    const { reason, fromIndex, termUnknown } = contents.recovery
     logger.error(
       { reason, fromIndex, termUnknown },
       'the log is damaged where it may have been acknowledged: this replica takes no part until the others were asked',
     )
-    this.#settlement = new DoubtSettlement({
+    this.#logRecovery = new LogRecovery({
       group: ledger().group,
       selfId,
       wal: stores.wal,
@@ -192,14 +188,14 @@ export class Recovery {
       random,
       logger,
     })
-    const settled = await this.#settlement.run()
-    this.#settlement = undefined
+    const settled = await this.#logRecovery.run()
+    this.#logRecovery = undefined
     return settled
   }
 
-  async #answer(to: string, question: DoubtQuestion): Promise<void> {
+  async #answer(to: string, question: RecoveryQuestion): Promise<void> {
     const { replicator, stores, send } = this.#options
-    const reply = await answerDoubt(to, question, replicator, stores.snapshots)
+    const reply = await answerRecovering(to, question, replicator, stores.snapshots)
     if (reply !== undefined && !this.#stopped) send(to, reply.header, reply.bodies)
   }
 

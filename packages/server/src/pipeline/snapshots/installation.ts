@@ -146,7 +146,7 @@ export interface LedgerSource {
  */
 export async function openStores(stores: MemberStores, source: LedgerSource): Promise<OpenedStores> {
   const { state, ledger, created } = await openState(stores, source)
-  const isCertain = stores.contents.doubt === undefined && stores.readOnly !== true
+  const isCertain = stores.contents.recovery === undefined && stores.readOnly !== true
   const contents = isCertain ? await finishInstallation(stores, ledger) : stores.contents
   const opened =
     created === undefined

@@ -56,7 +56,7 @@ const edgeShareMax = 1 / 4
 const edgeBytesMin = 1024 * 1024
 
 /** The frame with which a follower requests a snapshot from the leader. */
-export type SnapshotWish = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
+export type NewSnapshotRequest = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
 
 export interface OwnSnapshotsOptions {
   /** The peer id of this replica, in hex. */
@@ -69,7 +69,7 @@ export interface OwnSnapshotsOptions {
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
   readonly retention: WalRetention
   readonly snapshotPacer?: SnapshotPacer | undefined
-  readonly send: (to: string, header: SnapshotReply | SnapshotWish, bodies: readonly Uint8Array[]) => void
+  readonly send: (to: string, header: SnapshotReply | NewSnapshotRequest, bodies: readonly Uint8Array[]) => void
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
   readonly observer: Pick<MemberObserver, 'snapshotTaken' | 'compacted'>

@@ -3,7 +3,7 @@ import { silentLogger, encode, equalBytes, utf8, VerificationError } from '@ciph
 import { batchRecord, snapshotChunkBytes, type SnapshotPair } from '@cipherlog/format'
 import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import type { Configuration, OfferedSnapshot } from '../../replicator.ts'
-import type { SnapshotWish } from './own-snapshots.ts'
+import type { NewSnapshotRequest } from './own-snapshots.ts'
 import { SnapshotFetcher, type SnapshotProblem } from './snapshot-fetcher.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 
@@ -54,7 +54,7 @@ async function snapshotIn(store: SnapshotStore, flavour = 0): Promise<StoredSnap
 describe('SnapshotFetcher', () => {
   let store: SnapshotStore
   let problems: SnapshotProblem[]
-  let asked: [to: string, request: SnapshotRequest | SnapshotWish][]
+  let asked: [to: string, request: SnapshotRequest | NewSnapshotRequest][]
   let servers: Map<string, SnapshotServer>
   let fetcher: SnapshotFetcher
   let listed: string[]

@@ -21,7 +21,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeSnapshotManifest, snapshotChunkLength } from '@cipherlog/format'
 import type { SnapshotDownload, SnapshotStore, StoredSnapshot } from '@cipherlog/storage'
 import type { OfferedSnapshot } from '../../replicator.ts'
-import type { SnapshotWish } from './own-snapshots.ts'
+import type { NewSnapshotRequest } from './own-snapshots.ts'
 import type { SnapshotReply, SnapshotRequest } from './snapshot-server.ts'
 
 /** Ticks after which an unanswered request is made again, to another peer. */
@@ -46,7 +46,7 @@ export interface SnapshotFetcherOptions {
   readonly connected: (peerId: string) => boolean
   /** The replicas that the operators have listed together with a peer. */
   readonly listedWith?: ((peerId: string) => readonly string[]) | undefined
-  readonly send: (to: string, request: SnapshotRequest | SnapshotWish) => boolean
+  readonly send: (to: string, request: SnapshotRequest | NewSnapshotRequest) => boolean
   /**
    * Checks the content of a whole snapshot. False if it cannot be used yet. @throws VerificationError, DecodeError if
    * it is wrong.

@@ -96,7 +96,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
    * the snapshot is kept.
    * @returns false if the snapshot is not available.
    */
-  async installInDoubt({ index, digest, confState }: PeerSnapshotMeta, from: string): Promise<boolean> {
+  async installInRecovery({ index, digest, confState }: PeerSnapshotMeta, from: string): Promise<boolean> {
     const offer = { index, digest, configuration: fromStoredConfState(confState) }
     if (!(await this.#fetcher.fetch(offer, from)) || this.#stopped) return false
     if (index <= this.#options.applied().ledger.appliedIndex) {

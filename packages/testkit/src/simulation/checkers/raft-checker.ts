@@ -113,7 +113,7 @@ export class RaftChecker {
     const image = copyOf(peer.durable)
     // A replica with a damaged log may be recovering, and then promises nothing. It must not look whole and lack an
     // entry.
-    let same = (peer.damaged && contents.doubt !== undefined) || isExpected(image)
+    let same = (peer.damaged && contents.recovery !== undefined) || isExpected(image)
     for (const append of peer.unacknowledged) {
       if (same) break
       applyAppend(image, append)
@@ -126,7 +126,7 @@ export class RaftChecker {
       found: describeLog(found),
     })
     for (const [at, ref] of contents.refs.entries()) this.#learn(ref, contents.refs[at - 1]?.term ?? contents.baseTerm)
-    peer.inDoubt = contents.doubt !== undefined
+    peer.inDoubt = contents.recovery !== undefined
     if (peer.inDoubt) peer.lost.push(peer.durable)
     peer.durable = found
     peer.appended = copyOf(found)

@@ -35,7 +35,7 @@ export class Fleet {
 
   /** @param software - the software of every replica at the start. @param fail - ends the run. */
   constructor(
-    world: Omit<ReplicaWorld, 'replicas' | 'onStopped' | 'onDoubt' | 'onTrailShort'>,
+    world: Omit<ReplicaWorld, 'replicas' | 'onStopped' | 'onRecovery' | 'onTrailShort'>,
     software: Software,
     prng: Prng,
     fail: (error: unknown) => void,
@@ -46,7 +46,7 @@ export class Fleet {
       ...world,
       replicas: () => this.#byId,
       onStopped: (replica, error) => this.#stopped(replica, error),
-      onDoubt: (replica) => {
+      onRecovery: (replica) => {
         world.counts.add('replica in doubt')
         if (!replica.damaged) fail(new InvariantViolation(`${replica.name} is in doubt for no damage of its disk.`))
       },
@@ -112,7 +112,7 @@ export class Fleet {
   }
 
   /** True if no group that serves has a replaced member, or waits for a replaced node to come. */
-  get isMended(): boolean {
+  get isRepaired(): boolean {
     const awaited = ({ order }: GroupEntry) => (order?.change.type === 'move' ? order.change.comes : undefined)
     return this.directory.entries.every(
       (entry) => entry.successors !== undefined || (!this.replacedIn(entry) && !this.isReplaced(awaited(entry))),

@@ -5,7 +5,7 @@ import {
   JoiningMember,
   beginGroup,
   emptyLog,
-  endDoubt,
+  skipRecovery,
   noLaterOrder,
   type GroupMember,
   type GroupMemberOptions,
@@ -60,11 +60,11 @@ export function simulatedGroupStores(world: GroupStoresWorld): GroupStores {
           known[folder.state.size > 0 ? 'whole' : 'lacking'].push(group)
           continue
         }
-        const isInDoubt = contents.group(group).doubt !== undefined
-        if (isInDoubt) await folder.leftNote(process).write(noLaterOrder)
-        await endDoubt(wal, { group, self }, contents.group(group))
+        const isRecovering = contents.group(group).recovery !== undefined
+        if (isRecovering) await folder.leftNote(process).write(noLaterOrder)
+        await skipRecovery(wal, { group, self }, contents.group(group))
         await clear(group)
-        known.left.push({ group, order: isInDoubt ? noLaterOrder : order })
+        known.left.push({ group, order: isRecovering ? noLaterOrder : order })
       }
       return known
     },
@@ -90,7 +90,7 @@ export function simulatedGroupStores(world: GroupStoresWorld): GroupStores {
     },
     async join(toJoin) {
       const { group } = toJoin
-      if (folderOf(group) === undefined) await endDoubt(wal, { group, self }, contents.group(group))
+      if (folderOf(group) === undefined) await skipRecovery(wal, { group, self }, contents.group(group))
       const folder = await madeFolder(group)
       await folder.leftNote(process).write(undefined)
       counts.add('group taken from others')

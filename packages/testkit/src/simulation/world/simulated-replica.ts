@@ -69,7 +69,7 @@ export interface ReplicaWorld {
   /** The replica stopped by itself. `error` is undefined if it does not start. */
   readonly onStopped: (replica: SimulatedReplica, error: unknown) => void
   /** The replica takes no part until it has asked the others, because its log may have lost acknowledged entries. */
-  readonly onDoubt: (replica: SimulatedReplica) => void
+  readonly onRecovery: (replica: SimulatedReplica) => void
   /** The replica's trail ends before its state, so it is rebuilt. No installation was in progress. */
   readonly onTrailShort: (replica: SimulatedReplica) => void
 }
@@ -287,7 +287,7 @@ export class SimulatedReplica {
     const { root, groups, router } = node
     this.#watchApplied(root.replicator, group0)
     this.#running = { process, node, member: root, groups, router, claimedRules: shared.claimedRules }
-    if (contents.group(group0).doubt !== undefined) this.#world.onDoubt(this)
+    if (contents.group(group0).recovery !== undefined) this.#world.onRecovery(this)
     every(clock, tickMs, () => groups.tick())
     void node.start()
     for (const other of this.#world.replicas().values()) {
@@ -406,9 +406,9 @@ export class SimulatedReplica {
         await wal.append(append)
         raft.acknowledged(this.id, append)
       },
-      settle: async (group, settlement) => {
-        const settled = await wal.settle(group, settlement)
-        checkers.of(group).raft.settled(this.id, settlement.hardState)
+      finishRecovery: async (group, recoveryEnd) => {
+        const settled = await wal.finishRecovery(group, recoveryEnd)
+        checkers.of(group).raft.settled(this.id, recoveryEnd.hardState)
         this.#world.counts.add('doubt settled')
         return settled
       },

@@ -10,7 +10,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { ordinalAt, podOf, readRelease, scopeOf, type Release } from './release.ts'
 
 const openMsMax = 15_000
-const complaintCharactersMax = 500
+const stderrCharactersMax = 500
 
 const running = new Set<ChildProcess>()
 const endAll = (): void => running.forEach((child) => child.kill())
@@ -36,19 +36,19 @@ function forward(release: Release, pod: string, port: number): Promise<Socket> {
   if (running.size === 0) process.on('exit', endAll)
   running.add(child)
   return new Promise((resolve, reject) => {
-    let [said, complaint] = ['', '']
+    let [stdout, stderr] = ['', '']
     const timer = setTimeout(() => child.kill(), openMsMax)
-    child.on('error', (error) => (complaint = error.message))
-    child.stderr.on('data', (chunk) => (complaint = `${complaint}${chunk}`.slice(-complaintCharactersMax)))
+    child.on('error', (error) => (stderr = error.message))
+    child.stderr.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(-stderrCharactersMax)))
     child.once('close', () => {
       clearTimeout(timer)
       running.delete(child)
       if (running.size === 0) process.off('exit', endAll)
-      const why = complaint.trim() || 'no answer'
+      const why = stderr.trim() || 'no answer'
       reject(new CipherlogError('ERR_UNAVAILABLE', `kubectl cannot forward a port to pod ${pod} (${why}).`))
     })
     child.stdout.on('data', function onLine(chunk) {
-      const [, local] = /127\.0\.0\.1:(\d+) ->/.exec((said += chunk)) ?? []
+      const [, local] = /127\.0\.0\.1:(\d+) ->/.exec((stdout += chunk)) ?? []
       if (local === undefined) return
       clearTimeout(timer)
       child.stdout.off('data', onLine)

@@ -5,7 +5,7 @@ import type { Progress } from './change-members.ts'
 import { withAdmin } from './replica-rows.ts'
 import type { Context } from '../../../context.ts'
 import { progressBar } from '../../../terminal/progress-bar.ts'
-import { anyRegistryAge, bestEffort, withGuest, withLog, withReadOnlyLog } from '../../../session.ts'
+import { anyRegistryAge, bestEffort, withAnonymousClient, withLog, withReadOnlyLog } from '../../../session.ts'
 import { listNodes } from '../layout.ts'
 
 /**
@@ -49,11 +49,11 @@ export function showProgress({ output }: Context): Progress {
  * Runs a command that changes nothing on the log, even without a quorum. It uses the key of a local node, so that it
  * need not ask for a passphrase. Without a local node it uses the operator in the keyring.
  */
-export async function asGuest<T>(
+export async function withAnonymousAdmin<T>(
   context: Context,
   use: (admin: ClusterAdmin, log: Cipherlog) => Promise<T>,
 ): Promise<T> {
   const withIt = (log: Cipherlog): Promise<T> => withAdmin(context, log, (admin) => use(admin, log))
   const isHere = (await listNodes(context.directory)).length > 0
-  return isHere ? withGuest(context, withIt, bestEffort) : withReadOnlyLog(context, withIt, anyRegistryAge)
+  return isHere ? withAnonymousClient(context, withIt, bestEffort) : withReadOnlyLog(context, withIt, anyRegistryAge)
 }

@@ -138,7 +138,7 @@ function repairsOf(survey: Survey, { group, members }: SurveyedGroup, settling: 
 
 /**
  * Gives each group its members, and waits until all members that run have its state and history.
- * @returns warnings about what this change cannot mend, such as other nodes that are down.
+ * @returns warnings about what this change cannot repair, such as other nodes that are down.
  * @throws CipherlogError `ERR_TIMEOUT` that names the obstacle.
  */
 export async function settleGroups(session: GroupSession, settling: Settling = {}): Promise<string[]> {

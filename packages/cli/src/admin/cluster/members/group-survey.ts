@@ -96,7 +96,7 @@ export function lackOf({ nodes }: Survey, group: string, peerId: string): string
   return voting.includes(group) ? undefined : `group ${group} has not finished its change of members on node ${peerId}`
 }
 
-/** The faults that remain after a change, and that the change cannot mend. */
+/** The faults that remain after a change, and that the change cannot repair. */
 export function warningsOf(survey: Survey): string[] {
   const { groups, nodes, membersMin } = survey
   const silent = [...nodes.keys()].filter((peerId) => !answers(survey, peerId))

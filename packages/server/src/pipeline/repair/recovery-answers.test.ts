@@ -3,11 +3,11 @@ import { fromStoredConfState, group0 } from '@cipherlog/format'
 import { afterEach, describe, expect, it } from 'vitest'
 import type { MembershipChange } from '../../replicator.ts'
 import { idOf } from '../fixtures/cluster.fixture.ts'
-import { answerDoubt } from './doubt-answers.ts'
-import type { DoubtQuestion } from './doubt-settlement.ts'
+import { answerRecovering } from './recovery-answers.ts'
+import type { RecoveryQuestion } from './log-recovery.ts'
 import { RaftCluster, type RaftNode } from '../consensus/raft-cluster.fixture.ts'
 
-const question: DoubtQuestion = { type: 'doubtQuestion', group: group0, nonce: 1, fromIndex: 1, anyLog: true }
+const question: RecoveryQuestion = { type: 'doubtQuestion', group: group0, nonce: 1, fromIndex: 1, anyLog: true }
 const ids = (...names: readonly string[]) => names.map((name) => toHex(idOf(name))).sort()
 const add = (name: string): MembershipChange => ({
   transition: 'auto',
@@ -20,7 +20,7 @@ describe('an answer to a replica in doubt', () => {
   afterEach(() => raft.stop())
 
   const answerOf = async ({ replicator }: RaftNode, asker: string) => {
-    const answer = await answerDoubt(toHex(idOf(asker)), question, replicator, { list: () => [] })
+    const answer = await answerRecovering(toHex(idOf(asker)), question, replicator, { list: () => [] })
     return answer && { ...fromStoredConfState(answer.header.confState), log: answer.header.log }
   }
 

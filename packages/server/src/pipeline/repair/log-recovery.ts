@@ -4,12 +4,12 @@
  * describes the procedure and its reasons.
  *
  * Invariant: the replica gives no vote and acknowledges no entry until `run` resolves. After a crash the entries
- * written until then are still in doubt.
+ * written until then are still unconfirmed.
  */
 import { CipherlogError, errorCode, invariant, type Logger } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
 import type { LogPart, PeerHeader, PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
-import type { Wal, WalDoubt, WalGroupContents } from '@cipherlog/storage'
+import type { Wal, WalRecovery, WalGroupContents } from '@cipherlog/storage'
 import { checkPayload } from '../consensus/payload-cache.ts'
 
 /** Ticks between two rounds of questions. */
@@ -20,22 +20,22 @@ const retryTicks = 10
  */
 const leaderlessQuestions = 5
 
-export type DoubtQuestion = Extract<PeerHeader, { readonly type: 'doubtQuestion' }>
-export type DoubtAnswer = Extract<PeerHeader, { readonly type: 'doubtAnswer' }>
+export type RecoveryQuestion = Extract<PeerHeader, { readonly type: 'doubtQuestion' }>
+export type RecoveryAnswer = Extract<PeerHeader, { readonly type: 'doubtAnswer' }>
 
-/** The contents of the log as it was opened, with its doubt. */
-export type DoubtfulContents = WalGroupContents & { readonly doubt: WalDoubt }
+/** The contents of the log as it was opened, with the data that it may have lost. */
+export type RecoveringContents = WalGroupContents & { readonly recovery: WalRecovery }
 
-export interface DoubtSettlementOptions {
+export interface LogRecoveryOptions {
   readonly group: Uint8Array
   readonly selfId: string
-  readonly wal: Pick<Wal, 'append' | 'settle'>
-  readonly contents: DoubtfulContents
+  readonly wal: Pick<Wal, 'append' | 'finishRecovery'>
+  readonly contents: RecoveringContents
   /** Entries up to here are in the machine's durable state. */
   readonly applied: number
   /** Members that can be asked now, as far as they are known. */
   readonly peers: () => readonly string[]
-  readonly ask: (to: string, question: DoubtQuestion) => void
+  readonly ask: (to: string, question: RecoveryQuestion) => void
   /** Fetches the snapshot, and installs it unless the state is ahead of it; false: it is not available now. */
   readonly install: (meta: PeerSnapshotMeta, from: string) => Promise<boolean>
   /** Uniform in [0, 1). */
@@ -50,8 +50,8 @@ interface KnownPeer {
   readonly last: { readonly index: number; readonly term: number }
 }
 
-export class DoubtSettlement {
-  readonly #options: DoubtSettlementOptions
+export class LogRecovery {
+  readonly #options: LogRecoveryOptions
   readonly #nonce: number
   /** The entry before the beginning of the log. */
   #base: { readonly index: number; readonly term: number }
@@ -73,17 +73,17 @@ export class DoubtSettlement {
   readonly #done = Promise.withResolvers<WalGroupContents>()
   #stopped = false
 
-  constructor(options: DoubtSettlementOptions) {
+  constructor(options: LogRecoveryOptions) {
     const { contents, applied, random } = options
-    const { baseIndex, baseTerm, refs, doubt, hardState } = contents
+    const { baseIndex, baseTerm, refs, recovery, hardState } = contents
     this.#options = options
     this.#nonce = Math.floor(random() * Number.MAX_SAFE_INTEGER)
     this.#base = { index: baseIndex, term: baseTerm }
     this.#terms = refs.map(({ term }) => term)
     const committed = Math.max(hardState?.commit ?? 0, applied)
-    this.#certainIndex = Math.max(baseIndex, Math.min(committed, doubt.fromIndex - 1, this.#lastIndex))
+    this.#certainIndex = Math.max(baseIndex, Math.min(committed, recovery.fromIndex - 1, this.#lastIndex))
     this.#nextIndex = this.#certainIndex + 1
-    this.#fencingTerm = doubt.termAtLeast
+    this.#fencingTerm = recovery.termAtLeast
   }
 
   /** Resolves with the contents of the log once it is certain. Never resolves if it is stopped before. */
@@ -103,7 +103,7 @@ export class DoubtSettlement {
   }
 
   /** @throws CipherlogError `ERR_PEER_PAYLOAD`: the answer is faulty, and no state has changed. */
-  receive(from: string, answer: DoubtAnswer, payloads: readonly Uint8Array[]): void {
+  receive(from: string, answer: RecoveryAnswer, payloads: readonly Uint8Array[]): void {
     const { nonce, currentTerm: term, lastIndex, lastTerm, leads, inDoubt, log } = answer
     if (this.#stopped || nonce !== this.#nonce) return
     for (const [at, ref] of (log?.entries ?? []).entries()) {
@@ -163,7 +163,7 @@ export class DoubtSettlement {
   }
 
   /** Copies a part of another log, and settles if no entry is missing. True: the next entries can be requested. */
-  async #proceed(from: string, answer: DoubtAnswer, payloads: readonly Uint8Array[]): Promise<boolean> {
+  async #proceed(from: string, answer: RecoveryAnswer, payloads: readonly Uint8Array[]): Promise<boolean> {
     const { currentTerm, leads, log } = answer
     let more = false
     if (this.#through === undefined && log?.fromIndex === this.#nextIndex && (leads || from === this.#best())) {
@@ -171,7 +171,7 @@ export class DoubtSettlement {
       more =
         log.snapshot === undefined ? await this.#follow(answer, log, payloads) : await this.#skipTo(log.snapshot, from)
     }
-    if (this.#through !== undefined && !this.#stopped && this.#isTermKnown()) await this.#settle(this.#through)
+    if (this.#through !== undefined && !this.#stopped && this.#isTermKnown()) await this.#finish(this.#through)
     return more
   }
 
@@ -179,7 +179,11 @@ export class DoubtSettlement {
    * Makes this log equal to the sender's, as far as `log` reaches. Equal entries stay, and entries after the sender's
    * end are removed.
    */
-  async #follow({ lastIndex, lastTerm }: DoubtAnswer, log: LogPart, payloads: readonly Uint8Array[]): Promise<boolean> {
+  async #follow(
+    { lastIndex, lastTerm }: RecoveryAnswer,
+    log: LogPart,
+    payloads: readonly Uint8Array[],
+  ): Promise<boolean> {
     const { group, wal } = this.#options
     const { previousTerm, entries } = log
     if (previousTerm !== this.#termOf(this.#nextIndex - 1)) {
@@ -230,7 +234,7 @@ export class DoubtSettlement {
    */
   #isTermKnown(): boolean {
     const { contents, selfId } = this.#options
-    if (!contents.doubt.termUnknown) return true
+    if (!contents.recovery.termUnknown) return true
     const sets = this.#voterSets
     return (
       sets.length > 0 &&
@@ -247,17 +251,17 @@ export class DoubtSettlement {
     return [...this.#answers.values()].flatMap((answer) => answer?.sets ?? [])
   }
 
-  async #settle(through: { readonly index: number; readonly term: number }): Promise<void> {
+  async #finish(through: { readonly index: number; readonly term: number }): Promise<void> {
     const { group, wal, contents, applied, selfId, logger } = this.#options
-    const { doubt, hardState: known } = contents
+    const { recovery, hardState: known } = contents
     const term = Math.max(this.#fencingTerm, ...[...this.#answers.values()].map((answer) => answer?.term ?? 0))
     // If the vote of that term is unknown, it may have been for this replica itself. It then votes for no other.
     const votedFor = known?.term === term ? (known.votedFor ?? selfId) : selfId
     const commit = Math.max(known?.commit ?? 0, applied, this.#certainIndex)
-    const settled = await wal.settle(group, { hardState: { term, votedFor, commit }, through })
+    const settled = await wal.finishRecovery(group, { hardState: { term, votedFor, commit }, through })
     this.#stopped = true
     logger.warn(
-      { reason: doubt.reason, term, lastIndex: through.index },
+      { reason: recovery.reason, term, lastIndex: through.index },
       'the log is recovered: this replica takes part again',
     )
     this.#done.resolve(settled)

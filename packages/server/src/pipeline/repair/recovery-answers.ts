@@ -6,23 +6,23 @@ import { toStoredConfState } from '@cipherlog/format'
 import type { LogPart } from '@cipherlog/format/peer-frame'
 import { confStateOf } from '@cipherlog/raft'
 import type { SnapshotStore } from '@cipherlog/storage'
-import type { DoubtAnswer, DoubtQuestion } from './doubt-settlement.ts'
+import type { RecoveryAnswer, RecoveryQuestion } from './log-recovery.ts'
 import type { Configuration } from '../../replicator.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 
-export interface DoubtReply {
-  readonly header: DoubtAnswer
+export interface RecoveryReply {
+  readonly header: RecoveryAnswer
   /** Payloads of the entries in the header. */
   readonly bodies: readonly Uint8Array[]
 }
 
 /** @param asker - the recovering replica. */
-export async function answerDoubt(
+export async function answerRecovering(
   asker: string,
-  { group, nonce, fromIndex, anyLog }: DoubtQuestion,
+  { group, nonce, fromIndex, anyLog }: RecoveryQuestion,
   replicator: RaftReplicator,
   snapshots: Pick<SnapshotStore, 'list'>,
-): Promise<DoubtReply | undefined> {
+): Promise<RecoveryReply | undefined> {
   const leads = await replicator.isConfirmedLeader()
   const inDoubt = replicator.isRecovering
   // All values are read at one moment. A leader that is deposed while it reads payloads still led when its log had this
@@ -32,7 +32,7 @@ export async function answerDoubt(
   // During a change of membership the asker may be the only voter, before it or after it. Then no other replica has the
   // entries that it lost.
   if (possible.length > 1 && possible.slice(-2).some((configuration) => isAlone(configuration, asker))) return undefined
-  const header: DoubtAnswer = {
+  const header: RecoveryAnswer = {
     type: 'doubtAnswer',
     group,
     nonce,

@@ -6,12 +6,12 @@ import type { WalAppend } from '@cipherlog/storage'
 import { describe, expect, it } from 'vitest'
 import { idOf } from '../fixtures/cluster.fixture.ts'
 import {
-  DoubtSettlement,
-  type DoubtAnswer,
-  type DoubtfulContents,
-  type DoubtQuestion,
-  type DoubtSettlementOptions,
-} from './doubt-settlement.ts'
+  LogRecovery,
+  type RecoveryAnswer,
+  type RecoveringContents,
+  type RecoveryQuestion,
+  type LogRecoveryOptions,
+} from './log-recovery.ts'
 
 const peers = ['r1', 'r2', 'r3', 'r4', 'r5'].map((name) => toHex(idOf(name)))
 const [self, b, c, d, e] = peers as [string, string, string, string, string]
@@ -23,21 +23,21 @@ const entry = (index: number, term: number) => ({
 
 /** A replica that knows of entries 1 to 4, of term 1, and that the first is committed; the others were damaged. */
 function doubting(voters = [self, b, c]) {
-  const contents: DoubtfulContents = {
+  const contents: RecoveringContents = {
     ...{ baseIndex: 0, baseTerm: 0, baseTime: 0, holes: [] },
     refs: [1, 2, 3, 4].map((index) => entry(index, 1)),
     hardState: { term: 1, votedFor: b, commit: 1 },
-    doubt: { reason: 'headersLost', fromIndex: 2, termAtLeast: 1, termUnknown: true, known: [] },
+    recovery: { reason: 'headersLost', fromIndex: 2, termAtLeast: 1, termUnknown: true, known: [] },
   }
   const appended: WalAppend[] = []
   const settled: unknown[] = []
-  const asked: [string, DoubtQuestion][] = []
-  const options: DoubtSettlementOptions = {
+  const asked: [string, RecoveryQuestion][] = []
+  const options: LogRecoveryOptions = {
     ...{ group: group0, selfId: self, contents, applied: 0, logger: silentLogger },
     wal: {
       append: (append) => Promise.resolve(void appended.push(append)),
-      settle: (_group, settlement) => {
-        settled.push(settlement)
+      finishRecovery: (_group, logRecovery) => {
+        settled.push(logRecovery)
         return Promise.resolve(contents)
       },
     },
@@ -46,24 +46,24 @@ function doubting(voters = [self, b, c]) {
     install: () => Promise.resolve(false),
     random: () => 0,
   }
-  const settlement = new DoubtSettlement(options)
+  const logRecovery = new LogRecovery(options)
   return {
     ...{ appended, settled, asked },
     /** Asks everybody `times` times. */
     ask(times: number) {
-      for (let tick = 0; tick < 10 * times; tick++) settlement.tick()
+      for (let tick = 0; tick < 10 * times; tick++) logRecovery.tick()
     },
     /** `from` answers, with the terms of its entries from 2 on if it hands out its log. */
-    async hear(from: string, answer: Partial<DoubtAnswer>, terms?: readonly number[]) {
+    async hear(from: string, answer: Partial<RecoveryAnswer>, terms?: readonly number[]) {
       const entries = terms?.map((term, at) => entry(2 + at, term))
-      const header: DoubtAnswer = {
+      const header: RecoveryAnswer = {
         ...{ type: 'doubtAnswer', group: group0, nonce: 0, leads: false, inDoubt: false },
         ...{ currentTerm: 3, lastIndex: 3, lastTerm: 3 },
         confState: toStoredConfState(confStateOf(voters)),
         ...(entries === undefined ? {} : { log: { fromIndex: 2, previousTerm: 1, entries } }),
         ...answer,
       }
-      settlement.receive(
+      logRecovery.receive(
         from,
         header,
         (header.log?.entries ?? []).map(() => payload),
@@ -73,7 +73,7 @@ function doubting(voters = [self, b, c]) {
   }
 }
 
-describe('DoubtSettlement', () => {
+describe('LogRecovery', () => {
   it('takes over the log of a leader, and settles above every vote once all others have answered', async () => {
     const replica = doubting()
     await replica.hear(b, { leads: true }, [1, 3])
