@@ -23,6 +23,7 @@ import { etcd } from './etcd/etcd.ts'
 import { idle } from './etcd/idle.ts'
 import { steady } from './etcd/steady.ts'
 import { failover } from './failover.ts'
+import { fastPaths } from './fast-paths/fast-paths.ts'
 import { fhe } from './fhe.ts'
 import { groups } from './groups/groups.ts'
 import { load } from './load.ts'
@@ -52,6 +53,7 @@ const benches: readonly Bench[] = [
   codec,
   parsersBench,
   client,
+  fastPaths,
   cold,
   agent,
   load,
@@ -115,7 +117,7 @@ const choices: Choices = {
 if (bench === undefined || positionals.length !== 1 || !isCount(rounds, 1_000) || !fits(choices, bench)) {
   const list = benches.map(({ name, about, takes = [], rows }) => {
     const own = takes.map((choice) => ` [--${choice}]`).join('')
-    return `  ${name.padEnd(10)}${about}${own}${rows === undefined ? '' : `\n            rows: ${rows.join(', ')}`}`
+    return `  ${name.padEnd(12)}${about}${own}${rows === undefined ? '' : `\n              rows: ${rows.join(', ')}`}`
   })
   const usage = 'npm run bench -- <name> [--rounds 1..1000] [--json] [--quick]'
   process.stderr.write([`Usage: ${usage}`, '', ...list, ''].join('\n'))

@@ -41,8 +41,12 @@ export class SealedGenerator {
     this.#ended.catch(() => undefined)
   }
 
-  /** Connects to a running cluster. The process ends with `scope`. */
-  static async create(cluster: SealedCluster, scope: AsyncDisposableStack): Promise<SealedGenerator> {
+  /** Connects to a running cluster. The process ends with `scope`. @param flags - more flags of Node. */
+  static async create(
+    cluster: SealedCluster,
+    scope: AsyncDisposableStack,
+    flags: readonly string[] = [],
+  ): Promise<SealedGenerator> {
     const file = fileURLToPath(new URL('./sealed-load.ts', import.meta.url))
     const env = { ...process.env, [passphraseVariable]: cluster.passphrase }
     // As docs/coding/connect.md "Write at a high rate" advises.
@@ -50,11 +54,16 @@ export class SealedGenerator {
       '--max-semi-space-size=32',
       '--no-concurrent-array-buffer-sweeping',
       '--no-allocation-site-pretenuring',
+      ...flags,
     ]
     const generator = new SealedGenerator(fork(file, [cluster.profile.directory], { env, execArgv }))
     scope.defer(() => generator.#close())
     await generator.#answer()
     return generator
+  }
+
+  get pid(): number {
+    return this.#child.pid!
   }
 
   /** Registers as many clients as are missing, and opens their sessions. */

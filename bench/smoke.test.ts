@@ -64,6 +64,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['wal', 1],
     ['parsers', 1],
     ['client', 1],
+    ['fast-paths', 1],
     ['cold', 1],
     ['agent', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],

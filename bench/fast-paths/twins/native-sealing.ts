@@ -1,0 +1,2 @@
+/** As on a platform without the binary. */
+export const native = undefined
