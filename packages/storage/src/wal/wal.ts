@@ -52,8 +52,8 @@ export interface WalGroupContents {
 }
 
 /**
- * This disk has lost data of a group that the replica may have promised or acknowledged. The replica is then recovering.
- * Until {@link Wal.finishRecovery} it must not vote, campaign or acknowledge: for the other
+ * This disk has lost data of a group that the replica may have promised or acknowledged. The replica is then
+ * recovering. Until {@link Wal.finishRecovery} it must not vote, campaign or acknowledge: for the other
  * replicas it is down.
  */
 export interface WalRecovery {
@@ -69,7 +69,8 @@ export interface WalRecovery {
   /** The highest term on this disk in which the replica promised something. */
   readonly termAtLeast: number
   /**
-   * Entries after the gap whose headers are readable, without gaps. `read` returns those with a payload until `finishRecovery`.
+   * Entries after the gap whose headers are readable, without gaps. `read` returns those with a payload until
+   * `finishRecovery`.
    */
   readonly known: readonly EntryRef[]
 }
