@@ -5,8 +5,8 @@ import { CipherlogError, namedLike, PolicyError, toHex } from '@cipherlog/core'
 import { id, integer } from './arguments.ts'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
-import { withGuest } from '../session.ts'
-import { nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
+import { withAnonymousClient } from '../session.ts'
+import { nodeNumbered, type NodeFiles } from '../admin/cluster/layout.ts'
 
 /**
  * @param orRevoked - if no active client has the label, finds the one that was revoked last.
@@ -14,7 +14,7 @@ import { nodeNumbered, type NodeFiles } from '../cluster/layout.ts'
  */
 export async function clientNamed(context: Context, text: string, orRevoked = false): Promise<Uint8Array> {
   if (/^[0-9a-fA-F]{32}$/.test(text)) return id(text, 'client')
-  const clients = await withGuest(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
+  const clients = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
   const named = namedLike(
     clients.filter(({ revoked }) => revoked === undefined),
     text,
@@ -65,7 +65,7 @@ export function nodeHere({ directory }: Context, name: string): Promise<NodeFile
 
 export async function peerIdNamed(context: Context, name: string): Promise<string> {
   if (isPeerId(name)) return name
-  const { peerIdOf } = await import('../cluster/node-files.ts')
+  const { peerIdOf } = await import('../admin/cluster/node-files.ts')
   return peerIdOf(await nodeHere(context, name))
 }
 

@@ -59,7 +59,7 @@ export interface DialOptions {
 export const headersOf = ({ witnessed = false }: DialOptions): RequestHeaders =>
   witnessed ? { [witnessedHeader]: '1' } : {}
 
-export abstract class RpcConnection implements Connection {
+export abstract class RpcConnection implements Required<Connection> {
   protected readonly client: Client<typeof CipherlogService>
   /** The headers of every call. They name the log that the call is about. */
   protected readonly headers: RequestHeaders
@@ -464,7 +464,7 @@ function errorOf(error: unknown): CipherlogError {
 }
 
 /** A plain copy, because the library returns views of its receive buffer. */
-export function copyOf(bytes: Uint8Array): Uint8Array {
+function copyOf(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(plainBytes(bytes))
 }
 

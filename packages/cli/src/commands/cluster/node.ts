@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { FsckReport } from '@cipherlog/storage'
-import { nodeNumbered } from '../../cluster/layout.ts'
+import { nodeNumbered } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
 import type { Output } from '../../terminal/output.ts'
 import { progressBar } from '../../terminal/progress-bar.ts'
@@ -56,7 +56,7 @@ function showProgress(output: Output) {
     output.progress(`${store.padEnd(6)} ${progressBar(done, of, performance.now() - start)}`)
 }
 
-export function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: FsckReport): string {
+function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: FsckReport): string {
   const logs = wal?.groups.map(
     ({ group, firstIndex, lastIndex, term, holes, doubt }) =>
       `log       group ${group}: entries ${firstIndex} to ${lastIndex}, term ${term}, ${holes.length} damaged${doubt === undefined ? '' : ', NEEDS RECOVERY'}`,

@@ -16,12 +16,12 @@ import {
 } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { leafHash } from '@cipherlog/merkle/verify'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { ConfirmRequest } from '../../node-api.ts'
 import { signAnswer } from './sign-answer.ts'
 import type { KeyPosition, ValueReads } from './value-reads.ts'
 
-/** Only this many of the newest leaves are confirmed, so that a stranger cannot make a replica read its whole trail. */
+/** Only this many of the newest leaves are confirmed, so that no anonymous client can make a replica read its whole trail. */
 const recentLeavesMax = 4096
 
 export interface ConfirmOptions {
@@ -49,7 +49,7 @@ export async function confirm({ ledger, keys, reads }: ConfirmOptions, request: 
 
 /** Leaf hashes are public, so anybody may ask. @returns a `signedLeafConfirmation`. */
 export async function confirmLeaves(
-  { ledger, keys, trail }: Omit<ConfirmOptions, 'reads'> & { readonly trail: TrailStore },
+  { ledger, keys, trail }: Omit<ConfirmOptions, 'reads'> & { readonly trail: TrailReader },
   requested: readonly number[],
 ): Promise<Uint8Array> {
   const first = Math.max(trail.trailFrom, trail.size - recentLeavesMax)

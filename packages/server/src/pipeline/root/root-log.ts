@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/format'
 import { formatCheckpoint, formatTlogProof } from '@cipherlog/merkle/verify'
 import { backupAnnouncedMsMax, originOfGroup } from '@cipherlog/registry'
-import type { TrailStore } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import type { ProvenAnswers } from '../../node-api.ts'
 import type { ReplicaAddress } from '../../replicator.ts'
 import { proveLeaf } from '../read/trail-leaves.ts'
@@ -170,7 +170,7 @@ export function rootLogOf(
 }
 
 async function noteInTrail(
-  trail: TrailStore,
+  trail: TrailReader,
   origin: string,
   { treeSize: size, rootHash }: Seen,
 ): Promise<string | undefined> {
@@ -195,7 +195,7 @@ async function noteInTrail(
  * @returns undefined if the group has synced the newest backup.
  * @throws CipherlogError `ERR_NOT_PUBLISHED`, `ERR_UNAVAILABLE`: ask again soon.
  */
-export async function backupAttestation(
+async function backupAttestation(
   { ledger, replica, trail }: Pick<GroupMember, 'ledger' | 'replica' | 'trail'>,
   known: number,
 ): Promise<RootAttestation | undefined> {
