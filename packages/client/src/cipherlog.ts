@@ -305,8 +305,8 @@ export class Cipherlog {
     })
     try {
       // Other faults are not retried here, so that a wrong address is reported within seconds.
-      await withDeadline(clock, { timeoutMs, signal }, (limits) =>
-        retryTransient(replicas, { timeoutMs, signal: limits?.signal }, () => view.refresh(), lacksQuorum),
+      await withDeadline(clock, { timeoutMs, signal }, (deadline) =>
+        retryTransient(replicas, { timeoutMs, signal: deadline?.signal }, () => view.refresh(), lacksQuorum),
       )
       return new Cipherlog(others, { replicas, view, clock })
     } catch (error) {

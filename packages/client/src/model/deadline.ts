@@ -60,7 +60,7 @@ export class Deadline {
 export function withDeadline<T>(
   clock: TimedClock,
   options: CallOptions,
-  work: (limits: Deadline | undefined) => Promise<T>,
+  work: (deadline: Deadline | undefined) => Promise<T>,
 ): Promise<T> {
   return hasLimits(options) ? limited(clock, options, work) : work(undefined)
 }
@@ -72,26 +72,26 @@ export function hasLimits({ timeoutMs, signal }: CallOptions): boolean {
 async function limited<T>(
   clock: TimedClock,
   { timeoutMs = Infinity, signal }: CallOptions,
-  work: (limits: Deadline) => Promise<T>,
+  work: (deadline: Deadline) => Promise<T>,
 ): Promise<T> {
   // Not `timeoutMs <= 0`: NaN is to be refused too.
   if (!(timeoutMs > 0)) throw new RangeError('timeoutMs must be a number of milliseconds above 0')
   if (signal?.aborted === true) throw aborted(signal.reason)
-  const limits = new Deadline()
+  const deadline = new Deadline()
   const faultBefore = lastFaults.get(clock)
   const expire = (): void => {
     const fault = lastFaults.get(clock)
-    limits.end(late(timeoutMs, fault === faultBefore ? undefined : fault))
+    deadline.end(late(timeoutMs, fault === faultBefore ? undefined : fault))
   }
-  const abort = (): void => limits.end(aborted(signal!.reason))
+  const abort = (): void => deadline.end(aborted(signal!.reason))
   signal?.addEventListener('abort', abort, { once: true })
   const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, expire)
   try {
     return await new Promise<T>((resolve, reject) => {
-      limits.signal.addEventListener('abort', () => {
-        if (limits.selfCancelling.size === 0) reject(limits.signal.reason as CipherlogError)
+      deadline.signal.addEventListener('abort', () => {
+        if (deadline.selfCancelling.size === 0) reject(deadline.signal.reason as CipherlogError)
       })
-      work(limits).then(resolve, reject)
+      work(deadline).then(resolve, reject)
     })
   } finally {
     cancel?.()
@@ -104,18 +104,18 @@ async function limited<T>(
  * @throws CipherlogError `ERR_TIMEOUT` if the timeout expired.
  */
 export async function cancellable<T>(
-  limits: Deadline | undefined,
+  deadline: Deadline | undefined,
   work: (signal: AbortSignal | undefined) => Promise<T>,
 ): Promise<T> {
-  if (limits === undefined) return work(undefined)
-  limits.selfCancelling.add(work)
+  if (deadline === undefined) return work(undefined)
+  deadline.selfCancelling.add(work)
   try {
-    return await work(limits.signal)
+    return await work(deadline.signal)
   } catch (error) {
-    const reason: unknown = limits.signal.reason
+    const reason: unknown = deadline.signal.reason
     throw errorCode(reason) === 'ERR_TIMEOUT' ? reason : error
   } finally {
-    limits.selfCancelling.delete(work)
+    deadline.selfCancelling.delete(work)
   }
 }
 

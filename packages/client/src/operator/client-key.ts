@@ -44,10 +44,10 @@ export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | unde
 
 /** As `Cipherlog.changeKey`. */
 export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<AppliedEvent | undefined> {
-  return withDeadline(log.clock, options, async (limits) => {
+  return withDeadline(log.clock, options, async (deadline) => {
     const operator = new Operator(log, { signers: [] })
     const event = await inTurn(log, async () => {
-      limits?.signal.throwIfAborted()
+      deadline?.signal.throwIfAborted()
       const operation = await nextClientKey(log)
       if (operation === undefined) return undefined
       const { secretKey } = log.identity!

@@ -77,8 +77,8 @@ export class EventSender {
     const events = new EventSender(this.log, this.#signers)
     events.#draft = this.#draft
     try {
-      return await withDeadline(this.log.clock, options, (limits) => {
-        events.#ended = limits?.signal
+      return await withDeadline(this.log.clock, options, (deadline) => {
+        events.#ended = deadline?.signal
         return work(events)
       })
     } catch (error) {

@@ -42,7 +42,7 @@ export async function openPoll(
     const message = `The poll ${namespace.name} runs until ${new Date(closesAt).toISOString()}; open it after that.`
     throw new PolicyError('ERR_POLL_RUNNING', message, { details: { closesAt } })
   }
-  const signal = target.limits?.signal
+  const signal = target.deadline?.signal
   // The log rejects the tally of a replica that has left out a ballot.
   const { tally, openings } = await onEachReplica(context, namespace.name, ['ERR_REJECTED_CHANGED'], async () => {
     const read = await retryTransient(replicas, { signal }, () => readPoll(context, namespace, { signal, onProgress }))
@@ -81,7 +81,7 @@ async function confirm(
   const done = await writer.writeSealed(target, ({ active: { keyEpoch } }) =>
     withBodies(startHead({ namespace, op: 'open', keyEpoch, random: writer.random, args }), {}),
   )
-  const { leafRecord } = await done.receipt({ signal: target.limits?.signal })
+  const { leafRecord } = await done.receipt({ signal: target.deadline?.signal })
   if (tally.ballots < ballotsMin || leafRecord.logTime < closesAt) {
     throw new VerificationError(
       'ERR_VERIFY_POLL',

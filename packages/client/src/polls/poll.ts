@@ -165,7 +165,7 @@ export class Poll {
   #write<T>(op: string, options: CallOptions, write: (target: WriteTarget) => Promise<T>): Promise<T> {
     const { writer } = this.#context
     return writer.within(options, { namespace: this.namespace, machine: 'poll', op }, async (target) => {
-      await writer.contexts.beforeSending(target.limits, () => this.#find())
+      await writer.contexts.beforeSending(target.deadline, () => this.#find())
       return write(target)
     })
   }

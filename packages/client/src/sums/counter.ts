@@ -127,7 +127,7 @@ export class Counter {
       }
       const keyed = { idempotencyKey, content: () => utf8(String(amount)) }
       return names.contribute(limited, name, keyed, (key, sealContext, args) =>
-        this.#seal(amount, op, key, sealContext, { onProgress, limits: limited.limits, args }),
+        this.#seal(amount, op, key, sealContext, { onProgress, deadline: limited.deadline, args }),
       )
     })
   }
@@ -286,7 +286,7 @@ export class Counter {
     { identity, proven, namespace, active }: SealContext,
     options: {
       readonly onProgress?: ((stage: ProveStage) => void) | undefined
-      readonly limits?: Deadline | undefined
+      readonly deadline?: Deadline | undefined
       readonly args?: Uint8Array | undefined
     },
   ): Promise<SealedCommand> {
@@ -308,11 +308,11 @@ export class Counter {
       circuit,
       args: options.args,
     })
-    const { onProgress, limits } = options
+    const { onProgress, deadline } = options
     const context = contextOf(registry.cluster, identity.client, head)
     if (rangeCircuits.includes(circuit)) {
       const job = { bits, publicKey, context, amount: Number(shifted) }
-      return withBodies(head, await cancellable(limits, (signal) => rangeProver.prove(job, signal, onProgress)))
+      return withBodies(head, await cancellable(deadline, (signal) => rangeProver.prove(job, signal, onProgress)))
     }
     const { ciphertext, randomness } = encryptElgamal({ publicKey, amount: shifted, random })
     const witness = {
@@ -327,7 +327,7 @@ export class Counter {
     // A development cluster has no ceremony, and uses the proving keys of this release.
     const sha256 = accepted?.ceremony
     const ceremony = sha256 && (async () => (await importCeremonyTransfer()).ceremonyFile(replicas.nodeRoutes, sha256))
-    const proof = await cancellable(limits, async (signal) =>
+    const proof = await cancellable(deadline, async (signal) =>
       (await prover.get()).proveSealedAmount(witness, { onProgress, signal, ceremony }),
     )
     return withBodies(head, { ciphertext, proof })

@@ -87,7 +87,7 @@ interface OldSlice {
 
 /** {@link Cipherlog.rekey} describes it. */
 export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyOptions): Promise<Rekeyed> {
-  return withDeadline(context.writer.clock, options, async (limits) => {
+  return withDeadline(context.writer.clock, options, async (deadline) => {
     const { view, keyring } = context
     const { registry } = await sumsOf(context, keyset)
     const { keyEpoch } = activeVersion(view.current, keyset)
@@ -114,8 +114,8 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
       const last = new Map<LogView, Done>()
       let sent = 0
       for (const batch of batchesOf(old.filter(canMove))) {
-        limits?.signal.throwIfAborted()
-        const done = await move(context, batch, seal, limits)
+        deadline?.signal.throwIfAborted()
+        const done = await move(context, batch, seal, deadline)
         if (done !== undefined) last.set(batch[0]!.log, done)
         sent += batch.length
         options.onProgress?.({ moved: Math.min(moved + sent, total), total })
@@ -229,10 +229,10 @@ async function move(
   context: CellsContext,
   slices: readonly OldSlice[],
   seal: (slices: readonly OldSlice[], sealContext: SealContext) => Promise<SealedCommand>,
-  limits: Deadline | undefined,
+  deadline: Deadline | undefined,
 ): Promise<Done | undefined> {
   const { namespace, key } = slices[0]!.cell
-  const target = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key, limits }
+  const target = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key, deadline }
   try {
     return await context.writer.write(target, (sealContext) => seal(slices, sealContext), {
       idempotencyKey: undefined,

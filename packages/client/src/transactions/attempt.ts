@@ -113,11 +113,11 @@ export class Attempt {
     },
   }
 
-  /** @param limits - of each read. */
-  constructor(writer: Writer, earlyReads: EarlyReads, limits: CallOptions) {
+  /** @param options - of each read. */
+  constructor(writer: Writer, earlyReads: EarlyReads, options: CallOptions) {
     this.#writer = writer
     this.#earlyReads = earlyReads
-    this.#ofReads = { ...limits, early: earlyReads.beforeWrite }
+    this.#ofReads = { ...options, early: earlyReads.beforeWrite }
   }
 
   get hasWrites(): boolean {

@@ -38,11 +38,11 @@ export class Committer {
    */
   async commit(
     { all, writeCount }: Commands,
-    limits: Deadline | undefined,
+    deadline: Deadline | undefined,
     mayShare = false,
   ): Promise<Committed | Conflict> {
     if (all.length > namesMax) throw tooManyNames()
-    const indexesByLog = await this.#divide(all, limits)
+    const indexesByLog = await this.#divide(all, deadline)
     const isOneLog = indexesByLog.size === 1
     const parts = await Promise.all(
       [...indexesByLog].map(async ([log, indexes]): Promise<Part> => {
@@ -50,7 +50,7 @@ export class Committer {
         const writes = commands.map(({ place, content, args: own }, i) => {
           const args = isOneLog && i === 0 && all.length > 1 ? { ...own, atomic: all.length } : own
           return {
-            target: limits ? { ...place, limits } : place,
+            target: deadline ? { ...place, deadline } : place,
             content,
             args: args && encode(commandArguments, args),
           }
@@ -59,17 +59,17 @@ export class Committer {
       }),
     )
     const bytes = this.#checkedSize(parts)
-    if (isOneLog) return this.#inOneLog(parts[0]!, writeCount, limits)
-    return this.#acrossGroups.commit({ parts, writeCount, bytes, limits }, mayShare)
+    if (isOneLog) return this.#inOneLog(parts[0]!, writeCount, deadline)
+    return this.#acrossGroups.commit({ parts, writeCount, bytes, deadline }, mayShare)
   }
 
   /** The indexes of the commands for each log. */
-  async #divide(all: readonly AtomicWrite[], limits: Deadline | undefined): Promise<Map<OpenLog, number[]>> {
+  async #divide(all: readonly AtomicWrite[], deadline: Deadline | undefined): Promise<Map<OpenLog, number[]>> {
     const { view, contexts } = this.#writer
     const indexesByLog = new Map<OpenLog, number[]>()
     for (const [index, { namespace, place }] of all.entries()) {
       const routingKey = () => routingKeyOf(namespace, place.key)
-      const log = view.logs.at(routingKey) ?? (await contexts.beforeSending(limits, () => view.logs.find(routingKey)))
+      const log = view.logs.at(routingKey) ?? (await contexts.beforeSending(deadline, () => view.logs.find(routingKey)))
       if (indexesByLog.get(log)?.push(index) === undefined) indexesByLog.set(log, [index])
     }
     return indexesByLog
@@ -93,11 +93,11 @@ export class Committer {
     )
   }
 
-  async #inOneLog(part: Part, writeCount: number, limits: Deadline | undefined): Promise<Committed | Conflict> {
+  async #inOneLog(part: Part, writeCount: number, deadline: Deadline | undefined): Promise<Committed | Conflict> {
     const { done } = this.#writer
     let outcomes: CommandOutcome[]
     try {
-      outcomes = await part.sealed.send({ limits })
+      outcomes = await part.sealed.send({ deadline })
     } catch (error) {
       if (errorCode(error) === logEnded) return new Conflict('ended')
       if (writeCount === 0) throw withoutEffect(error)
@@ -113,7 +113,7 @@ export class Committer {
     if (writeCount > 0) {
       // A leader could apply the commands and report a rejection. The next attempt would then do the work a second time.
       const rejected = outcomes.find(({ verdict }) => verdict !== verdicts.applied)!
-      await cancellable(limits, (signal) => provenReceipt(done, rejected, signal)).catch((error: unknown) => {
+      await cancellable(deadline, (signal) => provenReceipt(done, rejected, signal)).catch((error: unknown) => {
         throw outcomeUnknown(error)
       })
     }

@@ -57,13 +57,13 @@ export class Decisions {
 
   /**
    * @returns undefined if the deadline has passed before the commit could be sent.
-   * @throws ProposalOutcomeUnknownError; the error of `limits` if the commit was not sent.
+   * @throws ProposalOutcomeUnknownError; the error of `deadline` if the commit was not sent.
    */
-  async commit(request: DecisionRequest, limits: Deadline | undefined): Promise<Decision | undefined> {
+  async commit(request: DecisionRequest, deadline: Deadline | undefined): Promise<Decision | undefined> {
     const { clock, done } = this.#writer
-    const queued = this.#enqueue(request, limits?.signal.aborted !== true)
+    const queued = this.#enqueue(request, deadline?.signal.aborted !== true)
     try {
-      return await cancellable(limits, async (signal) => {
+      return await cancellable(deadline, async (signal) => {
         const outcome = await withDeadline(clock, { signal }, () => this.#answerTo(queued))
         if (outcome === undefined || outcome.verdict === verdicts.applied) return outcome && { outcome }
         const answeredAt = clock.now()
@@ -131,8 +131,13 @@ export class Decisions {
     )
     const { leaf, duplicate, signedAnswer } = answer
     return answer.verdicts.map((verdict, command) => ({
-      ...{ log: view, leaf, command, verdict },
-      ...{ duplicate, signed, signedAnswer },
+      log: view,
+      leaf,
+      command,
+      verdict,
+      duplicate,
+      signed,
+      signedAnswer,
     }))
   }
 }

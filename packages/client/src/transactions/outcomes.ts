@@ -49,7 +49,7 @@ export async function conflictOf(
     const { log, verdict, leaf, command } = outcome
     if (verdict === verdicts.atomic) continue
     const write = commands[i]!
-    if (!passing.includes(verdict) && !(await sealed.wasOvertaken(i, outcome))) {
+    if (!passing.includes(verdict) && !(await sealed.needsResealing(i, outcome))) {
       const failed = { index: indexes[i]!, op: write.place.op, name: write.name }
       throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`, undefined, failed)
     }

@@ -24,7 +24,7 @@ export interface Sealed {
   readonly writeCount: number
   /** The size of all commands. */
   readonly bytes: number
-  readonly limits: Deadline | undefined
+  readonly deadline: Deadline | undefined
 }
 
 type Outcome = Committed | Conflict
@@ -59,7 +59,7 @@ export class SharedCommits {
 
   /** @param mayShare - false for a repeated attempt, which is likely to fail again and must learn its own fault. */
   async commit(sealed: Sealed, mayShare: boolean): Promise<Outcome> {
-    await this.#twoPhase.checkMayLock(sealed.parts, sealed.limits)
+    await this.#twoPhase.checkMayLock(sealed.parts, sealed.deadline)
     if (!mayShare) return this.#commitAlone(sealed)
     const member: Member = { ...sealed, outcome: Promise.withResolvers() }
     const logs = sealed.parts.map((part) => part.sealed.log)
@@ -106,7 +106,7 @@ export class SharedCommits {
       if (members.length === this.#membersMax || (members.length > 0 && !fits)) break
       seen++
       const locked = own.find((write) => isWritten.has(keyOf(write)) && (isWrite(write) || isWritten.get(keyOf(write))))
-      if (hasLeft(member)) member.outcome.reject(member.limits!.signal.reason)
+      if (hasLeft(member)) member.outcome.reject(member.deadline!.signal.reason)
       else if (locked !== undefined) member.outcome.resolve(new Conflict(verdictName(verdicts.locked), locked))
       else {
         members.push(member)
@@ -120,13 +120,13 @@ export class SharedCommits {
   }
 
   async #commitAlone(sealed: Sealed, onAnswered?: () => void): Promise<Outcome> {
-    const prepared = await this.#twoPhase.prepare(sealed.parts, sealed.limits, onAnswered)
+    const prepared = await this.#twoPhase.prepare(sealed.parts, sealed.deadline, onAnswered)
     if (prepared instanceof Conflict) return prepared
-    const id = await this.#twoPhase.decide(prepared, sealed.limits)
+    const id = await this.#twoPhase.decide(prepared, sealed.deadline)
     return id instanceof Conflict ? id : this.#committed(id, sealed, prepared.outcomes)
   }
 
-  /** The steps run without limits, so that the timeout of one member leaves no other one with an unknown outcome. */
+  /** The steps run without a deadline, so that the timeout of one member leaves no other one with an unknown outcome. */
   #commitTogether(logs: readonly OpenLog[], members: readonly Sealed[], onAnswered: () => void): Promise<Outcome>[] {
     const partsIn = (log: OpenLog) => members.map(({ parts }) => parts.find(({ sealed }) => sealed.log === log)!)
     const joined = logs.map((log) => this.#join(partsIn(log)))
@@ -163,7 +163,7 @@ export class SharedCommits {
   /** Waits for a commit that was sent. */
   async #unlessLeft<T>(member: Sealed, decided: Promise<T>): Promise<T> {
     try {
-      return await cancellable(member.limits, (signal) => withDeadline(this.#writer.clock, { signal }, () => decided))
+      return await cancellable(member.deadline, (signal) => withDeadline(this.#writer.clock, { signal }, () => decided))
     } catch (error) {
       throw hasLeft(member) ? outcomeUnknown(error) : error
     }
@@ -174,7 +174,7 @@ export class SharedCommits {
   }
 }
 
-const hasLeft = ({ limits }: Sealed): boolean => limits?.signal.aborted === true
+const hasLeft = ({ deadline }: Sealed): boolean => deadline?.signal.aborted === true
 const isWrite = ({ place }: AtomicWrite): boolean => place.op !== checkOperation
 const keyOf = ({ namespace, place }: AtomicWrite): string => `${toHex(place.key!)} ${namespace}`
 

@@ -60,28 +60,28 @@ export class Transactions {
     const { clock, random, view, contexts, done } = this.#writer
     const { timeoutMs = done.proposeMsMax } = options
     const end = clock.monotonic() + timeoutMs
-    return withDeadline(clock, options, async (limits) => {
+    return withDeadline(clock, options, async (deadline) => {
       if (view.current.registry.rulesVersion < transactionsSince) {
-        await contexts.beforeSending(limits, () => requireRules(view, transactionsSince, 'transactions'))
+        await contexts.beforeSending(deadline, () => requireRules(view, transactionsSince, 'transactions'))
       }
       let contended = new Set<string>()
       for (let attempts = 1; ; attempts++) {
         const attempt = new Attempt(this.#writer, this.#earlyReads, {
           timeoutMs: options.timeoutMs,
-          signal: limits?.signal,
+          signal: deadline?.signal,
         })
         const call = () => {
-          limits?.signal.throwIfAborted()
+          deadline?.signal.throwIfAborted()
           return this.#call(callback, attempt, options)
         }
-        const run = () => this.#attempt(attempt, call, limits, attempts === 1)
+        const run = () => this.#attempt(attempt, call, deadline, attempts === 1)
         const outcome = await (contended.size === 0 ? run() : this.#turns.runAtAll(contended, run))
         if (!(outcome instanceof Conflict)) return this.#doneOf(outcome.value, attempts, outcome.committed)
         contended = attempt.namesAt(outcome.write)
         const pauseMs = conflictPauseMs(attempts, random)
         if (attempts === attemptsMax || clock.monotonic() + pauseMs >= end) throw gaveUp(attempts, outcome)
         await sleep(clock, pauseMs)
-        limits?.signal.throwIfAborted()
+        deadline?.signal.throwIfAborted()
       }
     })
   }
@@ -100,7 +100,7 @@ export class Transactions {
   async #attempt<T>(
     attempt: Attempt,
     call: () => Promise<T>,
-    limits: Deadline | undefined,
+    deadline: Deadline | undefined,
     isFirst: boolean,
   ): Promise<{ readonly value: T; readonly committed: Committed } | Conflict> {
     let value: T
@@ -111,7 +111,7 @@ export class Transactions {
       if (error instanceof CipherlogError && ofEndless.has(error)) throw error
       await attempt.readsEnded()
       // The callback may have seen values of different moments, which no serial order shows.
-      return (await this.#conflictOfReads(attempt, limits)) ?? Promise.reject(error as Error)
+      return (await this.#conflictOfReads(attempt, deadline)) ?? Promise.reject(error as Error)
     }
     attempt.end()
     if (attempt.isReading) {
@@ -119,25 +119,25 @@ export class Transactions {
     }
     await attempt.readsEnded()
     if (!attempt.hasWrites) {
-      return (await this.#conflictOfReads(attempt, limits)) ?? { value, committed: nothingWritten }
+      return (await this.#conflictOfReads(attempt, deadline)) ?? { value, committed: nothingWritten }
     }
     try {
-      const committed = await this.#committer.commit(await attempt.commands(), limits, isFirst)
+      const committed = await this.#committer.commit(await attempt.commands(), deadline, isFirst)
       return committed instanceof Conflict ? committed : { value, committed }
     } catch (error) {
       // Under a circuit, a put is proven from the name's newest value, and may fail before anything is sent.
       if (errorCode(error) === 'ERR_REJECTED_CHANGED') return changedValue
       if (errorCode(error)?.startsWith('ERR_RULE_') !== true) throw error
-      return (await this.#conflictOfReads(attempt, limits)) ?? Promise.reject(error as Error)
+      return (await this.#conflictOfReads(attempt, deadline)) ?? Promise.reject(error as Error)
     }
   }
 
   /** Undefined if the reads of an attempt show one moment. */
-  async #conflictOfReads(attempt: Attempt, limits: Deadline | undefined): Promise<Conflict | undefined> {
-    limits?.signal.throwIfAborted()
+  async #conflictOfReads(attempt: Attempt, deadline: Deadline | undefined): Promise<Conflict | undefined> {
+    deadline?.signal.throwIfAborted()
     const holds = await attempt.readsHold()
     if (holds === false) return changedValue
-    const checked = holds ?? (await this.#committer.commit(await attempt.checks(), limits))
+    const checked = holds ?? (await this.#committer.commit(await attempt.checks(), deadline))
     if (checked instanceof Conflict) return checked
     await attempt.proveReads()
     return undefined

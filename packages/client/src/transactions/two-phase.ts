@@ -48,7 +48,7 @@ export class TwoPhase {
   /** @param onAnswered - is called when the groups have answered, before their receipts are there. */
   async prepare(
     parts: readonly Part[],
-    limits: Deadline | undefined,
+    deadline: Deadline | undefined,
     onAnswered?: () => void,
   ): Promise<Prepared | Conflict> {
     const { view, clock, random } = this.#writer
@@ -59,10 +59,10 @@ export class TwoPhase {
       groups: parts.map(({ sealed }) => sealed.log.view.group),
     }
     const request = { descriptor, endsAt: clock.monotonic() + lifeMs }
-    const sent = parts.map(({ sealed }) => sealed.send({ limits, transaction: descriptor }))
+    const sent = parts.map(({ sealed }) => sealed.send({ deadline, transaction: descriptor }))
     void Promise.allSettled(sent).then(onAnswered)
     // An abort that overtook a prepare would leave its locks until the deadline, so all answers come first.
-    const answers = await Promise.allSettled(parts.map((part, i) => this.#proven(part, sent[i]!, descriptor, limits)))
+    const answers = await Promise.allSettled(parts.map((part, i) => this.#proven(part, sent[i]!, descriptor, deadline)))
     const prepared = answers.flatMap((answer) =>
       answer.status === 'fulfilled' && !(answer.value instanceof Conflict) ? [answer.value] : [],
     )
@@ -82,8 +82,8 @@ export class TwoPhase {
   }
 
   /** @returns the id of the transaction, in hex, once it has committed. */
-  async decide({ request, parts, outcomes }: Prepared, limits: Deadline | undefined): Promise<string | Conflict> {
-    const decision = await this.#decisions.commit(request, limits)
+  async decide({ request, parts, outcomes }: Prepared, deadline: Deadline | undefined): Promise<string | Conflict> {
+    const decision = await this.#decisions.commit(request, deadline)
     if (decision === undefined) return new Conflict(verdictName(verdicts.notAfter))
     if (decision.outcome.verdict !== verdicts.applied) return this.#afterAbort(decision.outcome, decision.aheadMs!)
     for (const [i, { sealed, commands }] of parts.entries()) {
@@ -97,7 +97,7 @@ export class TwoPhase {
   }
 
   /** @throws RangeError; PolicyError `ERR_POLICY_GRANT`. */
-  async checkMayLock(parts: readonly Part[], limits: Deadline | undefined): Promise<void> {
+  async checkMayLock(parts: readonly Part[], deadline: Deadline | undefined): Promise<void> {
     if (parts.length > transactionGroupsMax) {
       throw new RangeError(
         `a transaction spans at most ${transactionGroupsMax} groups, and the names of this one are in ${parts.length}; nothing was written. Give names that belong together one partition`,
@@ -105,7 +105,7 @@ export class TwoPhase {
     }
     const { view, client, contexts } = this.#writer
     const namespaces = new Set(parts.flatMap(({ commands }) => commands.map(({ namespace }) => namespace)))
-    await contexts.beforeSending(limits, async () => {
+    await contexts.beforeSending(deadline, async () => {
       await view.catchUp()
       for (const namespace of namespaces) await checkGrant(view, client, namespace, 'transact')
     })
@@ -116,7 +116,7 @@ export class TwoPhase {
     part: Part,
     sent: Promise<CommandOutcome[]>,
     transaction: TransactionDescriptor,
-    limits: Deadline | undefined,
+    deadline: Deadline | undefined,
   ): Promise<CommandOutcome[] | Conflict> {
     const { clock, done } = this.#writer
     let outcomes: CommandOutcome[]
@@ -128,7 +128,7 @@ export class TwoPhase {
     }
     const answeredAt = clock.now()
     const [first] = outcomes as [CommandOutcome]
-    const receipt = () => cancellable(limits, (signal) => provenReceipt(done, first, signal))
+    const receipt = () => cancellable(deadline, (signal) => provenReceipt(done, first, signal))
     if (outcomes.every(({ verdict }) => verdict === verdicts.prepared)) {
       // A leader that only claimed to have prepared would leave a commit without this part.
       await receipt()

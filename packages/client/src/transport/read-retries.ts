@@ -33,20 +33,20 @@ export async function retryTransient<T>(
   passes: (error: unknown) => boolean = isTransient,
 ): Promise<T> {
   const { clock } = replicas
-  const deadline = clock.monotonic() + timeoutMs
+  const endsAt = clock.monotonic() + timeoutMs
   let fault: unknown
   for (let attempt = 0; ; attempt++) {
     try {
       // The first attempt may need longer, for example to open a large sum.
       if (attempt === 0) return await read(signal)
-      const left = { timeoutMs: Math.max(1, deadline - clock.monotonic()), signal }
-      return await withDeadline(clock, left, (limits) => read(limits!.signal))
+      const left = { timeoutMs: Math.max(1, endsAt - clock.monotonic()), signal }
+      return await withDeadline(clock, left, (deadline) => read(deadline!.signal))
     } catch (error) {
       // An earlier fault explains more than the timeout does.
       if (fault === undefined || errorCode(error) !== 'ERR_TIMEOUT') fault = error
       if (!passes(fault) || signal?.aborted === true) throw error
       const pause = replicas.backoff(attempt * replicas.addresses.length, error)
-      if (clock.monotonic() + pause >= deadline) throw fault
+      if (clock.monotonic() + pause >= endsAt) throw fault
       await sleep(clock, pause)
     }
   }
@@ -71,8 +71,8 @@ export function readWithDeadline<T>(
   options: CallOptions,
   read: (signal: AbortSignal | undefined) => Promise<T>,
 ): Promise<T> {
-  return withDeadline(replicas.clock, options, (limits) =>
-    retryTransient(replicas, { timeoutMs: options.timeoutMs, signal: limits?.signal }, read),
+  return withDeadline(replicas.clock, options, (deadline) =>
+    retryTransient(replicas, { timeoutMs: options.timeoutMs, signal: deadline?.signal }, read),
   )
 }
 

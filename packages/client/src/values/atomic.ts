@@ -43,14 +43,14 @@ export async function writeAtomically(
 ): Promise<Done[]> {
   const [first] = writes
   checkTogether(first, writes)
-  return writer.within(options, first.place, ({ limits }) =>
+  return writer.within(options, first.place, ({ deadline }) =>
     writer.nameKeyBarrier.take(async () => {
       const now = writes.map((write) => write.now())
       const ready = now.some((write) => write instanceof Promise)
         ? await Promise.all(now.map((write) => Promise.resolve(write)))
         : (now as AtomicWrite[])
       return writer.idempotent.exclusively(first.place, options.idempotencyKey, () =>
-        writeAll(writer, ready, limits, options),
+        writeAll(writer, ready, deadline, options),
       )
     }),
   )
@@ -59,7 +59,7 @@ export async function writeAtomically(
 async function writeAll(
   writer: Writer,
   writes: readonly AtomicWrite[],
-  limits: Deadline | undefined,
+  deadline: Deadline | undefined,
   { idempotencyKey }: WriteOptions,
 ): Promise<Done[]> {
   const first = writes[0]!
@@ -67,11 +67,11 @@ async function writeAll(
   if (writer.view.current.registry.rulesVersion < idempotencyKeysSince) {
     await requireRules(writer.view, idempotencyKeysSince, 'partitions')
   }
-  if (idempotencyKey === undefined) return sendAll(writer, writes, limits)
+  if (idempotencyKey === undefined) return sendAll(writer, writes, deadline)
   // The first command carries the key for all of them.
   const command = { namespace: first.namespace, op: 'atomic', content: digestsOf(writer, writes) }
   const keyed = await argumentsWith(idempotencyKey, command, writer, first.args)
-  const target = { ...first.place, limits }
+  const target = { ...first.place, deadline }
   const repeat = ({ next }: FirstCommand): Done[] => writes.map((_, i) => next(i))
   // Under a rule, a repetition might not be provable from the values that the first call has left.
   if (writer.view.logs.areMany || hasRule(await findNamespace(writer.view, first.namespace, 'kv'))) {
@@ -79,7 +79,7 @@ async function writeAll(
     if (known !== undefined) return repeat(known)
   }
   const { claims } = writer.idempotent
-  const send = (args: Uint8Array) => sendAll(writer, writes, limits, { args, contents: keyed.contents })
+  const send = (args: Uint8Array) => sendAll(writer, writes, deadline, { args, contents: keyed.contents })
   return claims.write({ target, keyed, needsClaim: await claims.areNeeded(target), send, repeat })
 }
 
@@ -87,14 +87,14 @@ async function writeAll(
 async function sendAll(
   writer: Writer,
   writes: readonly AtomicWrite[],
-  limits: Deadline | undefined,
+  deadline: Deadline | undefined,
   keyed?: KeyedArguments,
   attempt = 1,
 ): Promise<Done[]> {
   const encoded = writes.map(({ args }) => args && encode(commandArguments, args))
   if (keyed !== undefined) encoded[0] = keyed.args
   const outcomes = await writer.writeTogether(
-    writes.map(({ place, content }, i) => ({ target: { ...place, limits }, content, args: encoded[i] })),
+    writes.map(({ place, content }, i) => ({ target: { ...place, deadline }, content, args: encoded[i] })),
   )
   const failed = outcomes.findIndex(({ verdict }) => verdict !== verdicts.applied && verdict !== verdicts.atomic)
   if (failed === -1) return outcomes.map((outcome, i) => doneOf(writer.done, writes[i]!.place, outcome))
@@ -107,7 +107,7 @@ async function sendAll(
   const { name, place, args } = writes[failed]!
   // Without a condition, only a proven put is rejected so: another write has replaced the value that it was proven from.
   if (verdict === verdicts.changed && args?.condition === undefined && attempt < provenAttemptsMax) {
-    return sendAll(writer, writes, limits, keyed, attempt + 1)
+    return sendAll(writer, writes, deadline, keyed, attempt + 1)
   }
   const position = `${log.trusted.origin}#${leaf}.${command}`
   throw new RejectedError(verdict, position, undefined, { index: failed, op: place.op, name })

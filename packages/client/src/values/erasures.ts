@@ -93,9 +93,9 @@ export async function erasureStatus(context: ErasureContext, positions: readonly
 export async function untilErased(
   context: ErasureContext,
   positions: readonly string[],
-  { onProgress, ...limits }: ErasureOptions,
+  { onProgress, ...deadline }: ErasureOptions,
 ): Promise<ErasureStatus> {
-  return withDeadline(context.clock, limits, async (call) => {
+  return withDeadline(context.clock, deadline, async (call) => {
     for (;;) {
       const status = await erasureStatus(context, positions)
       call?.signal.throwIfAborted()
@@ -198,8 +198,12 @@ export type HiddenName = BlindedName
 export type HiddenErasures = BlindedErasures
 
 /** Erases all values that a name had. */
-export function eraseKey(writer: Writer, { namespace, key }: BlindedName, limits: Deadline | undefined): Promise<Done> {
-  const target = { namespace, machine: 'kv', op: eraseOperation, key, limits } as const
+export function eraseKey(
+  writer: Writer,
+  { namespace, key }: BlindedName,
+  deadline: Deadline | undefined,
+): Promise<Done> {
+  const target = { namespace, machine: 'kv', op: eraseOperation, key, deadline } as const
   return writer.write(
     target,
     ({ namespace: found, active: { keyEpoch } }) => {
@@ -216,9 +220,9 @@ export function eraseBlinded(
   { names, subjects }: BlindedErasures,
   options: CallOptions,
 ): Promise<Done[]> {
-  return withDeadline(writer.clock, options, async (limits) => {
+  return withDeadline(writer.clock, options, async (deadline) => {
     const done: Done[] = []
-    for (const name of names) done.push(await eraseKey(writer, name, limits))
+    for (const name of names) done.push(await eraseKey(writer, name, deadline))
     return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
   })
 }

@@ -153,8 +153,8 @@ export class Kv<T = Value> {
    */
   async put(name: string, value: WrittenValue<T>, options: PutOptions = {}): Promise<Done> {
     checkOptions('put', options, putOptionKinds)
-    return await withDeadline(this.#writer.clock, options, (limits) =>
-      this.#write(() => this.#putOf(name, value, options), limits, options.idempotencyKey),
+    return await withDeadline(this.#writer.clock, options, (deadline) =>
+      this.#write(() => this.#putOf(name, value, options), deadline, options.idempotencyKey),
     )
   }
 
@@ -245,10 +245,10 @@ export class Kv<T = Value> {
     // the condition of each write keeps updates correct.
     const queued = JSON.stringify(['update', this.namespace, this.partition, checkedName(name)])
     const { earlyReads, context } = this.#reader
-    return withDeadline(this.#writer.clock, options, (limits) =>
+    return withDeadline(this.#writer.clock, options, (deadline) =>
       this.#writer.queue.run(queued, async (release) => {
         for (let attempt = 1; ; attempt++) {
-          const ofRead = { timeoutMs: options.timeoutMs, signal: limits?.signal }
+          const ofRead = { timeoutMs: options.timeoutMs, signal: deadline?.signal }
           const read = await this.get(name, { ...ofRead, early: earlyReads.beforeWrite })
           let value: WrittenValue<T> | undefined
           try {
@@ -260,7 +260,7 @@ export class Kv<T = Value> {
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
-            return await this.#write(() => this.#putOf(name, value!, ofWrite), limits)
+            return await this.#write(() => this.#putOf(name, value!, ofWrite), deadline)
           } catch (error) {
             if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
           }
@@ -277,21 +277,21 @@ export class Kv<T = Value> {
    */
   async delete(name: string, options: NameWriteOptions = {}): Promise<Done> {
     checkOptions('delete', options, nameWriteOptionKinds)
-    return withDeadline(this.#writer.clock, options, (limits) => this.#delete(name, options, limits))
+    return withDeadline(this.#writer.clock, options, (deadline) => this.#delete(name, options, deadline))
   }
 
-  async #delete(name: string, given: NameWriteOptions, limits: Deadline | undefined): Promise<Done> {
-    if (!this.#isKnown) await this.#find(limits)
+  async #delete(name: string, given: NameWriteOptions, deadline: Deadline | undefined): Promise<Done> {
+    if (!this.#isKnown) await this.#find(deadline)
     // The other forms may be deleted later, when the value is gone.
     const { findSubject } = this.#keepingSubject(name, given)
     let subject: Promise<Uint8Array | undefined> | undefined
-    const options = { ...given, findSubject: findSubject && (() => (subject ??= findSubject(limits))) }
-    const deletion = this.#write(() => this.#deleteOf(name, options), limits, options.idempotencyKey)
+    const options = { ...given, findSubject: findSubject && (() => (subject ??= findSubject(deadline))) }
+    const deletion = this.#write(() => this.#deleteOf(name, options), deadline, options.idempotencyKey)
     const others = this.#otherForms(name)
     const deleteOthers = () =>
       others.map((form) =>
         underNameKey(this.#writer, () =>
-          this.#writer.writeContent({ ...this.#targetOf('delete', form, options), limits }, this.#deletionOf(form)),
+          this.#writer.writeContent({ ...this.#targetOf('delete', form, options), deadline }, this.#deletionOf(form)),
         ),
       )
     if (hasCondition(options)) {
@@ -315,14 +315,14 @@ export class Kv<T = Value> {
   async erase(name: string, options: CallOptions = {}): Promise<Done> {
     checkOptions('erase', options, callOptionKinds)
     const stored = checkedName(name)
-    return withDeadline(this.#writer.clock, options, async (limits) => {
-      if (!this.#isKnown) await this.#find(limits)
+    return withDeadline(this.#writer.clock, options, async (deadline) => {
+      if (!this.#isKnown) await this.#find(deadline)
       await requireRules(this.#writer.view, idempotencyKeysSince, 'erasures')
       // Another client may have replaced the name key.
-      await this.#writer.contexts.beforeSending(limits, () => this.#writer.view.refresh())
+      await this.#writer.contexts.beforeSending(deadline, () => this.#writer.view.refresh())
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
       const { namespace } = this
-      const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, limits)
+      const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, deadline)
       const [current, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
       for (const form of new Set([stored, ...forms])) {
         const [newest, ...others] = this.#writer.names.keysOf(this, form)
@@ -363,7 +363,7 @@ export class Kv<T = Value> {
     const hasSubjects = this.#writer.view.current.registry.rulesVersion >= erasuresSince
     if (!hasSubjects || given.subject !== undefined || given.subjectId !== undefined) return given
     const parts = { reader: this.#reader, writer: this.#writer }
-    return { ...given, findSubject: (limits) => subjectOfValue(parts, this, name, limits) }
+    return { ...given, findSubject: (deadline) => subjectOfValue(parts, this, name, deadline) }
   }
 
   #deleteOf(name: string, options: WithSubject<ValueOptions>): KvWrite {
@@ -397,9 +397,9 @@ export class Kv<T = Value> {
   }
 
   /** Whether {@link Kv.deletionsOfOtherForms} would delete a value. */
-  static async hasOtherForms(kv: Kv<unknown>, name: string, limits: CallOptions): Promise<boolean> {
+  static async hasOtherForms(kv: Kv<unknown>, name: string, options: CallOptions): Promise<boolean> {
     const read = () => kv.#reader.newestUnderEach(kv, kv.#otherForms(name), { linearizable: true, replicas: 'one' })
-    return (await readWithDeadline(kv.#reader.context.replicas, limits, read)).some(
+    return (await readWithDeadline(kv.#reader.context.replicas, options, read)).some(
       ({ put }) => put.ciphertext.length > 0,
     )
   }
@@ -417,33 +417,33 @@ export class Kv<T = Value> {
     return this.#writer.view.current.registry.namespace(this.namespace) !== undefined
   }
 
-  async #find(limits: Deadline | undefined): Promise<void> {
-    await this.#writer.contexts.beforeSending(limits, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
+  async #find(deadline: Deadline | undefined): Promise<void> {
+    await this.#writer.contexts.beforeSending(deadline, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
   }
 
-  #write(writeOf: () => KvWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
+  #write(writeOf: () => KvWrite, deadline: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
     // The caller may change the value once `writeOf` has run.
     const begin = () => {
       const write = writeOf()
       if (!hasRule(this.#writer.view.current.registry.namespace(this.namespace))) {
-        return this.#underNameKey(write, limits, idempotencyKey)
+        return this.#underNameKey(write, deadline, idempotencyKey)
       }
-      return writeInChain(this.#writer.queue, write, () => this.#underNameKey(write, limits, idempotencyKey))
+      return writeInChain(this.#writer.queue, write, () => this.#underNameKey(write, deadline, idempotencyKey))
     }
-    return this.#isKnown ? begin() : this.#find(limits).then(begin)
+    return this.#isKnown ? begin() : this.#find(deadline).then(begin)
   }
 
-  #underNameKey(given: KvWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
+  #underNameKey(given: KvWrite, deadline: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
     let isAgain = false
     return this.#writer.nameKeyBarrier.take(() => {
       const write = isAgain ? given.now() : this.#asChecked(given)
       isAgain = true
-      if (!(write instanceof Promise)) return this.#send(write, limits, idempotencyKey)
-      return write.then((checked) => this.#send(checked, limits, idempotencyKey))
+      if (!(write instanceof Promise)) return this.#send(write, deadline, idempotencyKey)
+      return write.then((checked) => this.#send(checked, deadline, idempotencyKey))
     })
   }
 
-  #send({ place, content, args }: AtomicWrite, limits: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
+  #send({ place, content, args }: AtomicWrite, deadline: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
     const { view } = this.#writer
     const what =
       this.partition !== undefined
@@ -453,7 +453,7 @@ export class Kv<T = Value> {
           : place.subject !== undefined
             ? 'subjects'
             : args && 'values that expire'
-    const limited = limits === undefined ? place : { ...place, limits }
+    const limited = deadline === undefined ? place : { ...place, deadline }
     const write = () => this.#writer.writeContent(limited, content, idempotencyKey, args)
     const isSupported = what === undefined || view.current.registry.rulesVersion >= idempotencyKeysSince
     return isSupported ? write() : requireRules(view, idempotencyKeysSince, what).then(write)

@@ -145,11 +145,11 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     const loss = lossInJson(args, 'args', true)
     if (loss !== undefined) throw new TypeError(`JSON cannot hold the arguments: ${loss}`)
     const call: PendingCall = { op, name: stored, args: toJson(args), salted }
-    return withDeadline(writer.clock, others, (limits) =>
+    return withDeadline(writer.clock, others, (deadline) =>
       writer.queue.run(JSON.stringify(['call', this.namespace, stored]), async () => {
         for (let attempt = 1; ; attempt++) {
           try {
-            return { refused: undefined, done: await this.#attempt(call, limits) }
+            return { refused: undefined, done: await this.#attempt(call, deadline) }
           } catch (error) {
             const refused = error instanceof RejectedError ? refusals[error.verdict - firstRefusal] : undefined
             if (refused !== undefined) return { refused }
@@ -209,8 +209,8 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     }
   }
 
-  async #attempt(call: PendingCall, limits: Deadline | undefined): Promise<Done> {
-    const { key, before, salted, from } = await this.#writer.contexts.beforeSending(limits, async () => {
+  async #attempt(call: PendingCall, deadline: Deadline | undefined): Promise<Done> {
+    const { key, before, salted, from } = await this.#writer.contexts.beforeSending(deadline, async () => {
       await this.#checkNamespace()
       const key = this.#keyOf(call.name)
       const newest = await this.#newest(key)
@@ -229,7 +229,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
       )
     }
     call.triedFrom = from
-    const target = { namespace: this.namespace, machine: 'application', op: call.op, key, limits } as const
+    const target = { namespace: this.namespace, machine: 'application', op: call.op, key, deadline } as const
     const args = encode(machineCall, [before, call.args, digestOf(salted)])
     const { identity, clock, view } = this.#writer
     const isIsolated = this.#definition.application!.isolated === true

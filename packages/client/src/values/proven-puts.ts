@@ -90,7 +90,7 @@ export class ProvenPuts {
 
     const transition = { commitment: value.commitment, previous: old?.commitment }
     const args = encode(commandArguments, { ...others, transition })
-    const { op, key, limits } = target
+    const { op, key, deadline } = target
     const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, circuit, args })
     const { cluster } = registry
     const { bodies } = sealContent({ cluster, client, head, contentKey, content: salted, random })
@@ -100,7 +100,7 @@ export class ProvenPuts {
       const { ceremonyFile } = await importCeremonyTransfer()
       return decodeCircuitFile(await ceremonyFile(reader.context.replicas.nodeRoutes, rule!.file, 'circuits register'))
     }
-    const proof = await cancellable(limits, async (signal) => {
+    const proof = await cancellable(deadline, async (signal) => {
       const prover = await this.#options.prover.get()
       if (prover.proveTransition !== undefined) return prover.proveTransition(witness, { signal, file })
       const message = `The prover cannot prove the circuit ${circuit}; use @cipherlog/prover of this version.`
@@ -110,10 +110,10 @@ export class ProvenPuts {
   }
 
   /** The value that a put replaces; undefined if the name is new. */
-  #replacedBy({ namespace, hides, limits }: WriteTarget, condition?: Condition): Promise<Opening | undefined> {
+  #replacedBy({ namespace, hides, deadline }: WriteTarget, condition?: Condition): Promise<Opening | undefined> {
     const { reader } = this.#options
     const { name, partition } = hides!
-    return readWithDeadline(reader.context.replicas, { signal: limits?.signal }, async () => {
+    return readWithDeadline(reader.context.replicas, { signal: deadline?.signal }, async () => {
       const newest = await reader.newest({ namespace, partition }, name, { linearizable: true, replicas: 'one' })
       const put = newest === undefined || isGone(newest.put) ? undefined : newest.put
       // The rule would be checked against a value that the caller did not mean.
@@ -148,8 +148,8 @@ export function writeInChain(queue: NamedQueue, write: AtomicWrite, send: () => 
       try {
         return await send()
       } catch (error) {
-        const wasOvertaken = error instanceof RejectedError && errorCode(error) === 'ERR_REJECTED_CHANGED'
-        if (!wasOvertaken || args?.condition !== undefined || attempt === provenAttemptsMax) throw error
+        const needsResealing = error instanceof RejectedError && errorCode(error) === 'ERR_REJECTED_CHANGED'
+        if (!needsResealing || args?.condition !== undefined || attempt === provenAttemptsMax) throw error
       }
     }
   })

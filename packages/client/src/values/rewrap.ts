@@ -90,7 +90,7 @@ export function rewrapKeyset(
 ): Promise<Rewrapped> {
   const { view, clock, random, proposeMsMax: deadlineMs, identity } = log
   if (identity === undefined) throw identityMissing()
-  return withDeadline(clock, options, async (limits) => {
+  return withDeadline(clock, options, async (deadline) => {
     const task = taskOf(log, (await view.refresh()).registry, keyset, identity.client)
     return view.logs.unlessEnded(async () => {
       const total: Total = { keyEpoch: task.keyEpoch, done: 0, unconfirmed: 0, lacking: 0, faulty: [] }
@@ -98,7 +98,7 @@ export function rewrapKeyset(
         const bundler = new Bundler({ clock, random, deadlineMs, identity, ...each })
         for await (const page of envelopePages(each, task.namespace)) {
           // The caller has given up. The progress so far is on the log.
-          if (limits?.signal.aborted === true) throw limits.signal.reason as CipherlogError
+          if (deadline?.signal.aborted === true) throw deadline.signal.reason as CipherlogError
           await new Page({ by: log, envelopes }, task, each, total).work(page, bundler)
           options.onProgress?.({ ...total, faulty: [...total.faulty] })
         }

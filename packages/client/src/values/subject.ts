@@ -107,7 +107,7 @@ export async function subjectOfValue(
   { reader, writer }: { readonly reader: Reader; readonly writer: Writer },
   scope: NameScope,
   name: string,
-  limits: Deadline | undefined,
+  deadline: Deadline | undefined,
 ): Promise<Uint8Array | undefined> {
   const { registry, batchRecord } = writer.view.current
   const mayRead =
@@ -115,7 +115,7 @@ export async function subjectOfValue(
     registry.grantFor(writer.client, scope.namespace, 'read', batchRecord.logTime) !== undefined
   if (!mayRead) return undefined
   try {
-    return await writer.contexts.beforeSending(limits, async () => {
+    return await writer.contexts.beforeSending(deadline, async () => {
       const newest = await reader.newest(scope, name, { linearizable: true, replicas: 'one' })
       return newest === undefined || isGone(newest.put) ? undefined : reader.subjectOf(newest.put)
     })
@@ -134,7 +134,7 @@ export async function eraseBlindedSubjects(
 ): Promise<Done[]> {
   const { view, clock } = writer
   await requireRules(view, erasuresSince, 'erasures')
-  return withDeadline(clock, options, async (limits) => {
+  return withDeadline(clock, options, async (deadline) => {
     const done: Done[] = []
     const holdsAtOnce = view.current.registry.rulesVersion >= erasureEndsBatchSince
     const erased = new Set<string>()
@@ -146,14 +146,14 @@ export async function eraseBlindedSubjects(
         // If one keyset cannot be erased, the call fails before it has erased the others.
         for (const keyset of keysets.keys()) versionForErasure(view.current, fromHex(keyset))
         for (const namespace of keysets.values()) {
-          for (const each of blinded) done.push(await eraseInLog(writer, log, namespace, each, limits))
+          for (const each of blinded) done.push(await eraseInLog(writer, log, namespace, each, deadline))
         }
         erased.add(toHex(log.view.group))
       }
       if (view.logs.areMany) await view.logs.renew()
       missing = (await view.logs.newestOf()).filter((log) => !erased.has(toHex(log.view.group)))
     }
-    if (!holdsAtOnce) await untilBatchesEnd(done, { signal: limits?.signal })
+    if (!holdsAtOnce) await untilBatchesEnd(done, { signal: deadline?.signal })
     for (const each of blinded) writer.envelopes.dropSubject(each)
     return done
   })
@@ -180,14 +180,14 @@ function eraseInLog(
   log: OpenLog,
   name: string,
   subject: Uint8Array,
-  limits: Deadline | undefined,
+  deadline: Deadline | undefined,
 ): Promise<Done> {
   const { view, random } = writer
   const namespace = view.current.registry.namespace(name)!
   const { keyEpoch } = versionForErasure(view.current, namespace.keyset)
   const args = encode(commandArguments, { subject })
   const command = withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {})
-  return writer.writeTo(log, command, limits)
+  return writer.writeTo(log, command, deadline)
 }
 
 /**

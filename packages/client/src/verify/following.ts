@@ -37,11 +37,11 @@ export async function* groupsSynced(
   const known = new Set<string>()
   const awaited = new Map<string, Promise<FollowingGroup & { readonly hasEnded: boolean }>>()
   const wait = async (entry: LogId, group: string) => {
-    const limits = { timeoutMs: Math.max(1, end - clock.monotonic()), signal }
+    const options = { timeoutMs: Math.max(1, end - clock.monotonic()), signal }
     try {
       return {
         group,
-        ...(await withDeadline(clock, limits, async (left) =>
+        ...(await withDeadline(clock, options, async (left) =>
           untilSynced(await view.logs.of(entry), number, clock, left!.signal),
         )),
       }

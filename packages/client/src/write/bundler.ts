@@ -73,7 +73,7 @@ interface Unit extends Pick<QueuedCommands, 'reject'>, Pick<EnqueueOptions, 'isO
    * Whether the commands are already sealed and need a bundle of their own, which is applied as a whole or not at all.
    */
   readonly isAtomic: boolean
-  readonly limits: Deadline | undefined
+  readonly deadline: Deadline | undefined
   /** The trace context of the span that lasts until the caller has its answer, if it is recorded. */
   readonly traceparent?: string | undefined
   /**
@@ -87,7 +87,7 @@ export interface EnqueueOptions {
   /** Whether the commands are applied together or not at all. */
   readonly isAtomic?: boolean | undefined
   /** The caller's deadline. */
-  readonly limits?: Deadline | undefined
+  readonly deadline?: Deadline | undefined
   /**
    * Whether a transaction repeats the commands itself. They then neither wait for a lock nor move on to a successor, which
    * may serve only some of their keys.
@@ -147,14 +147,14 @@ export class Bundler {
     commands: readonly Command[],
     resolve: Unit['resolve'],
     reject: Unit['reject'],
-    { isAtomic = false, limits, isOfTransaction, transaction }: EnqueueOptions = {},
+    { isAtomic = false, deadline, isOfTransaction, transaction }: EnqueueOptions = {},
   ): void {
     if (this.#closed) {
       reject(closed())
       return
     }
-    if (limits?.signal.aborted === true) {
-      reject(limits.signal.reason)
+    if (deadline?.signal.aborted === true) {
+      reject(deadline.signal.reason)
       return
     }
     let [headBytes, bodyBytes] = [0, 0]
@@ -175,14 +175,14 @@ export class Bundler {
       headBytes,
       bodyBytes,
       isAtomic,
-      limits,
+      deadline,
       isOfTransaction,
       transaction,
       resolve,
       reject,
       isLeft: false,
     })
-    this.#queue.push(limits === undefined ? unit : this.#limited(unit, limits))
+    this.#queue.push(deadline === undefined ? unit : this.#limited(unit, deadline))
     if (!this.#running) void this.#run()
   }
 
@@ -190,8 +190,8 @@ export class Bundler {
    * Ties a unit to its caller's deadline. An unsent unit is dropped, and a sent one fails with the bytes that were
    * sent.
    */
-  #limited(unit: Unit, limits: Deadline): Unit {
-    const { signal } = limits
+  #limited(unit: Unit, deadline: Deadline): Unit {
+    const { signal } = deadline
     const leave = (): void => {
       const reason = signal.reason as CipherlogError
       const at = this.#queue.indexOf(limited)
@@ -209,7 +209,7 @@ export class Bundler {
       limited.reject(new BundleOutcomeUnknownError(reason, attempt.bundle, firstCommand))
     }
     const over = (): void => {
-      limits.selfCancelling.delete(limited)
+      deadline.selfCancelling.delete(limited)
       signal.removeEventListener('abort', leave)
     }
     const limited: Unit = {
@@ -223,7 +223,7 @@ export class Bundler {
         unit.reject(error)
       },
     }
-    limits.selfCancelling.add(limited)
+    deadline.selfCancelling.add(limited)
     signal.addEventListener('abort', leave)
     return limited
   }
@@ -400,8 +400,8 @@ export class Bundler {
     moveOn(
       left
         .filter(({ isOfTransaction }) => isOfTransaction !== true)
-        .map(({ commands, resolve, reject, isAtomic, limits }) => {
-          return { commands, resolve, reject, options: { isAtomic, limits } }
+        .map(({ commands, resolve, reject, isAtomic, deadline }) => {
+          return { commands, resolve, reject, options: { isAtomic, deadline } }
         }),
     )
     return true

@@ -30,7 +30,7 @@ export interface KeyedWrite {
  */
 export function knownCommand(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
   const { view, replicas, proposeMsMax } = context
-  return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: write.target.limits?.signal }, () =>
+  return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: write.target.deadline?.signal }, () =>
     view.logs.unlessEnded(() => askLogs(context, write)),
   )
 }

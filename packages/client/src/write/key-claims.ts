@@ -56,10 +56,10 @@ export class KeyClaims {
   }
 
   /** Whether a write needs a claim, as far as this client knows. If it errs, the log rejects the write as `unclaimed`. */
-  async areNeeded({ namespace, key, limits }: WriteTarget): Promise<boolean> {
+  async areNeeded({ namespace, key, deadline }: WriteTarget): Promise<boolean> {
     const { view, contexts } = this.#writer
     if (key === undefined || !view.logs.areMany || view.current.registry.rulesVersion < claimsSince) return false
-    const groups = await contexts.beforeSending(limits, () =>
+    const groups = await contexts.beforeSending(deadline, () =>
       view.logs.unlessEnded(() => view.logs.newestOf(namespace)),
     )
     return groups.length > 1
@@ -86,7 +86,9 @@ export class KeyClaims {
       if (!isUnclaimed(error)) throw error
       const { view, contexts } = this.#writer
       // The rules may have been raised, and a claim must name that event.
-      const claim = contexts.beforeSending(write.target.limits, () => view.refresh()).then(() => this.#claim(write, 0))
+      const claim = contexts
+        .beforeSending(write.target.deadline, () => view.refresh())
+        .then(() => this.#claim(write, 0))
       return this.#returned.run(claim, (found) => this.#send(write, found))
     })
   }
@@ -111,7 +113,7 @@ export class KeyClaims {
   /** @throws RejectedError `ERR_REJECTED_REPEATED` if a different command has used the key. */
   async #claim({ target, keyed }: Pick<ClaimedWrite<unknown>, 'target' | 'keyed'>, from: number): Promise<Claim> {
     const { done, client, names, contexts } = this.#writer
-    const { namespace, limits } = target
+    const { namespace, deadline } = target
     const { key } = decode(commandArguments, keyed.args).idempotencyKey!
     // It looks like a blinded name, so claims spread over the groups. It stays the same under later name keys.
     const home = concatBytes(Uint8Array.of(names.versionsOf(namespace).first), key)
@@ -121,7 +123,7 @@ export class KeyClaims {
       if (claimed.verdict === verdicts.applied) return { turn }
       const holder = await earlier(done, client, { namespace, args: claim }, claimed)
       // A replica could name a claim that was rejected.
-      await contexts.beforeSending(limits, () => holder.done.receipt())
+      await contexts.beforeSending(deadline, () => holder.done.receipt())
       const held = holder.args.claimed!
       if (equalBytes(held, target.key!)) return { turn }
 

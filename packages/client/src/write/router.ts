@@ -58,8 +58,8 @@ export class Router {
   }
 
   /** Enqueues a command for the given log, whatever keys that log serves. */
-  addTo(log: OpenLog, command: SealedCommand, limits?: Deadline): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { limits }))
+  addTo(log: OpenLog, command: SealedCommand, deadline?: Deadline): Promise<CommandOutcome[]> {
+    return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { deadline }))
   }
 
   /** As {@link Bundler.enqueue}. */
@@ -87,7 +87,7 @@ export class Router {
     const routingKey = () => routingKeyFor(queued.commands)
     const find = () => view.logs.find(routingKey)
     // Logs are opened concurrently, so each command's timeout starts now. The step passes an error on to the caller.
-    const opening = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.limits?.signal }, find)
+    const opening = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.deadline?.signal }, find)
     let isOpen = false
     opening.then(() => (isOpen = true), ignore)
     const give = (log: OpenLog): Promise<void> | void =>

@@ -36,6 +36,8 @@ export interface WriteTarget {
    * later.
    */
   readonly key?: Uint8Array | undefined
+  /** @deprecated Never set or read. It is a released member of `AtomicWrite.place`. */
+  readonly limits?: Deadline | undefined
   /** The name that the stored key blinds. */
   readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
   /** As in `KeyedArguments`, if the command has an idempotency key. */
@@ -43,9 +45,9 @@ export interface WriteTarget {
   /** The blinded subject of a sealed content. */
   readonly subject?: Uint8Array | undefined
   /** Instead of `subject`: looks up the subject of the value that a deletion removes. */
-  readonly findSubject?: ((limits: Deadline | undefined) => Promise<Uint8Array | undefined>) | undefined
+  readonly findSubject?: ((deadline: Deadline | undefined) => Promise<Uint8Array | undefined>) | undefined
   /** The deadline of the call. */
-  readonly limits?: Deadline | undefined
+  readonly deadline?: Deadline | undefined
 }
 
 /** A content to seal. */
@@ -107,13 +109,13 @@ export class SealContexts {
 
   /** Checks everything that can be checked before sealing. */
   async of(target: WriteTarget): Promise<SealContext> {
-    return this.cached(target) ?? this.beforeSending(target.limits, () => this.#create(target))
+    return this.cached(target) ?? this.beforeSending(target.deadline, () => this.#create(target))
   }
 
   /** Runs a read that a write depends on. Like the write itself, it retries transient faults for `proposeMsMax`. */
-  beforeSending<T>(limits: Deadline | undefined, read: () => Promise<T>): Promise<T> {
+  beforeSending<T>(deadline: Deadline | undefined, read: () => Promise<T>): Promise<T> {
     const { replicas, proposeMsMax } = this.#options
-    return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: limits?.signal }, read)
+    return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: deadline?.signal }, read)
   }
 
   async #create(target: WriteTarget): Promise<SealContext> {
@@ -174,7 +176,7 @@ export class SealContexts {
 export async function withSubject(write: Write): Promise<Write> {
   const { target } = write
   if (target.findSubject === undefined) return write
-  return { ...write, target: { ...target, findSubject: undefined, subject: await target.findSubject(target.limits) } }
+  return { ...write, target: { ...target, findSubject: undefined, subject: await target.findSubject(target.deadline) } }
 }
 
 /** A command whose content is sealed now. @throws RangeError if the content fits no bundle. */

@@ -85,9 +85,9 @@ export interface SealedPart {
    * Sends the commands to this log only, after their envelopes. Resolves to one outcome each, whatever the verdict.
    * @throws CipherlogError `ERR_GROUP_ENDED` if the log has ended without them; otherwise as {@link Bundler.enqueue}.
    */
-  send(options: Pick<EnqueueOptions, 'limits' | 'transaction'>): Promise<CommandOutcome[]>
+  send(options: Pick<EnqueueOptions, 'deadline' | 'transaction'>): Promise<CommandOutcome[]>
   /** Whether a command was rejected for its envelope or for a key event, so that sealing it again can succeed. */
-  wasOvertaken(command: number, outcome: CommandOutcome): Promise<boolean>
+  needsResealing(command: number, outcome: CommandOutcome): Promise<boolean>
 }
 
 export interface WriterOptions {
@@ -198,7 +198,9 @@ export class Writer {
    * @throws CipherlogError `ERR_TIMEOUT`, `ERR_ABORTED` if nothing was sent; CommandOutcomeUnknownError otherwise.
    */
   within<T>(options: CallOptions, target: WriteTarget, write: (target: WriteTarget) => Promise<T>): Promise<T> {
-    return withDeadline(this.clock, options, (limits) => write(limits === undefined ? target : { ...target, limits }))
+    return withDeadline(this.clock, options, (deadline) =>
+      write(deadline === undefined ? target : { ...target, deadline }),
+    )
   }
 
   /**
@@ -326,8 +328,8 @@ export class Writer {
   }
 
   /** Sends a sealed command without a stored key to one given log. @throws RejectedError */
-  async writeTo(log: OpenLog, command: SealedCommand, limits: Deadline | undefined): Promise<Done> {
-    const [outcome] = await this.#options.router!.addTo(log, command, limits)
+  async writeTo(log: OpenLog, command: SealedCommand, deadline: Deadline | undefined): Promise<Done> {
+    const [outcome] = await this.#options.router!.addTo(log, command, deadline)
     return settled(this.done, this.client, command.head, outcome!)
   }
 
@@ -335,15 +337,15 @@ export class Writer {
   async sendClaim(target: WriteTarget, key: Uint8Array, args: Uint8Array): Promise<CommandOutcome> {
     const { namespace, active } = await this.contexts.of(target)
     const head = startHead({ namespace, op: claimOperation, keyEpoch: active.keyEpoch, random: this.random, key, args })
-    const { limits } = target
+    const { deadline } = target
     try {
       return await new Promise((resolve, reject) =>
-        this.#options.router!.enqueue([withBodies(head, {})], ([outcome]) => resolve(outcome!), reject, { limits }),
+        this.#options.router!.enqueue([withBodies(head, {})], ([outcome]) => resolve(outcome!), reject, { deadline }),
       )
     } catch (cause) {
       if (!(cause instanceof BundleOutcomeUnknownError)) throw cause
       // Whatever became of the claim, the write has no effect.
-      limits?.signal.throwIfAborted()
+      deadline?.signal.throwIfAborted()
       const message = 'The group that decides the idempotency key does not answer, so nothing was written; try again.'
       throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
     }
@@ -352,12 +354,12 @@ export class Writer {
   /** The content key for a write. */
   #contentKeyFor(
     { identity, namespace, active }: SealContext,
-    { subject, key, limits }: WriteTarget,
+    { subject, key, deadline }: WriteTarget,
   ): Promise<ContentKey> {
     const { envelopes, view } = this.#options
     if (subject === undefined) return envelopes.forSealing(identity.client, namespace, active)
     return this.contexts
-      .beforeSending(limits, () => view.logs.find(() => routingKeyOf(namespace.name, key)))
+      .beforeSending(deadline, () => view.logs.find(() => routingKeyOf(namespace.name, key)))
       .then((log) => envelopes.forSealing(identity.client, namespace, active, { subject, log }))
   }
 
@@ -390,7 +392,7 @@ export class Writer {
         if (envelopeCommand === undefined) fail()
         else this.#forget(context.active, contentKey!).then(fail).catch(write.reject)
       },
-      { limits: write.target.limits },
+      { deadline: write.target.deadline },
     )
     if (contentKey !== undefined) context.contentKey = contentKey
   }
@@ -414,7 +416,7 @@ export class Writer {
       }
       if (outcome.verdict === verdicts.applied) {
         write.resolve(doneOf(this.done, target, outcome))
-      } else if ((await this.#wasOvertaken(outcome, active, contentKey)) && write.attempt++ < attemptsMaxOf(target)) {
+      } else if ((await this.#needsResealing(outcome, active, contentKey)) && write.attempt++ < attemptsMaxOf(target)) {
         await this.#prepareAndSend(write)
       } else {
         const { args } = 'template' in command ? command : command.head
@@ -431,7 +433,7 @@ export class Writer {
   }
 
   /** Whether the command was rejected because of its envelope or key version, so that sealing it again can succeed. */
-  async #wasOvertaken(
+  async #needsResealing(
     { log, verdict, leaf }: CommandOutcome,
     active: ActiveVersion,
     contentKey: ContentKey | undefined,
@@ -459,12 +461,12 @@ export class Writer {
       })
       if ((await found).every(({ target }) => attempt >= attemptsMaxOf(target))) return outcomes
       const retried: readonly number[] = [verdicts.envelope, verdicts.epoch]
-      let wasOvertaken = false
+      let needsResealing = false
       for (const [i, outcome] of outcomes.entries()) {
         if (!retried.includes(outcome.verdict)) continue
-        wasOvertaken = (await this.#wasOvertaken(outcome, active, contentKeys[i])) || wasOvertaken
+        needsResealing = (await this.#needsResealing(outcome, active, contentKeys[i])) || needsResealing
       }
-      if (!wasOvertaken) return outcomes
+      if (!needsResealing) return outcomes
     }
   }
 
@@ -491,7 +493,7 @@ export class Writer {
       commands,
       (outcomes) => resolve({ active, contentKeys, outcomes }),
       (error) => reject(this.#errorOf(error, 0)),
-      { isAtomic: true, limits: writes[0]!.target.limits },
+      { isAtomic: true, deadline: writes[0]!.target.deadline },
     )
   }
 
@@ -512,19 +514,19 @@ export class Writer {
       log,
       writes: sealed,
       commands,
-      send: ({ limits, transaction }) =>
+      send: ({ deadline, transaction }) =>
         new Promise((resolve, reject) => {
           for (const { context, contentKey } of sealed) {
             if (contentKey !== undefined) this.#enqueueEnvelope(context.active, contentKey, route)
           }
-          const options = { ...route, isAtomic: isPrepare, limits, transaction }
+          const options = { ...route, isAtomic: isPrepare, deadline, transaction }
           this.#options.router!.enqueue(commands, resolve, reject, options)
         }),
-      wasOvertaken: async (command, outcome) => {
+      needsResealing: async (command, outcome) => {
         const { target, context, contentKey } = sealed[command]!
         const { verdict, leaf } = outcome
         if (verdict !== verdicts.nameKey && verdict !== verdicts.overtaken) {
-          return this.#wasOvertaken(outcome, context.active, contentKey)
+          return this.#needsResealing(outcome, context.active, contentKey)
         }
         const { registry } = await this.contexts.beforeSending(undefined, () => outcome.log.past(leaf))
         // The key was blinded before its context was looked up, so it is compared with the current name key.
