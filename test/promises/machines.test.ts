@@ -164,10 +164,10 @@ test('one of several workers gets a job, and the host is notified of leaders and
 
   // A faulty worker replaces the value of the job that it leases.
   await jobs.call('add', 'b', { value: 'secret' })
-  const writeCall = vi.spyOn(Writer.prototype, 'writeCall')
-  onTestFinished(() => writeCall.mockRestore())
-  writeCall.mockImplementationOnce(function (this: Writer, target, _content, args) {
-    return this.writeCall(target, this.encode('b', new Uint8Array(40)), args)
+  const write = vi.spyOn(Writer.prototype, 'write')
+  onTestFinished(() => write.mockRestore())
+  write.mockImplementationOnce(function (this: Writer, call, options) {
+    return this.write(Object.assign(call, { content: this.encode('b', new Uint8Array(40)) }), options)
   })
   await jobs.call('lease', 'b', { args: 1 })
   await expect(jobs.get('b')).rejects.toMatchObject({ code: 'ERR_OPEN_FAILED' })

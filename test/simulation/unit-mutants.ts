@@ -73,7 +73,7 @@ const sdkMutants: readonly UnitMutant[] = [
   ),
   sdk(
     'own-commit-is-forgotten',
-    ['transactions/two-phase', "if (place.op !== 'check') sealed", 'if (false) sealed'],
+    ['transactions/two-phase', "if (place.op !== 'check') log", 'if (false) log'],
     twoPhase,
     'changed name of its own commit',
   ),

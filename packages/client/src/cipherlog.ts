@@ -200,7 +200,7 @@ export class Cipherlog {
     const provenPuts = new ProvenPuts({ reader: this.#reader, prover, random })
     this.#writer = new Writer({
       onWrite: soleReaderCheck(keyring, view, options.onKeyMissing),
-      provePut: (write, context, contentKey) => provenPuts.seal(write, context, contentKey),
+      provePut: (put, contentKey, deadline) => provenPuts.seal(put, contentKey, deadline),
       identity,
       keyring,
       sent: this.#sent,

@@ -14,6 +14,8 @@ import { eraseBlinded, type BlindedErasures } from './values/erasures.ts'
 import { deliver } from './write/delivery.ts'
 import type { Done } from './write/done.ts'
 import { ClientSession, type SealedBundle, type SealedCommand, type SessionOptions } from './write/session.ts'
+import { sealedCommand } from './write/seal-context.ts'
+import type { Write } from './write/write.ts'
 import type { Writer } from './write/writer.ts'
 
 export type { SealedBundle, SealedCommand } from './write/session.ts'
@@ -52,15 +54,23 @@ export class LowLevel {
     const stored = checkedName(name)
     const content = this.#options.writer.encode(stored, value)
     const key = this.#options.reader.names.keyOf(namespace, stored)
-    return this.#options.writer.sealOnly({ namespace, machine: 'kv', op: 'put', key }, content)
+    return this.#seal({ place: { namespace, machine: 'kv', op: 'put', key }, content })
   }
 
   /** Seals an append. If its key envelope is not on the log yet, the command for the envelope comes first. */
   async sealAppend(namespace: string, value: Value): Promise<SealedCommand[]> {
-    return this.#options.writer.sealOnly(
-      { namespace, machine: 'log', op: 'append' },
-      this.#options.writer.encode('', value),
-    )
+    const content = this.#options.writer.encode('', value)
+    return this.#seal({ place: { namespace, machine: 'log', op: 'append' }, content })
+  }
+
+  /** Adds no proof, whatever the namespace requires. */
+  async #seal(write: Write): Promise<SealedCommand[]> {
+    const { contexts, envelopes, random } = this.#options.writer
+    const context = await contexts.of(write.place)
+    const contentKey = await envelopes.forSealing(context.identity.client, context.namespace, context.active)
+    const command = sealedCommand({ write, context, args: undefined }, contentKey, random)
+    const envelope = contentKey.takeCommand()
+    return envelope === undefined ? [command] : [envelope, command]
   }
 
   /** Returns the command with different bodies, and with their digests in its head. */

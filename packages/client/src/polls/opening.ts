@@ -14,10 +14,11 @@ import { pollOpening, pollTally, type PollTally } from '@cipherlog/format/poll'
 import { keyVersionDigest, pollKeyOf } from '@cipherlog/registry'
 import type { Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
+import type { Deadline } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { Done } from '../write/done.ts'
-import type { WriteTarget } from '../write/seal-context.ts'
+import type { SealContext } from '../write/seal-context.ts'
 import type { PollContext, PollOpened } from './poll.ts'
 import { onEachReplica, readPoll, type ReadPoll } from './replay.ts'
 
@@ -30,11 +31,12 @@ interface Trustee {
 /** As `Poll.open`. */
 export async function openPoll(
   context: PollContext,
-  target: WriteTarget,
+  poll: string,
+  deadline: Deadline | undefined,
   onProgress: ((ballots: number) => void) | undefined,
 ): Promise<PollOpened> {
   const { writer, replicas, clock } = context
-  const { namespace } = await writer.contexts.of(target)
+  const { namespace } = await writer.contexts.of(openingOf(poll), deadline)
   const own = await trusteeOf(context, namespace)
   const { closesAt } = namespace.poll!
   // Log time alone would let a majority of replicas close the poll early.
@@ -42,14 +44,14 @@ export async function openPoll(
     const message = `The poll ${namespace.name} runs until ${new Date(closesAt).toISOString()}; open it after that.`
     throw new PolicyError('ERR_POLL_RUNNING', message, { details: { closesAt } })
   }
-  const signal = target.deadline?.signal
+  const signal = deadline?.signal
   // The log rejects the tally of a replica that has left out a ballot.
   const { tally, openings } = await onEachReplica(context, namespace.name, ['ERR_REJECTED_CHANGED'], async () => {
     const read = await retryTransient(replicas, { signal }, () => readPoll(context, namespace, { signal, onProgress }))
-    if (!read.openings.has(own.trustee)) await confirm(context, target, namespace, read)
+    if (!read.openings.has(own.trustee)) await confirm(context, deadline, namespace, read)
     return read
   })
-  const { position } = openings.get(own.trustee) ?? (await giveShares(context, target, own, tally))
+  const { position } = openings.get(own.trustee) ?? (await giveShares(context, poll, deadline, own, tally))
   const { threshold } = pollKeyOf(context.view.current.registry, namespace)
   const sharesMissing = Math.max(0, threshold - new Set([...openings.keys(), own.trustee]).size)
   return { position, ballots: tally.ballots, sharesMissing }
@@ -71,17 +73,15 @@ async function trusteeOf({ view, writer: { keyring } }: PollContext, namespace: 
 /** Has a quorum cosign that the poll has closed with this tally. The command holds no secret. */
 async function confirm(
   { writer }: PollContext,
-  target: WriteTarget,
+  deadline: Deadline | undefined,
   namespace: NamespaceDefinition,
   { tally }: ReadPoll,
 ): Promise<void> {
   const { ballotsMin, closesAt } = namespace.poll!
   checkOnlyTally(writer.keyring, writer.cluster, namespace.name, tally)
-  const args = encode(pollOpening, { tally })
-  const done = await writer.writeSealed(target, ({ active: { keyEpoch } }) =>
-    withBodies(startHead({ namespace, op: 'open', keyEpoch, random: writer.random, args }), {}),
-  )
-  const { leafRecord } = await done.receipt({ signal: target.deadline?.signal })
+  const encodedArgs = encode(pollOpening, { tally })
+  const done = await writer.write({ place: openingOf(namespace.name), encodedArgs }, { deadline })
+  const { leafRecord } = await done.receipt({ signal: deadline?.signal })
   if (tally.ballots < ballotsMin || leafRecord.logTime < closesAt) {
     throw new VerificationError(
       'ERR_VERIFY_POLL',
@@ -92,26 +92,29 @@ async function confirm(
 
 async function giveShares(
   { writer }: PollContext,
-  target: WriteTarget,
+  poll: string,
+  deadline: Deadline | undefined,
   { trustee, secret }: Trustee,
   tally: PollTally,
 ): Promise<Done> {
   const { keyring, cluster, random } = writer
-  const poll = target.namespace
   await keyring.exclusively('rotate', async () => {
     await keyring.reload()
     keyring.add({ type: 'openedPoll', cluster, poll, tally: checkOnlyTally(keyring, cluster, poll, tally) })
     await keyring.save()
   })
   const args = encode(pollOpening, { tally, trustee })
-  return writer.writeSealed(target, ({ identity, namespace, active: { keyEpoch }, proven }) => {
+  const seal = ({ identity, namespace, active: { keyEpoch }, proven }: SealContext) => {
     const head = startHead({ namespace, op: 'open', keyEpoch, random, args })
     const publicShare = pollKeyOf(proven.registry, namespace).publicShare(trustee)
     const statement = { publicShare, context: contextOf(cluster, identity.client, head), sums: tally.sums }
     const { shares, proof } = proveShares(statement, secret, random)
     return withBodies(head, { ciphertext: shares, proof })
-  })
+  }
+  return writer.write({ place: openingOf(poll), seal }, { deadline })
 }
+
+const openingOf = (poll: string) => ({ namespace: poll, machine: 'poll', op: 'open' }) as const
 
 /** @returns the digest of the tally. @throws CipherlogError `ERR_POLL_OPENED` if the keyring has opened another one. */
 function checkOnlyTally(keyring: Keyring, cluster: Uint8Array, poll: string, tally: PollTally): Uint8Array {

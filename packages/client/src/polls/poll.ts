@@ -9,12 +9,12 @@ import type { PollDefinition } from '@cipherlog/format/poll'
 import { ballotStatementOf, pollKeyOf, pollsSince, trusteesOf, type Registry } from '@cipherlog/registry'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { Done } from '../write/done.ts'
-import type { WriteTarget } from '../write/seal-context.ts'
+import type { SealContext } from '../write/seal-context.ts'
 import type { Writer } from '../write/writer.ts'
 import { openPoll } from './opening.ts'
 import { readPoll } from './replay.ts'
@@ -111,15 +111,15 @@ export class Poll {
     for (const choice of choices) checkArgument('a choice', choice, 'string')
     checkOptions('vote', options, callOptionKinds)
     const { writer } = this.#context
-    return this.#write('vote', options, (target) =>
-      writer.writeSealed(target, ({ identity, namespace, active: { keyEpoch, version } }) => {
-        const votes = votesOf(namespace.poll!, choices)
-        const head = startHead({ namespace, op: 'vote', keyEpoch, random: writer.random })
-        const context = contextOf(writer.cluster, identity.client, head)
-        const statement = ballotStatementOf(version.publicKey!, namespace.poll!, context)
-        return withBodies(head, proveBallot(babyJubjub(), statement, votes, writer.random))
-      }),
-    )
+    const seal = ({ identity, namespace, active: { keyEpoch, version } }: SealContext) => {
+      const votes = votesOf(namespace.poll!, choices)
+      const head = startHead({ namespace, op: 'vote', keyEpoch, random: writer.random })
+      const context = contextOf(writer.cluster, identity.client, head)
+      const statement = ballotStatementOf(version.publicKey!, namespace.poll!, context)
+      return withBodies(head, proveBallot(babyJubjub(), statement, votes, writer.random))
+    }
+    const place = { namespace: this.namespace, machine: 'poll', op: 'vote' } as const
+    return this.#whenFound(options, (deadline) => writer.write({ place, seal }, { deadline }))
   }
 
   /**
@@ -132,7 +132,7 @@ export class Poll {
    */
   async open(options: PollOptions = {}): Promise<PollOpened> {
     checkOptions('open', options, pollOptionKinds)
-    return this.#write('open', options, (target) => openPoll(this.#context, target, options.onProgress))
+    return this.#whenFound(options, (deadline) => openPoll(this.#context, this.namespace, deadline, options.onProgress))
   }
 
   /**
@@ -162,11 +162,11 @@ export class Poll {
     })
   }
 
-  #write<T>(op: string, options: CallOptions, write: (target: WriteTarget) => Promise<T>): Promise<T> {
+  #whenFound<T>(options: CallOptions, write: (deadline: Deadline | undefined) => Promise<T>): Promise<T> {
     const { writer } = this.#context
-    return writer.within(options, { namespace: this.namespace, machine: 'poll', op }, async (target) => {
-      await writer.contexts.beforeSending(target.deadline, () => this.#find())
-      return write(target)
+    return withDeadline(writer.clock, options, async (deadline) => {
+      await writer.contexts.beforeSending(deadline, () => this.#find())
+      return write(deadline)
     })
   }
 

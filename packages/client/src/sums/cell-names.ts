@@ -11,15 +11,14 @@ import {
   sealCellName,
   type CellNameAgreement,
 } from '@cipherlog/crypto/seal'
-import { suites, type CommandArguments, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
+import { suites, type NamespaceDefinition, type SealedCellName } from '@cipherlog/format'
 import { cellNamesSince } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import { RecentKeys } from '../verify/recent-keys.ts'
 import type { Done } from '../write/done.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
-import type { WriteTarget, SealContext } from '../write/seal-context.ts'
+import type { SealContext } from '../write/seal-context.ts'
 import type { SealedCommand } from '../write/session.ts'
-import type { Keyed } from '../write/writer.ts'
+import type { Write, WriteCallOptions } from '../write/write.ts'
 import type { CellsContext } from './counter.ts'
 
 /** The number of cells that are remembered as named, so that their names are not sent again. */
@@ -33,6 +32,12 @@ type CellNamesOptions = Pick<CellsContext, 'keyring' | 'reader' | 'writer' | 'vi
 export interface GivenNames {
   readonly key: Uint8Array
   readonly names: readonly SealedCellName[]
+}
+
+/** A contribution to the cell of a name. */
+interface Contribution extends Pick<Write, 'place' | 'content'> {
+  readonly name: string
+  readonly seal: (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) => Promise<SealedCommand>
 }
 
 type Agreement = CellNameAgreement | undefined
@@ -51,29 +56,26 @@ export class CellNames {
   }
 
   /** Writes a contribution to the cell of a name, and adds the sealed name if readers may not know it yet. */
-  contribute(
-    target: WriteTarget,
-    name: string,
-    keyed: Omit<Keyed, 'others'>,
-    seal: (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) => Promise<SealedCommand>,
-  ): Promise<Done> {
+  async contribute({ place: target, name, content, seal }: Contribution, options: WriteCallOptions): Promise<Done> {
     const { writer, view } = this.#options
     const { namespace } = target
-    return underNameKey(writer, async () => {
+    let named: Uint8Array | undefined
+    const now = async (): Promise<Write> => {
       const key = writer.names.keyOf(namespace, name)
-      const cell = { ...target, key }
-      const write = (others?: CommandArguments) =>
-        writer.write(cell, (context, args) => seal(key, context, args), { ...keyed, others })
+      const place = { ...target, key, hides: { name } }
       const isKnown = this.#given.get(namespace, key) !== undefined
       // Readers know the stored key of the empty name.
-      if (name === '' || isKnown || view.current.registry.rulesVersion < cellNamesSince) return write()
-      const cellName = await this.sealed(await writer.contexts.of(cell), key, name)
-      if (cellName === undefined) return write()
-      const done = await write({ cellName })
-      // An earlier command of another process may have had no name.
-      if (!done.duplicate) this.#given.record(namespace, key, done)
-      return done
-    })
+      const needsName = name !== '' && !isKnown && view.current.registry.rulesVersion >= cellNamesSince
+      const cellName = needsName
+        ? await this.sealed(await writer.contexts.of(place, options.deadline), key, name)
+        : undefined
+      named = cellName && key
+      return { place, content, args: cellName && { cellName }, now, seal: (context, args) => seal(key, context, args) }
+    }
+    const done = await writer.write({ place: target, now, needsRead: true }, options)
+    // An earlier command of another process may have had no name.
+    if (named !== undefined && !done.duplicate) this.#given.record(namespace, named, done)
+    return done
   }
 
   /** Seals a name for the readers of the active key. Undefined for BFV keys that predate cell names. */

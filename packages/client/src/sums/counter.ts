@@ -10,7 +10,7 @@ import type { Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
-import { cancellable, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
+import { cancellable, withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms } from '../model/unicode-forms.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import type { Reader } from '../read/reader.ts'
@@ -119,16 +119,15 @@ export class Counter {
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
     const name = checkedCellName(options.cell ?? '')
-    const target = { namespace: this.namespace, machine: 'counter', op, hides: { name } } as const
-    return writer.within(options, target, async (limited) => {
+    const place = { namespace: this.namespace, machine: 'counter', op } as const
+    return withDeadline(writer.clock, options, async (deadline) => {
       // Waiting without need would let later calls overtake this one.
       if (op === 'adjust' && view.current.registry.rulesVersion < adjustmentsSince) {
         await requireRules(view, adjustmentsSince, 'negative amounts')
       }
-      const keyed = { idempotencyKey, content: () => utf8(String(amount)) }
-      return names.contribute(limited, name, keyed, (key, sealContext, args) =>
-        this.#seal(amount, op, key, sealContext, { onProgress, deadline: limited.deadline, args }),
-      )
+      const seal = (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) =>
+        this.#seal(amount, op, key, context, { onProgress, deadline, args })
+      return names.contribute({ place, name, content: utf8(String(amount)), seal }, { deadline, idempotencyKey })
     })
   }
 

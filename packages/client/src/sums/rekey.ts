@@ -232,12 +232,9 @@ async function move(
   deadline: Deadline | undefined,
 ): Promise<Done | undefined> {
   const { namespace, key } = slices[0]!.cell
-  const target = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key, deadline }
+  const place = { namespace: namespace.name, machine: namespace.machine as MachineName, op: 'rekey', key }
   try {
-    return await context.writer.write(target, (sealContext) => seal(slices, sealContext), {
-      idempotencyKey: undefined,
-      content: () => new Uint8Array(0),
-    })
+    return await context.writer.write({ place, seal: (sealContext) => seal(slices, sealContext) }, { deadline })
   } catch (error) {
     if (error instanceof RejectedError && error.code === 'ERR_REJECTED_CHANGED') return undefined
     throw error

@@ -9,7 +9,7 @@ import type { NamespaceDefinition, StoredSlice } from '@cipherlog/format'
 import { startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
-import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import { readEachWithDeadline, readWithDeadline } from '../transport/read-retries.ts'
 import { findNamespace } from '../verify/namespaces.ts'
@@ -60,12 +60,13 @@ export class Vector {
     // `every` skips holes, but the copy has undefined in them.
     if (!Array.from(values).every(Number.isSafeInteger)) throw new RangeError('a vector must hold integers')
     const name = checkedCellName(options.cell ?? '')
-    const target = { namespace: this.namespace, machine: 'vector', op: 'add', hides: { name } } as const
-    const keyed = { idempotencyKey: options.idempotencyKey, content: () => utf8(JSON.stringify(values)) }
-    return writer.within(options, target, (limited) =>
-      names.contribute(limited, name, keyed, (key, sealContext, args) =>
-        sealVector(values, key, sealContext, { random, args }),
-      ),
+    const place = { namespace: this.namespace, machine: 'vector', op: 'add' } as const
+    const { idempotencyKey } = options
+    const content = idempotencyKey === undefined ? undefined : utf8(JSON.stringify(values))
+    const seal = (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) =>
+      sealVector(values, key, context, { random, args })
+    return withDeadline(writer.clock, options, (deadline) =>
+      names.contribute({ place, name, content, seal }, { deadline, idempotencyKey }),
     )
   }
 

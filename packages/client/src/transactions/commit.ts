@@ -4,8 +4,8 @@
  *
  * Invariant: commands go to the logs that they were divided for. If one has ended, the attempt ends as a conflict.
  */
-import { encode, errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
-import { commandArguments, verdicts } from '@cipherlog/format'
+import { errorCode, ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { verdicts } from '@cipherlog/format'
 import { preparedBytesMax } from '@cipherlog/format/transaction'
 import { routingKeyOf } from '@cipherlog/registry'
 import { cancellable, type Deadline } from '../model/deadline.ts'
@@ -47,15 +47,11 @@ export class Committer {
     const parts = await Promise.all(
       [...indexesByLog].map(async ([log, indexes]): Promise<Part> => {
         const commands = indexes.map((index) => all[index]!)
-        const writes = commands.map(({ place, content, args: own }, i) => {
-          const args = isOneLog && i === 0 && all.length > 1 ? { ...own, atomic: all.length } : own
-          return {
-            target: deadline ? { ...place, deadline } : place,
-            content,
-            args: args && encode(commandArguments, args),
-          }
-        })
-        return { sealed: await this.#writer.sealFor(log, writes, { isPrepare: !isOneLog }), commands, indexes }
+        const writes = commands.map((write, i) =>
+          isOneLog && i === 0 && all.length > 1 ? { ...write, args: { ...write.args, atomic: all.length } } : write,
+        )
+        const sealed = await this.#writer.seal(writes, { log, isAtomic: !isOneLog, deadline })
+        return { log, sealed, commands, indexes }
       }),
     )
     const bytes = this.#checkedSize(parts)
@@ -85,7 +81,8 @@ export class Committer {
     const bytesMax = this.#bytesMax
     let bytes = 0
     for (const { sealed } of parts) {
-      for (const { headBytes, bodyBytes } of sealed.commands.map(sizeOf)) bytes += headBytes + bodyBytes
+      for (const { headBytes, bodyBytes } of sealed.map(({ command }) => sizeOf(command)))
+        bytes += headBytes + bodyBytes
     }
     if (bytes <= bytesMax) return bytes
     throw new RangeError(
@@ -97,7 +94,7 @@ export class Committer {
     const { done } = this.#writer
     let outcomes: CommandOutcome[]
     try {
-      outcomes = await part.sealed.send({ deadline })
+      outcomes = await this.#writer.send(part.sealed, { log: part.log, isOfTransaction: true, deadline })
     } catch (error) {
       if (errorCode(error) === logEnded) return new Conflict('ended')
       if (writeCount === 0) throw withoutEffect(error)
@@ -117,6 +114,6 @@ export class Committer {
         throw outcomeUnknown(error)
       })
     }
-    return conflictOf(part, outcomes)
+    return conflictOf(this.#writer, part, outcomes)
   }
 }

@@ -4,13 +4,16 @@ import { verdictName, verdicts } from '@cipherlog/format'
 import type { CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
+import type { OpenLog } from '../verify/logs.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
 import type { Done } from '../write/done.ts'
-import type { SealedPart } from '../write/writer.ts'
+import type { SealedWrite } from '../write/write.ts'
+import type { Writer } from '../write/writer.ts'
 
 /** The commands of a transaction for one log. */
 export interface Part {
-  readonly sealed: SealedPart
+  readonly log: OpenLog
+  readonly sealed: readonly SealedWrite[]
   readonly commands: readonly AtomicWrite[]
   /** For each command, its index among those of the transaction. */
   readonly indexes: readonly number[]
@@ -41,6 +44,7 @@ const passing: readonly number[] = [verdicts.changed, verdicts.locked, verdicts.
  * @throws RejectedError if another attempt would get the same verdict.
  */
 export async function conflictOf(
+  writer: Writer,
   { sealed, commands, indexes }: Part,
   outcomes: readonly CommandOutcome[],
 ): Promise<Conflict> {
@@ -49,7 +53,7 @@ export async function conflictOf(
     const { log, verdict, leaf, command } = outcome
     if (verdict === verdicts.atomic) continue
     const write = commands[i]!
-    if (!passing.includes(verdict) && !(await sealed.needsResealing(i, outcome))) {
+    if (!passing.includes(verdict) && !(await writer.needsResealing(sealed[i]!, outcome))) {
       const failed = { index: indexes[i]!, op: write.place.op, name: write.name }
       throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`, undefined, failed)
     }

@@ -62,7 +62,7 @@ export class SharedCommits {
     await this.#twoPhase.checkMayLock(sealed.parts, sealed.deadline)
     if (!mayShare) return this.#commitAlone(sealed)
     const member: Member = { ...sealed, outcome: Promise.withResolvers() }
-    const logs = sealed.parts.map((part) => part.sealed.log)
+    const logs = sealed.parts.map((part) => part.log)
     const isOwn = (queue: Queue) => queue.logs.length === logs.length && logs.every((log) => queue.logs.includes(log))
     const queue = [...this.#queues].find(isOwn)
     if (queue === undefined) void this.#run({ logs, members: [member] })
@@ -128,7 +128,7 @@ export class SharedCommits {
 
   /** The steps run without a deadline, so that the timeout of one member leaves no other one with an unknown outcome. */
   #commitTogether(logs: readonly OpenLog[], members: readonly Sealed[], onAnswered: () => void): Promise<Outcome>[] {
-    const partsIn = (log: OpenLog) => members.map(({ parts }) => parts.find(({ sealed }) => sealed.log === log)!)
+    const partsIn = (log: OpenLog) => members.map(({ parts }) => parts.find((part) => part.log === log)!)
     const joined = logs.map((log) => this.#join(partsIn(log)))
     const prepared = this.#twoPhase.prepare(joined, undefined, onAnswered).catch(asSharedFailure)
     // All members learn in one step that the commit is sent, so none can leave between the check and the commit.
@@ -141,9 +141,7 @@ export class SharedCommits {
       const decided = this.#twoPhase.decide(all, undefined)
       const rest = all.outcomes.map((each) => [...each])
       return members.map(async (member) => {
-        const own = member.parts.map(({ sealed, commands }) =>
-          rest[logs.indexOf(sealed.log)]!.splice(0, commands.length),
-        )
+        const own = member.parts.map(({ log, commands }) => rest[logs.indexOf(log)]!.splice(0, commands.length))
         const id = await this.#unlessLeft(member, decided)
         return id instanceof Conflict ? id : this.#committed(id, member, own)
       })
@@ -152,9 +150,9 @@ export class SharedCommits {
   }
 
   #join(parts: readonly Part[]): Part {
-    const writes = parts.flatMap(({ sealed }) => sealed.writes)
     return {
-      sealed: this.#writer.partOf(parts[0]!.sealed.log, writes, { isPrepare: true }),
+      log: parts[0]!.log,
+      sealed: parts.flatMap(({ sealed }) => sealed),
       commands: parts.flatMap(({ commands }) => commands),
       indexes: parts.flatMap(({ indexes }) => indexes),
     }

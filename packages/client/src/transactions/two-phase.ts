@@ -56,10 +56,11 @@ export class TwoPhase {
       nonce: random.bytes(16),
       deadline: Math.round(clock.now() + this.#aheadMs + lifeMs),
       registry: view.current.registry.head.number,
-      groups: parts.map(({ sealed }) => sealed.log.view.group),
+      groups: parts.map(({ log }) => log.view.group),
     }
     const request = { descriptor, endsAt: clock.monotonic() + lifeMs }
-    const sent = parts.map(({ sealed }) => sealed.send({ deadline, transaction: descriptor }))
+    const route = { isOfTransaction: true, isForPrepare: true, isAtomic: true, deadline, transaction: descriptor }
+    const sent = parts.map(({ log, sealed }) => this.#writer.send(sealed, { ...route, log }))
     void Promise.allSettled(sent).then(onAnswered)
     // An abort that overtook a prepare would leave its locks until the deadline, so all answers come first.
     const answers = await Promise.allSettled(parts.map((part, i) => this.#proven(part, sent[i]!, descriptor, deadline)))
@@ -86,11 +87,11 @@ export class TwoPhase {
     const decision = await this.#decisions.commit(request, deadline)
     if (decision === undefined) return new Conflict(verdictName(verdicts.notAfter))
     if (decision.outcome.verdict !== verdicts.applied) return this.#afterAbort(decision.outcome, decision.aheadMs!)
-    for (const [i, { sealed, commands }] of parts.entries()) {
+    for (const [i, { log, commands }] of parts.entries()) {
       const { leaf } = outcomes[i]![0]!
       for (const { namespace, place } of commands) {
         // The write will stand after its prepare, so every value up to there is older.
-        if (place.op !== 'check') sealed.log.view.trusted.record(namespace, place.key!, endOfLeaf(leaf))
+        if (place.op !== 'check') log.view.trusted.record(namespace, place.key!, endOfLeaf(leaf))
       }
     }
     return toHex(transactionId(this.#writer.cluster, this.#writer.client, request.descriptor))
@@ -141,7 +142,7 @@ export class TwoPhase {
         return new Conflict(verdictName(verdicts.notAfter))
       }
     }
-    return conflictOf(part, outcomes)
+    return conflictOf(this.#writer, part, outcomes)
   }
 
   async #afterAbort({ log, verdict, leaf, command }: CommandOutcome, aheadMs: number): Promise<Conflict> {

@@ -1,8 +1,7 @@
 /** `log`: sealed records in order. They are read with `watch`. */
-import { erasuresSince } from '@cipherlog/registry'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import type { WrittenValue, Value } from '../model/content.ts'
-import { requireRules } from '../verify/namespaces.ts'
+import { withDeadline } from '../model/deadline.ts'
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { Writer } from '../write/writer.ts'
@@ -32,14 +31,10 @@ export class AppendLog<T = Value> {
     checkOptions('append', options, appendOptionKinds)
     const content = this.#writer.encode('', value as Value)
     const subject = subjectOfWrite(this.#writer, options)
-    const { view } = this.#writer
-    // Awaits only if necessary, so that writes keep the order of their calls.
-    if (subject !== undefined && view.current.registry.rulesVersion < erasuresSince) {
-      await requireRules(view, erasuresSince, 'subjects')
-    }
-    const target = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
-    return this.#writer.within(options, target, (limited) =>
-      this.#writer.writeContent(limited, content, options.idempotencyKey),
+    const place = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
+    const { idempotencyKey } = options
+    return withDeadline(this.#writer.clock, options, (deadline) =>
+      this.#writer.write({ place, content }, { deadline, idempotencyKey }),
     )
   }
 }

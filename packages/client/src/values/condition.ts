@@ -24,8 +24,8 @@ export interface ValueOptions extends SubjectOptions {
    * `{ ifPosition: read?.position }` after a `get` that found nothing, the name must still have no value.
    *
    * In a namespace that existed before the name key was replaced, a condition requires the right to read, because the
-   * client reads first. Wait for the result before you write the same name again, or the later write could be applied
-   * first.
+   * client reads first. That read may miss your writes in flight, so wait for those to the same name, or the condition may
+   * fail although it holds.
    *
    * In a cluster with many logs, a value that an earlier release stored under another Unicode form of the name may be
    * in another log. `ifPosition` then fails until the name is written without a condition.

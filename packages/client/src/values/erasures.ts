@@ -16,7 +16,6 @@ import {
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
-import { startHead, withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import type { Connection, ReplicaErasures } from '../transport/connection.ts'
@@ -203,15 +202,7 @@ export function eraseKey(
   { namespace, key }: BlindedName,
   deadline: Deadline | undefined,
 ): Promise<Done> {
-  const target = { namespace, machine: 'kv', op: eraseOperation, key, deadline } as const
-  return writer.write(
-    target,
-    ({ namespace: found, active: { keyEpoch } }) => {
-      const head = startHead({ namespace: found, op: eraseOperation, keyEpoch, random: writer.random, key })
-      return Promise.resolve(withBodies(head, {}))
-    },
-    { idempotencyKey: undefined, content: () => key },
-  )
+  return writer.write({ place: { namespace, machine: 'kv', op: eraseOperation, key } }, { deadline })
 }
 
 /** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */

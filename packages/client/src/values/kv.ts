@@ -1,7 +1,7 @@
 /** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
 import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
-import { erasuresSince, hasRule, idempotencyKeysSince } from '@cipherlog/registry'
+import { erasuresSince, hasRule } from '@cipherlog/registry'
 import type { StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
@@ -24,9 +24,8 @@ import { readEachWithDeadline, readWithDeadline, retryTransient } from '../trans
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
-import { underNameKey } from '../write/name-key-barrier.ts'
-import type { WriteTarget } from '../write/seal-context.ts'
 import { subjectAndExpiryAfter, updateOptionKinds, type UpdateOptions } from '../write/update-options.ts'
+import type { WriteCallOptions, WriteTarget } from '../write/write.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AtomicWrite } from './atomic.ts'
 import {
@@ -40,7 +39,6 @@ import {
 } from './condition.ts'
 import { eraseKey } from './erasures.ts'
 import { expiryOf, expiryOptionKinds, type ExpiryOptions } from './expiry.ts'
-import { writeInChain } from './proven-puts.ts'
 import { subjectOfValue, subjectOfWrite, type SubjectOptions } from './subject.ts'
 
 /** The maximum number of attempts of an update. Each retry means that another write was applied in between. */
@@ -112,6 +110,8 @@ type WithSubject<T> = T & Pick<WriteTarget, 'findSubject'>
 interface KvWrite extends AtomicWrite {
   /** The position that its condition names, if it has one. */
   readonly ifPosition: string | undefined
+  /** Whether the log can check its condition only after a read. */
+  readonly needsRead: boolean
 }
 
 /**
@@ -153,9 +153,13 @@ export class Kv<T = Value> {
    */
   async put(name: string, value: WrittenValue<T>, options: PutOptions = {}): Promise<Done> {
     checkOptions('put', options, putOptionKinds)
-    return await withDeadline(this.#writer.clock, options, (deadline) =>
-      this.#write(() => this.#putOf(name, value, options), deadline, options.idempotencyKey),
-    )
+    return await withDeadline(this.#writer.clock, options, (deadline) => this.#put(name, value, options, deadline))
+  }
+
+  #put(name: string, value: WrittenValue<T>, options: PutOptions, deadline: Deadline | undefined): Promise<Done> {
+    if (!this.#isKnown) return this.#find(deadline).then(() => this.#put(name, value, options, deadline))
+    // The caller may change the value from here on.
+    return this.#write(this.#putOf(name, value, options), { deadline, idempotencyKey: options.idempotencyKey })
   }
 
   /**
@@ -260,7 +264,7 @@ export class Kv<T = Value> {
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
-            return await this.#write(() => this.#putOf(name, value!, ofWrite), deadline)
+            return await this.#put(name, value, ofWrite, deadline)
           } catch (error) {
             if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
           }
@@ -286,14 +290,10 @@ export class Kv<T = Value> {
     const { findSubject } = this.#keepingSubject(name, given)
     let subject: Promise<Uint8Array | undefined> | undefined
     const options = { ...given, findSubject: findSubject && (() => (subject ??= findSubject(deadline))) }
-    const deletion = this.#write(() => this.#deleteOf(name, options), deadline, options.idempotencyKey)
-    const others = this.#otherForms(name)
+    const deletion = this.#write(this.#deleteOf(name, options), { deadline, idempotencyKey: options.idempotencyKey })
+    const ofOthers = { subject: options.subject, subjectId: options.subjectId, findSubject: options.findSubject }
     const deleteOthers = () =>
-      others.map((form) =>
-        underNameKey(this.#writer, () =>
-          this.#writer.writeContent({ ...this.#targetOf('delete', form, options), deadline }, this.#deletionOf(form)),
-        ),
-      )
+      this.#deletionsOfOtherForms(name, ofOthers).map((write) => this.#writer.write(write, { deadline }))
     if (hasCondition(options)) {
       // If the condition does not hold, the other forms stay too.
       await deletion
@@ -317,7 +317,7 @@ export class Kv<T = Value> {
     const stored = checkedName(name)
     return withDeadline(this.#writer.clock, options, async (deadline) => {
       if (!this.#isKnown) await this.#find(deadline)
-      await requireRules(this.#writer.view, idempotencyKeysSince, 'erasures')
+      await requireRules(this.#writer.view, erasuresSince, 'erasures')
       // Another client may have replaced the name key.
       await this.#writer.contexts.beforeSending(deadline, () => this.#writer.view.refresh())
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
@@ -392,8 +392,11 @@ export class Kv<T = Value> {
 
   /** The further commands of a transaction that deletes a name, as in {@link Kv.delete}. */
   static deletionsOfOtherForms(kv: Kv<unknown>, name: string, options: SubjectOptions): AtomicWrite[] {
-    const given = kv.#keepingSubject(name, options)
-    return kv.#otherForms(name).map((form) => kv.#writeOf('delete', name, form, kv.#deletionOf(form), given))
+    return kv.#deletionsOfOtherForms(name, kv.#keepingSubject(name, options))
+  }
+
+  #deletionsOfOtherForms(name: string, options: WithSubject<SubjectOptions>): KvWrite[] {
+    return this.#otherForms(name).map((form) => this.#writeOf('delete', name, form, this.#deletionOf(form), options))
   }
 
   /** Whether {@link Kv.deletionsOfOtherForms} would delete a value. */
@@ -421,42 +424,12 @@ export class Kv<T = Value> {
     await this.#writer.contexts.beforeSending(deadline, () => findNamespace(this.#writer.view, this.namespace, 'kv'))
   }
 
-  #write(writeOf: () => KvWrite, deadline: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
-    // The caller may change the value once `writeOf` has run.
-    const begin = () => {
-      const write = writeOf()
-      if (!hasRule(this.#writer.view.current.registry.namespace(this.namespace))) {
-        return this.#underNameKey(write, deadline, idempotencyKey)
-      }
-      return writeInChain(this.#writer.queue, write, () => this.#underNameKey(write, deadline, idempotencyKey))
-    }
-    return this.#isKnown ? begin() : this.#find(deadline).then(begin)
-  }
-
-  #underNameKey(given: KvWrite, deadline: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
-    let isAgain = false
-    return this.#writer.nameKeyBarrier.take(() => {
-      const write = isAgain ? given.now() : this.#asChecked(given)
-      isAgain = true
-      if (!(write instanceof Promise)) return this.#send(write, deadline, idempotencyKey)
-      return write.then((checked) => this.#send(checked, deadline, idempotencyKey))
-    })
-  }
-
-  #send({ place, content, args }: AtomicWrite, deadline: Deadline | undefined, idempotencyKey?: string): Promise<Done> {
-    const { view } = this.#writer
-    const what =
-      this.partition !== undefined
-        ? 'partitions'
-        : args?.condition !== undefined
-          ? 'conditions of writes'
-          : place.subject !== undefined
-            ? 'subjects'
-            : args && 'values that expire'
-    const limited = deadline === undefined ? place : { ...place, deadline }
-    const write = () => this.#writer.writeContent(limited, content, idempotencyKey, args)
-    const isSupported = what === undefined || view.current.registry.rulesVersion >= idempotencyKeysSince
-    return isSupported ? write() : requireRules(view, idempotencyKeysSince, what).then(write)
+  #write(write: KvWrite, options: WriteCallOptions): Promise<Done> {
+    const { namespace, partition } = this
+    if (!hasRule(this.#writer.view.current.registry.namespace(namespace))) return this.#writer.write(write, options)
+    // Each proof starts from the value before it, so a write waits for the results of the earlier ones of its name.
+    const chain = JSON.stringify(['chain', namespace, partition, write.place.hides!.name])
+    return this.#writer.queue.run(chain, () => this.#writer.write(write, options))
   }
 
   #writeOf(
@@ -473,7 +446,10 @@ export class Kv<T = Value> {
     const args = condition === undefined && expiry === undefined ? undefined : { condition, expiry }
     const place = this.#targetOf(op, stored, options)
     const now = () => this.#asChecked(this.#writeOf(op, name, stored, content, options, expiry))
-    return { namespace, partition, name, place, content, args, now, ifPosition: options.ifPosition }
+    const { ifPosition } = options
+    const needsRead =
+      condition !== undefined && (this.#unknownLogOf(ifPosition) !== undefined || this.#mayBeElsewhere(condition))
+    return { namespace, partition, name, place, content, args, now, ifPosition, needsRead }
   }
 
   #checkMayRemove(): void {
@@ -488,17 +464,22 @@ export class Kv<T = Value> {
 
   /** The write with a condition that the log can check. */
   #asChecked(write: KvWrite): AtomicWrite | Promise<AtomicWrite> {
+    const origin = this.#unknownLogOf(write.ifPosition)
+    if (origin !== undefined) return this.#writer.view.logs.require(origin).then(() => this.#asChecked(write))
     const condition = write.args?.condition
-    if (write.ifPosition !== undefined) {
-      // Another program may have read the position in a group that this one does not know yet.
-      const { logs } = this.#writer.view
-      const { origin } = parsePosition(write.ifPosition)
-      if (logs.named(origin) === undefined) return logs.require(origin).then(() => this.#asChecked(write))
-    }
-    const mayBeElsewhere =
-      this.#reader.names.areSeveral(this.namespace) ||
-      (condition?.otherKey !== undefined && this.#writer.view.logs.areMany)
-    return condition !== undefined && mayBeElsewhere ? withCheckableCondition(this.#reader, this.#writer, write) : write
+    if (condition === undefined || !this.#mayBeElsewhere(condition)) return write
+    return withCheckableCondition(this.#reader, this.#writer, write)
+  }
+
+  /** The origin of a position that another program has read in a group which this one does not know yet. */
+  #unknownLogOf(position: string | undefined): string | undefined {
+    const origin = position === undefined ? undefined : parsePosition(position).origin
+    return origin !== undefined && this.#writer.view.logs.named(origin) === undefined ? origin : undefined
+  }
+
+  /** Whether the value that a condition refers to may be under another stored key. */
+  #mayBeElsewhere({ otherKey }: Condition): boolean {
+    return this.#reader.names.areSeveral(this.namespace) || (otherKey !== undefined && this.#writer.view.logs.areMany)
   }
 
   #conditionOf(name: string, stored: string, options: ValueOptions): Condition {

@@ -229,7 +229,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
       )
     }
     call.triedFrom = from
-    const target = { namespace: this.namespace, machine: 'application', op: call.op, key, deadline } as const
+    const place = { namespace: this.namespace, machine: 'application', op: call.op, key } as const
     const args = encode(machineCall, [before, call.args, digestOf(salted)])
     const { identity, clock, view } = this.#writer
     const isIsolated = this.#definition.application!.isolated === true
@@ -241,7 +241,10 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
       Math.max(clock.now(), view.logTime),
     )
     if (failure !== undefined) throw notSent(call.op, failure.cause)
-    return this.#writer.writeCall(target, this.#writer.encode(call.name, salted), args)
+    return this.#writer.write(
+      { place, content: this.#writer.encode(call.name, salted), encodedArgs: args },
+      { deadline },
+    )
   }
 
   get #definition(): NamespaceDefinition {

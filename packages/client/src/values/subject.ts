@@ -25,7 +25,7 @@ import type { OpenLog } from '../verify/logs.ts'
 import { requireRules, versionForErasure } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
-import type { Done } from '../write/done.ts'
+import { settled, type Done } from '../write/done.ts'
 import type { Writer } from '../write/writer.ts'
 
 /** The operation that erases a name or a subject. */
@@ -175,7 +175,7 @@ async function checkMayErase({ identity, view }: Writer, keysets: readonly strin
 }
 
 /** Erases a blinded subject of a namespace's keyset in one log. */
-function eraseInLog(
+async function eraseInLog(
   writer: Writer,
   log: OpenLog,
   name: string,
@@ -187,7 +187,8 @@ function eraseInLog(
   const { keyEpoch } = versionForErasure(view.current, namespace.keyset)
   const args = encode(commandArguments, { subject })
   const command = withBodies(startHead({ namespace, op: eraseOperation, keyEpoch, random, args }), {})
-  return writer.writeTo(log, command, deadline)
+  const [outcome] = await writer.send([{ command }], { log, deadline })
+  return settled(writer.done, writer.client, command.head, outcome!)
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Writes that cannot join the queue of a bundler yet, because they lack something that a replica must provide. A backlog
- * is empty nearly always, and writes then pass it by.
+ * Commands that cannot join the queue of a bundler yet, because the router must find their log first. A backlog is empty
+ * nearly always, and commands then pass it by.
  *
  * Invariant: steps run one at a time, in the order in which they were added.
  */

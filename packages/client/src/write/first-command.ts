@@ -8,12 +8,13 @@
 import { CipherlogError, decode } from '@cipherlog/core'
 import { commandArguments, verdicts } from '@cipherlog/format'
 import { hasRule, idempotencyKeyMs, routingKeyOf } from '@cipherlog/registry'
+import type { Deadline } from '../model/deadline.ts'
 import { logEnded, RejectedError } from '../model/errors.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { firstUnder, type DoneContext, type FirstCommand } from './done.ts'
 import type { KeyedArguments } from './idempotency-key.ts'
-import type { WriteTarget } from './seal-context.ts'
+import type { WriteTarget } from './write.ts'
 
 export interface KeyedWrite {
   readonly client: Uint8Array
@@ -21,6 +22,7 @@ export interface KeyedWrite {
   readonly keyed: KeyedArguments
   /** If false, no log is asked when the namespace is in a single log. */
   readonly askFirst: boolean
+  readonly deadline: Deadline | undefined
 }
 
 /**
@@ -30,7 +32,7 @@ export interface KeyedWrite {
  */
 export function knownCommand(context: DoneContext, write: KeyedWrite): Promise<FirstCommand | undefined> {
   const { view, replicas, proposeMsMax } = context
-  return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: write.target.deadline?.signal }, () =>
+  return retryTransient(replicas, { timeoutMs: proposeMsMax, signal: write.deadline?.signal }, () =>
     view.logs.unlessEnded(() => askLogs(context, write)),
   )
 }

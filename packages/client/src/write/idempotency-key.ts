@@ -9,7 +9,7 @@ import { idempotencyKeysSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { requireRules } from '../verify/namespaces.ts'
-import type { WriteTarget } from './seal-context.ts'
+import type { WriteTarget } from './write.ts'
 import type { Writer } from './writer.ts'
 
 /** Options of every write. */

@@ -1,12 +1,15 @@
-/** Writes under idempotency keys: asks the log for an earlier command first, and keeps the order of the calls meanwhile. */
-import type { CommandArguments } from '@cipherlog/format'
+/** Resolves the idempotency key of a call: asks the logs for an earlier command, and claims the key if groups could race. */
+import { concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { verdicts } from '@cipherlog/format'
+import { hasRule } from '@cipherlog/registry'
+import { noResult } from '../model/errors.ts'
 import { NamedQueue } from '../model/named-queue.ts'
-import type { Done } from './done.ts'
+import type { FirstCommand } from './done.ts'
 import { knownCommand } from './first-command.ts'
 import { argumentsWith } from './idempotency-key.ts'
-import { InOrder } from './in-order.ts'
-import { KeyClaims, type ClaimingWriter } from './key-claims.ts'
-import type { WriteTarget } from './seal-context.ts'
+import { claimIfNeeded } from './key-claims.ts'
+import type { Call, ResolvedWrite } from './write.ts'
 import type { Writer } from './writer.ts'
 
 /**
@@ -15,94 +18,67 @@ import type { Writer } from './writer.ts'
  */
 const newKeysAskedMax = 768
 
-/** Writes the command. `target` has the content hashes that an earlier, equal command may carry. */
-type WriteKeyed = (args: Uint8Array, target: WriteTarget) => Promise<Done>
-
-type WriterParts = ClaimingWriter & Pick<Writer, 'cluster' | 'contentSecrets'>
-
 export class IdempotentWrites {
-  readonly claims: KeyClaims
-  readonly #writer: WriterParts
+  readonly #writer: Writer
   readonly #byKey = new NamedQueue()
-  /** Commands with keys keep their order, however long each answer takes. */
-  readonly #asked = new InOrder()
   /** The number of new idempotency keys since the last one that the log knew. */
   #newKeys = 0
 
-  constructor(writer: WriterParts) {
+  constructor(writer: Writer) {
     this.#writer = writer
-    this.claims = new KeyClaims(writer)
   }
 
   /**
-   * Two writes under one key may go to two groups. Before rules 5 both would be applied, and since then they would compete
-   * for the claim. So the second one waits for the first.
+   * Resolves once the earlier calls under the same key have ended. Two of them may go to two groups. Before rules 5 both
+   * would be applied, and since then they would compete for the claim.
    */
-  exclusively<T>({ namespace }: WriteTarget, idempotencyKey: string | undefined, write: () => Promise<T>): Promise<T> {
-    if (idempotencyKey === undefined || !this.#writer.view.logs.areMany) return write()
-    return this.#byKey.run(`${namespace} ${idempotencyKey}`, write)
-  }
-
-  /** Writes a command that is expensive to seal, such as an amount with its proof. The log is always asked first. */
-  write(
-    target: WriteTarget,
-    idempotencyKey: string,
-    content: Uint8Array,
-    write: WriteKeyed,
-    others: CommandArguments | undefined,
-  ): Promise<Done> {
-    return this.exclusively(target, idempotencyKey, () =>
-      this.#writeOnce(target, idempotencyKey, content, write, { others }),
-    )
-  }
-
-  /** Writes a value or a record. During an import the log is not asked first. */
-  writeContent(
-    target: WriteTarget,
-    idempotencyKey: string,
-    content: Uint8Array,
-    write: WriteKeyed,
-    others: CommandArguments | undefined,
-  ): Promise<Done> {
-    const counted: WriteKeyed = async (args, keyed) => {
-      const done = await write(args, keyed)
-      if (done.duplicate) this.#newKeys = 0
-      return done
-    }
-    return this.exclusively(target, idempotencyKey, () =>
-      this.#writeOnce(target, idempotencyKey, content, counted, { askFirst: this.#newKeys < newKeysAskedMax, others }),
-    )
+  afterEarlierCalls({ writes, idempotencyKey, result }: Call): Promise<void> {
+    return new Promise((resolve) => {
+      void this.#byKey.run(`${writes[0]!.place.namespace} ${idempotencyKey}`, () => {
+        resolve()
+        return result.promise.catch(noResult)
+      })
+    })
   }
 
   /**
    * Asks the log for the key first, so that a job that runs again adds nothing to the log and proves no amount twice.
-   * If two processes write at once, or if `askFirst` is false, the log decides.
+   * If two processes write at once, or if the log is not asked, the log decides.
+   * @returns the equal command that has used the key, or else the first write, which carries the key for all of them.
    */
-  #writeOnce(
-    target: WriteTarget,
-    idempotencyKey: string,
-    content: Uint8Array,
-    write: WriteKeyed,
-    { askFirst = true, others }: { readonly askFirst?: boolean; readonly others?: CommandArguments | undefined },
-  ): Promise<Done> {
+  async resolve(call: Call, writes: readonly ResolvedWrite[]): Promise<FirstCommand | ResolvedWrite> {
     const writer = this.#writer
-    const asked = (async () => {
-      await writer.contexts.of(target)
-      const keyed = await argumentsWith(idempotencyKey, { ...target, content }, writer, others)
-      const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst })
-      return { keyed, known, needsClaim: known === undefined && (await this.claims.areNeeded(target)) }
-    })()
-    return this.#asked.run(asked, ({ keyed, known, needsClaim }) => {
-      this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
-      if (known !== undefined) return known.done
-      const withContents = {
-        ...target,
-        get contents() {
-          return [...keyed.contents]
-        },
-      }
-      const send = (args: Uint8Array) => write(args, withContents)
-      return this.claims.write({ target, keyed, needsClaim, send, repeat: ({ done }) => done })
+    const { isAtomic, deadline, rejections } = call
+    const { write, context } = writes[0]!
+    const { place: target, content = emptyBytes } = write
+    const command = isAtomic
+      ? { namespace: target.namespace, op: 'atomic', content: this.#digestsOf(writes) }
+      : { ...target, content }
+    const keyed = await argumentsWith(call.idempotencyKey!, command, writer, write.args)
+    // A proof is expensive. Under a rule, a repetition might not even be provable from the values that the first call left.
+    const isProven = write.seal !== undefined || hasRule(context.namespace)
+    const askFirst = isProven || (isAtomic ? writer.view.logs.areMany : this.#newKeys < newKeysAskedMax)
+    const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst, deadline })
+    this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
+    if (known !== undefined) return known
+    const last = rejections?.at(-1)
+    const unclaimed = last?.verdict === verdicts.unclaimed ? rejections!.length : 0
+    const claimed = await claimIfNeeded(writer, { target, keyed, deadline, turn: last?.turn, unclaimed })
+    return 'done' in claimed ? claimed : { write, context, args: claimed.args, keyed: claimed }
+  }
+
+  /** A log has rejected a command as a repetition, so the writes are no import. */
+  noteRepetition(): void {
+    this.#newKeys = 0
+  }
+
+  /** Returns equal bytes for equal writes, whatever the current name key is. */
+  #digestsOf(writes: readonly ResolvedWrite[]): Uint8Array {
+    const { names } = this.#writer
+    const parts = writes.flatMap(({ write: { place, content } }) => {
+      const { first } = names.versionsOf(place.namespace)
+      return [utf8(place.op), names.keyOf(place.namespace, place.hides!.name, place.hides!.partition, first), content!]
     })
+    return concatBytes(...parts.map(sha256))
   }
 }

@@ -7,139 +7,117 @@
  *
  * Invariant: a turn is claimed only after all earlier turns were closed without a write.
  */
-import { concatBytes, decode, encode, equalBytes, readU32, sleep } from '@cipherlog/core'
+import { CipherlogError, concatBytes, decode, encode, equalBytes, readU32, sleep } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { commandArguments, idempotencyTurnInput, verdicts, type CommandArguments } from '@cipherlog/format'
-import { claimsSince } from '@cipherlog/registry'
+import { claimOperation, claimsSince } from '@cipherlog/registry'
+import type { Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
-import type { CommandOutcome } from './bundler.ts'
+import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
 import { earlier, type FirstCommand } from './done.ts'
 import type { KeyedArguments } from './idempotency-key.ts'
-import { InOrder } from './in-order.ts'
-import type { WriteTarget } from './seal-context.ts'
+import { headCommand } from './seal-context.ts'
+import type { WriteTarget } from './write.ts'
 import type { Writer } from './writer.ts'
 
 /** A writer whose turn was closed waits up to this long before it closes another's, and twice as long each next time. */
 const pauseMsFirst = 200
 const pauseMsMax = 30_000
 
-export type ClaimingWriter = Pick<
-  Writer,
-  'view' | 'names' | 'client' | 'contexts' | 'done' | 'clock' | 'random' | 'sendClaim'
->
-
 /** A write under an idempotency key. */
-export interface ClaimedWrite<T> {
+interface ClaimingWrite {
   readonly target: WriteTarget
   readonly keyed: KeyedArguments
-  /** The result of {@link KeyClaims.areNeeded}. */
-  readonly needsClaim: boolean
-  /** Sends the write with these arguments. @throws RejectedError */
-  readonly send: (args: Uint8Array) => Promise<T>
-  /** Returns the result if an equal command has been applied. */
-  readonly repeat: (first: FirstCommand) => T
+  readonly deadline: Deadline | undefined
+  /** The turn of the last attempt, if that had a claim. */
+  readonly turn: number | undefined
+  /** The number of attempts so far if a log has rejected the last one as `unclaimed`, and otherwise 0. */
+  readonly unclaimed: number
 }
 
-/** The turn that a write has got, or the equal command that has used the key. */
-type Claim = { readonly turn: number } | { readonly first: FirstCommand }
-
-export class KeyClaims {
-  readonly #writer: ClaimingWriter
-  readonly #writes = new InOrder()
-  /** Writes that a split has sent back for a claim. */
-  readonly #returned = new InOrder()
-  /** By namespace: settles once the writes without a claim have ended. Later writes must not overtake those that return. */
-  readonly #withoutClaim = new Map<string, Promise<unknown>>()
-
-  constructor(writer: ClaimingWriter) {
-    this.#writer = writer
+/**
+ * @returns the arguments to send, with their turn if the write needs a claim; or the equal command that has used the key.
+ * @throws RejectedError `ERR_REJECTED_REPEATED` if a different command has used the key.
+ */
+export async function claimIfNeeded(
+  writer: Writer,
+  write: ClaimingWrite,
+): Promise<FirstCommand | (KeyedArguments & { readonly turn?: number })> {
+  const { view, contexts, clock, random } = writer
+  const { keyed, deadline, turn, unclaimed } = write
+  let from = turn ?? 0
+  if (unclaimed === 0) {
+    if (turn === undefined && !(await needsClaim(writer, write))) return keyed
+  } else if (turn === undefined) {
+    // The rules may have been raised, and a claim must name that event.
+    await contexts.beforeSending(deadline, () => view.refresh())
+  } else {
+    // Two writers could otherwise close each other's turns forever.
+    const pauseMs = Math.min(pauseMsFirst * 2 ** (unclaimed - 1), pauseMsMax)
+    await sleep(clock, (readU32(random.bytes(4), 0) / 2 ** 32) * pauseMs)
+    from++
   }
+  const claimed = await claimTurn(writer, write, from)
+  if (typeof claimed !== 'number') return claimed
+  const args = decode(commandArguments, keyed.args)
+  const unlessUsed = keyOfTurn(args.idempotencyKey!.key, claimed, 'closed')
+  return { args: encode(commandArguments, { ...args, unlessUsed }), contents: keyed.contents, turn: claimed }
+}
 
-  /** Whether a write needs a claim, as far as this client knows. If it errs, the log rejects the write as `unclaimed`. */
-  async areNeeded({ namespace, key, deadline }: WriteTarget): Promise<boolean> {
-    const { view, contexts } = this.#writer
-    if (key === undefined || !view.logs.areMany || view.current.registry.rulesVersion < claimsSince) return false
-    const groups = await contexts.beforeSending(deadline, () =>
-      view.logs.unlessEnded(() => view.logs.newestOf(namespace)),
-    )
-    return groups.length > 1
-  }
+/** As far as this client knows. If it errs, the log rejects the write as `unclaimed`. */
+async function needsClaim({ view, contexts }: Writer, { target, deadline }: ClaimingWrite): Promise<boolean> {
+  const { logs, current } = view
+  if (target.key === undefined || !logs.areMany || current.registry.rulesVersion < claimsSince) return false
+  const groups = await contexts.beforeSending(deadline, () => logs.unlessEnded(() => logs.newestOf(target.namespace)))
+  return groups.length > 1
+}
 
-  /** Sends writes in the order of the calls, each after its claim. */
-  write<T>(write: ClaimedWrite<T>): Promise<T> {
-    if (!this.#writer.view.logs.areMany) return this.#sendWithoutClaim(write)
-    const { namespace } = write.target
-    const before = this.#withoutClaim.get(namespace)
-    if (write.needsClaim) {
-      return this.#writes.run(Promise.all([this.#claim(write, 0), before]), ([claim]) => this.#send(write, claim))
+/** @returns the turn that the write has got, or the equal command that has used the key. */
+async function claimTurn(writer: Writer, write: ClaimingWrite, from: number): Promise<number | FirstCommand> {
+  const { done, client, names, contexts } = writer
+  const { target, keyed, deadline } = write
+  const { namespace } = target
+  const { key } = decode(commandArguments, keyed.args).idempotencyKey!
+  // It looks like a blinded name, so claims spread over the groups. It stays the same under later name keys.
+  const home = concatBytes(Uint8Array.of(names.versionsOf(namespace).first), key)
+  for (let turn = from; ; turn++) {
+    const claim = argumentsOfClaim(keyOfTurn(key, turn, 'claimed'), { claimed: target.key })
+    const claimed = await sendClaim(writer, write, home, claim)
+    if (claimed.verdict === verdicts.applied) return turn
+    const holder = await earlier(done, client, { namespace, args: claim }, claimed)
+    // A replica could name a claim that was rejected.
+    await contexts.beforeSending(deadline, () => holder.done.receipt())
+    const held = holder.args.claimed!
+    if (equalBytes(held, target.key!)) return turn
+
+    const close = argumentsOfClaim(keyOfTurn(key, turn, 'closed'), { unlessUsed: key })
+    const closed = await sendClaim(writer, write, held, close)
+    if (closed.verdict === verdicts.unclaimed) {
+      return earlier(done, client, { namespace, ...keyed }, { ...closed, verdict: verdicts.repeated })
     }
-    const written = this.#writes.run(Promise.resolve(), () => this.#sendWithoutClaim(write))
-    this.#withoutClaim.set(
-      namespace,
-      Promise.allSettled([before, written]).then(() => undefined),
-    )
-    return written
-  }
-
-  #sendWithoutClaim<T>(write: ClaimedWrite<T>): Promise<T> {
-    return write.send(write.keyed.args).catch((error: unknown) => {
-      if (!isUnclaimed(error)) throw error
-      const { view, contexts } = this.#writer
-      // The rules may have been raised, and a claim must name that event.
-      const claim = contexts
-        .beforeSending(write.target.deadline, () => view.refresh())
-        .then(() => this.#claim(write, 0))
-      return this.#returned.run(claim, (found) => this.#send(write, found))
-    })
-  }
-
-  async #send<T>(write: ClaimedWrite<T>, given: Claim): Promise<T> {
-    const { clock, random } = this.#writer
-    const args = decode(commandArguments, write.keyed.args)
-    for (let [claim, pauseMs] = [given, pauseMsFirst]; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
-      if ('first' in claim) return write.repeat(claim.first)
-      const unlessUsed = keyOfTurn(args.idempotencyKey!.key, claim.turn, 'closed')
-      try {
-        return await write.send(encode(commandArguments, { ...args, unlessUsed }))
-      } catch (error) {
-        if (!isUnclaimed(error)) throw error
-      }
-      // Two writers could otherwise close each other's turns forever.
-      await sleep(clock, (readU32(random.bytes(4), 0) / 2 ** 32) * pauseMs)
-      claim = await this.#claim(write, claim.turn + 1)
-    }
-  }
-
-  /** @throws RejectedError `ERR_REJECTED_REPEATED` if a different command has used the key. */
-  async #claim({ target, keyed }: Pick<ClaimedWrite<unknown>, 'target' | 'keyed'>, from: number): Promise<Claim> {
-    const { done, client, names, contexts } = this.#writer
-    const { namespace, deadline } = target
-    const { key } = decode(commandArguments, keyed.args).idempotencyKey!
-    // It looks like a blinded name, so claims spread over the groups. It stays the same under later name keys.
-    const home = concatBytes(Uint8Array.of(names.versionsOf(namespace).first), key)
-    for (let turn = from; ; turn++) {
-      const claim = argumentsOfClaim(keyOfTurn(key, turn, 'claimed'), { claimed: target.key })
-      const claimed = await this.#writer.sendClaim(target, home, claim)
-      if (claimed.verdict === verdicts.applied) return { turn }
-      const holder = await earlier(done, client, { namespace, args: claim }, claimed)
-      // A replica could name a claim that was rejected.
-      await contexts.beforeSending(deadline, () => holder.done.receipt())
-      const held = holder.args.claimed!
-      if (equalBytes(held, target.key!)) return { turn }
-
-      const close = argumentsOfClaim(keyOfTurn(key, turn, 'closed'), { unlessUsed: key })
-      const closed = await this.#writer.sendClaim(target, held, close)
-      if (closed.verdict === verdicts.unclaimed) {
-        return {
-          first: await earlier(done, client, { namespace, ...keyed }, { ...closed, verdict: verdicts.repeated }),
-        }
-      }
-      if (closed.verdict !== verdicts.applied && closed.verdict !== verdicts.repeated) throw rejection(closed)
-    }
+    if (closed.verdict !== verdicts.applied && closed.verdict !== verdicts.repeated) throw rejection(closed)
   }
 }
 
-const isUnclaimed = (error: unknown): boolean => error instanceof RejectedError && error.verdict === verdicts.unclaimed
+/** Sends a claim to the log that serves `key`. Resolves to its outcome, whatever the verdict. */
+async function sendClaim(
+  writer: Writer,
+  { target, deadline }: ClaimingWrite,
+  key: Uint8Array,
+  args: Uint8Array,
+): Promise<CommandOutcome> {
+  const context = await writer.contexts.of(target, deadline)
+  const command = headCommand({ op: claimOperation, key }, args, context, writer.random)
+  try {
+    return (await writer.send([{ command }], { deadline }))[0]!
+  } catch (cause) {
+    if (!(cause instanceof BundleOutcomeUnknownError)) throw cause
+    // Whatever became of the claim, the write has no effect.
+    deadline?.signal.throwIfAborted()
+    const message = 'The group that decides the idempotency key does not answer, so nothing was written; try again.'
+    throw new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+  }
+}
 
 const rejection = ({ verdict, log, leaf, command }: CommandOutcome): RejectedError =>
   new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`)

@@ -10,14 +10,7 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { Backlog } from './backlog.ts'
-import {
-  Bundler,
-  type BundlerOptions,
-  type CommandOutcome,
-  type QueuedCommands,
-  type EnqueueOptions,
-} from './bundler.ts'
-import type { Deadline } from '../model/deadline.ts'
+import { Bundler, type BundlerOptions, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { Rounds } from './rounds.ts'
@@ -55,11 +48,6 @@ export class Router {
     this.#options = options
     this.#rounds = new Rounds(options.clock)
     this.#bundlerOf(options.view.logs.root)
-  }
-
-  /** Enqueues a command for the given log, whatever keys that log serves. */
-  addTo(log: OpenLog, command: SealedCommand, deadline?: Deadline): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { deadline }))
   }
 
   /** As {@link Bundler.enqueue}. */

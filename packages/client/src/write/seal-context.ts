@@ -2,12 +2,13 @@
  * Checks a write against the proven registry before anything is sealed: its namespace, the client's key and grant, and the active
  * key version. The result is a {@link SealContext}, from which the command is built.
  */
-import { CipherlogError, toHex, type Random } from '@cipherlog/core'
-import type { NamespaceDefinition } from '@cipherlog/format'
+import { CipherlogError, encode, toHex, type Random } from '@cipherlog/core'
+import { commandArguments, type NamespaceDefinition } from '@cipherlog/format'
+import { conditionsSince, erasuresSince, expiriesSince, partitionsSince } from '@cipherlog/registry'
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
-import { sealContent, startHead } from '../keys/seal-command.ts'
+import { sealContent, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkFits } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -17,46 +18,16 @@ import {
   activeVersion,
   checkGrant,
   findNamespace,
+  requireRules,
   usableEpoch,
   versionForErasure,
   type ActiveVersion,
-  type MachineName,
 } from '../verify/namespaces.ts'
 import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import { HeadTemplate } from './head-template.ts'
 import type { Command } from './seal-bundle.ts'
 import type { SealedCommand } from './session.ts'
-
-export interface WriteTarget {
-  readonly namespace: string
-  readonly machine: MachineName
-  readonly op: string
-  /**
-   * The stored key, if the command has one. Its position is remembered, so that no older state of the key is accepted
-   * later.
-   */
-  readonly key?: Uint8Array | undefined
-  /** @deprecated Never set or read. It is a released member of `AtomicWrite.place`. */
-  readonly limits?: Deadline | undefined
-  /** The name that the stored key blinds. */
-  readonly hides?: { readonly name: string; readonly partition?: string | undefined } | undefined
-  /** As in `KeyedArguments`, if the command has an idempotency key. */
-  readonly contents?: readonly Uint8Array[]
-  /** The blinded subject of a sealed content. */
-  readonly subject?: Uint8Array | undefined
-  /** Instead of `subject`: looks up the subject of the value that a deletion removes. */
-  readonly findSubject?: ((deadline: Deadline | undefined) => Promise<Uint8Array | undefined>) | undefined
-  /** The deadline of the call. */
-  readonly deadline?: Deadline | undefined
-}
-
-/** A content to seal. */
-export interface Write {
-  readonly target: WriteTarget
-  readonly content: Uint8Array
-  /** Encoded command arguments. */
-  readonly args: Uint8Array | undefined
-}
+import type { ResolvedWrite, Write, WriteTarget } from './write.ts'
 
 /** Everything that is needed to seal one command. */
 export interface SealContext {
@@ -64,14 +35,13 @@ export interface SealContext {
   readonly proven: ProvenView
   readonly namespace: NamespaceDefinition
   readonly active: ActiveVersion
+  /** Changes with the name key and with the active version of any keyset. */
+  readonly keyVersions: string
   /** The content key of the last content. Its envelope is on the log or enqueued. */
   contentKey?: ContentKey
   /** The templates of the heads built so far. */
   readonly templates: HeadTemplate[]
 }
-
-/** Seals a put to a namespace with a rule, with the proof that it follows from the name's value. */
-export type ProvePut = (write: Write, context: SealContext, contentKey: ContentKey) => Promise<SealedCommand>
 
 export interface SealContextsOptions {
   readonly identity: Identity | undefined
@@ -84,7 +54,7 @@ export interface SealContextsOptions {
 export class SealContexts {
   readonly #options: SealContextsOptions
   /** The contexts of each proven view, which are valid as long as the view is. A new lookup takes 2 µs for each command. */
-  readonly #ofView = new WeakMap<ProvenView, Map<string, SealContext>>()
+  readonly #ofView = new WeakMap<ProvenView, { keyVersions: string; contexts: Map<string, SealContext> }>()
   /** Pairs of a name key version and a namespace whose groups have all synced that version. */
   readonly #syncedNameKeys = new Set<string>()
 
@@ -92,24 +62,43 @@ export class SealContexts {
     this.#options = options
   }
 
-  /** The context of an earlier write to the same target, if its view is still fresh. */
-  cached(target: WriteTarget): SealContext | undefined {
-    const view = this.#options.view.freshOrUndefined
-    return view && this.#ofView.get(view)?.get(cacheKeyOf(target))
+  /** The write with the context of an earlier one. Undefined if anything must be looked up first. */
+  resolveIfReady(write: Write): ResolvedWrite | undefined {
+    if (write.needsRead === true || write.place.findSubject !== undefined) return undefined
+    const context = this.#cached(write.place)
+    if (context === undefined || missingRulesOf(write, context.proven) !== undefined) return undefined
+    return { write, context, args: argsOf(write) }
   }
 
-  /** The contexts of several writes, all from one view, so that they have the same key version. */
-  async ofAll(writes: readonly Write[]): Promise<SealContext[]> {
+  /** Looks up the subjects and contexts of writes. The contexts are from one view, so they have the same key versions. */
+  async resolve(given: readonly Write[], deadline: Deadline | undefined): Promise<ResolvedWrite[]> {
+    const { view } = this.#options
+    for (const write of given) {
+      const missing = missingRulesOf(write, view.current)
+      if (missing !== undefined) await requireRules(view, ...missing)
+    }
+    const writes = given.some(({ place }) => place.findSubject !== undefined)
+      ? await Promise.all(given.map((write) => withSubject(write, deadline)))
+      : given
     for (;;) {
-      const contexts: SealContext[] = []
-      for (const { target } of writes) contexts.push(await this.of(target))
-      if (contexts.every(({ proven }) => proven === contexts[0]!.proven)) return contexts
+      const resolved: ResolvedWrite[] = []
+      for (const write of writes) {
+        const context = this.#cached(write.place) ?? (await this.of(write.place, deadline))
+        resolved.push({ write, context, args: argsOf(write) })
+      }
+      if (resolved.every(({ context }) => context.proven === resolved[0]!.context.proven)) return resolved
     }
   }
 
   /** Checks everything that can be checked before sealing. */
-  async of(target: WriteTarget): Promise<SealContext> {
-    return this.cached(target) ?? this.beforeSending(target.deadline, () => this.#create(target))
+  async of(target: WriteTarget, deadline?: Deadline): Promise<SealContext> {
+    return this.#cached(target) ?? this.beforeSending(deadline, () => this.#create(target))
+  }
+
+  /** The context of an earlier write to the same target, if its view is still fresh. */
+  #cached(target: WriteTarget): SealContext | undefined {
+    const view = this.#options.view.freshOrUndefined
+    return view && this.#ofView.get(view)?.contexts.get(cacheKeyOf(target))
   }
 
   /** Runs a read that a write depends on. Like the write itself, it retries transient faults for `proposeMsMax`. */
@@ -129,9 +118,12 @@ export class SealContexts {
     // The successor of a revoked version may be newer than this view.
     await view.find((each) => usableEpoch(each, namespace.keyset))
     const proven = view.current
-    const ofView = this.#ofView.get(proven) ?? new Map<string, SealContext>()
+    const ofView = this.#ofView.get(proven) ?? {
+      keyVersions: keyVersionsOf(proven),
+      contexts: new Map<string, SealContext>(),
+    }
     // Concurrent writes share one context, so that all can use the content key that the first one finds.
-    const sealContext = ofView.get(cacheKeyOf(target)) ?? {
+    const sealContext = ofView.contexts.get(cacheKeyOf(target)) ?? {
       identity,
       proven,
       namespace,
@@ -139,9 +131,11 @@ export class SealContexts {
         machine === 'kv' && op === 'erase'
           ? versionForErasure(proven, namespace.keyset)
           : activeVersion(proven, namespace.keyset),
+      keyVersions: ofView.keyVersions,
       templates: [],
     }
-    this.#ofView.set(proven, ofView.set(cacheKeyOf(target), sealContext))
+    ofView.contexts.set(cacheKeyOf(target), sealContext)
+    this.#ofView.set(proven, ofView)
     return sealContext
   }
 
@@ -172,24 +166,50 @@ export class SealContexts {
   }
 }
 
+/** The rules that a write needs and the log lacks, and the feature that needs them. */
+function missingRulesOf({ place, args }: Write, { registry }: ProvenView): [since: number, what: string] | undefined {
+  const { rulesVersion: rules } = registry
+  if (rules < partitionsSince && place.hides?.partition !== undefined) return [partitionsSince, 'partitions']
+  if (rules < conditionsSince && args?.condition !== undefined) return [conditionsSince, 'conditions of writes']
+  if (rules < erasuresSince && place.subject !== undefined) return [erasuresSince, 'subjects']
+  if (rules < expiriesSince && args?.expiry !== undefined) return [expiriesSince, 'values that expire']
+  return undefined
+}
+
+function keyVersionsOf({ registry }: ProvenView): string {
+  return [registry.nameKeys.length, ...registry.keysets().map(({ id }) => registry.activeEpoch(id))].join()
+}
+
+const argsOf = ({ args, encodedArgs }: Write) => encodedArgs ?? (args && encode(commandArguments, args))
+
 /** The write with the subject that it looks up, if it does. */
-export async function withSubject(write: Write): Promise<Write> {
-  const { target } = write
-  if (target.findSubject === undefined) return write
-  return { ...write, target: { ...target, findSubject: undefined, subject: await target.findSubject(target.deadline) } }
+async function withSubject(write: Write, deadline: Deadline | undefined): Promise<Write> {
+  const { place } = write
+  if (place.findSubject === undefined) return write
+  return { ...write, place: { ...place, findSubject: undefined, subject: await place.findSubject(deadline) } }
+}
+
+/** A command without bodies. */
+export function headCommand(
+  { op, key }: Pick<WriteTarget, 'op' | 'key'>,
+  args: Uint8Array | undefined,
+  { namespace, active: { keyEpoch } }: SealContext,
+  random: Random,
+): SealedCommand {
+  return withBodies(startHead({ namespace, op, keyEpoch, random, key, args }), {})
 }
 
 /** A command whose content is sealed now. @throws RangeError if the content fits no bundle. */
 export function sealedCommand(
-  { target, content, args }: Write,
-  sealContext: SealContext,
+  { write, context, args }: ResolvedWrite,
   contentKey: ContentKey,
   random: Random,
 ): SealedCommand {
-  const { identity, namespace, active, proven } = sealContext
+  const { identity, namespace, active, proven } = context
+  const content = write.content!
   const { cluster, genesis } = proven.registry
   checkFits(content, genesis.limits.bodiesBytesMax)
-  const { op, key } = target
+  const { op, key } = write.place
   const { envelope } = contentKey
   const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, args })
   return sealContent({ cluster, client: identity.client, head, contentKey: contentKey.key, content, random })
@@ -197,12 +217,12 @@ export function sealedCommand(
 
 /** A command whose content is sealed when its bundle is sent. @throws RangeError if the content fits no bundle. */
 export function openCommand(
-  { op, key }: WriteTarget,
-  content: Uint8Array,
-  { identity, namespace, active, proven, templates }: SealContext,
+  { write, context, args }: ResolvedWrite,
   { key: contentKey, envelope }: ContentKey,
-  args: Uint8Array | undefined,
 ): Command {
+  const { identity, namespace, active, proven, templates } = context
+  const { op, key } = write.place
+  const content = write.content!
   const { cluster, genesis } = proven.registry
   checkFits(content, genesis.limits.bodiesBytesMax)
   let template = templates.find((known) => known.fits({ envelope, key, args }))
