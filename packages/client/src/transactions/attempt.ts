@@ -113,11 +113,11 @@ export class Attempt {
     },
   }
 
-  /** @param options - of each read. */
-  constructor(writer: Writer, earlyReads: EarlyReads, options: CallOptions) {
+  /** @param ofReads - of each read. */
+  constructor(writer: Writer, earlyReads: EarlyReads, ofReads: CallOptions) {
     this.#writer = writer
     this.#earlyReads = earlyReads
-    this.#ofReads = { ...options, early: earlyReads.beforeWrite }
+    this.#ofReads = { ...ofReads, early: earlyReads.beforeWrite }
   }
 
   get hasWrites(): boolean {
