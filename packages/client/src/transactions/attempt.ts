@@ -113,7 +113,7 @@ export class Attempt {
     },
   }
 
-  /** @param ofReads - of each read. */
+  /** @param ofReads - the timeout and the signal of each read. */
   constructor(writer: Writer, earlyReads: EarlyReads, ofReads: CallOptions) {
     this.#writer = writer
     this.#earlyReads = earlyReads
