@@ -10,7 +10,7 @@ import type { Keyring } from '../keys/keyring.ts'
 import { contextOf, startHead, withBodies } from '../keys/seal-command.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedCellName } from '../model/content.ts'
-import { cancellable, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
+import { cancellable, withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { readableForms } from '../model/unicode-forms.ts'
 import { pageOf, type ListSlice } from '../read/listing.ts'
 import type { Reader } from '../read/reader.ts'
@@ -119,16 +119,15 @@ export class Counter {
     const op = amount < 0n || options.hideSign === true ? 'adjust' : 'add'
     checkAmount(amount, op, 32)
     const name = checkedCellName(options.cell ?? '')
-    const target = { namespace: this.namespace, machine: 'counter', op, hides: { name } } as const
-    return writer.within(options, target, async (limited) => {
+    const place = { namespace: this.namespace, machine: 'counter', op } as const
+    return withDeadline(writer.clock, options, async (deadline) => {
       // Waiting without need would let later calls overtake this one.
       if (op === 'adjust' && view.current.registry.rulesVersion < adjustmentsSince) {
         await requireRules(view, adjustmentsSince, 'negative amounts')
       }
-      const keyed = { idempotencyKey, content: () => utf8(String(amount)) }
-      return names.contribute(limited, name, keyed, (key, sealContext, args) =>
-        this.#seal(amount, op, key, sealContext, { onProgress, limits: limited.limits, args }),
-      )
+      const seal = (key: Uint8Array, context: SealContext, args: Uint8Array | undefined) =>
+        this.#seal(amount, op, key, context, { onProgress, deadline, args })
+      return names.contribute({ place, name, content: utf8(String(amount)), seal }, { deadline, idempotencyKey })
     })
   }
 
@@ -286,7 +285,7 @@ export class Counter {
     { identity, proven, namespace, active }: SealContext,
     options: {
       readonly onProgress?: ((stage: ProveStage) => void) | undefined
-      readonly limits?: Deadline | undefined
+      readonly deadline?: Deadline | undefined
       readonly args?: Uint8Array | undefined
     },
   ): Promise<SealedCommand> {
@@ -308,11 +307,11 @@ export class Counter {
       circuit,
       args: options.args,
     })
-    const { onProgress, limits } = options
+    const { onProgress, deadline } = options
     const context = contextOf(registry.cluster, identity.client, head)
     if (rangeCircuits.includes(circuit)) {
       const job = { bits, publicKey, context, amount: Number(shifted) }
-      return withBodies(head, await cancellable(limits, (signal) => rangeProver.prove(job, signal, onProgress)))
+      return withBodies(head, await cancellable(deadline, (signal) => rangeProver.prove(job, signal, onProgress)))
     }
     const { ciphertext, randomness } = encryptElgamal({ publicKey, amount: shifted, random })
     const witness = {
@@ -327,7 +326,7 @@ export class Counter {
     // A development cluster has no ceremony, and uses the proving keys of this release.
     const sha256 = accepted?.ceremony
     const ceremony = sha256 && (async () => (await importCeremonyTransfer()).ceremonyFile(replicas.nodeRoutes, sha256))
-    const proof = await cancellable(limits, async (signal) =>
+    const proof = await cancellable(deadline, async (signal) =>
       (await prover.get()).proveSealedAmount(witness, { onProgress, signal, ceremony }),
     )
     return withBodies(head, { ciphertext, proof })

@@ -113,11 +113,11 @@ export class Attempt {
     },
   }
 
-  /** @param limits - of each read. */
-  constructor(writer: Writer, earlyReads: EarlyReads, limits: CallOptions) {
+  /** @param ofReads - the timeout and the signal of each read. */
+  constructor(writer: Writer, earlyReads: EarlyReads, ofReads: CallOptions) {
     this.#writer = writer
     this.#earlyReads = earlyReads
-    this.#ofReads = { ...limits, early: earlyReads.beforeWrite }
+    this.#ofReads = { ...ofReads, early: earlyReads.beforeWrite }
   }
 
   get hasWrites(): boolean {

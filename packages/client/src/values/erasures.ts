@@ -16,7 +16,6 @@ import {
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { erasureStatement, signedErasureStatement, type CosignerMember } from '@cipherlog/format'
-import { startHead, withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import type { Connection, ReplicaErasures } from '../transport/connection.ts'
@@ -93,9 +92,9 @@ export async function erasureStatus(context: ErasureContext, positions: readonly
 export async function untilErased(
   context: ErasureContext,
   positions: readonly string[],
-  { onProgress, ...limits }: ErasureOptions,
+  { onProgress, ...deadline }: ErasureOptions,
 ): Promise<ErasureStatus> {
-  return withDeadline(context.clock, limits, async (call) => {
+  return withDeadline(context.clock, deadline, async (call) => {
     for (;;) {
       const status = await erasureStatus(context, positions)
       call?.signal.throwIfAborted()
@@ -198,16 +197,12 @@ export type HiddenName = BlindedName
 export type HiddenErasures = BlindedErasures
 
 /** Erases all values that a name had. */
-export function eraseKey(writer: Writer, { namespace, key }: BlindedName, limits: Deadline | undefined): Promise<Done> {
-  const target = { namespace, machine: 'kv', op: eraseOperation, key, limits } as const
-  return writer.write(
-    target,
-    ({ namespace: found, active: { keyEpoch } }) => {
-      const head = startHead({ namespace: found, op: eraseOperation, keyEpoch, random: writer.random, key })
-      return Promise.resolve(withBodies(head, {}))
-    },
-    { idempotencyKey: undefined, content: () => key },
-  )
+export function eraseKey(
+  writer: Writer,
+  { namespace, key }: BlindedName,
+  deadline: Deadline | undefined,
+): Promise<Done> {
+  return writer.write({ place: { namespace, machine: 'kv', op: eraseOperation, key } }, { deadline })
 }
 
 /** @returns the applied commands. @throws as `kv.erase` and `log.eraseSubject`. */
@@ -216,9 +211,9 @@ export function eraseBlinded(
   { names, subjects }: BlindedErasures,
   options: CallOptions,
 ): Promise<Done[]> {
-  return withDeadline(writer.clock, options, async (limits) => {
+  return withDeadline(writer.clock, options, async (deadline) => {
     const done: Done[] = []
-    for (const name of names) done.push(await eraseKey(writer, name, limits))
+    for (const name of names) done.push(await eraseKey(writer, name, deadline))
     return subjects.length === 0 ? done : [...done, ...(await eraseBlindedSubjects(writer, subjects, options))]
   })
 }

@@ -10,14 +10,7 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { Backlog } from './backlog.ts'
-import {
-  Bundler,
-  type BundlerOptions,
-  type CommandOutcome,
-  type QueuedCommands,
-  type EnqueueOptions,
-} from './bundler.ts'
-import type { Deadline } from '../model/deadline.ts'
+import { Bundler, type BundlerOptions, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { Rounds } from './rounds.ts'
@@ -57,11 +50,6 @@ export class Router {
     this.#bundlerOf(options.view.logs.root)
   }
 
-  /** Enqueues a command for the given log, whatever keys that log serves. */
-  addTo(log: OpenLog, command: SealedCommand, limits?: Deadline): Promise<CommandOutcome[]> {
-    return new Promise((resolve, reject) => this.#bundlerOf(log).enqueue([command], resolve, reject, { limits }))
-  }
-
   /** As {@link Bundler.enqueue}. */
   enqueue(
     commands: readonly Command[],
@@ -87,7 +75,7 @@ export class Router {
     const routingKey = () => routingKeyFor(queued.commands)
     const find = () => view.logs.find(routingKey)
     // Logs are opened concurrently, so each command's timeout starts now. The step passes an error on to the caller.
-    const opening = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.limits?.signal }, find)
+    const opening = retryTransient(replicas, { timeoutMs: deadlineMs, signal: queued.options?.deadline?.signal }, find)
     let isOpen = false
     opening.then(() => (isOpen = true), ignore)
     const give = (log: OpenLog): Promise<void> | void =>
