@@ -2,10 +2,10 @@
 import { mkdtempSync, rmSync, existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { useOwnPorts } from '../support/ports.ts'
 import type { Played, PlayOptions } from './play.ts'
 import type { Scenario } from './scenario.ts'
 import { allowKilling } from './world/killing.ts'
-import { useOwnPorts } from './world/ports.ts'
 import { useStandIns } from './world/stand-ins.ts'
 import { useVirtualTime } from './world/virtual-time.ts'
 

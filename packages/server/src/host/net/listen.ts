@@ -55,13 +55,31 @@ export function listen(
  * Below the ports that systems use for outgoing connections. Such a connection could take the port of a node while it
  * restarts.
  */
-const [lowest, highest] = [10_240, 32_767]
+const defaultRange = '10240-32767'
 
-/** `count` different ports that are free at this moment. */
+/** Counts the ports that this process has tried. It starts at random, so that two processes rarely try the same ones. */
+let triedCount = randomInt(2 ** 32)
+
+/**
+ * `count` different ports that are free at this moment. Nothing holds such a port until its node listens, or while the
+ * node is stopped. So a process goes through the whole range before it returns a port again, and processes that run
+ * together can each get a range of their own in `CIPHERLOG_PORT_RANGE`, such as `20000-20999`.
+ * @throws RangeError if the variable is malformed; CipherlogError `ERR_LISTEN_ADDRESS_IN_USE` if too few ports are free.
+ */
 export async function freePorts(count: number): Promise<number[]> {
+  const range = process.env['CIPHERLOG_PORT_RANGE'] || defaultRange
+  const [lowest = 0, highest = 0] = /^(\d+)-(\d+)$/.exec(range)?.slice(1).map(Number) ?? []
+  if (lowest < 1 || highest < lowest || highest > 65_535) {
+    throw new RangeError(`CIPHERLOG_PORT_RANGE is "${range}"; give the first and the last port, as in ${defaultRange}.`)
+  }
+  const size = highest - lowest + 1
   const ports = new Set<number>()
-  while (ports.size < count) {
-    const port = randomInt(lowest, highest + 1)
+  for (let left = size; ports.size < count; left--) {
+    if (left === 0) {
+      const message = `Fewer than ${count} of the ports ${range} are free; set CIPHERLOG_PORT_RANGE to another range.`
+      throw new CipherlogError('ERR_LISTEN_ADDRESS_IN_USE', message)
+    }
+    const port = lowest + (triedCount++ % size)
     if ((await portProblem(port)) === undefined) ports.add(port)
   }
   return [...ports]
