@@ -1,6 +1,7 @@
 /**
  * The promises that one put and one get create in the SDK, the leader and a follower. Every layer and every queue on
- * the way adds some, and the count does not depend on the speed of the machine.
+ * the way adds some. The nodes' clocks stand still during the count, so that their ticks and batches add none, however
+ * slow the machine is.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -37,20 +38,22 @@ test('a put and a get create no more promises than their limits allow', async ({
   let own = 0
   const stopCounting = promiseHooks.onInit(() => own++) as () => void
   onTestFinished(stopCounting)
-  const ofNodes = () => Promise.all(cluster.nodes.map(async (node) => Number(await text(connect(socketOf(node))))))
+  const ofNodes = (command: 'count' | 'stop' | 'go') =>
+    Promise.all(cluster.nodes.map(async (node) => Number(await text(connect(socketOf(node)).end(command)))))
 
   const count = async (call: (n: number) => Promise<unknown>): Promise<Counts> => {
     const sdk: number[] = []
     const nodes = cluster.nodes.map((): number[] => [])
-    let before = await ofNodes()
+    let before = await ofNodes('stop')
     for (let n = 0; n < calls; n++) {
       const ownBefore = own
       await call(n)
       sdk.push(own - ownBefore)
-      const after = await ofNodes()
+      const after = await ofNodes('count')
       nodes.forEach((counts, i) => counts.push(after[i]! - before[i]!))
       before = after
     }
+    await ofNodes('go')
     const pages = await Promise.all(cluster.profile.endpoints.map(metricsPage))
     const leader = pages.findIndex((page) => /^cipherlog_is_leader 1$/m.test(page))
     const followers = nodes.filter((_, i) => i !== leader)
@@ -74,10 +77,7 @@ test('a put and a get create no more promises than their limits allow', async ({
   expect(Math.min(put.sdk, put.leader, get.sdk, get.leader), message).toBeGreaterThan(0)
 })
 
-/**
- * The lower quartile. Timers for heartbeats and batches add promises to some calls, and to more calls when the test
- * runs slowly.
- */
+/** The lower quartile. A late follower does the work of one call during the next, and the SDK's timers keep running. */
 function usual(counts: readonly number[]): number {
   return counts.toSorted((a, b) => a - b)[Math.floor(counts.length / 4)]!
 }
