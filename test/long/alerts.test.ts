@@ -109,6 +109,12 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     return (JSON.parse(body) as { findings: readonly Finding[] }).findings
   }
 
+  /** Waits for an alert about one node, where the host may raise the same alert for others. */
+  async function firesFor(alert: string, node: number, timeout: number): Promise<void> {
+    const series = `ALERTS{alertname="${alert}",alertstate="firing",instance="${instance(node)}"}`
+    await expect.poll(() => prometheus.query(series), { timeout, interval: 500 }).not.toEqual([])
+  }
+
   /** Waits until a node finds something. */
   async function finds(node: number, code: string): Promise<Finding> {
     const codes = async () => (await findings(node)).map((finding) => finding.code)
@@ -135,11 +141,12 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
 
   test('has nothing to say while nothing is wrong', async () => {
     await load.progress(50)
-    // What is said of the machine that runs the tests may be true.
-    const ofHost = new Set(['files-few', 'swapped', 'clock-free', 'keys-readable'])
+    // What is said of the machine that runs the tests may be true: a busy one has a slow disk, and others fill it.
+    const ofHost = new Set(['files-few', 'swapped', 'clock-free', 'keys-readable', 'disk-slow', 'disk-full-soon'])
+    const alertsOfHost = new Set(['CipherlogSlowDisk', 'CipherlogDiskNearlyFull'])
     const found = async () => (await Promise.all(everyone.map(findings))).flat().filter(({ code }) => !ofHost.has(code))
     await expect.poll(found).toEqual([])
-    expect([...(await prometheus.firing()).keys()]).toEqual([])
+    expect([...(await prometheus.firing()).keys()].filter((name) => !alertsOfHost.has(name))).toEqual([])
     await page.getByText(/ is the leader, and all reachable nodes are up to date/).waitFor()
   })
 
@@ -212,7 +219,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
       `-etrace=${calls}`,
       `-einject=${calls}:delay_exit=150000`,
     )
-    expect((await prometheus.fires('CipherlogSlowDisk', 120_000)).labels['instance']).toBe(instance(3))
+    await firesFor('CipherlogSlowDisk', 3, 120_000)
     expect((await finds(3, 'disk-slow')).subject).toBe(replica(3))
     await shows(/disk of #3 needs \d+ ms for a write/)
     await restart(3)
@@ -220,7 +227,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
 
   test('names a disk that is nearly full', async () => {
     await disk.fill(100_000_000)
-    expect((await prometheus.fires('CipherlogDiskNearlyFull')).labels['instance']).toBe(instance(2))
+    await firesFor('CipherlogDiskNearlyFull', 2, 60_000)
     expect((await finds(2, 'disk-full-soon')).subject).toBe(replica(2))
     await shows(/disk of #2 (has only|will be full on)/)
   })

@@ -1,9 +1,8 @@
 /** Promise 4 while leadership is handed on and nodes are restarted in turn, under load. */
-import { openAdmin, peerIdOf } from '@cipherlog/cli/cluster'
 import { entryKinds } from '@cipherlog/format'
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, test } from 'vitest'
 import { Load } from '../support/load.ts'
-import { caughtUp, statusOf, waitForLeader } from '../support/observe.ts'
+import { caughtUp, statusOf, transferLeadership, waitForLeader } from '../support/observe.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 import { entriesOnDisk, flipBit } from '../support/wal-files.ts'
 
@@ -20,28 +19,18 @@ test('leadership goes to a node whose last acknowledged record has a flipped bit
   load = await Load.start(cluster, { seed, name: 'transfer' })
   await load.progress(20)
   const leader = await waitForLeader(cluster, everyone)
-  const heir = everyone.find((node) => node !== leader)!
-  const files = cluster.nodes[heir - 1]!
-  await cluster.kill(heir)
+  const successor = everyone.find((node) => node !== leader)!
+  const files = cluster.nodes[successor - 1]!
+  await cluster.kill(successor)
   const { commitIndex } = (await statusOf(cluster, leader))!
   const last = (await entriesOnDisk(files)).findLast(
     ({ header }) => header.entryKind === entryKinds.commandBundle && header.index <= commitIndex,
   )!
   await flipBit(last)
-  await cluster.start(heir)
-  const heirId = await peerIdOf(files)
-  // A leader may take two seconds to try again to reach a peer that was gone, and hands nothing over before.
-  const reached = async () =>
-    (await statusOf(cluster, leader))?.peers.find(({ peerId }) => peerId === heirId)?.connected
-  await expect.poll(reached, { interval: 10 }).toBe(true)
-  const admin = await openAdmin(cluster.directory, cluster.log)
-  try {
-    expect(await admin.transferLeadership(heirId)).toBe(heirId)
-  } finally {
-    admin.close()
-  }
+  await cluster.start(successor)
+  await transferLeadership(cluster, successor)
   await load.progress(20)
-  await caughtUp(cluster, heir)
+  await caughtUp(cluster, successor)
   await load.finish()
 })
 
@@ -51,8 +40,10 @@ test('node by node, the leader last and after handing on, a restart of all is no
   const leader = await waitForLeader(cluster, everyone)
   for (const node of [...everyone.filter((each) => each !== leader), leader]) {
     if ((await waitForLeader(cluster, everyone)) === node) {
-      const admin = await openAdmin(cluster.directory, cluster.log)
-      await admin.transferLeadership().finally(() => admin.close())
+      await transferLeadership(
+        cluster,
+        everyone.find((each) => each !== node)!,
+      )
     }
     await cluster.stop(node)
     await load.progress(5)

@@ -1,14 +1,12 @@
 /** A cluster with many logs that moves its groups by itself, while clients write and read. */
-import { cp, mkdtemp, readFile, rm } from 'node:fs/promises'
+import { cp, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { auditTrail } from '@cipherlog/audit'
 import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { addLocal, listNodes, openAdmin, peerIdOf, readTrustPolicy, stopRunning } from '@cipherlog/cli/cluster'
 import { listGroups } from '@cipherlog/client/operator'
-import { longTest } from '@cipherlog/testkit/long-form'
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, test, vi } from 'vitest'
 import { Load } from '../support/load.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
@@ -54,37 +52,45 @@ async function unevenness(): Promise<number> {
   return Math.max(...nodes.map(({ load }) => Math.abs(load - average) / average))
 }
 
-longTest(
-  'three nodes become six under load, and the load gets even within a minute',
-  async () => {
-    cluster = await startProcesses()
-    const load = await Load.start(cluster, { seed: 2, name: 'grows', clients: 8 })
-    await cluster.operator.enableGroups()
-    const settleMs = 5000
-    await cluster.operator.setPlacement({ settleMs, moveAgainMs: 30_000, lostMs: 20_000 })
-    await sleep(2 * settleMs)
-    // The busiest node counts as one that can do no more, however fast this machine is.
-    const { nodes } = await asAdmin((admin) => admin.placement())
-    const nodeMillicores = Math.ceil(1000 * Math.max(...nodes.map((node) => node.load)))
-    await cluster.operator.setPlacement({ nodeMillicores })
-    for (let i = 0; i < 3; i++) await addNode()
-    const evening = 'From the last node that joined to an even load'
-    console.time(evening)
-    await expect.poll(unevenness, { timeout: 120_000, interval: 1000 }).toBeLessThan(0.4)
-    console.timeEnd(evening)
-    expect((await members()).length).toBeGreaterThan(1)
+/** The first group has the load of one core, and each half of a split has half the load of its predecessor. */
+async function writeLoads(file: string): Promise<void> {
+  const groups = (await listGroups(cluster.log)).slice(1)
+  const loadOf = (id: string): number => {
+    const predecessor = groups.find(({ successors }) => successors.includes(id))
+    return predecessor === undefined ? 1 : loadOf(predecessor.group) / 2
+  }
+  await writeFile(`${file}.new`, JSON.stringify(Object.fromEntries(groups.map(({ group }) => [group, loadOf(group)]))))
+  await rename(`${file}.new`, file)
+}
 
-    const [lost] = await Promise.all([peerIdOf(cluster.nodes[1]!), cluster.kill(2)])
-    // A failure shows the open orders and the reasons why the driver gives no others.
-    const planWhileStuck = async () =>
-      (await members()).flat().includes(lost) ? JSON.stringify(await asAdmin((admin) => admin.placement())) : ''
-    await expect.poll(planWhileStuck, { timeout: 180_000, interval: 1000 }).toBe('')
-    await load.progress()
-    await load.finish()
-    await auditAll()
-  },
-  600_000,
-)
+test('three nodes become six under load, and the load gets even', async ({ onTestFinished }) => {
+  // A measured load changes with whatever else the machine does, so the nodes are told which load to report.
+  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-loads-'))
+  const loadFile = join(folder, 'loads.json')
+  onTestFinished(() => rm(folder, { recursive: true }))
+  onTestFinished(() => void vi.unstubAllEnvs())
+  vi.stubEnv('GIVEN_LOAD_FILE', loadFile)
+  vi.stubEnv('NODE_OPTIONS', `--import=${import.meta.resolve('../support/programs/given-load.js')}`)
+  cluster = await startProcesses()
+  const load = await Load.start(cluster, { seed: 2, name: 'grows', clients: 8 })
+  await cluster.operator.enableGroups()
+  await cluster.operator.setPlacement({ settleMs: 5000, moveAgainMs: 30_000, lostMs: 20_000 })
+  const measuresLoad = async () => (await asAdmin((admin) => admin.placement())).nodes.map((node) => node.load > 0)
+  await expect.poll(measuresLoad, { interval: 1000 }).toEqual([true, true, true])
+  await writeLoads(loadFile)
+  for (let i = 0; i < 3; i++) await addNode()
+  await expect.poll(() => writeLoads(loadFile).then(unevenness), { timeout: 120_000, interval: 1000 }).toBeLessThan(0.4)
+  expect((await members()).length).toBeGreaterThan(1)
+
+  const [lost] = await Promise.all([peerIdOf(cluster.nodes[1]!), cluster.kill(2)])
+  // A failure shows the open orders and the reasons why the driver gives no others.
+  const planWhileStuck = async () =>
+    (await members()).flat().includes(lost) ? JSON.stringify(await asAdmin((admin) => admin.placement())) : ''
+  await expect.poll(planWhileStuck, { timeout: 180_000, interval: 1000 }).toBe('')
+  await load.progress()
+  await load.finish()
+  await auditAll()
+}, 600_000)
 
 /** Audits the trail of the root log with those of all groups, as copies of what the nodes have. */
 async function auditAll(): Promise<void> {

@@ -2,8 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { auditTrail } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
-import { readTrustPolicy } from '@cipherlog/cli/cluster'
+import { openAdmin, peerIdOf, readTrustPolicy } from '@cipherlog/cli/cluster'
 import type { ReplicaStatus } from '@cipherlog/client'
+import { errorCode } from '@cipherlog/core'
 import { expect } from 'vitest'
 import type { ProcessCluster } from '../integration/processes.ts'
 
@@ -27,6 +28,28 @@ export async function waitForLeader(cluster: ProcessCluster, among: readonly num
     if (leader !== undefined && statuses.every((status) => status?.leaderId === leader.peerId)) return among[leads]!
     if (Date.now() > deadline) throw new Error(`nobody leads nodes ${among.join(', ')}`)
     await sleep(50)
+  }
+}
+
+/**
+ * Makes `node` the leader. A leader abandons a transfer after one election timeout, because it takes no writes
+ * meanwhile, and a node that is still catching up may need longer. So this tries again, as the error tells operators to.
+ */
+export async function transferLeadership(cluster: ProcessCluster, node: number): Promise<void> {
+  const everyone = cluster.nodes.map(({ number }) => number)
+  const successor = await peerIdOf(cluster.nodes[node - 1]!)
+  const admin = await openAdmin(cluster.directory, cluster.log)
+  const attempt = async (): Promise<unknown> => {
+    if ((await waitForLeader(cluster, everyone)) === node) return successor
+    return admin.transferLeadership(successor).catch((error: unknown) => error)
+  }
+  let outcome: unknown
+  try {
+    const code = async () => errorCode((outcome = await attempt()))
+    await expect.poll(code, { interval: 200 }).not.toBe('ERR_TRANSFER_FAILED')
+    expect(outcome).toBe(successor)
+  } finally {
+    admin.close()
   }
 }
 
