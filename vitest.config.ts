@@ -1,103 +1,67 @@
-import { globSync, readFileSync } from 'node:fs'
+/**
+ * The folder of a test decides its tier, and the project that runs it. docs/internals/testing.md describes the tiers.
+ */
 import { join } from 'node:path'
 import { patienceMs } from './packages/testkit/src/eventually.ts'
-import { defineConfig } from 'vitest/config'
+import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
+
+type Settings = NonNullable<TestProjectInlineConfiguration['test']>
 
 // Tests start hundreds of processes; each loads its sources compiled, and free of types, after the first has done so.
 process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.cache/node')
 
-/** Tests with real processes that take minutes, so they are not part of `npm test`. */
-const faults = ['test/{promises,long}/*.test.ts']
-/** Files of which `npm test` runs a short form. */
-const longForms = globSync(['{packages/*/src,test,bench}/**/*.test.ts'], { cwd: import.meta.dirname }).filter((file) =>
-  readFileSync(join(import.meta.dirname, file), 'utf8').includes(`from '@cipherlog/testkit/long-form'`),
-)
-/** A test with real processes for each promise, in its long form. CI runs these after `npm test`. */
-const promises = ['test/promises/*.test.ts', 'test/integration/proofs.test.ts']
-/** Each known bug in a process of its own: as long. */
-const mutants = 'test/simulation/mutants.test.ts'
-/** Limits only end a test that hangs. The runner's own second for `expect.poll` would fail on a busy machine. */
-const patient = { testTimeout: 180_000, hookTimeout: 120_000, expect: { poll: { timeout: patienceMs } } }
-const oneAtATime = { ...patient, fileParallelism: false }
-/**
- * Files share their worker's modules: loading those anew for each file took longer than the tests. They come after the
- * integration tests, which leave time to others (`.ci/run`). Many wait for clocks and disks, so there are more workers
- * than processors.
- */
-const sharedModules = {
-  // Node runs the sources as they are, which is faster than through Vite.
-  experimental: { viteModuleRunner: false },
-  isolate: false,
-  ...patient,
-  maxWorkers: 3,
-  sequence: { groupOrder: 2 },
+/** Node runs the sources as they are, and files share their worker's modules: loading those takes longer than most tests. */
+const sharedModules: Settings = { experimental: { viteModuleRunner: false }, isolate: false }
+
+/** The two commands start from bundles, which take a fraction of the processor time to load. */
+const bundledCommands: Settings = {
+  ...sharedModules,
+  globalSetup: 'test/support/programs/bundle.ts',
+  env: { NODE_OPTIONS: `--import=${join(import.meta.dirname, 'test/support/programs/use-bundles.js')}` },
 }
 
-// Kinds of tests: beside the code (fast, no processes), simulations, across packages, and with real processes.
+/** Projects of one step share its workers, and the steps run one after the other. */
+const step = (groupOrder: number, maxWorkers: number): Settings => ({ sequence: { groupOrder }, maxWorkers })
+
+function project(name: string, include: string[], settings: Settings): TestProjectInlineConfiguration {
+  return {
+    test: {
+      name,
+      include,
+      setupFiles: ['test/support/worker-setup.ts'],
+      // Limits only end a test that hangs. The runner's own second for `expect.poll` would fail on a busy machine.
+      testTimeout: 180_000,
+      hookTimeout: 120_000,
+      expect: { poll: { timeout: patienceMs } },
+      ...settings,
+    },
+  }
+}
+
 export default defineConfig({
   test: {
     // Of the tests in one file that may run together: as many as two processors can use.
     maxConcurrency: 3,
     projects: [
-      {
-        test: {
-          name: 'unit',
-          include: ['packages/*/src/**/*.test.ts', 'examples/**/*.test.ts', 'test/repo/*.test.ts'],
-          ...sharedModules,
-        },
-      },
-      {
-        test: {
-          name: 'simulation',
-          include: ['test/simulation/**/*.test.ts', 'test/model/*.test.ts'],
-          exclude: [mutants],
-          ...sharedModules,
-        },
-      },
-      { test: { name: 'mutants', include: [mutants], testTimeout: 120_000 } },
-      {
-        test: {
-          name: 'conformance',
-          include: ['test/conformance/**/*.test.ts'],
-          ...sharedModules,
-        },
-      },
-      {
-        test: {
-          name: 'integration',
-          include: ['test/integration/**/*.test.ts'],
-          sequence: { groupOrder: 1 },
-          globalSetup: 'test/support/programs/bundle.ts',
-          env: { NODE_OPTIONS: `--import=${join(import.meta.dirname, 'test/support/programs/use-bundles.js')}` },
-          experimental: { viteModuleRunner: false },
-          isolate: false,
-          // Processes wait for disks and for each other, and leave time for those of a second file.
-          maxWorkers: 2,
-          ...patient,
-        },
-      },
-      {
-        test: {
-          name: 'promises',
-          include: promises,
-          exclude: ['test/promises/package.test.ts'],
-          env: { CIPHERLOG_LONG_TESTS: '1' },
-          maxWorkers: 2,
-          ...patient,
-        },
-      },
-      // It packs this checkout, and meanwhile no other test could import `cipherlog`.
-      {
-        test: { name: 'install', include: ['test/promises/package.test.ts'], sequence: { groupOrder: 3 }, ...patient },
-      },
-      {
-        test: {
-          name: 'faults',
-          include: [...faults, 'bench/*.test.ts', ...longForms],
-          env: { CIPHERLOG_LONG_TESTS: '1' },
-          ...oneAtATime,
-        },
-      },
+      // `npm test`. Many unit tests wait for clocks and disks, so they have more workers than there are processors.
+      project('integration', ['test/integration/**/*.test.ts'], { ...bundledCommands, ...step(1, 2) }),
+      project('unit', ['{packages/*/src,examples,test/{conformance,model,repo,simulation}}/**/*.test.ts'], {
+        exclude: ['**/long/**', '**/node_modules/**'],
+        ...sharedModules,
+        ...step(2, 3),
+      }),
+
+      // `.ci/run` adds test/promises.
+      project('promises', ['test/promises/*.test.ts'], step(3, 2)),
+      project('promises-integration', ['test/promises/integration/*.test.ts'], { ...bundledCommands, ...step(3, 2) }),
+      project('promises-packages', ['test/promises/packages/**/*.test.ts'], { ...sharedModules, ...step(4, 3) }),
+      // These pack the checkout, and meanwhile no other test could import `cipherlog`.
+      project('promises-install', ['test/promises/install/*.test.ts'], step(5, 1)),
+
+      // `.ci/nightly` adds the folders called `long`, and the benches.
+      project('long', ['test/long/*.test.ts', 'packages/*/src/**/long/*.test.ts'], step(6, 1)),
+      project('mutants', ['test/long/mutants/*.test.ts'], step(7, 1)),
+      project('bench', ['bench/*.test.ts'], step(8, 1)),
     ],
   },
 })

@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { longTest, withLongTests } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { CpuProfile } from './inspector.ts'
 
@@ -58,8 +57,8 @@ async function smoke(name: string, tableCount: number, choices: readonly string[
 
 // Several run at a time, because they spend half of their time waiting for nodes.
 describe.concurrent('a quick run', { timeout: 600_000 }, () => {
-  const benches: [name: string, tableCount: number, ...choices: string[]][] = [['codec', 1]]
-  const longBenches: typeof benches = [
+  const benches: [name: string, tableCount: number, ...choices: string[]][] = [
+    ['codec', 1],
     ['placement', 1],
     ['wal', 1],
     ['parsers', 1],
@@ -83,12 +82,12 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['new-values', 1],
     ['growth', 8, '--release', '46edb00b'],
   ]
-  test.each(withLongTests ? [...benches, ...longBenches] : benches)(
+  test.each(benches)(
     'of %s prints its tables as JSON and as Markdown, and leaves nothing behind',
     (name, tableCount, ...choices) => smoke(name, tableCount, choices),
   )
 
-  longTest('of profile also keeps a profile of each process that V8 tools can open', async () => {
+  test('of profile also keeps a profile of each process that V8 tools can open', async () => {
     const cwd = await mkdtemp(join(folder, 'profile-'))
     await smoke('profile', 2, ['--callers', '8', '--out', 'profiles'], cwd)
     const files = await readdir(join(cwd, 'profiles'))
@@ -101,7 +100,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     }
   })
 
-  longTest('of etcd compares rates and latencies and draws them, or says what is missing', async ({ skip }) => {
+  test('of etcd compares rates and latencies and draws them, or says what is missing', async ({ skip }) => {
     const out = join(folder, 'figures', 'new')
     const { stdout, stderr } = await run(['etcd', '--quick', '--json', '--out', out])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
@@ -121,7 +120,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     for (const name of drawn) expect(await readFile(join(out, name), 'utf8')).toMatch(/^<svg .*<circle .*<\/svg>\n$/s)
   })
 
-  longTest('of ycsb prints ratios that follow from its rates, or says what is missing', async ({ skip }) => {
+  test('of ycsb prints ratios that follow from its rates, or says what is missing', async ({ skip }) => {
     const { stdout, stderr } = await run(['ycsb', '--quick', '--json', '--rounds', '3', '--release', '46edb00b'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
@@ -133,7 +132,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     }
   })
 
-  longTest('of steady chooses among several etcd programs, or says what is missing', async ({ skip }) => {
+  test('of steady chooses among several etcd programs, or says what is missing', async ({ skip }) => {
     const { stdout, stderr, rest } = await run(['steady', '--quick', '--json', '--etcd', 'etcd'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
@@ -143,7 +142,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     expect(rest).toEqual([])
   })
 
-  longTest('of transactions has a table for each target, or says what is missing', async ({ skip }) => {
+  test('of transactions has a table for each target, or says what is missing', async ({ skip }) => {
     const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
@@ -151,7 +150,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     expect(rest).toEqual([])
   })
 
-  longTest('of idle compares with etcd, or says what is missing', async ({ skip }) => {
+  test('of idle compares with etcd, or says what is missing', async ({ skip }) => {
     const { stdout, stderr, rest } = await run(['idle', '--quick', '--json'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)

@@ -10,7 +10,7 @@ import { type Line, plot } from './election-times/plot.ts'
 
 const root = join(import.meta.dirname, '..')
 const figureFile = join(root, 'docs/figures/election-times.svg')
-const pageFile = join(root, 'docs/internals/testing.md')
+const pageFile = join(root, 'docs/internals/election-times.md')
 const begin = '<!-- election-times writes from here -->'
 const end = '<!-- election-times to here -->'
 const limitMs = 100_000
@@ -49,7 +49,7 @@ const page = readFileSync(pageFile, 'utf8')
 const [before, rest] = page.split(begin)
 const after = rest?.split(end)[1]
 if (before === undefined || after === undefined)
-  throw new Error(`docs/internals/testing.md lacks "${begin}" or "${end}"`)
+  throw new Error(`docs/internals/election-times.md lacks "${begin}" or "${end}"`)
 write(pageFile, `${before}${begin}\n\n${table()}\n${end}${after}`)
 
 function measure(series: Series): Line {

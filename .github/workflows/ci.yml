@@ -13,4 +13,6 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+      # The script installs MinIO with it.
+      - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run

@@ -1,17 +1,13 @@
 /** `cipherlog agent` in front of a real node. */
-import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { link, rename, stat, symlink, writeFile } from 'node:fs/promises'
+import { link, rename, stat, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { promisify } from 'node:util'
 import { run } from '@cipherlog/cli'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { answered, description, startAgent, type Sent, type TestAgent } from '../support/agent.ts'
-import { codeBlocksOf, outputPattern } from '../support/manual.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from './processes.ts'
 
 let cluster: ProcessCluster
@@ -43,20 +39,6 @@ const typed = (type: string, body: string | Uint8Array): Sent => ({ body, header
 const failure = (status: number, code: string, words = '') => ({
   status,
   json: { error: { code, message: expect.stringContaining(words) as string } },
-})
-
-test('the curl and Python of the manual print what it says', async () => {
-  await symlink(cluster.directory, join(folder, '.cipherlog'))
-  const programs: Record<string, string[]> = { bash: ['bash', '-ec'], python: ['python3', '-c'] }
-  const blocks = (await codeBlocksOf('docs/coding/agent.md')).filter(({ language }) => language in programs)
-  expect(blocks.map(({ language }) => language)).toEqual(['bash', 'python', 'bash'])
-  const [definition] = blocks[0]!.code.split('\n')
-  for (const { language, code } of blocks) {
-    const [program, flag] = programs[language]!
-    const script = language === 'bash' ? `${definition}\n${code}` : code
-    const { stdout } = await promisify(execFile)(program!, [flag!, script], { cwd: folder })
-    expect(stdout).toMatch(outputPattern([...code.matchAll(/# → (.*)/g)].map(([, line]) => line!)))
-  }
 })
 
 describe('the calls', () => {
@@ -264,20 +246,4 @@ test('forty small bodies in chunks are accepted at once', async () => {
   const sent = { body: 1, headers: { 'transfer-encoding': 'chunked' } }
   const answers = await Promise.all(Array.from({ length: 40 }, () => agent.call('POST', '/v1/logs/events', sent)))
   expect(new Set(answers.map(({ status }) => status))).toEqual(new Set([200]))
-})
-
-longTest('a running agent follows a new key, groups and a restore', async () => {
-  const put = async (value: number) => (await agent.call('PUT', '/v1/kv/orders/kept', { body: value })).status
-  await cipherlog('keys', 'rotate', 'orders')
-  await cipherlog('cluster', 'groups', 'on', '--yes')
-  expect(await put(1)).toBe(200)
-  await cipherlog('backup', join(folder, 'backup'))
-  expect(await put(2)).toBe(200)
-  await cluster.stopNodes()
-  expect(await agent.call('GET', '/v1/kv/orders/kept?timeoutMs=300')).toMatchObject({ status: 503 })
-  await cipherlog('restore', join(folder, 'backup'))
-  await cipherlog('up', '--detach')
-  onTestFinished(() => cipherlog('down'))
-  await expect.poll(async () => (await agent.call('GET', '/v1/kv/orders/kept')).json).toBe(1)
-  expect(await put(3)).toBe(200)
 })

@@ -2,7 +2,7 @@
  * A node on real LevelDB, killed at each step of bringing its state to disk, again and again on the same disk: what it
  * acknowledged is there exactly once, and its trail is valid. Unlike a power loss a kill loses nothing that was written,
  * so this shows that the steps are in the right order, and that LevelDB recovers; what syncs are for is shown on disks
- * in memory (packages/server/src/pipeline/crash-points.test.ts).
+ * in memory (test/promises/packages/server/crash-points.test.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode } from '@cipherlog/core'

@@ -6,6 +6,7 @@ import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { afterEach, describe, expect } from 'vitest'
+import { canMount } from '../support/mounts.ts'
 import { Load } from '../support/load.ts'
 import { caughtUp, expectCleanAudits, waitForLeader } from '../support/observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'
@@ -15,8 +16,6 @@ const everyone = [1, 2, 3]
 
 let cluster: ProcessCluster
 let load: Load | undefined
-
-const canMount = process.getuid?.() === 0 && spawnSync('mount', ['--version']).status === 0
 
 describe('a full disk', () => {
   const victim = 2

@@ -1,6 +1,6 @@
 /**
  * Commands of docs/operating for a cluster on one machine, run word for word in their order. The test causes the faults
- * that the pages describe. docs/internals/testing.md names the tests of the other procedures.
+ * that the pages describe. docs/internals/tests-of-promises.md names the tests of the other procedures.
  */
 import { readFileSync } from 'node:fs'
 import { mkdtemp, open, readdir, rm } from 'node:fs/promises'

@@ -8,7 +8,6 @@ import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 
@@ -93,30 +92,27 @@ test('a colleague reads old and new records and sums, goes on after rotations, a
   await me('audit', 'verify', trail, '--policy', join(folder, 'me', 'trust-policy.cbor'))
 })
 
-longTest(
-  'a service whose folder is made here reads and writes, and is left out of the next key once it is revoked',
-  async () => {
-    await me('clients', 'add', 'carol', '--read', '--grant', 'orders:put', '--out', join(folder, 'carol'))
-    const carol = await open('carol')
-    await carol.kv('orders').put('of carol', 'hello')
-    expect(await me('get', 'orders', 'of carol')).toBe('hello')
-    expect((await carol.kv('orders').get('old'))?.value).toBe(1)
-    expect(await carol.kv('later').get('a').catch(errorCode), 'beyond her grants').toBe('ERR_KEY_MISSING')
+test('a service whose folder is made here reads and writes, and is left out of the next key once it is revoked', async () => {
+  await me('clients', 'add', 'carol', '--read', '--grant', 'orders:put', '--out', join(folder, 'carol'))
+  const carol = await open('carol')
+  await carol.kv('orders').put('of carol', 'hello')
+  expect(await me('get', 'orders', 'of carol')).toBe('hello')
+  expect((await carol.kv('orders').get('old'))?.value).toBe(1)
+  expect(await carol.kv('later').get('a').catch(errorCode), 'beyond her grants').toBe('ERR_KEY_MISSING')
 
-    const revoked = JSON.parse(await me('clients', 'revoke', 'carol', '--reason', 'replaced', '--json')) as {
-      opens: { keyset: string; namespaces: string[] }[]
-    }
-    expect(revoked).toMatchObject({ opens: [{ namespaces: ['orders'] }], rotated: [] })
-    await me('put', 'orders', 'under her key', '6')
-    expect((await carol.kv('orders').get('under her key'))?.value).toBe(6)
-    await me('keys', 'rotate', revoked.opens[0]!.keyset, '--grace', '0s')
-    await me('put', 'orders', 'under the next', '7')
-    expect(await carol.kv('orders').get('under the next').catch(errorCode)).toBe('ERR_KEY_MISSING')
-    await carol.close()
-  },
-)
+  const revoked = JSON.parse(await me('clients', 'revoke', 'carol', '--reason', 'replaced', '--json')) as {
+    opens: { keyset: string; namespaces: string[] }[]
+  }
+  expect(revoked).toMatchObject({ opens: [{ namespaces: ['orders'] }], rotated: [] })
+  await me('put', 'orders', 'under her key', '6')
+  expect((await carol.kv('orders').get('under her key'))?.value).toBe(6)
+  await me('keys', 'rotate', revoked.opens[0]!.keyset, '--grace', '0s')
+  await me('put', 'orders', 'under the next', '7')
+  expect(await carol.kv('orders').get('under the next').catch(errorCode)).toBe('ERR_KEY_MISSING')
+  await carol.close()
+})
 
-longTest('who joins is told what to do about a wrong line, and may save it to a file', async () => {
+test('who joins is told what to do about a wrong line, and may save it to a file', async () => {
   const { replicas } = JSON.parse(await me('status', '--json')) as { replicas: { endpoint: string }[] }
   const address = replicas[0]!.endpoint
   const refused = async (person: string, ...args: readonly string[]) => (await as(person, ...args)).err
@@ -142,7 +138,7 @@ longTest('who joins is told what to do about a wrong line, and may save it to a 
   expect(await as('dora', 'get', 'orders', 'old')).toMatchObject({ code: 0, out: '1' })
 })
 
-longTest('an invitation with the large keys of vectors comes as a file', async () => {
+test('an invitation with the large keys of vectors comes as a file', async () => {
   const limits = ['--length', '3', '--max-abs', '100', '--max-count', '100']
   await me('namespaces', 'create', 'latency', '--machine', 'vector', ...limits)
   await me('add', 'latency', '[1,2,3]')

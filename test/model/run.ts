@@ -1,4 +1,4 @@
-/** `npm run test:model`: plays many seeds of the model test. docs/internals/testing.md describes the options. */
+/** `npm run test:model`: plays many seeds of the model test. test/model/README.md describes the options. */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { operations } from './operations/index.ts'

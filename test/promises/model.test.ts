@@ -1,6 +1,5 @@
-/** The model test on virtual time: the scenarios of known faults, and some seeds. `npm run test:model` plays more. */
+/** The model test on virtual time: a poll, and some seeds. `npm run test:model` plays more. */
 import { expect, test } from 'vitest'
-import { knownFaults } from '../model/known-faults.ts'
 import { report, runJob } from '../model/runner.ts'
 import type { Scenario, Step } from '../model/scenario.ts'
 
@@ -11,8 +10,6 @@ async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<void
   for await (const result of runJob({ runs })) if (result.failures.length > 0) reports.push(report(result))
   expect(reports.join('\n\n')).toBe('')
 }
-
-test('no scenario of a known fault fails', () => expectAllHold(Object.values(knownFaults)), runMsMax)
 
 const vote = (voter: string, choice: string): Step => ({ op: 'vote', by: 'veteran', voter, choice })
 const open = (...trustees: string[]): Step => ({ op: 'openPoll', by: 'veteran', trustees, waits: true })

@@ -208,7 +208,11 @@ const rules: Readonly<Record<string, Rule>> = {
     if (isTest(source) || !isIn(simulated) || isIn(real)) return []
     const found: Violation[] = []
     const visit = (node: ts.Node): void => {
-      const text = ts.isIdentifier(node) || ts.isPropertyAccessExpression(node) ? node.getText() : ''
+      const text = ts.isIdentifier(node)
+        ? node.text
+        : ts.isPropertyAccessExpression(node)
+          ? node.getText(source.tree)
+          : ''
       if (ambient.has(text))
         found.push({ at: `${source.path}:${lineOf(source, node)}`, says: `take ${text} as a parameter` })
       ts.forEachChild(node, visit)
@@ -421,12 +425,12 @@ function misplacedMutants(): Violation[] {
   )
 }
 
-/** Tests under src, in a folder that has something to test. */
+/** Tests under src, in a folder that has something to test, or in its `long/`. */
 function testsWithoutSources(sources: readonly Source[]): Violation[] {
   const inPackages = sources.filter((source) => packageOf(source) !== undefined)
   const folders = new Set(inPackages.filter((source) => !isTest(source)).map(({ path }) => dirname(path)))
   return inPackages
-    .filter(({ path }) => path.endsWith('.test.ts') && !folders.has(dirname(path)))
+    .filter(({ path }) => path.endsWith('.test.ts') && !folders.has(dirname(path).replace(/\/long$/, '')))
     .map(({ path }) => ({ at: path, says: 'move it beside what it tests' }))
 }
 

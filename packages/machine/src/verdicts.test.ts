@@ -1,5 +1,4 @@
 import { verdicts } from '@cipherlog/format'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { describe, expect, test } from 'vitest'
 import {
   amount,
@@ -347,22 +346,6 @@ describe('limit', () => {
       [2, 2],
     ])
   })
-})
-
-longTest('where readers come and go, a sum of amounts takes contributions under 256 key epochs', async () => {
-  const { cluster, driver, alice } = await started(await FixtureCluster.build({ rulesVersion: 3 }))
-  const verdictOf = async (keyEpoch: number) =>
-    (await driver.apply(alice.bundle([alice.add('total', undefined, undefined, { keyEpoch })])))[0]
-  for (let keyEpoch = 1; keyEpoch <= 257; keyEpoch++) {
-    if (keyEpoch > 1) {
-      const version = cluster.elgamalVersion('amounts', keyEpoch, freshElgamalKey())
-      await driver.apply(keyEvent(cluster.event(cluster.addKeyVersion('amounts', keyEpoch, version))))
-      await driver.apply(keyEvent(cluster.event(cluster.activate('amounts', keyEpoch, version))))
-    }
-    expect([keyEpoch, await verdictOf(keyEpoch)]).toEqual([keyEpoch, keyEpoch > 256 ? verdicts.limit : 0])
-  }
-  await driver.mark()
-  expect(driver.ledger.reads.cell('revenue', opaque('key total', 33))!.cell.slices).toHaveLength(256)
 })
 
 describe('vectors', () => {

@@ -1,16 +1,6 @@
-/**
- * `npm test` runs a short form of each file that imports this one, and `npm run test:faults` runs the file whole.
- * vitest.config.ts finds these files by the import.
- */
-import { testUnless } from './skipping.fixture.ts'
+/** The size of a randomized or exhaustive test. `.ci/nightly seeds` runs the long form. */
 
-/** Set by the project `faults` in vitest.config.ts. */
-export const withLongTests: boolean = process.env['CIPHERLOG_LONG_TESTS'] === '1'
-
-/** Declares a test of the long form. The short form reports it as skipped. */
-export const longTest = testUnless(withLongTests ? undefined : 'runs in `npm run test:faults`')
-
-/** A number of runs or a list of cases, for the form that runs. */
+/** A number of runs or a list of cases: `long` if `CIPHERLOG_LONG_TESTS` is 1, and otherwise `short`. */
 export function byForm<T>(short: T, long: T): T {
-  return withLongTests ? long : short
+  return process.env['CIPHERLOG_LONG_TESTS'] === '1' ? long : short
 }

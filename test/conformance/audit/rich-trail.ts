@@ -131,7 +131,7 @@ export function published(
   return storeTrail(leaves.slice(0, size).map(plainLeaf), [{ checkpoint, size, policyChain }])
 }
 
-/** Its proofs pass the real verifier, and take milliseconds. test/integration/proofs.test.ts audits those of the circuit. */
+/** Its proofs pass the real verifier, and take milliseconds. test/promises/integration/proofs.test.ts audits those of the circuit. */
 const trapdoor = createTrapdoorKey(seedOf('rich trail'))
 
 /** A command of a counter with a proof that holds. */

@@ -113,9 +113,9 @@ export const parts: Readonly<Record<string, Part>> = {
     steps: 20,
     sources: [...everything],
     replay: (seed) =>
-      `CIPHERLOG_SEED=${seed} CIPHERLOG_CRASH_BUNDLES=260 CIPHERLOG_CRASH_STRIDE=397 npx vitest run packages/server/src/pipeline/crash-points.test.ts`,
+      `CIPHERLOG_SEED=${seed} CIPHERLOG_CRASH_BUNDLES=260 CIPHERLOG_CRASH_STRIDE=397 npx vitest run test/promises/packages/server/crash-points.test.ts`,
     step: (seed) =>
-      vitestStep('packages/server/src/pipeline/crash-points.test.ts', {
+      vitestStep('test/promises/packages/server/crash-points.test.ts', {
         CIPHERLOG_SEED: String(seed),
         CIPHERLOG_CRASH_BUNDLES: '260',
         CIPHERLOG_CRASH_STRIDE: '397',
@@ -124,14 +124,14 @@ export const parts: Readonly<Record<string, Part>> = {
   faults: {
     about: 'kills, pauses, cut links, full and damaged disks, replaced nodes: real processes under a judged load',
     steps: 16,
-    sources: [...everything, 'test/{faults,support}/*.ts', 'test/integration/processes.ts'],
+    sources: [...everything, 'test/{long,support}/*.ts', 'test/integration/processes.ts'],
     replay: (seed) => `CIPHERLOG_SEED=${seed} npx vitest run ${faultsFile(seed)}`,
     step: (seed) => vitestStep(faultsFile(seed), { CIPHERLOG_SEED: String(seed) }),
   },
   crashes: {
     about: 'three real replicas, 20 SIGKILLs during one import, then equal roots and a clean audit of each',
     steps: 10,
-    sources: [...everything, 'test/{faults,support}/*.ts', 'test/integration/processes.ts'],
+    sources: [...everything, 'test/{long,support}/*.ts', 'test/integration/processes.ts'],
     replay: (seed) => `CIPHERLOG_SEED=${seed} npx vitest run test/long/crashes.test.ts`,
     step: (seed) => vitestStep('test/long/crashes.test.ts', { CIPHERLOG_SEED: String(seed) }),
   },
@@ -150,7 +150,7 @@ const faultKinds = ['processes', 'network', 'disks', 'bits', 'database', 'member
 
 /** One kind of fault after the other. */
 function faultsFile(seed: number): string {
-  return `test/faults/${faultKinds[seed % faultKinds.length]}.test.ts`
+  return `test/long/${faultKinds[seed % faultKinds.length]}.test.ts`
 }
 
 function raftStep(seed: number): Step {

@@ -1,9 +1,6 @@
-/**
- * The results of the last long run, in `last-result.json` (committed) and as a table in docs/internals/testing.md:
- * dates, versions, seeds, counts, failures. Says nothing of the machine but its processor.
- */
+/** The results of the long run, in `last-result.json`, from which the next run continues. Git ignores the file. */
 import { createHash } from 'node:crypto'
-import { globSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { cpus } from 'node:os'
 import { join } from 'node:path'
@@ -30,27 +27,15 @@ export interface PartResult {
 export type Results = Record<string, PartResult>
 
 const resultFile = join(import.meta.dirname, 'last-result.json')
-const pageFile = join(root, 'docs/internals/testing.md')
-const begin = '<!-- test:long writes from here -->'
-const end = '<!-- to here -->'
 
 export function readResults(): Results {
-  return JSON.parse(readFileSync(resultFile, 'utf8')) as Results
+  return existsSync(resultFile) ? (JSON.parse(readFileSync(resultFile, 'utf8')) as Results) : {}
 }
 
 /** Replaces the file at once, so that a run that is killed leaves the last whole one. */
 export function writeResults(results: Results): void {
-  replace(resultFile, `${JSON.stringify(results, undefined, 2)}\n`)
-}
-
-/** Writes the table into docs/internals/testing.md. Counts and failure messages stay in the file of results. */
-export function showResults(results: Results): void {
-  const page = readFileSync(pageFile, 'utf8')
-  const [before, rest] = page.split(begin)
-  const after = rest?.split(end)[1]
-  if (before === undefined || after === undefined)
-    throw new Error(`docs/internals/testing.md lacks "${begin}" or "${end}"`)
-  replace(pageFile, `${before}${begin}\n${tableOf(results)}${end}${after}`)
+  writeFileSync(`${resultFile}.new`, `${JSON.stringify(results, undefined, 2)}\n`)
+  renameSync(`${resultFile}.new`, resultFile)
 }
 
 /** The result of a part that has not begun. */
@@ -90,20 +75,4 @@ function versions(): Record<string, string> {
   const require = createRequire(import.meta.url)
   const versionOf = (name: string): string => (require(`${name}/package.json`) as { version: string }).version
   return { node: process.versions.node, vitest: versionOf('vitest'), 'fast-check': versionOf('fast-check') }
-}
-
-function tableOf(results: Results): string {
-  const rows = Object.entries(results).map(([name, result]) => {
-    const { firstSeed, nextSeed, steps, failures, seconds, date, versions, cpu } = result
-    const seeds = `${firstSeed} to ${nextSeed - 1}: ${stepsDone(result)} of ${steps}`
-    const failed = failures.length === 0 ? 'none' : failures.map(({ seed }) => seed ?? 'without a seed').join(', ')
-    const on = `${date}, Node ${versions['node']}, ${cpu}`
-    return `| ${name} | ${seeds} | ${failed} | ${Math.round(seconds)} | ${on} |\n`
-  })
-  return `\n| part | seeds | failed | seconds | when, on what |\n| --- | --- | --- | ---: | --- |\n${rows.join('')}\n`
-}
-
-function replace(file: string, text: string): void {
-  writeFileSync(`${file}.new`, text)
-  renameSync(`${file}.new`, file)
 }

@@ -8,16 +8,7 @@
  */
 import { parseArgs } from 'node:util'
 import { parts, type Part } from './parts.ts'
-import {
-  digestOf,
-  emptyResult,
-  type PartResult,
-  readResults,
-  type Results,
-  showResults,
-  stepsDone,
-  writeResults,
-} from './result.ts'
+import { digestOf, emptyResult, type PartResult, readResults, type Results, stepsDone, writeResults } from './result.ts'
 
 const failuresMax = 10
 /** Progress is printed and kept this often. */
@@ -55,7 +46,6 @@ if (replayed === undefined) {
     // The remaining parts share the remaining time.
     const share = (deadline - performance.now()) / (names.length - at)
     await runPart(name, parts[name]!, results, performance.now() + share)
-    showResults(results)
   }
   const failed = names.filter((name) => (results[name]?.failures.length ?? 0) > 0)
   console.log(

@@ -1,7 +1,6 @@
 import { inspect } from 'node:util'
 import { toHex } from '@cipherlog/core'
 import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
-import { byForm, longTest } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Cipherlog } from '../cipherlog.ts'
 import { acceptInvitation, requestToJoin } from '../operator/invitation.ts'
@@ -16,7 +15,7 @@ let keyset: Uint8Array
 let secret: string
 
 beforeAll(async () => {
-  cluster = await startTestCluster({ nodes: byForm(1, 3) })
+  cluster = await startTestCluster({ nodes: 1 })
   const { endpoints, trustPolicy } = cluster
   owner = await Cipherlog.connect({ endpoints, trustPolicy, keyring: new Keyring() })
   owner.keyring.addNameKey(owner.cluster)
@@ -38,24 +37,6 @@ async function withInstance<T>(use: (log: Cipherlog) => Promise<T>): Promise<T> 
   const log = await Cipherlog.fromSecret(`${secret}\n`)
   return use(log).finally(() => log.close())
 }
-
-longTest(
-  'more instances than a client has sessions write at once with one secret, and each write is applied once',
-  async () => {
-    const instances = 40
-    const names = Array.from({ length: instances }, (_, i) => [`${i}a`, `${i}b`])
-    await Promise.all(
-      names.map((own) =>
-        withInstance(async (log) => {
-          for (const name of own) await log.kv('orders').put(name, name)
-        }),
-      ),
-    )
-    const { entries } = await owner.read({ namespace: 'orders', limit: 1000 })
-    const written = entries.flatMap(({ op, value }) => (op === 'put' ? [value] : []))
-    expect(written.toSorted()).toEqual(names.flat().toSorted())
-  },
-)
 
 test('an instance cannot change the key that all others use', async () => {
   await expect(withInstance((log) => log.changeKey())).rejects.toMatchObject({ code: 'ERR_SECRET' })

@@ -2,7 +2,7 @@ import { babyjubjub } from '@noble/curves/misc.js'
 import { errorCode, systemRandom } from '@cipherlog/core'
 import { decodeElgamalCiphertext, encodeElgamalCiphertext } from '@cipherlog/crypto/evaluate/elgamal'
 import { encryptElgamal, generateElgamalKey } from '@cipherlog/crypto/seal'
-import { withLongTests } from '@cipherlog/testkit/long-form'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { expect, test } from 'vitest'
 import { openSlice } from './open-slice.ts'
 
@@ -30,7 +30,7 @@ test.each<Case>([
   ['the least that three can have', -3n * 2n ** 31n, 3, 3, 0n],
   ['one near the last sum', 9_007_199_254_740_993n, 2 ** 22, 0, 9_007_199_254_000_000n],
   ['an older one, a little below the last sum', 5_000_000_000_000n, 2 ** 12, 0, 5_000_000_100_000n],
-  ...(withLongTests ? [far] : []),
+  ...byForm([], [far]),
 ])('openSlice() opens %s', patient, async (_which, sum, count, bound, near) => {
   expect(await openSlice(sliceOf(sum, count, bound), { secretKey, bits: 32, near })).toBe(sum)
 })

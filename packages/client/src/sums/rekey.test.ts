@@ -1,10 +1,8 @@
 import type { ProvenCell } from '@cipherlog/api'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { beforeEach, describe, expect, test } from 'vitest'
-import { concatBytes, decode, encode, fromHex, systemRandom } from '@cipherlog/core'
+import { concatBytes, decode, encode, systemRandom } from '@cipherlog/core'
 import { generateElgamalKey } from '@cipherlog/crypto/seal'
 import { cellProof, entryKinds, suites } from '@cipherlog/format'
-import { routingKeyOf } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { Operator } from '../operator/operator.ts'
@@ -95,25 +93,6 @@ describe('rekey()', () => {
     expect(await counter.read({ cell: 'busy' })).toMatchObject({ value: 31n, count: 4 })
     expect(await mover.rekey(keyset)).toMatchObject({ moved: 1, left: [] })
     expect(await counter.read({ cell: 'busy' })).toMatchObject({ value: 31n, count: 4 })
-  })
-
-  longTest('moves the sums of all groups, which can then merge', async () => {
-    const counter = log.counter('revenue')
-    const cells = Array.from({ length: 10 }, (_, i) => `${i}`)
-    for (const cell of cells) await counter.add(1n, { cell })
-    await operator.enableGroups()
-    await counter.add(1n, { cell: '0' })
-    const [first] = (await counter.page()).entries
-    await testLog.groups[0]!.split(routingKeyOf('revenue', Uint8Array.of(fromHex(first!.cursor)[0]!, 0x80)))
-    await testLog.groups[0]!.record()
-    await rotate()
-    const [, lower, upper] = testLog.groups
-    for (const group of [lower, upper]) await group!.follow()
-    expect(await log.rekey(keyset)).toEqual({ keyEpoch: 2, moved: 10, left: [] })
-    await lower!.merge(upper!)
-    await lower!.record()
-    expect(await log.sumsUnder(keyset, 1)).toEqual([])
-    expect(await counter.total(cells)).toMatchObject({ value: 11n, count: 11 })
   })
 
   test('gives no shift of a sum that a replica made up: it could open amounts with it', async () => {

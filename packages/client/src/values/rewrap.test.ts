@@ -1,18 +1,16 @@
 /** Old content keys are given to the readers of a newer key version, and to nobody else. */
-import { decode, encode, equalBytes, systemRandom, toHex } from '@cipherlog/core'
+import { decode, encode, systemRandom, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { keyEnvelope, suites, wraps as wrapsCodec, type Wrap } from '@cipherlog/format'
-import { routingKeyOf } from '@cipherlog/registry'
-import { longTest } from '@cipherlog/testkit/long-form'
+import { suites, wraps as wrapsCodec, type Wrap } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
-import type { Connection, Dial } from '../transport/connection.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { Operator } from '../operator/operator.ts'
 import { memberOf } from '../operator/reader-keys.ts'
 import { envelopesNeeding, rewrapKeyset } from './rewrap.ts'
-import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { listing } from './rewrap.fixture.ts'
 
 let world: TestWorld
 const open: Cipherlog[] = []
@@ -22,22 +20,6 @@ beforeEach(async () => {
 afterEach(async () => {
   for (const log of open.splice(0)) await log.close()
 })
-
-/** Replicas that can list envelopes, one for each page. */
-const listing =
-  (log: TestLog): Dial =>
-  (...args) => {
-    const connection = log.dial(...args)
-    const envelopes: Connection['envelopes'] = async ({ after }) => {
-      for await (const { id, envelope, wraps, offered } of log.ledger.reads.envelopes(after)) {
-        return { envelopes: [{ fixed: encode(keyEnvelope, envelope), wraps, offered }], next: id }
-      }
-      return { envelopes: [], next: undefined }
-    }
-    const inGroup = (id: Uint8Array): Connection =>
-      listing(log.groups.find(({ ledger }) => equalBytes(ledger.group, id))!)(...args)
-    return Object.assign(connection, { envelopes, inGroup })
-  }
 
 async function connect(keyring: Keyring): Promise<Cipherlog> {
   const log = await world.connect({ keyring, dial: listing(world.testLog) })
@@ -89,34 +71,6 @@ test('a handle drops the content keys of a version once it has proven that the v
   await operator.destroyKeyVersion({ keyset, keyEpoch: 1, readers: [keyring] })
   expect([await fetchesOfGet(), await fetchesOfGet()]).toEqual([1, 0])
 })
-
-longTest(
-  'the only reader of a keyset rewraps it at once, in all groups, and later calls find nothing to do',
-  async () => {
-    const { keyset, keyring, operator, testLog } = world
-    const log = await connect(keyring)
-    await log.kv('orders').put('old', 1)
-    await operator.enableGroups()
-    await log.log('audit').append('first')
-    await testLog.groups[0]!.split(routingKeyOf('orders'))
-    await testLog.groups[0]!.record()
-    await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
-    await Promise.all(testLog.groups.slice(1).map((group) => group.follow()))
-    await log.kv('orders').put('new', 2)
-    // Both groups have the old envelope.
-    expect(await log.envelopesUnder(keyset)).toEqual(new Map([[1, 2], [2, 1]])) // prettier-ignore
-    const progress: number[] = []
-    const all = { keyEpoch: 2, done: 3, unconfirmed: 0, lacking: 0, faulty: [] }
-    expect(await log.rewrap(keyset, { onProgress: ({ done }) => progress.push(done) })).toEqual(all)
-    expect(progress.at(-1)).toBe(3)
-    expect(await log.envelopesUnder(keyset)).toEqual(new Map([[2, 3]]))
-    const { size } = testLog.groups.at(-1)!
-    expect(await log.rewrap(keyset)).toEqual(all)
-    expect(testLog.groups.at(-1)!.size).toBe(size)
-    const reader = await connect(keyring)
-    expect(await reader.kv('orders').get('old')).toMatchObject({ value: 1 })
-  },
-)
 
 describe('with two readers', () => {
   let [ada, bob]: Keyring[] = []

@@ -1,5 +1,4 @@
-import fc from 'fast-check'
-import { longTest, withLongTests } from '@cipherlog/testkit/long-form'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { findByBabySteps } from './find-sum.ts'
 import { timesG } from './montgomery-form.ts'
@@ -16,7 +15,7 @@ beforeAll(async () => {
 const find = (sum: bigint, range: SumRange) =>
   walks.find(timesG(sum), range, (near) => findByBabySteps(timesG(sum), near))
 
-/** Some walks take ten seconds: `npm run test:faults`. */
+/** Some walks take ten seconds. */
 
 describe('SumWalks', patient, () => {
   test('an error in onProgress ends a search, and harms no other', async () => {
@@ -41,15 +40,8 @@ describe('SumWalks', patient, () => {
     // Many times the reach: the sum is near the place that is named.
     [2n ** 62n + 12_345n, { from: -(2n ** 63n), max: 2n ** 63n, near: 2n ** 62n }],
   ]
-  test.each(withLongTests ? [...sums, ...longSums] : sums)('finds %i', async (sum, range) => {
+  test.each(byForm(sums, [...sums, ...longSums]))('finds %i', async (sum, range) => {
     expect(await find(sum, range)).toBe(sum)
-  })
-
-  longTest('finds what baby steps find, in a range that both can search', async () => {
-    const seed = Number(process.env['SEED'] ?? Date.now() % 1_000_000)
-    const range = { from: -(2n ** 37n), max: 2n ** 37n }
-    const [sum = 0n] = fc.sample(fc.bigInt({ min: range.from, max: range.max }), { seed, numRuns: 1 })
-    expect(await find(sum, range), `SEED=${seed}`).toBe(await findByBabySteps(timesG(sum), range))
   })
 
   test('gives up on a point that is not a sum of the range', async () => {

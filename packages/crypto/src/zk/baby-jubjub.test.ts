@@ -1,5 +1,5 @@
 import { babyjubjub } from '@noble/curves/misc.js'
-import { byForm, longTest } from '@cipherlog/testkit/long-form'
+import { byForm } from '@cipherlog/testkit/long-form'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { babyJubjub, babyJubjubOnNoble as noble } from './baby-jubjub.ts'
@@ -58,9 +58,6 @@ function agreesFor(count: number): void {
 }
 
 test('sums are right for each width of the buckets', () => [7, 17, 41, 97, 225, 513].forEach(agreesFor))
-longTest('sums are right for the widest buckets, and beyond the terms of one call', () =>
-  [1153, 2561, 4096, 4097].forEach(agreesFor),
-)
 
 test('a secret sum has a bound, at which it is still right', () => {
   const ones = (count: number) => Array.from({ length: count }, (): SecretTerm => [secrets.of(1n), G])

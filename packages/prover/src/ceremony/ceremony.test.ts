@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: GPL-3.0-or-later
-import { longTest } from '@cipherlog/testkit/long-form'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fromBase64, toHex } from '@cipherlog/core'
 import { beginCeremony, ceremonyState, contribute, verifyCeremony } from './ceremony.ts'
@@ -149,7 +149,7 @@ describe('a file of a ceremony is refused', () => {
     await expect(unchecked).rejects.toThrow('no record to check it against')
   })
 
-  longTest('if any of its numbers is another one', async () => {
+  it('if any of its numbers is another one', async () => {
     const { powersOfTau, provingKeys } = decodeCeremony(complete!, circuits)
     const [tau, key] = [powersOfTau.sections, provingKeys[1]!.sections]
     const changes: [what: string, section: Uint8Array, at: number][] = [
@@ -162,7 +162,7 @@ describe('a file of a ceremony is refused', () => {
     ]
     await withSnarkjs(async (snarkjs, curve) => {
       const check = (file: Uint8Array) => checkCeremony(snarkjs, curve, decodeCeremony(file, circuits), () => {})
-      for (const [what, section, at] of changes) {
+      for (const [what, section, at] of byForm(changes.slice(0, 1), changes)) {
         const changed = new Uint8Array(complete!)
         changed[section.byteOffset - complete!.byteOffset + at]! ^= 1
         await expect(check(changed), what).rejects.toMatchObject(refused)

@@ -8,14 +8,11 @@ import {
   type IncomingHttpStatusHeader,
 } from 'node:http2'
 import { connect } from 'node:tls'
-import { queryObjects } from 'node:v8'
-import { create, toBinary } from '@bufbuild/protobuf'
 import { Code, type Client } from '@connectrpc/connect'
 import { createAsyncIterable } from '@connectrpc/connect/protocol'
-import { fromConnectError, ProposeRequestSchema, type CipherlogService, type StoredLeaf } from '@cipherlog/api'
+import { fromConnectError, type CipherlogService, type StoredLeaf } from '@cipherlog/api'
 import { utf8 } from '@cipherlog/core'
 import { eventually } from '@cipherlog/testkit/eventually'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { browser, closeAll, codeOf, json, pinned, PlainNode, service, start } from './http.fixture.ts'
 import { createLogger } from '../telemetry/logging.ts'
@@ -211,22 +208,6 @@ describe('API server', () => {
     node.events = [120_000, 120_000, 120_000, 1].map((bytes) => new Uint8Array(bytes))
     const { text } = await http(`${service}/GetKeyEvents`, { ...json, body: '{}' })
     expect((JSON.parse(text) as { signed: string[] }).signed).toHaveLength(2)
-  })
-
-  longTest('keeps nothing of the fields that it does not know', async () => {
-    const { http, node } = await start()
-    // Each field that is kept has its bytes. They are counted, since others may free memory meanwhile.
-    const arrays = () => queryObjects(Uint8Array, { format: 'count' })
-    const fields = Buffer.alloc(2_000_000, Buffer.from([0x78, 1]))
-    const known = ProposeRequestSchema
-    const hanging = toBinary(known, create(known, { kind: 3, signed: utf8('hang') }))
-    const before = arrays()
-    const headers = { 'content-type': 'application/proto' }
-    const answered = http(`${service}/Propose`, { method: 'POST', headers, body: Buffer.concat([hanging, fields]) })
-    await eventually(() => expect(node.hanging).toHaveLength(1))
-    expect(arrays() - before).toBeLessThan(1_000)
-    node.hanging[0]!({ applied: utf8('done'), duplicate: false })
-    expect((await answered).status).toBe(200)
   })
 
   it('says nothing of its own faults to clients, and logs them', async () => {

@@ -1,6 +1,5 @@
 import { backupAnnouncedMsMax } from '@cipherlog/registry'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { longTest } from '@cipherlog/testkit/long-form'
 import { afterEach, expect, test } from 'vitest'
 import { appliedOf } from '../fixtures/cluster.fixture.ts'
 import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
@@ -90,19 +89,6 @@ test('without an announcement, such a write is in the backup', async () => {
   node.missesRootLog = false
   await until(() => (ledger.backupPoint?.size ?? 0) > 0, 'the group has its backup point')
   expect(leaf).toBeLessThan(ledger.backupPoint!.size)
-})
-
-longTest('a group writes without the root log a minute after an announcement that no backup follows', async () => {
-  const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
-  const announcedAt = node.groups.root.ledger.logTime
-  for (const each of cluster.nodes) each.laterMs += backupAnnouncedMsMax + 1
-  await cluster.synced(cluster.cluster.addClient('zoe', []))
-  // Cosignatures have whole seconds.
-  expect(ledger.role.attestedAt).toBeGreaterThan(announcedAt + backupAnnouncedMsMax - 1_000)
-  node.missesRootLog = true
-  expect(await cluster.write(writer, 'later')).toMatchObject({ verdicts: [0] })
-  expect(ledger.registry.announcedBackup).toBeDefined()
-  expect(cluster.faults).toEqual([])
 })
 
 test('the root log is asked for a backup until a minute after its announcement', async () => {

@@ -1,0 +1,8 @@
+/** Locks that last through a change of cosigners. */
+import { expect, test } from 'vitest'
+import { lockDuring } from '../unlocker.fixture.ts'
+
+test('a leaf carries the policy chain if the cosigners have changed under a lock', async () => {
+  const { leaf } = await lockDuring(({ cluster }) => [cluster.cosignerSet(cluster.replicas)])
+  expect(leaf.policyChain).toBeDefined()
+})

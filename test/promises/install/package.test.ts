@@ -1,0 +1,239 @@
+/**
+ * What an application gets: the packages are built, packed and installed into an empty folder far from this repository,
+ * as docs/coding/install.md says. The README's commands and example then run there, word for word except for the ports.
+ *
+ * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
+ */
+import { cp, readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { suites } from '@cipherlog/format'
+import { freePorts } from '@cipherlog/server'
+import { rolldown } from 'rolldown'
+import { beforeAll, expect, test } from 'vitest'
+import { publicEntries } from '../../../scripts/pack/entries.ts'
+import { createApplication, type Application } from '../../support/application.ts'
+import { codeBlocksOf, outputPattern } from '../../support/manual.ts'
+
+const root = join(import.meta.dirname, '../../..')
+const { version } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as { version: string }
+const readme = await readFile(join(root, 'README.md'), 'utf8')
+const installPage = await readFile(join(root, 'docs/coding/install.md'), 'utf8')
+
+let app: string
+let shell: Application['shell']
+let pack: Application['pack']
+
+beforeAll(async () => {
+  const application = await createApplication()
+  ;({ app, shell, pack } = application)
+  return application.remove
+})
+
+/** A block of shell commands that the page marks with this name. */
+function blockOf(page: string, name: string): string {
+  return new RegExp(`<!-- ${name} -->\n\`\`\`sh\n([^]*?)\`\`\`\n<!-- /${name} -->`).exec(page)![1]!
+}
+
+test('npm pack writes both packages, and leaves the checkout on its sources', async () => {
+  const install = blockOf(installPage, 'install')
+  // The clone and its `npm ci` are there already: this checkout.
+  expect(install).toMatch(/^git clone URL \.\.\/cipherlog\n\(cd \.\.\/cipherlog && npm ci && npm pack\)\n/)
+  await pack()
+  expect(await readFile(join(root, 'dist/index.js'), 'utf8')).toContain('packages/client/src/index.ts')
+  await shell(install.split('\n').slice(2).join('\n'))
+  const listed = JSON.parse(await shell('npm ls --json')) as { dependencies: Record<string, { version: string }> }
+  expect(Object.keys(listed.dependencies).toSorted()).toEqual(['cipherlog'])
+  expect(listed.dependencies['cipherlog']!.version).toBe(version)
+}, 600_000)
+
+test('with that one package, a production cluster adds proven amounts, and its audit is valid', async () => {
+  const amounts = Array.from({ length: 40 }, (_, i) => i - 5)
+  await writeFile(join(app, 'amounts.csv'), ['amount', ...amounts].join('\n'))
+  const [port] = await freePorts(1)
+  const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=production
+    test ! -e node_modules/@cipherlog/prover
+    npx cipherlog init --mode production --nodes 1 --base-port ${Math.min(port!, 65_000)}
+    trap 'npx cipherlog down' EXIT
+    npx cipherlog up --detach
+    npx cipherlog namespaces create revenue --machine counter
+    npx cipherlog import revenue amounts.csv --amount-field amount
+    npx cipherlog add revenue 1999 --receipt added.receipt
+    npx cipherlog read revenue
+    npx cipherlog audit verify production/nodes/1/data/trail --policy production/trust-policy.cbor --json`)
+  expect(out).toMatch(new RegExp(`^${amounts.reduce((sum, amount) => sum + amount, 1999)}$`, 'm'))
+  expect(JSON.parse(/^\{.*\}$/m.exec(out)![0])).toMatchObject({ valid: true, proofsChecked: 41 })
+})
+
+test('the installed SDK and node use their binaries on Linux for x64, and do without them elsewhere', async () => {
+  const spy = `import { appendFileSync } from 'node:fs'
+    import { basename } from 'node:path'
+    const { dlopen } = process
+    process.dlopen = (module, ...rest) => {
+      dlopen(module, ...rest)
+      for (const name of ['sealValues', 'fillKeyTable', 'digestInPlace']) {
+        const native = module.exports[name]
+        if (native === undefined) continue
+        module.exports[name] = (...given) => {
+          appendFileSync('native-calls', basename(process.argv[1]) + ' ' + name + '\\n')
+          return native(...given)
+        }
+      }
+    }`
+  const program = `import { mkdtempSync } from 'node:fs'
+    import { Cipherlog } from 'cipherlog'
+    import { createCluster, listNodes, registerOwnClient, startNodes, stopNodes } from 'cipherlog/cluster'
+    import { Operator } from 'cipherlog/operator'
+    const [directory, passphrase] = [mkdtempSync('../cluster-'), 'a passphrase of the test']
+    await createCluster(directory, { name: 'test.example', nodes: 1, passphrase, logN: 14 })
+    const nodes = await startNodes(await listNodes(directory))
+    try {
+      const log = await Cipherlog.open(directory, { passphrase })
+      await registerOwnClient(log)
+      const operator = new Operator(log)
+      const { keyset } = await operator.createKeyset({ suite: ${suites.hpkeXwing}, readers: [log.keyring] })
+      await operator.createNamespace({ name: 'notes', machine: 'kv', suite: ${suites.hpkeXwing}, keyset })
+      for (let i = 0; i < 300; i++) await log.kv('notes').put('name', i)
+      console.log((await log.kv('notes').get('name')).value)
+      await log.close()
+    } finally {
+      await stopNodes(nodes)
+    }`
+  await writeFile(join(app, 'spy.mjs'), spy)
+  await writeFile(join(app, 'native.mjs'), program)
+  const callsWith = async (native: string): Promise<string[]> => {
+    await writeFile(join(app, 'native-calls'), '')
+    expect(await shell(`CIPHERLOG_NATIVE=${native} NODE_OPTIONS=--import=./spy.mjs node native.mjs`)).toBe('299\n')
+    const calls = await readFile(join(app, 'native-calls'), 'utf8')
+    return [...new Set(calls.split('\n').slice(0, -1))].toSorted()
+  }
+  const there = process.platform === 'linux' && process.arch === 'x64'
+  const ofNode = ['digestInPlace', 'fillKeyTable'].map((name) => `cipherlog-node.js ${name}`)
+  const ofSdk = ['digestInPlace', 'fillKeyTable', 'sealValues'].map((name) => `native.mjs ${name}`)
+  expect(await callsWith('on')).toEqual(there ? [...ofNode, ...ofSdk] : [])
+  expect(await callsWith('off')).toEqual([])
+})
+
+test('the SDK starts from the bundle, which shares its classes among the entries and names its libraries', async () => {
+  await writeFile(
+    join(app, 'loaded.mjs'),
+    `import { registerHooks } from 'node:module'
+    const urls = []
+    registerHooks({ load: (url, context, next) => (urls.push(url), next(url, context)) })
+    const sdk = await import('cipherlog')
+    const outside = urls.filter((url) => url.includes('/node_modules/') && !url.includes('/cipherlog/dist/'))
+    const libraries = [...new Set(outside.map((url) => url.split('/node_modules/').at(-1).split('/')[0]))]
+    const separate = urls.filter((url) => url.includes('/dist/packages/'))
+    const shared = sdk.CipherlogError === (await import('cipherlog/internal/core')).CipherlogError
+    console.log(JSON.stringify({ libraries, separate, shared }))`,
+  )
+  expect(JSON.parse(await shell('node loaded.mjs'))).toEqual({ libraries: [], separate: [], shared: true })
+  const notices = await readFile(join(app, 'node_modules/cipherlog/dist/bundle/NOTICES.txt'), 'utf8')
+  expect(notices).toMatch(/^zod \S+, MIT\n\nMIT License$/m)
+  expect(notices).toMatch(/^mlkem \S+, MIT$/m)
+  expect(notices).toContain('Copyright 2008 Google Inc.')
+})
+
+test('a bundler for browsers finds the build that needs no Node', async () => {
+  for (const name of ['cipherlog', 'cipherlog/verify']) {
+    const input = join(app, 'web.mjs')
+    await writeFile(input, `export * from '${name}'`)
+    await using build = await rolldown({ input, platform: 'browser' })
+    const [entry] = (await build.generate()).output
+    expect(entry.imports.filter((file) => !file.endsWith('.js'))).toEqual([])
+    expect((await build.watchFiles).join()).toContain('/dist/browser/')
+  }
+})
+
+test("the README's commands and example run in an application", async () => {
+  await cp(join(root, 'examples/first-steps.ts'), join(app, 'first-steps.mjs'))
+  const up = 'npx cipherlog up --detach'
+  const [start, finish] = [blockOf(readme, 'start'), blockOf(readme, 'finish')]
+  expect(start).toContain(`${up}\n`)
+  const out = await shell(`${start.replace(up, `${up} --base-port 0`)}\n${finish}`)
+  expect(out).toMatch(/^applied at \S+#\d+\.\d$/m)
+  expect(out).toMatch(/^proven at \S+#\d+\.\d$/m)
+  expect(out).toContain('total: 1999')
+  expect(out).toContain('revenue 1999n')
+  expect(out).toMatch(/^valid$/m)
+})
+
+test('with the prover installed as well, a counter can use Groth16', async () => {
+  await shell(blockOf(installPage, 'prover'))
+  const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse
+    npx cipherlog up --detach
+    npx cipherlog namespaces create small --machine counter --circuit sealed-amount-32
+    npx cipherlog add small 7
+    npx cipherlog read small
+    npx cipherlog down`)
+  expect(out).toMatch(/^7$/m)
+})
+
+test("the manual's page on rules runs in an application: the installed prover compiles, tests and proves", async () => {
+  const blocks = await codeBlocksOf('docs/coding/circuits.md')
+  const codeOf = (language: string): string => blocks.find((block) => block.language === language)!.code
+  const files = { 'stock.circom': 'circom', 'cases.json': 'json', 'stock.mts': 'ts' }
+  for (const [name, language] of Object.entries(files)) await writeFile(join(app, name), codeOf(language))
+  const out = await shell(`export CIPHERLOG_DIR=../rules CIPHERLOG_PASSPHRASE=correct-horse XDG_CACHE_HOME=$PWD/../cache
+    npx cipherlog up --detach --nodes 1 --base-port 0
+    trap 'npx cipherlog down' EXIT
+    ${codeOf('sh')}
+    node stock.mts`)
+  expect(out).toMatch(outputPattern([/\/\/ → (.*)/.exec(codeOf('ts'))![1]!]))
+})
+
+test('a strict TypeScript application finds no error in any declaration', async () => {
+  await cp(join(root, 'examples/first-steps.ts'), join(app, 'first-steps.mts'))
+  const names = [...publicEntries.map(({ name }) => `cipherlog${name.slice(1)}`), '@cipherlog/prover']
+  const lines = names.map(
+    (name, i) => `import * as entry${i} from '${name}'\nconsole.log(Object.keys(entry${i}).length)\n`,
+  )
+  await writeFile(join(app, 'entries.mts'), lines.join(''))
+  // The compiler that most people use, although the newest is many times faster.
+  const tsc = join(root, 'node_modules/typescript/bin/tsc')
+  await shell(`node ${tsc} --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
+  const counts = (await shell('node entries.mts')).trim().split('\n').map(Number)
+  expect(counts).toHaveLength(names.length)
+  expect(Math.min(...counts)).toBeGreaterThan(0)
+})
+
+test("an application's own test has a cluster for itself", async () => {
+  await cp(join(root, 'examples/own-test.ts'), join(app, 'own-test.mts'))
+  expect(await shell('node --test own-test.mts')).toMatch(/pass 1\n/)
+})
+
+test('an installed node serves its page', async () => {
+  await writeFile(
+    join(app, 'page.mjs'),
+    `import { startTestCluster } from 'cipherlog/testing'
+    process.env.NODE_TLS_REJECT_UNAUTHORIZED = '0'
+    const cluster = await startTestCluster()
+    for (const path of ['/', '/page.js', '/page.css', '/cipherlog.html']) {
+      const { status, headers } = await fetch(cluster.endpoints[0] + path)
+      console.log(path, status, headers.get('content-type'))
+    }
+    await cluster.stop()`,
+  )
+  const html = 'text/html; charset=utf-8'
+  const answers = [
+    `/ 200 ${html}`,
+    '/page.js 200 text/javascript; charset=utf-8',
+    '/page.css 200 text/css; charset=utf-8',
+  ]
+  expect((await shell('node page.mjs')).trim().split('\n')).toEqual([...answers, `/cipherlog.html 200 ${html}`])
+})
+
+test('a CommonJS application requires every entry', async () => {
+  const names = [...publicEntries.map(({ name }) => `cipherlog${name.slice(1)}`), '@cipherlog/prover']
+  await writeFile(join(app, 'entries.cjs'), names.map((name) => `console.log(typeof require('${name}'))\n`).join(''))
+  expect((await shell('node entries.cjs')).trim().split('\n')).toEqual(names.map(() => 'object'))
+})
+
+test('an old Node says which one is needed, whatever is imported', async () => {
+  const old = join(import.meta.dirname, '../../support/old-node.ts')
+  for (const { name } of publicEntries) {
+    await writeFile(join(app, 'old.mjs'), `import 'cipherlog${name.slice(1)}'\n`)
+    await expect(shell(`node --import ${old} old.mjs`)).rejects.toThrow(
+      /Error: cipherlog needs Node 22\.19 or newer, this is v18\.20\.8/,
+    )
+  }
+})

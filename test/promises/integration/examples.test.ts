@@ -1,0 +1,55 @@
+/**
+ * Each example runs, and prints what it says. One does so by its command alone, with a cluster of its own. The others
+ * share one, which saves most of their time.
+ */
+import { execFile } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
+
+let cluster: ProcessCluster
+beforeAll(async () => {
+  cluster = await startProcesses({ nodes: 1 })
+})
+afterAll(() => cluster.close())
+
+const run = async (name: string, env: NodeJS.ProcessEnv = {}): Promise<string> => {
+  const file = fileURLToPath(new URL(`../../../examples/${name}`, import.meta.url))
+  return (await promisify(execFile)(process.execPath, [file], { env: { ...process.env, ...env } })).stdout
+}
+const runShared = (name: string): Promise<string> =>
+  run(name, { CIPHERLOG_DIR: cluster.directory, CIPHERLOG_PASSPHRASE: passphrase })
+
+describe.concurrent('an example', () => {
+  test('a notebook: two devices that were offline end with the same notes', async () => {
+    expect(await run('notebook.ts')).toBe(
+      'shopping: tea, milk\ntrip: pack a tent\nboth devices have the same notes: true\n',
+    )
+  })
+
+  test('an audit log: search by time, from the end, with a proof', async () => {
+    expect(await runShared('audit-log.ts')).toBe(
+      "since lunch: { actor: 'ann', action: 'delete', target: 'order-17' }\nthe last export is proven: true\n",
+    )
+  })
+
+  test('customer records: the second of two people who edit one record is told', async () => {
+    const printed = await runShared('customers.ts')
+    expect(printed).toContain('first change: 204\nsecond change: 412\n')
+    expect(printed).toMatch(/id: 'ann', city: 'Bergen'/)
+    expect(printed).toMatch(/id: 'ben'/)
+  })
+
+  test('a team: a colleague reads what was imported, and a lost laptop nothing new', async () => {
+    expect(await runShared('team.ts')).toBe(
+      'contacts in Oslo, as Alice reads them: 5000\nthe lost laptop gets ERR_KEY_MISSING\n',
+    )
+  })
+
+  test('seats: one guest for each, reservations that end, and two records that change together', async () => {
+    expect(await runShared('seats.ts')).toBe(
+      'ben asks for the same seat: taken\nrow 1, seat 7 belongs to ann\nsold: 1\n',
+    )
+  })
+})

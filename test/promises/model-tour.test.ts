@@ -1,0 +1,28 @@
+/** The model test on a tour of all operations, which must use every public method and every command. */
+import { expect, test } from 'vitest'
+import { allCommands, commandOf, excusedCommands } from '../model/commands.ts'
+import { excused, publicMethods } from '../model/public-methods.ts'
+import { report, runJob } from '../model/runner.ts'
+import { operatorsTour, tour } from '../model/tours.ts'
+import type { Result } from '../model/worker.ts'
+
+const runMsMax = 900_000
+
+test(
+  'each public method of the SDK and the operator, and each command, has a step in the model or a stated reason',
+  async () => {
+    const runs = [
+      { nodes: 3, rules: 3, smallCaches: true, steps: tour },
+      { nodes: 3, steps: operatorsTour },
+    ]
+    const results: Result[] = []
+    for await (const result of runJob({ runs })) results.push(result)
+    for (const result of results) expect(result.failures, report(result)).toEqual([])
+    const { called, commands } = results.at(-1)!
+    expect(publicMethods.filter((method) => !called.includes(method)).toSorted()).toEqual(excused.toSorted())
+    const all = allCommands()
+    const run = commands.map((line) => commandOf(line, all))
+    expect(all.filter((command) => !run.includes(command)).toSorted()).toEqual(excusedCommands.toSorted())
+  },
+  runMsMax,
+)

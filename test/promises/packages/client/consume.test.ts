@@ -1,0 +1,198 @@
+import { ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { suites } from '@cipherlog/format'
+import { eventually } from '@cipherlog/testkit/eventually'
+import { beforeEach, expect, test } from 'vitest'
+import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
+import type { ConsumeOptions } from '../../../../packages/client/src/watch/consume.ts'
+import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+
+const options = { namespace: 'audit', offsets: 'offsets' }
+
+let world: TestWorld
+let log: Cipherlog
+beforeEach(async () => {
+  world = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  await world.operator.createNamespace({
+    name: 'offsets',
+    machine: 'kv',
+    suite: suites.hpkeXwing,
+    keyset: world.keyset,
+  })
+  log = await world.connect()
+})
+
+const append = async (...values: unknown[]): Promise<void> => {
+  for (const value of values) await log.log('audit').append(value as string)
+}
+
+/** Values up to and with `last`, after which the process ends: by a break, or by a crash that stores nothing. */
+async function consumeTo(last: unknown, how: 'break' | 'crash' = 'break', more: Partial<ConsumeOptions> = {}) {
+  const own = await world.connect()
+  const seen: unknown[] = []
+  for await (const { value } of own.consume('billing', { ...options, ...more })) {
+    seen.push(value)
+    if (value !== last) continue
+    if (how === 'crash') own.replicas.close()
+    break
+  }
+  await own.close()
+  return seen
+}
+
+test('a consumer continues where it stopped, in another process', async () => {
+  await append(1, 2, 3)
+  // The last one was not done when the loop ended.
+  expect(await consumeTo(2)).toEqual([1, 2])
+  await append(4)
+  expect(await consumeTo(4)).toEqual([2, 3, 4])
+})
+
+test('after a crash entries come again, and none is left out', async () => {
+  await append(1, 2, 3)
+  expect(await consumeTo(2, 'crash')).toEqual([1, 2])
+  expect(await consumeTo(3)).toEqual([1, 2, 3])
+})
+
+test('the deprecated option places means the same as offsets', async () => {
+  await log.log('audit').append('first')
+  for await (const _entry of log.consume('old', { namespace: 'audit', places: 'offsets' })) break
+  expect(await log.kv('offsets').get('old')).toBeDefined()
+})
+
+test('a new consumer begins where it is told to, and later ones at the stored offset', async () => {
+  await append(1, 2, 3)
+  const [, second] = (await log.read({ namespace: 'audit' })).entries
+  expect(await consumeTo(3, 'break', { after: second!.position })).toEqual([3])
+  await append(4)
+  expect(await consumeTo(4, 'break', { after: second!.position })).toEqual([3, 4])
+})
+
+test('a consumer whose signal aborts has stored its offset when the loop ends', async () => {
+  await append(1, 2)
+  const own = await world.connect()
+  const stop = new AbortController()
+  const seen: unknown[] = []
+  for await (const { value } of own.consume('billing', { ...options, signal: stop.signal })) {
+    seen.push(value)
+    if (value === 2) setTimeout(() => stop.abort(), 20)
+  }
+  await own.close()
+  await append(3)
+  expect([seen, await consumeTo(3)]).toEqual([[1, 2], [3]])
+})
+
+test('consumers of two names know nothing of each other', async () => {
+  await append(1, 2)
+  expect(await consumeTo(2)).toEqual([1, 2])
+  const other = log.consume('reports', options)
+  expect((await other.next()).value).toMatchObject({ value: 1 })
+  await other.return(undefined)
+})
+
+test('of two processes with one name the later one continues, and the other one ends with an error', async () => {
+  await append(1, 2)
+  const first = (await world.connect()).consume('billing', options)
+  expect((await first.next()).value).toMatchObject({ value: 1 })
+  expect((await first.next()).value).toMatchObject({ value: 2 })
+  const second = (await world.connect()).consume('billing', options)
+  expect((await second.next()).value).toMatchObject({ value: 1 })
+  await new Promise((resolve) => setTimeout(resolve, 1_050))
+  await append(3)
+  await expect(first.next()).rejects.toMatchObject({ code: 'ERR_CONSUMER_TAKEN' })
+  expect((await second.next()).value).toMatchObject({ value: 2 })
+  expect((await second.next()).value).toMatchObject({ value: 3 })
+  await second.return(undefined)
+  // The place is that of the second.
+  expect(await consumeTo(3)).toEqual([3])
+})
+
+test('many processes that start at once under one name leave one', async () => {
+  await append(1)
+  const all = await Promise.all(
+    Array.from({ length: 4 }, async () => (await world.connect()).consume('billing', options)),
+  )
+  for (const { value } of await Promise.all(all.map((each) => each.next()))) expect(value).toMatchObject({ value: 1 })
+  await new Promise((resolve) => setTimeout(resolve, 1_050))
+  await append(2)
+  const next = await Promise.allSettled(all.map((each) => each.next()))
+  expect(next.filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
+  await Promise.all(all.map((each) => each.return(undefined)))
+})
+
+test('a consumer of all namespaces does not see where consumers are', async () => {
+  await append('a')
+  await log.kv('orders').put('b', 1)
+  const seen: string[] = []
+  for await (const { namespace } of log.consume('all', { offsets: 'offsets' })) {
+    seen.push(namespace)
+    if (seen.length === 2) break
+  }
+  expect(seen).toEqual(['audit', 'orders'])
+})
+
+const storedAfter = async () => (await log.kv<{ after?: string }>('offsets').get('billing'))?.value.after
+
+test('the first start counts although the process crashes before it reads anything', async () => {
+  await append('too early')
+  const since = (world.testLog.clock.time += 1_000)
+  const own = await world.connect()
+  world.testLog.intercept = (call, next) => {
+    if (call.method === 'readLeaves') own.replicas.close()
+    return next()
+  }
+  expect(await own.consume('billing', { ...options, since }).next()).toMatchObject({ done: true })
+  await append('while it was down')
+  world.testLog.clock.time += 1_000
+  await append('last')
+  expect(await consumeTo('last', 'break', { since: since + 1_000 })).toEqual(['while it was down', 'last'])
+})
+
+test('a start that is refused is not stored', async () => {
+  await append(1)
+  await expect(consumeTo(1, 'break', { after: 'elsewhere/0#4.0' })).rejects.toMatchObject({ code: 'ERR_POLICY_ORIGIN' })
+  expect(await consumeTo(1)).toEqual([1])
+})
+
+test('a waiting consumer stores its offset, with the subject that the offset had', async () => {
+  await log.kv('offsets').put('billing', {}, { subject: 'tenant' })
+  const { subjectId } = (await log.kv('offsets').get('billing'))!
+  await append(1)
+  const own = await world.connect()
+  const entries = own.consume('billing', options)
+  await entries.next()
+  const { position } = await log.log('audit').append(2)
+  await entries.next()
+  const waiting = entries.next()
+  await eventually(async () => expect([position, position.replace(/\.0$/, '')]).toContain(await storedAfter()))
+  expect(await log.kv('offsets').get('billing')).toMatchObject({ subjectId })
+  await own.close()
+  expect(await waiting).toMatchObject({ done: true })
+})
+
+test('closing the log stores what is done, and not the entry that is being worked on', async () => {
+  await append(1, 2, 3)
+  const own = await world.connect()
+  for await (const { value } of own.consume('billing', options)) if (value === 3) await own.close()
+  expect(await consumeTo(3)).toEqual([3])
+})
+
+test('a consumer does not take its own save for another process if the answer was lost', async () => {
+  await append(1)
+  const own = await world.connect({ proposeMsMax: 1 })
+  const entries = own.consume('billing', options)
+  await entries.next()
+  const { testLog } = world
+  const first = await storedAfter()
+  testLog.intercept = async ({ method }, next) => {
+    const answer = await next()
+    if (method === 'propose') throw new ProposalOutcomeUnknownError()
+    return answer
+  }
+  const waiting = entries.next()
+  await eventually(async () => expect(await storedAfter()).not.toBe(first))
+  testLog.intercept = (_call, next) => next()
+  await append(2)
+  expect((await waiting).value).toMatchObject({ value: 2 })
+  await own.close()
+})

@@ -1,0 +1,30 @@
+import { describe, expect, test } from 'vitest'
+import { runPlacementSeed, Simulator } from '../../../../packages/placement/src/driver/simulator.fixture.ts'
+
+// More seeds: `node test/simulation/placement.ts --seeds 500`.
+describe('the driver keeps groups whole, gives a group one order at a time, and comes to rest', () => {
+  test.each([1, 2, 3, 4, 5, 6])('seed %i', (seed) => {
+    const counts = runPlacementSeed(seed, undefined, { disturbed: 1, settling: 1.5, resting: 0.5 })
+    expect(counts['move ordered']).toBeGreaterThan(0)
+  })
+
+  test('100 nodes and 1,000 groups', () => {
+    const cluster = { nodes: 100, groups: 1000, zones: 3, settings: { zonesMin: 2 } }
+    const counts = runPlacementSeed(1, cluster, { disturbed: 0.5, settling: 0.75, resting: 0.25 })
+    expect(counts['move ordered']).toBeGreaterThan(20)
+  })
+})
+
+test('three nodes become six: in 70 s each does its part, with two moves for a group at most', () => {
+  const groups = 12
+  const simulator = new Simulator(1, { nodes: 3, groups, zones: 3, weights: [1] })
+  for (const group of simulator.groups.values()) Object.assign(group, { load: 0.12, measured: 0.12, stateBytes: 1e8 })
+  for (let i = 0; i < 60; i++) simulator.step()
+  const before = simulator.counts['move ordered'] ?? 0
+  for (let i = 0; i < 3; i++) simulator.addNode()
+  for (let i = 0; i < 7; i++) simulator.step()
+  const shares = [...simulator.nodes.keys()].map((id) => simulator.loadOf(id))
+  const average = shares.reduce((sum, share) => sum + share) / shares.length
+  for (const share of shares) expect(Math.abs(share / average - 1)).toBeLessThan(0.3)
+  expect(simulator.counts['move ordered']! - before).toBeLessThanOrEqual(2 * groups)
+})

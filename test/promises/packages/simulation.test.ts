@@ -1,0 +1,59 @@
+/** The whole-system simulator over the seeds of a pull request, on two processors. */
+import type { SimulationResult } from '@cipherlog/testkit/simulation'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { manyLogsKinds, missingKinds } from '../../simulation/kinds.ts'
+import { SimulationPool } from '../../simulation/pool.ts'
+
+/** Together they meet every kind of fault. `npm run test:long` has thousands more. */
+const seeds = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 32, 38, 64, 878, 885, 890, 899, 903, 932, 949, 1065, 1072]
+
+describe('the whole system on virtual time', () => {
+  const pool = new SimulationPool()
+  let results: SimulationResult[]
+  beforeAll(async () => {
+    results = await Promise.all(seeds.map((seed) => pool.run(seed)))
+  }, 600_000)
+  afterAll(() => pool.close())
+
+  it(`keeps its promises under ${seeds.length} seeds of faults`, () => {
+    const failures = results.flatMap(({ seed, failure }) => (failure === undefined ? [] : [{ seed, ...failure }]))
+    for (const { seed, message, trace } of failures) {
+      console.log([...trace, `seed ${seed}: ${message}`, `replay: npm run test:sim -- --seed ${seed}`].join('\n'))
+    }
+    expect(failures.map(({ seed, message }) => `seed ${seed}: ${message}`)).toEqual([])
+  })
+
+  it('meets every kind of them', () => {
+    const counts: Record<string, number> = {}
+    for (const result of results) {
+      for (const [what, times] of Object.entries(result.counts)) counts[what] = (counts[what] ?? 0) + times
+    }
+    expect(missingKinds(counts)).toEqual([])
+    expect(missingKinds({ ...counts, 'power lost': 0 })).toEqual(['power lost'])
+  })
+
+  it('runs a seed the same way every time, whatever ran before it', async () => {
+    // The first two seeds each ran first in their process.
+    const again = await Promise.all(seeds.slice(0, 2).map((seed) => pool.run(seed)))
+    expect(again.map(({ digest }) => digest)).toEqual(results.slice(0, 2).map(({ digest }) => digest))
+    expect(new Set(results.map(({ digest }) => digest)).size).toBe(seeds.length)
+  }, 120_000)
+})
+
+describe('clusters that get many logs under faults', () => {
+  // Few and short, and together they meet every kind.
+  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14]
+  const pool = new SimulationPool(0, { manyLogs: true })
+  afterAll(() => pool.close())
+
+  it(`keep their promises under ${few.length} seeds, before, during and after the hand-over`, async () => {
+    const results = await Promise.all(few.map((seed) => pool.run(seed)))
+    const failures = results.flatMap(({ seed, failure }) => (failure === undefined ? [] : [{ seed, ...failure }]))
+    for (const { seed, message, trace } of failures) {
+      console.log([...trace, `seed ${seed}: ${message}`, `npm run test:sim -- --many-logs --seed ${seed}`].join('\n'))
+    }
+    expect(failures.map(({ seed, message }) => `seed ${seed}: ${message}`)).toEqual([])
+    const happened = results.flatMap(({ counts }) => Object.entries(counts).filter(([, times]) => times > 0))
+    expect(missingKinds(Object.fromEntries(happened), manyLogsKinds)).toEqual([])
+  }, 300_000)
+})

@@ -1,0 +1,54 @@
+/** Every test belongs to one tier, the nightly workflow runs every part, and the report of a run hides nothing. */
+import { spawnSync } from 'node:child_process'
+import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { parse } from 'yaml'
+import config from '../../vitest.config.ts'
+
+const root = join(import.meta.dirname, '../..')
+
+test('each test file belongs to exactly one project', () => {
+  const find = (patterns: string[], exclude = ['**/node_modules/**']) => globSync(patterns, { cwd: root, exclude })
+  const projects = config.test!.projects as { test: { include: string[]; exclude?: string[] } }[]
+  const taken = projects.flatMap(({ test: { include, exclude } }) => find(include, exclude))
+  // The programs of releases are run by their own checks.
+  const all = find(
+    ['{packages,test,bench,examples,scripts}/**/*.test.ts'],
+    ['**/node_modules/**', 'test/released/*/**'],
+  )
+  expect(taken.toSorted()).toEqual(all.toSorted())
+})
+
+test('the hosted workflow has a job for each part of .ci/nightly', () => {
+  const { jobs } = parse(readFileSync(join(root, '.github/workflows/nightly.yml'), 'utf8')) as {
+    jobs: { test: { strategy: { matrix: { part: string[] } } } }
+  }
+  const { stdout } = spawnSync(join(root, '.ci/nightly'), ['--list'], { encoding: 'utf8' })
+  expect(jobs.test.strategy.matrix.part).toEqual(stdout.trim().split('\n'))
+})
+
+/** The exit code and last line of scripts/test-report.ts, for a run with one passed test and `other`. */
+function summaryOf(other: { fullName: string; status: string } | undefined, success = true): string {
+  const folder = mkdtempSync(join(tmpdir(), 'cipherlog-report-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const assertionResults = [{ fullName: 'a', status: 'passed' }, other]
+  const file = join(folder, 'report.json')
+  const testResults = [{ name: 'a.test.ts', status: 'passed', assertionResults }]
+  if (other !== undefined) writeFileSync(file, JSON.stringify({ success, testResults }))
+  const script = join(root, 'scripts/test-report.ts')
+  const { status, stdout } = spawnSync(process.execPath, [script, file], { encoding: 'utf8' })
+  return `${status}: ${stdout.trim().split('\n').at(-1)}`
+}
+
+test('the report fails for a missing program, but not for a missing right', () => {
+  const skipped = (reason: string) => summaryOf({ fullName: `b [skipped: needs ${reason}]`, status: 'skipped' })
+  expect(skipped('Chromium')).toBe('1: 1 passed, 1 failed, 0 skipped')
+  expect(skipped('the right to mount')).toBe('0: 1 passed, 0 failed, 1 skipped')
+})
+
+test('the report fails for a run that failed outside its tests, or wrote no report', () => {
+  expect(summaryOf({ fullName: 'b', status: 'passed' }, false)).toBe('1: 2 passed, 1 failed, 0 skipped')
+  expect(summaryOf(undefined)).toBe('1: 0 passed, 1 failed, 0 skipped')
+})
