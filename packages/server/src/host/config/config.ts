@@ -572,6 +572,7 @@ const othersVariables = [
   'CIPHERLOG_DIR',
   'CIPHERLOG_SECRET',
   'CIPHERLOG_NATIVE',
+  'CIPHERLOG_PORT_RANGE',
 ]
 
 function unknownVariables(env: Readonly<Record<string, string | undefined>>): string[] {
