@@ -21,13 +21,16 @@ const connect = async (dial: Dial): Promise<Cipherlog> => {
 const readAll = (from: Cipherlog, which: readonly string[] = names) =>
   Promise.all(which.map(async (name) => (await from.kv('orders').get(name))?.value))
 
-beforeEach(async () => {
-  world = await testWorld()
+async function startWorld(replicas: number): Promise<void> {
+  world = await testWorld(await testGenesis({ replicas }))
   requests = []
   const writer = await world.connect()
   await Promise.all(names.map((name) => writer.kv('orders').put(name, `value of ${name}`)))
   await writer.close()
-})
+}
+
+// One replica, so that no other one is asked if this machine is slow.
+beforeEach(() => startWorld(1))
 afterEach(() => log.close())
 
 test('reads of the same moment go together, as many as a request takes', async () => {
@@ -45,7 +48,6 @@ test('reads of the same moment go together, as many as a request takes', async (
 })
 
 test('reads that come while two requests are under way wait for one of them, and then go together', async () => {
-  // One replica, so that no other one is asked if this machine is slow.
   const { testLog, connect: connectAlone } = await testWorld(await testGenesis({ replicas: 1 }))
   const answered = Promise.withResolvers<void>()
   const dial: Dial = (endpoint, checkPeerKey) => {
@@ -105,6 +107,7 @@ test('replicas that know the call only by name are asked for one key at a time',
 })
 
 test('an answer with the value of another key is refused, and only the reader of that key is told', async () => {
+  await startWorld(3)
   await connect((...args) => {
     const connection = dialManyValues(world.testLog, requests)(...args)
     const values = connection.values!
