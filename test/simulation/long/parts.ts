@@ -99,11 +99,15 @@ export const parts: Readonly<Record<string, Part>> = {
   formats: {
     about: `every codec on random values and mutations against a slow twin, ${formatRuns} runs of each property a seed`,
     steps: 5,
-    sources: [...sourcesOf('core', 'format'), 'test/conformance/formats/*.ts'],
+    sources: [
+      ...sourcesOf('core', 'format'),
+      'test/conformance/formats/*.ts',
+      'test/promises/packages/formats.test.ts',
+    ],
     replay: (seed) =>
-      `CIPHERLOG_SEED=${seed} CIPHERLOG_RUNS=${formatRuns} npx vitest run test/conformance/formats/formats.test.ts`,
+      `CIPHERLOG_SEED=${seed} CIPHERLOG_RUNS=${formatRuns} npx vitest run test/promises/packages/formats.test.ts`,
     step: (seed) =>
-      vitestStep('test/conformance/formats/formats.test.ts', {
+      vitestStep('test/promises/packages/formats.test.ts', {
         CIPHERLOG_SEED: String(seed),
         CIPHERLOG_RUNS: String(formatRuns),
       }),

@@ -4,12 +4,17 @@ import fc from 'fast-check'
 import { bigintToBytes, concatBytes, DecodeError, errorCode, InvariantViolation } from '@cipherlog/core'
 import { bn254 } from '@noble/curves/bn254.js'
 import mcl from 'mcl-wasm'
-import { baseFieldOrder, decodeSignals, proofBytes } from './encoding.ts'
-import { batchWeights, verificationKeyDigest, type BatchItem, type Groth16Engine } from './engine.ts'
-import { loadMclEngine } from './mcl.ts'
-import { nobleEngine, verifyGroth16Noble } from './noble.ts'
-import { selfTest } from './self-test.ts'
-import { createTrapdoorKey } from './trapdoor.ts'
+import { baseFieldOrder, decodeSignals, proofBytes } from '../../../../packages/proof/src/groth16/encoding.ts'
+import {
+  batchWeights,
+  verificationKeyDigest,
+  type BatchItem,
+  type Groth16Engine,
+} from '../../../../packages/proof/src/groth16/engine.ts'
+import { loadMclEngine } from '../../../../packages/proof/src/groth16/mcl.ts'
+import { nobleEngine, verifyGroth16Noble } from '../../../../packages/proof/src/groth16/noble.ts'
+import { selfTest } from '../../../../packages/proof/src/groth16/self-test.ts'
+import { createTrapdoorKey } from '../../../../packages/proof/src/groth16/trapdoor.ts'
 
 const key = createTrapdoorKey(Uint8Array.of(7))
 const statements = Array.from({ length: 8 }, (_, i) => bigintToBytes(2n ** 200n + BigInt(i), 32))

@@ -1,10 +1,16 @@
 /** Compares the search with a slow, plain one, which has no reductions and takes every step in every state. */
 import { byForm } from '@cipherlog/testkit/long-form'
 import { describe, expect, it } from 'vitest'
-import { exploreRaft } from './explore-raft.ts'
-import { NodeGraph } from './node-graph.ts'
-import { checkProperties, type History } from './properties.ts'
-import { broken, type Outcome, permutationsOf, type RaftBounds, type View } from './raft-model.ts'
+import { exploreRaft } from '../../../../packages/testkit/src/explorer/explore-raft.ts'
+import { NodeGraph } from '../../../../packages/testkit/src/explorer/node-graph.ts'
+import { checkProperties, type History } from '../../../../packages/testkit/src/explorer/properties.ts'
+import {
+  broken,
+  type Outcome,
+  permutationsOf,
+  type RaftBounds,
+  type View,
+} from '../../../../packages/testkit/src/explorer/raft-model.ts'
 
 interface Plain {
   readonly nodes: readonly number[]

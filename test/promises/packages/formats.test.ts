@@ -5,10 +5,10 @@
 import { type Codec, decode, DecodeError, encode, toHex } from '@cipherlog/core'
 import fc from 'fast-check'
 import { afterAll, describe, expect, it } from 'vitest'
-import { arbitraryOf, itemMutationOf, mutationOf } from './arbitrary.ts'
-import { catalog, isCompound } from './catalog.ts'
-import { samples } from './samples.ts'
-import { twinDecode, twinEncode } from './slow-twin.ts'
+import { arbitraryOf, itemMutationOf, mutationOf } from '../../conformance/formats/arbitrary.ts'
+import { catalog, isCompound } from '../../conformance/formats/catalog.ts'
+import { samples } from '../../conformance/formats/samples.ts'
+import { twinDecode, twinEncode } from '../../conformance/formats/slow-twin.ts'
 
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Date.now() % 0x7fff_ffff)
 const numRuns = Number(process.env['CIPHERLOG_RUNS'] ?? 10)

@@ -2,7 +2,7 @@
 import { CipherlogError, decode } from '@cipherlog/core'
 import { leafRecord, verdictName } from '@cipherlog/format'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createWorld, everything, type World } from '../support/world.ts'
+import { createWorld, everything, type World } from '../../support/world.ts'
 
 let world: World
 beforeAll(async () => {

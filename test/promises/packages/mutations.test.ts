@@ -18,7 +18,17 @@ import {
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
-import { rich, audit, edited, named, cut, codes, places, findings, type Files } from './edited-trail.ts'
+import {
+  rich,
+  audit,
+  edited,
+  named,
+  cut,
+  codes,
+  places,
+  findings,
+  type Files,
+} from '../../conformance/audit/edited-trail.ts'
 import {
   firstReplicas,
   forgeTrail,
@@ -29,7 +39,7 @@ import {
   witnessName,
   witnessVkey,
   type PlainLeaf,
-} from './rich-trail.ts'
+} from '../../conformance/audit/rich-trail.ts'
 
 const kind = ({ record }: PlainLeaf): number => record[2]!
 const recordOf = ({ record }: PlainLeaf): LeafRecord => decode(leafRecord, record)

@@ -2,10 +2,15 @@
 import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fromBase64, toHex } from '@cipherlog/core'
-import { beginCeremony, ceremonyState, contribute, verifyCeremony } from './ceremony.ts'
-import { decodeCeremony, encodeCeremony } from './ceremony-file.ts'
-import { checkCeremony, withSnarkjs } from './check-ceremony.ts'
-import { hashOfPowers } from './finished-powers.ts'
+import {
+  beginCeremony,
+  ceremonyState,
+  contribute,
+  verifyCeremony,
+} from '../../../../packages/prover/src/ceremony/ceremony.ts'
+import { decodeCeremony, encodeCeremony } from '../../../../packages/prover/src/ceremony/ceremony-file.ts'
+import { checkCeremony, withSnarkjs } from '../../../../packages/prover/src/ceremony/check-ceremony.ts'
+import { hashOfPowers } from '../../../../packages/prover/src/ceremony/finished-powers.ts'
 
 /** Two constraints, `d = a * b` and `c = d * a`, as circom compiles them: 4 powers of tau are enough. */
 const r1cs = fromBase64(

@@ -12,11 +12,15 @@ import {
   snapshotChunkBytes,
   type SnapshotPair,
 } from '@cipherlog/format'
-import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
-import { seededRandom } from '../random.fixture.ts'
-import { codeOf } from '../wal/compliance.fixture.ts'
-import { openFileSnapshots, openMemorySnapshots } from './file-snapshots.ts'
-import type { SnapshotHead, SnapshotStore, StoredSnapshot } from './snapshot-store.ts'
+import { createMemoryDisk, type MemoryDisk } from '../../../../packages/storage/src/disk/memory-disk.ts'
+import { seededRandom } from '../../../../packages/storage/src/random.fixture.ts'
+import { codeOf } from '../../../../packages/storage/src/wal/compliance.fixture.ts'
+import { openFileSnapshots, openMemorySnapshots } from '../../../../packages/storage/src/snapshots/file-snapshots.ts'
+import type {
+  SnapshotHead,
+  SnapshotStore,
+  StoredSnapshot,
+} from '../../../../packages/storage/src/snapshots/snapshot-store.ts'
 
 const sha256 = (bytes: Uint8Array): Uint8Array => new Uint8Array(hash('sha256', bytes, 'buffer'))
 const bytes32 = (fill: number): Uint8Array => new Uint8Array(32).fill(fill)

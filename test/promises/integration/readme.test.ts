@@ -10,10 +10,10 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { suites } from '@cipherlog/format'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { dist, writeSourceEntries } from '../../scripts/pack/entries.ts'
-import { createKv, passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+import { dist, writeSourceEntries } from '../../../scripts/pack/entries.ts'
+import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
-const root = new URL('../../', import.meta.url)
+const root = new URL('../../../', import.meta.url)
 const example = new URL('examples/first-steps.ts', root)
 
 let cluster: ProcessCluster

@@ -17,11 +17,11 @@ import {
   parseNote,
   tilePath,
 } from '@cipherlog/merkle/verify'
-import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
-import { seededRandom } from '../random.fixture.ts'
-import { codeOf } from '../wal/compliance.fixture.ts'
-import { openFileTrail, openMemoryTrail } from './open-trail.ts'
-import type { TileHash, TrailLeaf, TrailStore } from './trail-store.ts'
+import { createMemoryDisk, type MemoryDisk } from '../../../../packages/storage/src/disk/memory-disk.ts'
+import { seededRandom } from '../../../../packages/storage/src/random.fixture.ts'
+import { codeOf } from '../../../../packages/storage/src/wal/compliance.fixture.ts'
+import { openFileTrail, openMemoryTrail } from '../../../../packages/storage/src/trail/open-trail.ts'
+import type { TileHash, TrailLeaf, TrailStore } from '../../../../packages/storage/src/trail/trail-store.ts'
 
 const leavesMax = 600
 const leaves: TrailLeaf[] = []

@@ -21,8 +21,18 @@ import { leafHash, parseCheckpoint, parseNote, parseTlogProof, verifyInclusion }
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
 import { openPolicyChain, verifyReceipt } from '@cipherlog/registry'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { appliedOf, createdAt, nodeKeysOf, opaque, TestCluster, Writer } from './fixtures/cluster.fixture.ts'
-import { MemoryReplicator, type MemoryLog } from './consensus/memory-replicator.fixture.ts'
+import {
+  appliedOf,
+  createdAt,
+  nodeKeysOf,
+  opaque,
+  TestCluster,
+  Writer,
+} from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
+import {
+  MemoryReplicator,
+  type MemoryLog,
+} from '../../../../packages/server/src/pipeline/consensus/memory-replicator.fixture.ts'
 import {
   admitAnything,
   createReplicaDisk,
@@ -31,8 +41,8 @@ import {
   until,
   type ReplicaBench,
   type ReplicaDisk,
-} from './replica.fixture.ts'
-import type { ReplicaOptions } from './replica.ts'
+} from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+import type { ReplicaOptions } from '../../../../packages/server/src/pipeline/replica.ts'
 
 let cluster: TestCluster
 let trustPolicy: TrustPolicy
