@@ -2,7 +2,7 @@
 import { encode, equalBytes } from '@cipherlog/core'
 import { keyEnvelope } from '@cipherlog/format'
 import type { Connection, Dial } from '../transport/connection.ts'
-import { type TestLog } from '../fixtures/test-log.fixture.ts'
+import type { TestLog } from '../fixtures/test-log.fixture.ts'
 
 /** Replicas that can list envelopes, one for each page. */
 export const listing =

@@ -2,7 +2,7 @@
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../../cipherlog.ts'
-import { Keyring } from '../../keys/keyring.ts'
+import type { Keyring } from '../../keys/keyring.ts'
 import { testGenesis } from '../../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../fixtures/test-world.fixture.ts'
 import { listing } from '../rewrap.fixture.ts'

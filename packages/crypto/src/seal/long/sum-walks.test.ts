@@ -1,6 +1,5 @@
 /** Compares the walks with baby steps. */
 import fc from 'fast-check'
-import {} from '@cipherlog/testkit/long-form'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { findByBabySteps } from '../find-sum.ts'
 import { timesG } from '../montgomery-form.ts'

@@ -1,5 +1,5 @@
 /** A node that gets its groups after a snapshot of the root log. */
-import { type KeyOperation } from '@cipherlog/format'
+import type { KeyOperation } from '@cipherlog/format'
 import { afterEach, expect, vi, it } from 'vitest'
 import type { GroupMember } from '../../pipeline/group-member.ts'
 import { until } from '../../pipeline/replica.fixture.ts'
