@@ -155,7 +155,8 @@ export function fromConnectError(error: unknown): CipherlogError {
     /^HTTP \d{3}$/.test(connectError.rawMessage) && code !== 'ERR_UNIMPLEMENTED'
       ? ` A proxy or a forwarding node answered ${connectError.rawMessage}.`
       : ''
-  return new CipherlogError(code, message + status, {
+  const advice = connectError.rawMessage === 'HTTP 413' ? ' Raise its limit on the size of requests.' : ''
+  return new CipherlogError(code, message + status + advice, {
     cause: connectError,
     details: { reason: connectError.rawMessage.slice(0, textLengthMax) },
   })

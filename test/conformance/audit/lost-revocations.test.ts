@@ -92,6 +92,13 @@ test('a reader of a repeated version gets its client back without grants, and it
   expect(operations.slice(-2)).toEqual([{ ...eve, grants: [] }, revoke('eve')])
 })
 
+test('a client that was added and revoked after the backup is revoked in the restored cluster', () => {
+  const eve = addClient('eve', [everything])
+  const found = eventsOf(logWith(eve, addClient('fay', [everything]), revoke('eve')))
+  expect(planOf(found)).toMatchObject({ operations: [{ ...eve, grants: [] }, revoke('eve')], notRepeated: [] })
+  expect(planOf(found.slice(-1))).toMatchObject({ operations: [], notRepeated: [{ client: toHex(idOf('eve')) }] })
+})
+
 test('two changes of operators become one that the operators of the backup can sign', () => {
   const set = (names: string[], added: number): KeyOperation => ({
     type: 'setOperators',

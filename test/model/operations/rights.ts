@@ -16,12 +16,12 @@ export const rights = {
     const { cluster, model } = scene
     if (model.stored.guest !== undefined) return skipped
     const name = `guest-${scene.next()}`
-    const withAnonymousAdmin = ['--dir', join(scene.folder, name), 'join']
+    const asGuest = ['--dir', join(scene.folder, name), 'join']
     const address = (await scene.handle('admin')).replicas.preferred
-    const { request } = await cluster.command<{ request: string }>(...withAnonymousAdmin, address)
+    const { request } = await cluster.command<{ request: string }>(...asGuest, address)
     const add = ['clients', 'add', name, '--read', '--grant', '*:read,envelope,put,delete,append,add,adjust,transact']
     const { invitation } = await cluster.command<{ invitation: string }>(...add, request)
-    await cluster.command(...withAnonymousAdmin, invitation)
+    await cluster.command(...asGuest, invitation)
     model.stored.guest = name
   }),
 

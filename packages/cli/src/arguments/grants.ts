@@ -72,6 +72,20 @@ export async function checkGrants(context: Context, grants: readonly Grant[]): P
   if (!grants.every(isBuiltIn)) await withAnonymousClient(context, (log) => requireOperations(grants, log))
 }
 
+/** A grant may come before its namespace, but more often the name is misspelt. */
+export async function warnOfUnknownNamespaces(
+  { output }: Context,
+  grants: readonly Grant[],
+  { view }: Cipherlog,
+): Promise<void> {
+  const { covers } = await import('@cipherlog/registry')
+  const names = view.current.registry.namespaces().map(({ name }) => name)
+  for (const { namespaces } of grants) {
+    if (!names.some((name) => covers(namespaces, name)))
+      output.warn(`No namespace matches the grant ${namespaces} yet.`)
+  }
+}
+
 /** Warns of grants with which a client can reset a rule. */
 export async function warnOfResets(context: Context, grants: readonly Grant[]): Promise<void> {
   if (!grants.some(({ operations }) => operations.includes('delete'))) return

@@ -197,7 +197,8 @@ export class Http2Session {
       const onError = (cause: NodeJS.ErrnoException): void => {
         const lacksKey =
           this.#trust.kind === 'pinned' && /ALERT_(HANDSHAKE_FAILURE|PROTOCOL_VERSION)/.test(cause.code ?? '')
-        fail(unavailable(this.authority, lacksKey ? noPinnedKey : cause.message, cause))
+        const why = /NO_APPLICATION_PROTOCOL/.test(cause.code ?? '') ? 'it speaks no HTTP/2' : cause.message
+        fail(unavailable(this.authority, lacksKey ? noPinnedKey : why, cause))
       }
       socket.once('error', onError)
       socket.once('secureConnect', () => {

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import type { Grant } from '@cipherlog/format'
-import { checkGrants, collectGrants, warnOfResets } from '../../arguments/grants.ts'
+import { checkGrants, collectGrants, warnOfResets, warnOfUnknownNamespaces } from '../../arguments/grants.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { openStream } from '../../files.ts'
@@ -57,9 +57,10 @@ async function importClients(context: Context, source: string, options: ImportOp
   const out = resolve(options.out)
   const { addByRequests, addWithSecrets } = await import('./issued-clients.ts')
   const add = requestField === undefined ? addWithSecrets : addByRequests
-  const results = await withOperator(context, (operator, log) =>
-    add({ operator, log, directory: context.directory, out }, list, { grants, onProgress: showSteps(output) }),
-  )
+  const results = await withOperator(context, async (operator, log) => {
+    await warnOfUnknownNamespaces(context, grants, log)
+    return add({ operator, log, directory: context.directory, out }, list, { grants, onProgress: showSteps(output) })
+  })
   await warnOfResets(context, grants)
   const counts = { added: 0, present: 0, revoked: 0 }
   for (const { outcome } of results) counts[outcome]++

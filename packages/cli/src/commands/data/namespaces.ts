@@ -35,6 +35,7 @@ interface CreateOptions {
   readonly isolation?: boolean
 }
 
+const grantOperationsMax = 16
 const machines = ['kv', 'log', 'counter', 'vector'] as const
 type Machine = (typeof machines)[number] | 'application'
 
@@ -272,7 +273,9 @@ async function grantToOwnClient(
   if (own === undefined || own.revoked !== undefined) return
   const operations = needed.filter((op) => registry.grantFor(own.id, name, op, batchRecord.logTime) === undefined)
   if (operations.length === 0) return
-  await operator.setGrants(own.id, [...own.grants, { namespaces: name, operations }])
+  const grants = [...own.grants]
+  while (operations.length > 0) grants.push({ namespaces: name, operations: operations.splice(0, grantOperationsMax) })
+  await operator.setGrants(own.id, grants)
 }
 
 function partsFor(machine: Machine, options: CreateOptions): Pick<NamespaceDefinition, 'vector'> {

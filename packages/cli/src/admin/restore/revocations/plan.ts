@@ -58,6 +58,7 @@ export function planRevocations(backup: Registry, lost: readonly LostEvent[]): R
   const staleKeysets = backup.keysets().flatMap(({ id }) => repeatVersions(draft, id, events) ?? [])
   const isNameKeyStale = !repeatNameKeys(draft, events)
   addLostReaders(draft, events)
+  addLostClients(draft, events)
   repeatClientChanges(draft, events)
   const refusal = events.find(({ operation }) => operation.type === 'refuseOperators')
   if (refusal !== undefined && backup.operatorSet.announced !== undefined) {
@@ -203,15 +204,35 @@ function addLostReaders(draft: Draft, events: readonly LostEvent[]): void {
     const { client, reader } = operation
     if (reader === undefined || !isAmong(readers, reader)) continue
     const known = draft.registry.client(client)
-    const added = events.find(
-      (each) => each.operation.type === 'addClient' && equalBytes(each.operation.client, client),
-    )
+    const added = registrationOf(client, events)
     if (known === undefined && added !== undefined) {
-      draft.attempt({ ...(added.operation as Operation<'addClient'>), grants: [], reader })
+      draft.attempt({ ...added, grants: [], reader })
     } else if (known !== undefined && known.reader === undefined) {
       draft.attempt({ type: 'setGrants', client, grants: [...known.grants], reader })
     }
   }
+}
+
+/**
+ * A client that the backup lacks comes back without grants if its key was revoked or replaced. Otherwise its join request,
+ * or a list that is imported again, would register that key anew.
+ */
+function addLostClients(draft: Draft, events: readonly LostEvent[]): void {
+  for (const { operation } of events) {
+    if (operation.type !== 'revokeClient' && operation.type !== 'changeClientKey') continue
+    if (draft.registry.client(operation.client) !== undefined) continue
+    const added = registrationOf(operation.client, events)
+    const refusal = added === undefined ? 'No source has its registration.' : draft.attempt({ ...added, grants: [] })
+    if (refusal === undefined) continue
+    const message = `The key of client ${toHex(operation.client)}, which the backup lacks, was revoked or replaced`
+    draft.giveUp(operation, message, `${refusal} Do not add that client again.`)
+  }
+}
+
+function registrationOf(client: Uint8Array, events: readonly LostEvent[]): Operation<'addClient'> | undefined {
+  const isIt = (operation: KeyOperation): operation is Operation<'addClient'> =>
+    operation.type === 'addClient' && equalBytes(operation.client, client)
+  return events.map(({ operation }) => operation).find(isIt)
 }
 
 function repeatClientChanges(draft: Draft, events: readonly LostEvent[]): void {
