@@ -58,7 +58,11 @@ test('one trace has the caller, the bundle, each stage on the leader, the other 
   await expect
     .poll(() => treeOf(traceId)['cipherlog.propose'])
     .toEqual([
-      ...['cipherlog.admitted', 'cipherlog.applied', 'cipherlog.apply', 'cipherlog.apply', 'cipherlog.apply'],
+      'cipherlog.admitted',
+      'cipherlog.applied',
+      'cipherlog.apply',
+      'cipherlog.apply',
+      'cipherlog.apply',
       'cipherlog.committed',
     ])
   expect(treeOf(traceId)).toMatchObject({

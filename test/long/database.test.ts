@@ -12,8 +12,14 @@ import { createKv, startProcesses, type ProcessCluster } from '../integration/pr
 
 /** Of the process that is started: operations are counted from its beginning. */
 const points = [
-  ...['level 1 before', 'level 1 during', 'level 2 during', 'level 3 after'],
-  ...['rename 1 before', 'fdatasync 9 after', 'fsync 2 during', 'write 20 during'],
+  'level 1 before',
+  'level 1 during',
+  'level 2 during',
+  'level 3 after',
+  'rename 1 before',
+  'fdatasync 9 after',
+  'fsync 2 during',
+  'write 20 during',
 ]
 
 let cluster: ProcessCluster

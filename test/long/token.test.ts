@@ -30,8 +30,10 @@ beforeAll(async () => {
   await writeFile(join(folder, 'softhsm2.conf'), `directories.tokendir = ${join(folder, 'tokens')}\n`)
   env = {
     ...process.env,
-    ...{ SOFTHSM2_CONF: join(folder, 'softhsm2.conf'), NODE_PATH: join(folder, 'node_modules') },
-    ...{ CIPHERLOG_PASSPHRASE: 'correct-horse', CIPHERLOG_PIN: '1234' },
+    SOFTHSM2_CONF: join(folder, 'softhsm2.conf'),
+    NODE_PATH: join(folder, 'node_modules'),
+    CIPHERLOG_PASSPHRASE: 'correct-horse',
+    CIPHERLOG_PIN: '1234',
   }
   for (const label of ['olga', 'node2']) {
     await run('softhsm2-util', ['--init-token', '--free', '--label', label, '--pin', '1234', '--so-pin', '4321'], {
@@ -81,7 +83,10 @@ test('a node whose keys are in a token joins, and its signatures count', async (
   const listen = first['listen'] as { api: string; peers: string }
   const [api, peers] = await freePorts(2)
   const config = {
-    ...{ data_dir: 'data2', keys_file: 'node2.keys', genesis_file: '.cipherlog/genesis.cbor', join: true },
+    data_dir: 'data2',
+    keys_file: 'node2.keys',
+    genesis_file: '.cipherlog/genesis.cbor',
+    join: true,
     token: uriOf('node2'),
     listen: { api: `127.0.0.1:${api}`, peers: `127.0.0.1:${peers}` },
     peers: [{ id: peerId, address: listen.peers, api: `https://${listen.api}`, tls_key: tlsKey }],
@@ -93,7 +98,9 @@ test('a node whose keys are in a token joins, and its signatures count', async (
     process.execPath,
     [join(root, 'packages/server/bin/cipherlog-node.js'), 'run', '--config', 'node2.toml'],
     {
-      ...{ cwd: folder, env, stdio: 'ignore' },
+      cwd: folder,
+      env,
+      stdio: 'ignore',
     },
   )
   await cipherlog(`cluster add --member member.json --peers-address 127.0.0.1:${peers} --api https://127.0.0.1:${api}`)

@@ -13,20 +13,29 @@ const classes = { Cipherlog, Kv, AppendLog, Counter, Vector, Poll, Machine, LowL
 
 const reasons: Readonly<Record<string, readonly string[]>> = {
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [
-    ...['LowLevel.sealPut', 'LowLevel.sealAppend', 'LowLevel.replaceBodies', 'LowLevel.sealBundle'],
-    ...['LowLevel.proposeBundle', 'Counter.sealAdd'],
+    'LowLevel.sealPut',
+    'LowLevel.sealAppend',
+    'LowLevel.replaceBodies',
+    'LowLevel.sealBundle',
+    'LowLevel.proposeBundle',
+    'Counter.sealAdd',
   ],
   'It is needed only if a restore has more erasures than a group start can list (long/restored-erasures.test.ts).': [
-    ...['LowLevel.eraseBlinded', 'LowLevel.eraseHidden'],
+    'LowLevel.eraseBlinded',
+    'LowLevel.eraseHidden',
   ],
   'A rekey of vectors needs megabytes of keys and seconds of work in each run (rekey.test.ts).': [
     'Cipherlog.makeKeySwitches',
   ],
   'It changes who may sign events, which no read of an application shows (operators.test.ts).': [
-    ...['Operator.setOperators', 'Operator.recoverOperators', 'Operator.refuseOperators'],
+    'Operator.setOperators',
+    'Operator.recoverOperators',
+    'Operator.refuseOperators',
   ],
   'It lists nodes for automatic placement, which has a simulator of its own (group-nodes.test.ts).': [
-    ...['Operator.addNode', 'Operator.setZone', 'Operator.retireNode'],
+    'Operator.addNode',
+    'Operator.setZone',
+    'Operator.retireNode',
   ],
   'It needs an entry at which replicas stop, which only the simulator can make (simulation.test.ts).': [
     'Operator.quarantine',
@@ -35,7 +44,7 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     'Operator.registerCircuit',
   ],
   'The model has one guest with fixed rights, who joins by an invitation (granted-reads.test.ts).': [
-    ...['Operator.addClient'],
+    'Operator.addClient',
   ],
 }
 

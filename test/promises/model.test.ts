@@ -14,9 +14,18 @@ async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<void
 const vote = (voter: string, choice: string): Step => ({ op: 'vote', by: 'veteran', voter, choice })
 const open = (...trustees: string[]): Step => ({ op: 'openPoll', by: 'veteran', trustees, waits: true })
 const pollSteps: readonly Step[] = [
-  ...[{ op: 'newPoll', voter: 'ana', choice: 'pasta' }, { op: 'split', at: 'people' }, vote('me', 'curry')],
-  ...[{ op: 'changeKey' }, vote('me', 'pasta'), { op: 'mergeGroups', group: 0 }, vote('ana', 'curry')],
-  ...[{ op: 'backup' }, vote('ben', 'curry'), open('me', 'ben'), { op: 'restore' }, open('ana', 'ben', 'me')],
+  { op: 'newPoll', voter: 'ana', choice: 'pasta' },
+  { op: 'split', at: 'people' },
+  vote('me', 'curry'),
+  { op: 'changeKey' },
+  vote('me', 'pasta'),
+  { op: 'mergeGroups', group: 0 },
+  vote('ana', 'curry'),
+  { op: 'backup' },
+  vote('ben', 'curry'),
+  open('me', 'ben'),
+  { op: 'restore' },
+  open('ana', 'ben', 'me'),
 ]
 
 test(

@@ -30,7 +30,9 @@ async function cipherlog(words: string, ...more: string[]) {
   const said = { stdout: '', stderr: '' }
   const into = (name: keyof typeof said) => new Writable({ write: (chunk, _, done) => ((said[name] += chunk), done()) })
   const code = await run([...words.split(' '), ...more], {
-    ...{ stdin: Readable.from([`${markup}\n`]), stdout: into('stdout'), stderr: into('stderr') },
+    stdin: Readable.from([`${markup}\n`]),
+    stdout: into('stdout'),
+    stderr: into('stderr'),
     env: { ...secrets, CIPHERLOG_DIR: cluster.directory },
     stopSignal: () => new AbortController().signal,
   })
@@ -142,7 +144,11 @@ test('the example prints its result', async () => {
     'a second ballot of ben: ERR_REJECTED_VOTED',
     'a trustee has verified 5 ballots; shares missing: 1',
     'a trustee has verified 5 ballots; shares missing: 0',
-    ...['pasta: 2', 'curry: 3', 'salad: 0', 'opened by cy and ana', ''],
+    'pasta: 2',
+    'curry: 3',
+    'salad: 0',
+    'opened by cy and ana',
+    '',
   ])
 })
 

@@ -118,11 +118,11 @@ test('a cluster with groups goes on from a backup, with all that it held', async
     // The name of a record is sealed in its body.
     const erased = [undefined, undefined]
     expect(rest.map(({ name, value }) => [name, value]).sort()).toEqual([
-      ...[erased, erased, erased],
-      ...[
-        ['after the split', 3],
-        ['in one group', 5],
-      ],
+      erased,
+      erased,
+      erased,
+      ['after the split', 3],
+      ['in one group', 5],
     ])
     expect((await rest[0]!.receipt()).position).toBe(rest[0]!.position)
   })

@@ -55,12 +55,16 @@ export function registryOf({ view }: Cipherlog): Pick<Expected, 'clients' | 'nam
   const { registry } = view.current
   return {
     clients: registry.clients().map(({ id, label, revoked, grants }) => ({
-      ...{ id: toHex(id), label, grants },
+      id: toHex(id),
+      label,
+      grants,
       ...(revoked && { revoked: revoked.reason }),
     })),
     namespaces: registry.namespaces().map(({ name, machine, suite }) => ({ name, machine, suite })),
     keysets: registry.keysets().map(({ suite, members, versions }) => ({
-      ...{ suite, members: members.length, versions: versions.size },
+      suite,
+      members: members.length,
+      versions: versions.size,
     })),
   }
 }

@@ -60,8 +60,11 @@ export async function unpackSoftware({ directory }: Pick<Release, 'directory'>, 
   return {
     // The words that follow start a node of the present version: all before `run` are dropped.
     startWith: [
-      ...['sh', '-c', 'program=$1; until [ "$1" = run ]; do shift; done; exec "$0" "$program" "$@"'],
-      ...[process.execPath, join(root, bin['cipherlog-node']!)],
+      'sh',
+      '-c',
+      'program=$1; until [ "$1" = run ]; do shift; done; exec "$0" "$program" "$@"',
+      process.execPath,
+      join(root, bin['cipherlog-node']!),
     ],
     command: join(root, bin['cipherlog']!),
     client: await load('.'),

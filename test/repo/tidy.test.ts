@@ -43,22 +43,54 @@ const arrows: Readonly<Record<string, readonly Arrow[] | 'any'>> = {
   proof: ['core', 'crypto/hash', 'crypto/evaluate/elgamal', 'crypto/zk', 'format'],
   prover: ['core', 'crypto/hash', 'crypto/seal', 'proof', 'format'],
   machine: [
-    ...['core', 'crypto/hash', 'crypto/signature', 'crypto/evaluate', 'format', 'proof'],
-    ...['merkle/verify', 'merkle/tree', 'registry'],
+    'core',
+    'crypto/hash',
+    'crypto/signature',
+    'crypto/evaluate',
+    'format',
+    'proof',
+    'merkle/verify',
+    'merkle/tree',
+    'registry',
   ],
   storage: ['core', 'format', 'merkle/verify', 'merkle/tree', { types: 'raft' }],
   audit: [
-    ...['core', 'crypto/hash', 'crypto/signature', 'crypto/evaluate', 'format', 'merkle', 'registry'],
-    ...['proof', 'machine'],
+    'core',
+    'crypto/hash',
+    'crypto/signature',
+    'crypto/evaluate',
+    'format',
+    'merkle',
+    'registry',
+    'proof',
+    'machine',
   ],
   client: [
     // Tiles, for consistency proofs from a checkpoint seen to the next.
-    ...['core', 'crypto', 'format', 'merkle/verify', 'merkle/tree', 'registry', 'api'],
-    ...[{ types: 'proof' }, { dynamic: 'prover' }],
+    'core',
+    'crypto',
+    'format',
+    'merkle/verify',
+    'merkle/tree',
+    'registry',
+    'api',
+    { types: 'proof' },
+    { dynamic: 'prover' },
   ],
   server: [
-    ...['core', 'crypto/hash', 'crypto/signature', 'crypto/evaluate', 'format', 'merkle', 'placement'],
-    ...['registry', 'raft', 'proof', 'machine', 'storage', 'api'],
+    'core',
+    'crypto/hash',
+    'crypto/signature',
+    'crypto/evaluate',
+    'format',
+    'merkle',
+    'placement',
+    'registry',
+    'raft',
+    'proof',
+    'machine',
+    'storage',
+    'api',
   ],
   web: [
     'core',
@@ -86,9 +118,13 @@ const homes: Readonly<Record<string, string>> = {
 
 /** No I/O and nothing of Node: these run in browsers or in the simulator. */
 const pure = [
-  ...['packages/core/', 'packages/raft/', 'packages/placement/', 'packages/registry/'],
+  'packages/core/',
+  'packages/raft/',
+  'packages/placement/',
+  'packages/registry/',
   'packages/merkle/src/verify/',
-  ...['packages/merkle/src/tree/', 'packages/server/src/pipeline/'],
+  'packages/merkle/src/tree/',
+  'packages/server/src/pipeline/',
 ]
 
 /** What the simulator runs, and its own code. */
@@ -116,8 +152,16 @@ const real = [
 ].map((path) => `packages/${path}`)
 /** Parameters of simulated code, so that a seed decides what they give. WebCrypto answers from threads, in any order. */
 const ambient: ReadonlySet<string> = new Set([
-  ...['setTimeout', 'setInterval', 'setImmediate', 'Date.now', 'performance.now', 'AbortSignal.timeout'],
-  ...['Math.random', 'getRandomValues', 'randomUUID', 'subtle'],
+  'setTimeout',
+  'setInterval',
+  'setImmediate',
+  'Date.now',
+  'performance.now',
+  'AbortSignal.timeout',
+  'Math.random',
+  'getRandomValues',
+  'randomUUID',
+  'subtle',
 ])
 
 const linesMax = 800

@@ -24,8 +24,15 @@ import { everything } from './world.ts'
 
 /** Errors that clients may see while replicas are down. They leave the outcome of a write unknown. */
 const passing = new Set([
-  ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_NOT_LEADER', 'ERR_BUSY', 'ERR_NOT_PUBLISHED'],
-  ...['ERR_OUTCOME_UNKNOWN', 'ERR_REPLICA_BEHIND', 'ERR_POLICY_REGISTRY_STALE'],
+  'ERR_UNAVAILABLE',
+  'ERR_TIMEOUT',
+  'ERR_CANCELED',
+  'ERR_NOT_LEADER',
+  'ERR_BUSY',
+  'ERR_NOT_PUBLISHED',
+  'ERR_OUTCOME_UNKNOWN',
+  'ERR_REPLICA_BEHIND',
+  'ERR_POLICY_REGISTRY_STALE',
 ])
 
 const registers = ['a', 'b', 'c', 'd', 'e', 'f']

@@ -67,7 +67,9 @@ test('the next audit replays only the new leaves, and names the others', async (
   expect(first).toEqual(await inMemory(early))
   expect(await audit(late)).toMatchObject({
     ...(await inMemory(late)),
-    ...{ complete: true, leavesReplayed: 2, proofsChecked: 1 },
+    complete: true,
+    leavesReplayed: 2,
+    proofsChecked: 1,
     findings: [{ code: 'replayed before', where: `leaves 0 to ${first.treeSize - 1}` }],
   })
   expect(await audit(late, {}, true)).toEqual(await inMemory(late))

@@ -68,7 +68,9 @@ test.each([
 test('a replaced signing key and a revoked version are repeated, and a retirement is named', () => {
   const claim = { cluster, client: idOf('di'), publicKey: keyOf('next') }
   const change: KeyOperation = {
-    ...{ type: 'changeClientKey', client: claim.client, publicKey: claim.publicKey },
+    type: 'changeClientKey',
+    client: claim.client,
+    publicKey: claim.publicKey,
     possession: possessionOf(seedOf('next'), roles.client, cluster),
     signature: clientKeySignature(seedOf('di'), claim),
   }

@@ -29,7 +29,8 @@ let parts: Awaited<ReturnType<typeof restored>>
 let before: readonly [root: Files, ...groups: Files[]]
 let after: readonly [root: Files, ...groups: Files[]]
 const options = (groups: readonly Files[], older: readonly Files[]): AuditOptions => ({
-  ...{ trustPolicy, verifier },
+  trustPolicy,
+  verifier,
   groups: groups.map((files) => trailFiles(files)),
   olderGenerations: older.map((files) => trailFiles(files)),
 })
@@ -91,10 +92,16 @@ test('a group that operators have begun anew is computed from where they say', a
   await group.apply(writer.bundle([writer.put('a', envelope), writer.add('x')]))
   await group.mark()
   const start = encode(successorStart, {
-    ...{ version: 2, cluster: cluster.id, group: idOf('the group behind it') },
-    ...{ generation: root.ledger.directory!.nextGeneration, height: 2, from: new Uint8Array(0), order: 0 },
+    version: 2,
+    cluster: cluster.id,
+    group: idOf('the group behind it'),
+    generation: root.ledger.directory!.nextGeneration,
+    height: 2,
+    from: new Uint8Array(0),
+    order: 0,
     predecessors: [{ origin: group.ledger.origin, end: endOf(group) }],
-    ...{ registryHead: root.ledger.registry.head, startedAt: group.ledger.logTime },
+    registryHead: root.ledger.registry.head,
+    startedAt: group.ledger.logTime,
   })
   await root.apply(keyEvent(cluster.event({ type: 'restoreGroup', start, members: [idOf('r1')] })))
   await root.mark()
@@ -136,7 +143,9 @@ test('a group that begins anew has nothing of what was erased since, also if tha
       return join(folder, name)
     }
     const copy = {
-      ...{ signedGenesis: root.ledger.registry.signedGenesis, trail: await written('trail', trail), olderTrails: [] },
+      signedGenesis: root.ledger.registry.signedGenesis,
+      trail: await written('trail', trail),
+      olderTrails: [],
       groupTrails: [{ group: toHex(group.ledger.group), path: await written('group', groupTrail) }],
       wrapsOf: (id: Uint8Array) => Promise.resolve(wraps.get(toHex(id))),
     }

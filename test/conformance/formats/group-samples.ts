@@ -36,7 +36,10 @@ const rootBatchRecord = encode(format.batchRecord, {
   stateRoot: [format.directoryRootAlgorithm, derived('directory root', 32)],
 })
 const leafRecord = encode(format.leafRecord, {
-  ...{ kind: format.leafKinds.handOver, group: successorId, logIndex: 9, logTime: createdAt + 9_000 },
+  kind: format.leafKinds.handOver,
+  group: successorId,
+  logIndex: 9,
+  logTime: createdAt + 9_000,
   digest: derived('slot of the answer', 32),
 })
 const recordedAnswer = {
@@ -50,7 +53,13 @@ const checkpoint = {
   consistency: [derived('older subtree', 32)],
 }
 const start = {
-  ...{ version: 2 as const, cluster, group: successorId, generation: 0, height: 1, from: new Uint8Array(0), order: 0 },
+  version: 2 as const,
+  cluster,
+  group: successorId,
+  generation: 0,
+  height: 1,
+  from: new Uint8Array(0),
+  order: 0,
   predecessors: [{ origin: world.origin, end: world.seenAfterBundle }],
   registryHead: world.bundleBatch.registryHead,
   startedAt: createdAt + 7_000,
@@ -134,8 +143,12 @@ export const groupSamples: readonly Sample[] = [
   sample(format.successorStart, start, 'whole'),
   sample(format.successorStart, { ...start, from: splitAt, to: Uint8Array.of(0x7a), order: 1 }, 'part'),
   sample(format.groupReceipt, {
-    ...{ version: 2, leafRecord: encode(format.leafRecord, world.bundleLeaf), tlogProof: world.bundleTlogProof },
-    ...{ entry: proof, rootBatchRecord, rootTlogProof: world.bundleTlogProof },
+    version: 2,
+    leafRecord: encode(format.leafRecord, world.bundleLeaf),
+    tlogProof: world.bundleTlogProof,
+    entry: proof,
+    rootBatchRecord,
+    rootTlogProof: world.bundleTlogProof,
     policyChain: encode(format.policyChain, [world.signedGenesisBytes, []]),
   }),
   sample(state.storedCut, { event: 4, size: 12 }, 'of a group'),
@@ -146,16 +159,24 @@ export const groupSamples: readonly Sample[] = [
   sample(
     state.storedGroup,
     {
-      ...{ start: successor.start, members, heardAt: createdAt + 9_000, rootSize: 8 },
-      ...{ entry, answered: { order: 2, leaf: 5 } },
+      start: successor.start,
+      members,
+      heardAt: createdAt + 9_000,
+      rootSize: 8,
+      entry,
+      answered: { order: 2, leaf: 5 },
     },
     'later',
   ),
   sample(
     state.storedGroup,
     {
-      ...{ start: successor.start, members, heardAt: createdAt + 9_000, rootSize: 8 },
-      ...{ answered: { order: 4, leaf: 9 }, exchange: { before: members, leaf: 9, until: 14 } },
+      start: successor.start,
+      members,
+      heardAt: createdAt + 9_000,
+      rootSize: 8,
+      answered: { order: 4, leaf: 9 },
+      exchange: { before: members, leaf: 9, until: 14 },
     },
     'moved',
   ),
@@ -163,7 +184,8 @@ export const groupSamples: readonly Sample[] = [
   sample(
     state.storedFollowedEvent,
     {
-      ...{ signed: encode(format.signedKeyEvent, world.replaceReplica.signed), logTime: createdAt + 8_000 },
+      signed: encode(format.signedKeyEvent, world.replaceReplica.signed),
+      logTime: createdAt + 8_000,
       transition: { eventLeaf: 9, transitionSize: 11 },
     },
     'cosigners',

@@ -79,9 +79,13 @@ export const operatorSamples: readonly Sample[] = [
     path: [derived('sibling 0', 32), derived('sibling 1', 32)],
   }),
   sample(recoveryKit, {
-    ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
-    ...{ genesis: derived('kit genesis', 16), keyring: derived('kit keyring', 16) },
-    ...{ identities: ['AGE-SECRET-KEY-1EXAMPLE'], token: 'pkcs11:token=operators' },
+    version: 1,
+    endpoints: ['https://10.0.0.1:7443'],
+    trustPolicy: plainPolicy,
+    genesis: derived('kit genesis', 16),
+    keyring: derived('kit keyring', 16),
+    identities: ['AGE-SECRET-KEY-1EXAMPLE'],
+    token: 'pkcs11:token=operators',
   }),
   sample(signingRequest, {
     version: 1,

@@ -24,7 +24,11 @@ export const pollSamples: readonly Sample[] = [
   sample(poll.pollDefinition, {
     question: 'What do we eat?',
     options: ['pasta', 'curry'],
-    ...{ least: 1, most: 1, opensAt: createdAt, closesAt: createdAt + 3_600_000, ballotsMin: 5 },
+    least: 1,
+    most: 1,
+    opensAt: createdAt,
+    closesAt: createdAt + 3_600_000,
+    ballotsMin: 5,
   }),
   caseOf(keyringEntry, {
     type: 'trusteeShare',

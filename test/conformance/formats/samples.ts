@@ -390,7 +390,9 @@ export const samples: readonly Sample[] = [
     keysets: [{ keyset: keysetId, suite: format.suites.hpkeXwing, secrets: [[1, derived('reader secret', 32)]] }],
   }),
   sample(clientSecret, {
-    ...{ version: 1, endpoints: ['https://10.0.0.1:7443'], trustPolicy: plainPolicy },
+    version: 1,
+    endpoints: ['https://10.0.0.1:7443'],
+    trustPolicy: plainPolicy,
     keys: [{ type: 'client', cluster, client: clientId, secretKey: derived('client secret', 32) }],
     ca: [],
   }),

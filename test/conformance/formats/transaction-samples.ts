@@ -15,7 +15,10 @@ const descriptor = {
 }
 const id = transaction.transactionId(cluster, clientId, descriptor)
 const request: transaction.DecideRequest = {
-  ...{ version: 1, cluster, generation: 0, client: clientId },
+  version: 1,
+  cluster,
+  generation: 0,
+  client: clientId,
   transactions: [{ descriptor, commit: true }],
 }
 const link = { firstLeaf: 12, since: 0, committed: [id], aborted: [] }
@@ -42,7 +45,11 @@ export const transactionSamples: readonly Sample[] = [
     links: [link],
   }),
   sample(state.storedLock, {
-    ...{ id, client: clientId, deadline: descriptor.deadline, bytes: 640, committed: false },
+    id,
+    client: clientId,
+    deadline: descriptor.deadline,
+    bytes: 640,
+    committed: false,
     keys: [{ key, mode: state.lockModes.write }],
   }),
   sample(state.storedWantedKeys, [{ key, until: createdAt + 11_000 }]),

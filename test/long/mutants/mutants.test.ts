@@ -25,7 +25,10 @@ async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mu
     ...hook,
     join(simulators, script!),
     ...options,
-    ...['--first', String(mutant?.firstSeed ?? 1), '--seeds', String(seeds)],
+    '--first',
+    String(mutant?.firstSeed ?? 1),
+    '--seeds',
+    String(seeds),
     '--until-failure',
     '--json',
   ]

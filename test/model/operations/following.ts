@@ -169,7 +169,9 @@ function checkEntries(
       assert.deepEqual(
         { namespace, partition, name, op, value: value ?? undefined },
         {
-          ...{ namespace: command.namespace, partition: command.partition, name: command.name },
+          namespace: command.namespace,
+          partition: command.partition,
+          name: command.name,
           op: command.op,
           value: command.value,
         },

@@ -135,7 +135,9 @@ export async function transact(scene: Scene, { by, actions, trouble }: Transacti
 function writeOf(scene: Scene, action: Action, before: Write | undefined): Write {
   if (action.does === 'delete') return { ...targetOf(action), op: 'delete', subject: before?.subject }
   return {
-    ...{ ...targetOf(action), op: 'put', value: { n: scene.next() } },
+    ...targetOf(action),
+    op: 'put',
+    value: { n: scene.next() },
     subject: action.subject ?? before?.subject,
     expiresAt: action.hours === undefined ? before?.expiresAt : scene.model.hour + action.hours,
   }

@@ -138,7 +138,9 @@ export const writes = {
 export function putOf(scene: Scene, step: Target & { subject?: string; hours?: number; condition?: Condition }): Write {
   return {
     ...targetOf(step),
-    ...{ op: 'put', value: { n: scene.next() }, subject: step.subject },
+    op: 'put',
+    value: { n: scene.next() },
+    subject: step.subject,
     expiresAt: step.hours && scene.model.hour + step.hours,
     ifPosition: positionFor(scene, step, step.condition),
   }

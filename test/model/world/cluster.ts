@@ -151,7 +151,10 @@ export async function copyTemplate(host: Host, scratch: string, shape: Shape, di
 
 async function makeTemplate(host: Host, directory: string, shape: Shape) {
   await createCluster(directory, {
-    ...{ name: 'example.test/model', nodes: shape.nodes, passphrase, logN: 14 },
+    name: 'example.test/model',
+    nodes: shape.nodes,
+    passphrase,
+    logN: 14,
     ...(shape.rules === undefined ? {} : { rulesVersion: shape.rules }),
     // With the same name key, a name is in the same group each time that a seed runs.
     random: randomOf(new Prng(1)),

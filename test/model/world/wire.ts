@@ -6,8 +6,23 @@ import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
 import { sleep } from './sleep.ts'
 
 export const failingCalls = [
-  ...['propose', 'values', 'list', 'history', 'envelope', 'receipt', 'checkpoint', 'groups'],
-  ...['leaf', 'tile', 'session', 'keyEvents', 'findCommand', 'cell', 'confirm', 'confirmLeaves', 'envelopesById'],
+  'propose',
+  'values',
+  'list',
+  'history',
+  'envelope',
+  'receipt',
+  'checkpoint',
+  'groups',
+  'leaf',
+  'tile',
+  'session',
+  'keyEvents',
+  'findCommand',
+  'cell',
+  'confirm',
+  'confirmLeaves',
+  'envelopesById',
 ] as const
 
 /** `refused`: the request is not sent. `lost`: the answer is lost. `stalled`: no answer comes until the transport gives up. */

@@ -121,8 +121,10 @@ test('each command of the manual takes the files of the program that it names', 
   expect(await outcomeOf(commands[6]!)).toEqual(['aws-cur.csv', 0, 1])
 
   expect(await recordsOf('audit', 5)).toEqual([
-    ...[trailEvent('e-1'), trailEvent('e-2')],
-    ...[auditEvent('RequestReceived'), auditEvent('ResponseComplete')],
+    trailEvent('e-1'),
+    trailEvent('e-2'),
+    auditEvent('RequestReceived'),
+    auditEvent('ResponseComplete'),
     { _document_id: 'd-1', action: 'repo.create', actor_id: 2n ** 53n + 1n },
   ])
   expect(await recordsOf('usage', 2)).toEqual([cloudEvent('1', 'a'), cloudEvent('1', 'b')])

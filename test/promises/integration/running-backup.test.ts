@@ -135,8 +135,11 @@ test('a backup that fails leaves the others as they are, and the next one goes o
   }
   const attempt = addBackupTo(folder, 1, (to, earlier) =>
     fetchBackup(failing, {
-      ...{ to, earlier: earlier.slice(0, 0), onProgress() {} },
-      ...{ mark: () => Promise.resolve(), others: () => Promise.resolve([]) },
+      to,
+      earlier: earlier.slice(0, 0),
+      onProgress() {},
+      mark: () => Promise.resolve(),
+      others: () => Promise.resolve([]),
     }),
   )
   await expect(attempt).rejects.toThrow('the cable is out')

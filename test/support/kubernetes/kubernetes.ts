@@ -10,8 +10,17 @@ import { noNamespaces } from '../namespaces.ts'
 
 export const root = join(import.meta.dirname, '../../..')
 const programs = [
-  ...['helm', 'kubectl', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubelet'],
-  ...['etcd', 'containerd', 'runc', 'dnsmasq', 'busybox'],
+  'helm',
+  'kubectl',
+  'kube-apiserver',
+  'kube-controller-manager',
+  'kube-scheduler',
+  'kubelet',
+  'etcd',
+  'containerd',
+  'runc',
+  'dnsmasq',
+  'busybox',
 ]
 
 /** The reason why Kubernetes cannot run here; undefined if it can. */

@@ -23,7 +23,14 @@ test('every text comes back, with whatever tabs it had', () => {
 
 test('csvCell() leaves numbers to spreadsheets, and writes everything else as text or JSON', () => {
   expect(['-12.50', '007', -5, 2n ** 60n, true, null, undefined, ''].map(csvCell)).toEqual([
-    ...['-12.50', '007', '-5', '1152921504606846976', 'true', '', '', '""'],
+    '-12.50',
+    '007',
+    '-5',
+    '1152921504606846976',
+    'true',
+    '',
+    '',
+    '""',
   ])
   expect(csvCell(new Date(0))).toBe('1970-01-01T00:00:00.000Z')
   expect(csvCell(Uint8Array.of(171))).toBe('ab')

@@ -84,7 +84,11 @@ test('importRecords() waits for what was handed in if the rest cannot be read, o
   }
   const second = journal()
   expect(await importRecords(interrupted(), { write, ...second, signal: stop.signal })).toEqual({
-    ...{ ...complete, written: 1, duplicates: 1, last: 'log#2', interrupted: true },
+    ...complete,
+    written: 1,
+    duplicates: 1,
+    last: 'log#2',
+    interrupted: true,
   })
   expect(second.before).toEqual([1, 2])
 })

@@ -81,8 +81,12 @@ export async function runImport<R extends SourceRecord>(
 
   const later = new Set(before?.later)
   let state: ImportState = {
-    ...{ file: resolve(source), namespace, id: id ?? earlier?.id ?? randomUUID() },
-    ...{ line: before?.line ?? 0, chain: before?.chain ?? emptyChain, later: [...later] },
+    file: resolve(source),
+    namespace,
+    id: id ?? earlier?.id ?? randomUUID(),
+    line: before?.line ?? 0,
+    chain: before?.chain ?? emptyChain,
+    later: [...later],
   }
   const first = given ?? (before?.line ?? 0) + 1
   const began = performance.now()
@@ -105,7 +109,8 @@ export async function runImport<R extends SourceRecord>(
     const togetherMax = await begin?.(log, count, proofThreads)
     const isNamed = (id !== undefined || !fromStdin) && (await takesKeys(log))
     const imported = await importRecords(records(), {
-      ...{ signal, togetherMax },
+      signal,
+      togetherMax,
       write: (record) =>
         write(log, record, {
           idempotencyKey: record.key ?? (isNamed ? `${state.id} ${record.chain}` : undefined),

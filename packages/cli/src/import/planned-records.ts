@@ -86,7 +86,12 @@ export async function* plannedRecords(
       chain = nextChain(chain, text)
       const { partition = plan.partition, expiresAt, subjectId } = importedAttributes(value, where)
       return {
-        ...{ number: ++number, size: text.length, location, chain, partition, expiresAt },
+        number: ++number,
+        size: text.length,
+        location,
+        chain,
+        partition,
+        expiresAt,
         about: subjectIn(value, subjectId, plan, where),
         key: keyField && keyOfRecord(value, keyField, where),
         value: importedValue(nameField === undefined ? value : withoutField(value, nameField)),
@@ -114,8 +119,15 @@ function partsOf(sums: ReadonlyMap<string, bigint>, unit: bigint, chainOfAll: st
       const chain = nextChain(parts.at(-1)?.chain ?? chainOfAll, `${cell}\n${amount}`)
       const location = `sum of ${JSON.stringify(cell)}`
       parts.push({
-        ...{ number: parts.length + 1, size: cell.length, location, chain, key: undefined },
-        ...{ value: null, name: '', cell, amount },
+        number: parts.length + 1,
+        size: cell.length,
+        location,
+        chain,
+        key: undefined,
+        value: null,
+        name: '',
+        cell,
+        amount,
       })
     } while (rest !== 0n)
   }

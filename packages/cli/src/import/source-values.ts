@@ -18,8 +18,12 @@ export interface SourceValue {
 }
 
 const formatsOfFiles: Readonly<Record<string, SourceFormat>> = {
-  ...{ csv: 'csv', tsv: 'csv', tab: 'csv' },
-  ...{ jsonl: 'jsonl', ndjson: 'jsonl', json: 'json' },
+  csv: 'csv',
+  tsv: 'csv',
+  tab: 'csv',
+  jsonl: 'jsonl',
+  ndjson: 'jsonl',
+  json: 'json',
 }
 
 export interface SourceOptions {

@@ -5,7 +5,12 @@ test('formatValue() shows text as it is, bytes as hex, and every number as what 
   expect(formatValue('\ufeffa "b"\n')).toBe('\ufeffa "b"\n')
   expect(formatValue(Uint8Array.of(0, 171))).toBe('00ab')
   expect([NaN, Infinity, -Infinity, -0, 1e21, 0.1].map(formatValue)).toEqual([
-    ...['NaN', 'Infinity', '-Infinity', '-0', '1e+21', '0.1'],
+    'NaN',
+    'Infinity',
+    '-Infinity',
+    '-0',
+    '1e+21',
+    '0.1',
   ])
   const value = {
     list: [NaN, -0, 'NaN', null],

@@ -26,8 +26,13 @@ export function fetchDial(options: DialOptions = {}, send: typeof fetch = (...re
     const httpClient = httpClientOf(address, send)
     // The transport of connect-web does not limit the size of an answer.
     const transport = createTransport({
-      ...{ httpClient, baseUrl: address, useBinaryFormat: true, interceptors: [] },
-      ...{ ...transportLimits, sendCompression: null, compressMinBytes: 0 },
+      httpClient,
+      baseUrl: address,
+      useBinaryFormat: true,
+      interceptors: [],
+      ...transportLimits,
+      sendCompression: null,
+      compressMinBytes: 0,
     })
     return new FetchConnection({ address, httpClient, transport }, headers, onSynced)
   }

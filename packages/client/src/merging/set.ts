@@ -16,7 +16,11 @@ const { empty, merge, renameWriters, has, names, change, remove } = mapOf<null>(
 
 /** A set of names. An addition wins over a removal that did not know of it. */
 export const set: SetType = {
-  ...{ empty, merge, renameWriters, has, remove },
+  empty,
+  merge,
+  renameWriters,
+  has,
+  remove,
   values: names,
   add: (of, writer, name) => change(of, writer, name, () => null),
 }

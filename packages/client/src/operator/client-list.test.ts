@@ -19,7 +19,8 @@ test('a list that is interrupted and sent again adds each client once, and a rev
   const list = Array.from({ length: 270 }, (_, i) => listed(`voter ${i}`))
   const stop = new AbortController()
   const first = world.operator.addClients(list, {
-    ...{ grants, signal: stop.signal },
+    grants,
+    signal: stop.signal,
     onProgress: ({ step, done }) => void (step === 'add' && done === 5 && stop.abort()),
   })
   await expect(first).rejects.toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN' })

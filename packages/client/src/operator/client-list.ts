@@ -80,7 +80,11 @@ export async function addClients(
     missing = findMissing(events.registry, candidates, grants)
     const left = missing.length
     const chain = missing.slice(0, chainLengthMax).map(({ client, publicKey, possession, label }) => ({
-      ...{ type: 'addClient' as const, client, publicKey, possession, grants: [...grants] },
+      type: 'addClient' as const,
+      client,
+      publicKey,
+      possession,
+      grants: [...grants],
       ...(label === undefined ? {} : { label }),
     }))
     let applied = 0

@@ -37,11 +37,17 @@ test('operators list nodes for groups, say where nodes are, and let them retire'
   await expect(operator.setZone(peerId, 'south')).rejects.toMatchObject({ code: 'ERR_REGISTRY_ID_USED' })
   const nodes = await listNodes(log)
   expect(nodes[0]).toEqual({
-    ...{ peerId: toHex(first!.peerId), zone: 'south' },
-    ...{ isCosigner: true, isRetired: false, groups: [] },
+    peerId: toHex(first!.peerId),
+    zone: 'south',
+    isCosigner: true,
+    isRetired: false,
+    groups: [],
   })
   expect(nodes.at(-1)).toEqual({
-    ...{ peerId: toHex(peerId), zone: 'north' },
-    ...{ isCosigner: false, isRetired: true, groups: [] },
+    peerId: toHex(peerId),
+    zone: 'north',
+    isCosigner: false,
+    isRetired: true,
+    groups: [],
   })
 })

@@ -50,7 +50,11 @@ export async function createPoll(operator: Operator, { view, clock }: Cipherlog,
   requireLiveTrustees(view.current.registry, keyset)
   const opensAt = Math.ceil(millisecondsOf('opensAt', poll.opensAt ?? logTime - leadMs))
   return operator.submit({
-    ...{ type: 'createNamespace', name, machine: 'poll', suite: suites.elgamalBjj, keyset },
+    type: 'createNamespace',
+    name,
+    machine: 'poll',
+    suite: suites.elgamalBjj,
+    keyset,
     readPolicy: readPolicies.public,
     poll: {
       question,

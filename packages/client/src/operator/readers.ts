@@ -170,7 +170,11 @@ async function inviteOnce(
   if (!isHere) {
     const labelled = label === undefined ? {} : { label }
     event = await operator.submit({
-      ...{ type: 'addClient', client, publicKey, possession, grants: granted },
+      type: 'addClient',
+      client,
+      publicKey,
+      possession,
+      grants: granted,
       ...labelled,
       ...names,
     })

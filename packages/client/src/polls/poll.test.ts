@@ -59,7 +59,12 @@ test('voters vote once, two of three trustees open the poll, and a stranger veri
     choose: { least: 0, most: 2 },
   })
   expect(await guest.poll(name).info()).toMatchObject({
-    ...{ question: 'What do we eat?', options, choose: { least: 0, most: 2 }, closesAt, ballotsMin: 2, threshold: 2 },
+    question: 'What do we eat?',
+    options,
+    choose: { least: 0, most: 2 },
+    closesAt,
+    ballotsMin: 2,
+    threshold: 2,
     trustees: [{ label: 'ana' }, { label: 'ben' }, { label: 'cy', client: cy.identity!.client }],
   })
   await expect(ana.poll(name).vote(['curry'])).rejects.toMatchObject({ code: 'ERR_REJECTED_VOTED' })

@@ -50,7 +50,10 @@ describe('read()', () => {
   test('finds a log that has left its known nodes, if one was replaced and the first look-up is stale', async () => {
     const lookUps = [[first], [third]]
     const replicas: Replicas = new Replicas({
-      ...{ endpoints: [first, second], dial: testLog.dial, clock: new JumpingClock(), random: systemRandom },
+      endpoints: [first, second],
+      dial: testLog.dial,
+      clock: new JumpingClock(),
+      random: systemRandom,
       readMsMax: 10_000,
       onExhausted: () => replicas.learn(lookUps.shift() ?? []),
     })

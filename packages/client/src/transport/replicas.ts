@@ -622,8 +622,17 @@ export function leaderIdOf(error: NotLeaderError): string | undefined {
 }
 
 const transient: ReadonlySet<string> = new Set([
-  ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_NOT_LEADER', 'ERR_BUSY', 'ERR_INTERNAL'],
-  ...['ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN', 'ERR_REPLICA_BEHIND', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
+  'ERR_UNAVAILABLE',
+  'ERR_TIMEOUT',
+  'ERR_CANCELED',
+  'ERR_NOT_LEADER',
+  'ERR_BUSY',
+  'ERR_INTERNAL',
+  'ERR_NOT_PUBLISHED',
+  'ERR_OUTCOME_UNKNOWN',
+  'ERR_REPLICA_BEHIND',
+  'ERR_POLICY_ENDPOINT',
+  'ERR_UNIMPLEMENTED',
   // The replica started from a snapshot, and other replicas have the missing data.
   'ERR_TRAIL_NOT_HERE',
 ])

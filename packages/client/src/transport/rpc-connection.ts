@@ -522,7 +522,11 @@ function statusOf(status: api.StatusResponse): ReplicaStatus {
     clockMs: status.clockMs === 0n ? undefined : safeNumber(status.clockMs),
     warnings: status.warnings,
     keyUses: status.keyUses.map(({ keyset, keyEpoch, entries, bytes, ended: hasEnded }) => ({
-      ...{ keyset, keyEpoch, entries: safeNumber(entries), bytes: safeNumber(bytes), hasEnded },
+      keyset,
+      keyEpoch,
+      entries: safeNumber(entries),
+      bytes: safeNumber(bytes),
+      hasEnded,
     })),
     disk: status.disk && diskOf(status.disk),
   }

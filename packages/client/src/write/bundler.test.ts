@@ -373,9 +373,16 @@ test('headBytesMax() is never below what a head has, and not far above', () => {
     { ...start, key: new Uint8Array(33), envelope: hash, ciphertext: body },
     {
       ...start,
-      ...{ namespace: 'n'.repeat(128), op: 'o'.repeat(32), keyEpoch: 0xffff_ffff, key: new Uint8Array(512) },
-      ...{ envelope: hash, circuit: 'c'.repeat(64), args: new Uint8Array(4096) },
-      ...{ ciphertext: body, proof: body, wraps: body },
+      namespace: 'n'.repeat(128),
+      op: 'o'.repeat(32),
+      keyEpoch: 0xffff_ffff,
+      key: new Uint8Array(512),
+      envelope: hash,
+      circuit: 'c'.repeat(64),
+      args: new Uint8Array(4096),
+      ciphertext: body,
+      proof: body,
+      wraps: body,
     },
   ]
   for (const head of heads) {

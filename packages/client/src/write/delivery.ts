@@ -64,7 +64,10 @@ export interface BundleDelivery {
 
 /** Refusals which say that the session no longer accepts these bytes. */
 export const endsSession: ReadonlySet<string> = new Set([
-  ...['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'],
+  'ERR_SESSION_EXPIRED',
+  'ERR_SESSION_UNKNOWN',
+  'ERR_SEQUENCE_CONFLICT',
+  'ERR_SEQUENCE_PAST',
   // The client has changed its key since it signed the bytes.
   'ERR_SIGNATURE',
 ])
@@ -78,10 +81,15 @@ const unknown: ReadonlySet<string> = new Set(['ERR_OUTCOME_UNKNOWN', 'ERR_TIMEOU
  */
 const retried: ReadonlySet<string> = new Set([
   'ERR_SEQUENCE_GAP',
-  ...['ERR_UNAVAILABLE', 'ERR_BUSY', 'ERR_REGISTRY_AHEAD', 'ERR_POLICY_ENDPOINT', 'ERR_UNIMPLEMENTED'],
+  'ERR_UNAVAILABLE',
+  'ERR_BUSY',
+  'ERR_REGISTRY_AHEAD',
+  'ERR_POLICY_ENDPOINT',
+  'ERR_UNIMPLEMENTED',
   // A stale group waits for the root log. Ranges never change, so a replica that refuses a key of its own group is
   // faulty.
-  ...['ERR_GROUP_STALE', 'ERR_GROUP_RANGE'],
+  'ERR_GROUP_STALE',
+  'ERR_GROUP_RANGE',
   // The root log's time is behind the deadline of a transaction.
   'ERR_DECISION_EARLY',
 ])

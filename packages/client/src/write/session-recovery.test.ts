@@ -68,8 +68,14 @@ describe('a leader that appends a bundle and refuses it', () => {
   })
 
   test.each([
-    ...['ERR_CLIENT_UNKNOWN', 'ERR_OTHER_GROUP', 'ERR_TOO_LARGE', 'ERR_BODY_DIGEST'],
-    ...['ERR_PROOF_UNCHECKED', 'ERR_PROOF', 'ERR_GATE', 'ERR_KIND'],
+    'ERR_CLIENT_UNKNOWN',
+    'ERR_OTHER_GROUP',
+    'ERR_TOO_LARGE',
+    'ERR_BODY_DIGEST',
+    'ERR_PROOF_UNCHECKED',
+    'ERR_PROOF',
+    'ERR_GATE',
+    'ERR_KIND',
   ])('with %s does not have it sent again, and a caller who repeats it under its key counts once', async (code) => {
     await connect()
     world.testLog.intercept = liar(async (_call, next, count) => {

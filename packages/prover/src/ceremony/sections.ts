@@ -78,8 +78,13 @@ function checkLayoutOfPowers(sections: ReadonlyMap<number, Uint8Array>, power: n
   const points = 2 ** power
   const isPrepared = sections.size === 11
   const sizes: Record<number, number> = {
-    ...{ 1: 44, 2: (2 * points - 1) * g1Bytes, 3: points * g2Bytes, 4: points * g1Bytes, 5: points * g1Bytes },
-    ...{ 6: g2Bytes, 7: sections.get(7)?.length ?? 0 },
+    1: 44,
+    2: (2 * points - 1) * g1Bytes,
+    3: points * g2Bytes,
+    4: points * g1Bytes,
+    5: points * g1Bytes,
+    6: g2Bytes,
+    7: sections.get(7)?.length ?? 0,
   }
   if (isPrepared) {
     Object.assign(sizes, { 12: (4 * points - 1) * g1Bytes, 13: (2 * points - 1) * g2Bytes })
@@ -102,10 +107,17 @@ export function readProvingKey(file: Uint8Array, circuit: CircuitSize): ProvingK
   checkSizes(
     sections,
     {
-      ...{ 1: 4, 2: 84 + 3 * g1Bytes + 3 * g2Bytes, 3: (publicSignals + 1) * g1Bytes },
+      1: 4,
+      2: 84 + 3 * g1Bytes + 3 * g2Bytes,
+      3: (publicSignals + 1) * g1Bytes,
       // Compared with those of the circuit when the key is verified.
-      ...{ 4: sections.get(4)?.length ?? 0, 5: wires * g1Bytes, 6: wires * g1Bytes, 7: wires * g2Bytes },
-      ...{ 8: (wires - publicSignals - 1) * g1Bytes, 9: domain * g1Bytes, 10: sections.get(10)?.length ?? 0 },
+      4: sections.get(4)?.length ?? 0,
+      5: wires * g1Bytes,
+      6: wires * g1Bytes,
+      7: wires * g2Bytes,
+      8: (wires - publicSignals - 1) * g1Bytes,
+      9: domain * g1Bytes,
+      10: sections.get(10)?.length ?? 0,
     },
     what,
   )

@@ -46,13 +46,14 @@ export function transitionInput({ context, parameter, value, old }: Transition):
   const statement = transitionStatement({ context, commitment: value.commitment, previous: old?.commitment, parameter })
   const signal = (i: number) => bytesToBigint(statement.subarray(32 * i, 32 * (i + 1)))
   const input = {
-    ...{ context: signal(0), commitment: signal(1), previous: signal(2), parameter: signal(3) },
-    ...{
-      salt: value.salt,
-      value: value.fields,
-      oldSalt: old?.salt ?? 0n,
-      old: old?.fields ?? value.fields.map(() => 0n),
-    },
+    context: signal(0),
+    commitment: signal(1),
+    previous: signal(2),
+    parameter: signal(3),
+    salt: value.salt,
+    value: value.fields,
+    oldSalt: old?.salt ?? 0n,
+    old: old?.fields ?? value.fields.map(() => 0n),
   }
   return { input, statement }
 }

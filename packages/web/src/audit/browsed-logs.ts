@@ -113,6 +113,10 @@ export class BrowsedLogs {
 }
 
 const unreadable = (leaf: number): RecordRow => ({
-  ...{ position: String(leaf), logTime: undefined, what: 'This record can no longer be read', client: '' },
-  ...{ applied: false, reason: 'its file is damaged or gone' },
+  position: String(leaf),
+  logTime: undefined,
+  what: 'This record can no longer be read',
+  client: '',
+  applied: false,
+  reason: 'its file is damaged or gone',
 })

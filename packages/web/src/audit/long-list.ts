@@ -125,8 +125,12 @@ export class LongList<Row> {
     const page = Math.max(1, Math.floor(this.#visible) - 1)
     const at = this.#chosen ?? Math.ceil(this.#top) - 1
     const moves: Readonly<Record<string, number>> = {
-      ...{ ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + page, PageUp: at - page },
-      ...{ Home: 0, End: this.#count - 1 },
+      ArrowDown: at + 1,
+      ArrowUp: at - 1,
+      PageDown: at + page,
+      PageUp: at - page,
+      Home: 0,
+      End: this.#count - 1,
     }
     const row = moves[event.key]
     if (row === undefined || event.altKey || event.ctrlKey || event.metaKey) return

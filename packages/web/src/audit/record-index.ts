@@ -63,7 +63,10 @@ const pairsMax = 2_000_000
 const unknownMix = 0
 
 const keyKinds: ReadonlySet<number> = new Set([
-  ...[leafKinds.genesis, leafKinds.keyEvent, leafKinds.groupStart, leafKinds.quarantine],
+  leafKinds.genesis,
+  leafKinds.keyEvent,
+  leafKinds.groupStart,
+  leafKinds.quarantine,
 ])
 
 export class RecordIndex {

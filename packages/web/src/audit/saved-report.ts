@@ -45,8 +45,17 @@ export function savedReport(
 ): SavedReport {
   const { headline, says, problems, notChecked, remarks } = conclusion
   return {
-    ...{ format, version: 1, madeAt: new Date(context.now).toISOString(), trail: context.trail },
-    ...{ trustedBy: context.trustedBy, cluster: context.cluster, headline, says, problems, notChecked, remarks },
+    format,
+    version: 1,
+    madeAt: new Date(context.now).toISOString(),
+    trail: context.trail,
+    trustedBy: context.trustedBy,
+    cluster: context.cluster,
+    headline,
+    says,
+    problems,
+    notChecked,
+    remarks,
     seconds: Math.round(end.ms) / 1000,
     checkpoint: end.checkpoint,
     keyEvents: end.keyEvents,

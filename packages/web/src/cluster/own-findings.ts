@@ -37,7 +37,10 @@ export function ownFindings(
     if (splitCodes.has(problem.code)) found.push(split(nameOf(node), problem, now))
     else {
       found.push({
-        ...{ code: 'page-unproven', severity: 'critical', subject, since: now },
+        code: 'page-unproven',
+        severity: 'critical',
+        subject,
+        since: now,
         says: `the checkpoint of ${nameOf(node)} failed verification: ${reasonOf(problem)}`,
         action: 'do not trust data from this node',
       })
@@ -58,7 +61,10 @@ export function ownFindings(
   }
   if (areOfOther) {
     found.push({
-      ...{ code: 'page-other-cluster', severity: 'critical', subject: 'cluster', since: now },
+      code: 'page-other-cluster',
+      severity: 'critical',
+      subject: 'cluster',
+      since: now,
       says: 'this is not the cluster that this browser trusts',
       action: 'if the cluster was recreated, trust the new one; otherwise check the address',
     })
@@ -89,7 +95,10 @@ export function developmentKeys(circuits: readonly Circuit[], now: number): Show
 function shorter(size: number, now: number, log?: string): ShownFinding {
   const [subject, which] = log === undefined ? ['cluster', 'a log'] : [log, `a log for ${log}`]
   return {
-    ...{ code: 'page-shorter', severity: 'critical', subject, since: now },
+    code: 'page-shorter',
+    severity: 'critical',
+    subject,
+    since: now,
     says: `every node shows ${which} that is shorter than the ${countOfText(size, 'record')} that this browser verified earlier`,
     action: 'ask the operators whether the cluster was rolled back',
   }
@@ -101,7 +110,10 @@ function split(name: string, { details }: CipherlogError, now: number, log?: str
   const [subject, history] =
     log === undefined ? ['', 'a different history'] : [`${log} on `, `a different history of ${log}`]
   return {
-    ...{ code: 'page-split', severity: 'critical', subject: `${subject}node ${name}`, since: now },
+    code: 'page-split',
+    severity: 'critical',
+    subject: `${subject}node ${name}`,
+    since: now,
     says: `${name} shows ${history} from the one that this browser verified earlier`,
     action: 'trust neither history, save both signed checkpoints, and contact the operators',
     evidence: [smaller, larger].filter((note) => note !== undefined),
@@ -115,7 +127,10 @@ function unchecked(name: string, since: number | undefined, now: number, log?: s
     log === undefined ? ['', 'the newest checkpoint'] : [`${log} on `, `the newest checkpoint of ${log}`]
   return [
     {
-      ...{ code: 'page-unchecked', severity: 'warning', subject: `${subject}node ${name}`, since },
+      code: 'page-unchecked',
+      severity: 'warning',
+      subject: `${subject}node ${name}`,
+      since,
       says: `this browser cannot verify ${what} on ${name}: the node does not deliver the files that prove it`,
       action: 'do not rely on data from this node, and check its log output',
     },
@@ -129,13 +144,17 @@ function silence(node: WatchedNode, name: string, nodes: readonly WatchedNode[],
   const known = { subject: `node ${name}`, since: node.answeredAt ?? now }
   return isUnseen(node, nodes)
     ? {
-        ...{ ...known, code: 'page-refused', severity: 'info' },
+        ...known,
+        code: 'page-refused',
+        severity: 'info',
         says: `the other nodes can reach ${name}, but this browser cannot; it probably does not trust the node's certificate`,
         action: 'open the node once, and accept its certificate',
         link: address,
       }
     : {
-        ...{ ...known, code: 'page-silent', severity: others.length === 0 ? 'critical' : 'warning' },
+        ...known,
+        code: 'page-silent',
+        severity: others.length === 0 ? 'critical' : 'warning',
         says: `${name} does not answer`,
         action: 'check that the node is running and that its host is reachable',
         link: address,

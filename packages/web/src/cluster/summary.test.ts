@@ -17,8 +17,13 @@ function nodeOf(i: number, changes: Partial<WatchedNode> = {}, status: object = 
   const peers = [1, 2, 3].map((j) => ({ peerId: `p${j}`, apiAddress: addressOf(j), connected: true }))
   const said = { peerId: `p${i}`, leaderId: 'p1', term: 4n, commitIndex: 5000n, appliedIndex: 5000n, peers }
   return {
-    ...{ client: new NodeClient(addressOf(i)), answer: 'here', answeredAt: now, checked: undefined },
-    ...{ status: create(StatusResponseSchema, { ...said, ...status }), findings: [], metrics: new Map() },
+    client: new NodeClient(addressOf(i)),
+    answer: 'here',
+    answeredAt: now,
+    checked: undefined,
+    status: create(StatusResponseSchema, { ...said, ...status }),
+    findings: [],
+    metrics: new Map(),
     ...changes,
   }
 }
@@ -26,8 +31,12 @@ function nodeOf(i: number, changes: Partial<WatchedNode> = {}, status: object = 
 const summaryOf = (nodes: readonly WatchedNode[], seenBefore?: number) => summarize({ nodes, seenBefore, now })
 
 const finding: Finding = {
-  ...{ code: 'clock-off', severity: 'warning', subject: 'replica p2', since: now - 5000 },
-  ...{ says: 'the clock of node-2 is 60 minutes ahead', action: 'set it' },
+  code: 'clock-off',
+  severity: 'warning',
+  subject: 'replica p2',
+  since: now - 5000,
+  says: 'the clock of node-2 is 60 minutes ahead',
+  action: 'set it',
 }
 
 test('a cluster is healthy if a node leads and all are up to date', () => {
@@ -84,7 +93,9 @@ test('a sentence about one node names it, also if the node speaks of itself with
   const peerId = '3'.repeat(32)
   const said = ['nothing was published for 60 s', 'the disk of this replica is slow'].map((says, at) => ({
     ...finding,
-    ...{ code: `code-${at}`, subject: `replica ${peerId}`, says },
+    code: `code-${at}`,
+    subject: `replica ${peerId}`,
+    says,
   }))
   const { findings } = summaryOf([nodeOf(1), nodeOf(2), nodeOf(3, { findings: said }, { peerId })])
   expect(findings.map(({ says }) => says)).toEqual([

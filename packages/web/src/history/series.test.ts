@@ -7,8 +7,13 @@ const nodeWith = (count: number, perSecond: number, diskFreeBytes = 9) =>
   parseHistory({
     latencyBounds: [0.002],
     samples: Array.from({ length: count }, (_, i) => ({
-      ...{ at: end - (count - 1 - i) * 10_000, durationMs: 10_000, applied: perSecond * 10, rejected: 0 },
-      ...{ walBytes: perSecond * 100, latency: [4, 4], diskFreeBytes },
+      at: end - (count - 1 - i) * 10_000,
+      durationMs: 10_000,
+      applied: perSecond * 10,
+      rejected: 0,
+      walBytes: perSecond * 100,
+      latency: [4, 4],
+      diskFreeBytes,
     })),
   })
 

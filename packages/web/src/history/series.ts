@@ -42,8 +42,11 @@ export function parseHistory(answer: unknown): Sample[] {
   const { latencyBounds, samples } = answer as Readonly<Record<string, unknown>>
   const bounds = [...listOf(latencyBounds, boundsMax).map(amountOf), Infinity]
   return listOf(samples, samplesMax).map(({ at, durationMs, applied, rejected, walBytes, latency, diskFreeBytes }) => ({
-    ...{ at: amountOf(at), durationMs: Math.max(1, amountOf(durationMs)) },
-    ...{ applied: amountOf(applied), rejected: amountOf(rejected), walBytes: amountOf(walBytes) },
+    at: amountOf(at),
+    durationMs: Math.max(1, amountOf(durationMs)),
+    applied: amountOf(applied),
+    rejected: amountOf(rejected),
+    walBytes: amountOf(walBytes),
     latency: bounds.map((bound, i) => [bound, amountOf(listOf(latency, bounds.length)[i])]),
     diskFreeBytes: diskFreeBytes === undefined ? undefined : amountOf(diskFreeBytes),
   }))

@@ -5,8 +5,16 @@ import { endText } from './life-view.ts'
 const day = 86_400_000
 const now = Date.UTC(2026, 11, 24)
 const life: KeyLife = {
-  ...{ id: '00', name: 'orders', suite: 'X-Wing', version: 1, versions: 1, readers: 1, activeSince: now - day },
-  ...{ dueAt: undefined, endsAt: undefined, uses: '' },
+  id: '00',
+  name: 'orders',
+  suite: 'X-Wing',
+  version: 1,
+  versions: 1,
+  readers: 1,
+  activeSince: now - day,
+  dueAt: undefined,
+  endsAt: undefined,
+  uses: '',
 }
 
 test.each([

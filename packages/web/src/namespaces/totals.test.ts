@@ -2,7 +2,11 @@ import { expect, test } from 'vitest'
 import { parseNamespaces, totalsOf } from './totals.ts'
 
 const log = (origin: string, uncountedLeaves: number, bytes: number) => ({
-  ...{ origin, leaves: 10, uncountedLeaves, isCounting: uncountedLeaves > 0, omittedNamespaces: 0 },
+  origin,
+  leaves: 10,
+  uncountedLeaves,
+  isCounting: uncountedLeaves > 0,
+  omittedNamespaces: 0,
   namespaces: [{ name: 'orders', commands: 1, bytes, commandsPerSecond: 0.5 }],
 })
 

@@ -30,11 +30,15 @@ export interface Totals {
 /** @throws TypeError if the answer has another shape. */
 export function parseNamespaces(answer: unknown): LogFigures[] {
   return listOf((answer as { readonly logs?: unknown }).logs, logsMax).map((log) => ({
-    ...{ origin: String(log['origin']), isCounting: log['isCounting'] === true },
-    ...{ leaves: amountOf(log['leaves']), uncountedLeaves: amountOf(log['uncountedLeaves']) },
+    origin: String(log['origin']),
+    isCounting: log['isCounting'] === true,
+    leaves: amountOf(log['leaves']),
+    uncountedLeaves: amountOf(log['uncountedLeaves']),
     omittedNamespaces: amountOf(log['omittedNamespaces']),
     namespaces: listOf(log['namespaces'], namespacesMax).map(({ name, commands, bytes, commandsPerSecond }) => ({
-      ...{ name: String(name), commands: amountOf(commands), bytes: amountOf(bytes) },
+      name: String(name),
+      commands: amountOf(commands),
+      bytes: amountOf(bytes),
       commandsPerSecond: amountOf(commandsPerSecond),
     })),
   }))

@@ -27,7 +27,11 @@ const ballot = poll.vote(di, [1, 0])
 const commands = [ballot, ...[0, 1].map((trustee) => poll.open(di, { tally: tallyOf([di, ballot]), trustee }))]
 const { signed, body } = di.bundle(commands)
 const record = encode(leafRecord, {
-  ...{ kind: leafKinds.commandBundle, group: group0, logIndex: 1, logTime: lunch.closesAt, digest: sha256(signed) },
+  kind: leafKinds.commandBundle,
+  group: group0,
+  logIndex: 1,
+  logTime: lunch.closesAt,
+  digest: sha256(signed),
   verdicts: commands.map(() => verdicts.applied),
 })
 
@@ -41,7 +45,11 @@ test.each([0, 1])('the receipt of a result is requested for a trust policy that 
     yield { leaf: 0, record, signed, body }
   })
   const verified = verifyPoll({
-    ...{ node, group: undefined, registry, namespace: registry.namespace('lunch')!, onProgress: () => undefined },
+    node,
+    group: undefined,
+    registry,
+    namespace: registry.namespace('lunch')!,
+    onProgress: () => undefined,
     trustPolicy: {
       version: 1,
       cluster: cluster.id,

@@ -9,8 +9,13 @@ const addressOf = (name: string): string => `https://${name}:7443`
 function nodeOf(name: string, answer: WatchedNode['answer'], peers: readonly string[]): WatchedNode {
   const named = peers.map((peer) => ({ peerId: peer, apiAddress: addressOf(peer), connected: false }))
   return {
-    ...{ client: new NodeClient(addressOf(name)), answer, answeredAt: 0, checked: undefined },
-    ...{ status: create(StatusResponseSchema, { peerId: name, peers: named }), findings: [], metrics: new Map() },
+    client: new NodeClient(addressOf(name)),
+    answer,
+    answeredAt: 0,
+    checked: undefined,
+    status: create(StatusResponseSchema, { peerId: name, peers: named }),
+    findings: [],
+    metrics: new Map(),
   }
 }
 

@@ -36,7 +36,9 @@ const inOrder = new Intl.Collator('en', { numeric: true })
 const wantedSeries: ReadonlySet<string> = new Set(
   [
     'stage_duration_seconds_bucket',
-    ...['proposals_applied_total', 'proposals_refused_total', 'proposals_rejected_total'],
+    'proposals_applied_total',
+    'proposals_refused_total',
+    'proposals_rejected_total',
   ].map((name) => `cipherlog_${name}`),
 )
 
@@ -210,7 +212,9 @@ export class ClusterWatch {
       client.metrics(),
     ])
     return {
-      ...{ answer: 'here', status, answeredAt: Date.now() },
+      answer: 'here',
+      status,
+      answeredAt: Date.now(),
       ...checkedAfter(this.#nodes.get(client.address)!, checked, Date.now()),
       // If a request failed, its previous result is kept.
       ...(findings.status === 'fulfilled' ? { findings: findings.value ?? [] } : {}),

@@ -69,7 +69,9 @@ export async function readGroups(node: Pick<NodeClient, 'groups'>, policy: Polic
   return {
     serving: serving.toSorted((a, b) => compareHex(a.from, b.from)),
     addresses: new Map(nodes.map(({ peerId, apiAddress }) => [peerId, apiAddress])),
-    ...{ entries, checkpoint, note },
+    entries,
+    checkpoint,
+    note,
   }
 }
 

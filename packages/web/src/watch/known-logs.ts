@@ -35,14 +35,20 @@ export function knownLogs(
     if (number === 0 || tree === undefined) return []
     return [
       {
-        ...{ origin: originOfGroup(policy, entry), size: tree.size, rootHash: tree.rootHash, endedAt },
+        origin: originOfGroup(policy, entry),
+        size: tree.size,
+        rootHash: tree.rootHash,
+        endedAt,
         name: `group ${toHex(group).slice(0, 8)}${successors === undefined ? '' : ' (ended)'}`,
         members: members.members.map(({ peerId }) => toHex(peerId)),
       },
     ]
   })
   const restored = policy.groupStarts.map(({ start: { oldOrigin, end } }, i) => ({
-    ...{ origin: oldOrigin, name: `root log before restore ${i + 1}`, size: end.treeSize, rootHash: end.rootHash },
+    origin: oldOrigin,
+    name: `root log before restore ${i + 1}`,
+    size: end.treeSize,
+    rootHash: end.rootHash,
     members: [],
   }))
   return [{ origin, name: 'root log', size, rootHash, members: [] }, ...ofGroups, ...restored]

@@ -68,7 +68,9 @@ export class NodeClient {
     this.address = address
     // A GET needs no CORS preflight, so each call is one request.
     const transport = createConnectTransport({
-      ...{ baseUrl: address, useBinaryFormat: true, useHttpGet: true },
+      baseUrl: address,
+      useBinaryFormat: true,
+      useHttpGet: true,
       fetch: async (input, init) => boundedAnswer(await fetch(input, init), messageBytesMax),
     })
     this.#api = createClient(CipherlogService, transport)

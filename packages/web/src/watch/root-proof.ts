@@ -117,10 +117,15 @@ export class RootProof {
     const { checkpoint: note, policyChain, lastLeaf, proof: inclusionProof } = published
     const verify = (events: readonly Uint8Array[]): Proven => {
       const { registry, checkpoint, batchRecord } = verifyRegistryProof({
-        ...{ events, checkpoint: note, policyChain, batchRecord: lastLeaf, inclusionProof },
+        events,
+        checkpoint: note,
+        policyChain,
+        batchRecord: lastLeaf,
+        inclusionProof,
         trustPolicy: this.#policy,
         // The page shows how old the signatures are, also if nobody signs any more.
-        ...{ now: 0, registryMaxAgeMs: Infinity },
+        now: 0,
+        registryMaxAgeMs: Infinity,
       })
       return { registry, policy: openPolicyChain(policyChain, this.#policy), checkpoint, batchRecord, note }
     }

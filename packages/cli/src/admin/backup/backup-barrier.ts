@@ -58,7 +58,9 @@ async function syncedByAll(log: Cipherlog, event: number, end: number): Promise<
 
 /** `ERR_GROUP_ORDER`: a group is being split or merged. The others: somebody else has signed an event at the same time. */
 const transient: ReadonlySet<string | undefined> = new Set([
-  ...['ERR_GROUP_ORDER', 'ERR_REGISTRY_NUMBER', 'ERR_REGISTRY_PREVIOUS'],
+  'ERR_GROUP_ORDER',
+  'ERR_REGISTRY_NUMBER',
+  'ERR_REGISTRY_PREVIOUS',
 ])
 
 /** @returns the number of the key event; undefined if the node may not sign yet. */

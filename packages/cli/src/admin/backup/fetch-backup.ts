@@ -118,7 +118,9 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
   }
 
   const manifest: Manifest = {
-    ...{ version: 1, time, encryptedTo: [] },
+    version: 1,
+    time,
+    encryptedTo: [],
     logs: logs.map(({ folder: logFolder, size, checkpoint }) => ({
       folder: logFolder,
       size,
@@ -146,7 +148,11 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
   const count = await envelopes.end()
   await folder.end()
   return {
-    ...{ time, treeSize: root.size, envelopes: count, newFiles, hasCaughtUp },
+    time,
+    treeSize: root.size,
+    envelopes: count,
+    newFiles,
+    hasCaughtUp,
     olderGenerations: logs.flatMap((log) => (log.folder.startsWith('trail-') ? [Number(log.folder.slice(6))] : [])),
     ...(event === undefined ? {} : { groups: { event, copied: logs.flatMap(groupOf), missing } }),
   }

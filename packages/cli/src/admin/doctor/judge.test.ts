@@ -14,12 +14,21 @@ function answer(
   changes: Partial<StatusResponse> = {},
 ): Probe & { findings: Finding[] } {
   const peers = all.map((id) => ({
-    ...{ peerId: id, apiAddress: apiOf(id), peersAddress: `${id}:7543` },
-    ...{ connected: true, voter: true },
+    peerId: id,
+    apiAddress: apiOf(id),
+    peersAddress: `${id}:7543`,
+    connected: true,
+    voter: true,
   }))
   const status = create(StatusResponseSchema, {
-    ...{ peerId, peers, configuration: { voters: all }, leaderId: all[0]!, membership: 'voter' },
-    ...{ version: '0.1.0', rulesVersion: 3, rulesVersionMax: 3 },
+    peerId,
+    peers,
+    configuration: { voters: all },
+    leaderId: all[0]!,
+    membership: 'voter',
+    version: '0.1.0',
+    rulesVersion: 3,
+    rulesVersionMax: 3,
   })
   Object.assign(status, changes)
   return { api: apiOf(peerId), status, findings: [], clockOffsetMs: 20 }

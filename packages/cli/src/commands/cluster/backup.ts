@@ -114,7 +114,9 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
     const start = performance.now()
     return fetchBackup(replicas.first, {
-      ...{ to, earlier, others: () => replicas.others() },
+      to,
+      earlier,
+      others: () => replicas.others(),
       mark: () => replicas.mark(),
       onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
     })
@@ -357,7 +359,9 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   const workFolder = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
   const tested = await withDecrypted(backup, { identity, scratch: workFolder }, (plain) =>
     testBackup(profile, {
-      ...{ backup: plain, scratch: workFolder, passphrase },
+      backup: plain,
+      scratch: workFolder,
+      passphrase,
       onProgress: showSteps(output),
       onStep: (step) => output.progress(step),
     }),

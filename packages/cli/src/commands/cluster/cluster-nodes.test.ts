@@ -6,7 +6,11 @@ import { nodeRows } from './cluster-nodes.ts'
 
 test('`cluster nodes` shows a retired node until it has left its groups', () => {
   const node = (peerId: string, changes: Partial<NodeInfo> = {}): NodeInfo => ({
-    ...{ peerId, zone: undefined, isCosigner: false, isRetired: false, groups: [] },
+    peerId,
+    zone: undefined,
+    isCosigner: false,
+    isRetired: false,
+    groups: [],
     ...changes,
   })
   const shown = nodeRows([

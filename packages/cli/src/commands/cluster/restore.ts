@@ -60,7 +60,11 @@ export function addRestore(program: CliCommand): void {
       const restored = await withDecrypted(chosen, open, (folder) =>
         withSources(chosen, options.erasures ?? [], open, (sources) =>
           restoreCluster(profile, {
-            ...{ backup: folder, nodes, passphrase, onProgress, ...sources },
+            backup: folder,
+            nodes,
+            passphrase,
+            onProgress,
+            ...sources,
             skipRevocations: options.skipRevocations,
             onStep: (step) => context.output.progress(step),
             onUnknownErasures: (groups) => acceptReturning(context, groups),

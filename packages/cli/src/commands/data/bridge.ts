@@ -63,7 +63,13 @@ async function bridgeIn(context: Context, name: string, namespace: string, optio
     const stream = await broker.stream(name)
     progress.connected({ stream: name, namespace, partition }, `Sealing stream ${name} into ${namespace}.`)
     await sealStream(log, stream, {
-      ...{ namespace, partition, since, expiresIn, skipGaps, once, signal },
+      namespace,
+      partition,
+      since,
+      expiresIn,
+      skipGaps,
+      once,
+      signal,
       onSealed: ({ count, sequence, pending }) =>
         progress.add(count, { sequence, pending }, `, up to number ${sequence}; ${pending} pending`),
       onWarning: (message) => progress.warn(message),

@@ -60,7 +60,11 @@ export function addImport(program: CliCommand): void {
       }
       const subjectClusters = new Set<string>()
       const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
-        ...{ namespace, source, unit: 'record', first: options.fromRecord, id: options.idempotencyKey },
+        namespace,
+        source,
+        unit: 'record',
+        first: options.fromRecord,
+        id: options.idempotencyKey,
         async *read(chunks, name) {
           for await (const records of plannedRecords(chunks, name, plan, onNote)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)

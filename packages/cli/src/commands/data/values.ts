@@ -223,7 +223,10 @@ async function appendLines(context: Context, namespace: string, source: string, 
   checkSubjectPlan(options)
   let isJson = false
   const { written, duplicates, last } = await runImport(context, {
-    ...{ namespace, source, unit: 'line', first: options.fromLine },
+    namespace,
+    source,
+    unit: 'line',
+    first: options.fromLine,
     read: (chunks, name) => readRecords(chunks, name, options),
     write: (log, record, keyed) => {
       isJson = record.isJson

@@ -16,8 +16,14 @@ test.each([
 
 test('a group is named by the beginning of its id, if that is clear and the group serves data', () => {
   const group = (id: string, successors: readonly string[] = []): GroupInfo => ({
-    ...{ group: id, generation: 1, from: new Uint8Array(0), to: undefined, members: [], successors },
-    ...{ leaderId: undefined, treeSize: undefined },
+    group: id,
+    generation: 1,
+    from: new Uint8Array(0),
+    to: undefined,
+    members: [],
+    successors,
+    leaderId: undefined,
+    treeSize: undefined,
   })
   const groups = [group('00', ['ab12']), group('ab12'), group('ab34')]
   expect(groupNamed('AB1', groups)).toBe(groups[1])

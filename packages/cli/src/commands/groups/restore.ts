@@ -70,7 +70,11 @@ export function addGroupsRestore(groups: CliCommand): void {
             ? await copyOnNode(data.dataDir, toHex(lost.group))
             : await openBackup(chosenBackup)
         const rebuilt = await rebuildGroup(lost, entries, {
-          ...{ copy, tables, trustPolicy, peerId: data.peerId, isBackup: chosenBackup !== undefined },
+          copy,
+          tables,
+          trustPolicy,
+          peerId: data.peerId,
+          isBackup: chosenBackup !== undefined,
           erasedAfter: (found) =>
             withSources(chosenBackup, erasures, { identity: undefined, scratch: context.directory }, (sources) =>
               erasuresOfGroup(context.directory, sources, found),

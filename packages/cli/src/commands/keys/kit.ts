@@ -85,7 +85,10 @@ async function create(context: Context, file: string, options: KitOptions): Prom
       const isInToken = keys.operators(cluster).some(({ secretKey }) => isExternalKey(secretKey))
       const token = profile.token ?? context.env['CIPHERLOG_TOKEN'] ?? earlier?.token
       return writeKit(file, passphrase, {
-        ...{ version: 1, endpoints: [...profile.endpoints], trustPolicy, keyring },
+        version: 1,
+        endpoints: [...profile.endpoints],
+        trustPolicy,
+        keyring,
         genesis: view.current.registry.signedGenesis,
         identities: identities.length === 0 ? undefined : identities,
         token: isInToken ? token : undefined,

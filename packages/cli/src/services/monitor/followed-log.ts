@@ -119,7 +119,10 @@ async function accept(
   }
   const { checkpoint, policyChain, group } = published.signed
   return {
-    ...{ origin, size, checkpoint, policyChain: toBase64(policyChain) },
+    origin,
+    size,
+    checkpoint,
+    policyChain: toBase64(policyChain),
     ...(group === undefined ? {} : { group }),
     ...(records === undefined ? {} : { records: toBase64(records.toBytes()) }),
   }

@@ -167,7 +167,9 @@ export async function followGroups(
       const log = await followGroup(list, { entry, origin, known: seen[origin] }, options, problems)
       if (log !== undefined) now[origin] = log
       return {
-        ...{ group: toHex(entry.group), size: log?.size, ended: entry.successors !== undefined },
+        group: toHex(entry.group),
+        size: log?.size,
+        ended: entry.successors !== undefined,
         problems: Object.fromEntries(problems),
       }
     })

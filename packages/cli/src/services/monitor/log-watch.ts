@@ -96,7 +96,9 @@ export class LogWatch {
       ),
     )
     const shown = present.map(({ trail, policy, published, witnessed }, i) => ({
-      ...{ trail, published, others: [witnessed ?? [], lists[i]?.view ?? []].flat() },
+      trail,
+      published,
+      others: [witnessed ?? [], lists[i]?.view ?? []].flat(),
       known: () => this.#knownTo(policy),
     }))
     const { groups = {} } = this.#state ?? {}

@@ -17,8 +17,10 @@ const fields = ['a', 'b'].map((name) => ({ name, bits: 32 }))
 const rule = (body: string) => `template Rule() {\nsignal input value[2], old[2], isNew, parameter;\n${body}\n}`
 const openingOf = ([a, b]: readonly number[]) => commitTo({ a, b }, fields, 5n)
 const transition = (old: readonly number[] | undefined, value: readonly number[]): Transition => ({
-  ...{ context: systemRandom.bytes(32), parameter: 50 },
-  ...{ value: openingOf(value), old: old && openingOf(old) },
+  context: systemRandom.bytes(32),
+  parameter: 50,
+  value: openingOf(value),
+  old: old && openingOf(old),
 })
 
 test('a built circuit proves what follows its rule, binds each signal, and names a broken line', async () => {

@@ -245,7 +245,8 @@ describe('bringIn()', () => {
     const admin = {
       status: () =>
         Promise.resolve({
-          ...{ configuration: { voters: [], learners }, commitIndex: 9 },
+          configuration: { voters: [], learners },
+          commitIndex: 9,
           peers: [{ ...address, matchIndex: 9 }],
         }),
       statusAt: () => Promise.resolve({ publishedSize: 9 }),
