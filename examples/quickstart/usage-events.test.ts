@@ -86,7 +86,7 @@ test('a field in quotes may hold the separator, quotes and line feeds (RFC 4180)
   }
 })
 
-test('an account is one, however its letters are composed and its spaces were copied', async () => {
+test('account names that differ only in Unicode normalization or spaces are one account', async () => {
   const [first, ...others] = rows[0]!
   const lines = ['Käserei Huber'.normalize('NFC'), 'Käserei\u00a0Huber'.normalize('NFD')].map((account) => [
     first!,
@@ -150,12 +150,12 @@ describe('readUsageEvents() says what is wrong, and where', () => {
     expect(await problemOf(content)).toEqual(typeof says === 'string' ? says : (expect.stringMatching(says) as string))
   })
 
-  test('a file that is not there', async () => {
+  test('a missing file', async () => {
     await expect(readUsageEvents(join(folder, 'nothing.csv'))).rejects.toThrow(/nothing\.csv cannot be read: ENOENT/)
   })
 })
 
-test('a sum beyond 32 bits comes in parts that each fit a proof', async () => {
+test('a sum beyond 32 bits is split into parts that each fit a proof', async () => {
   const large = rows[0]!.with(4, '3000000000')
   const sums = sumByAccountAndHour(await read(table(',', '\n', [names, large, large, large, rows[1]!])))
   expect(sums.filter(({ account }) => account === 'Käserei Huber').map(({ cents }) => cents)).toEqual([
@@ -171,7 +171,7 @@ describe('utcTime()', () => {
     ['2026-11-02T08:07:11Z', '2026-11-02T08:07:11Z', '2026-11-02T08'],
     ['2024-02-29t23:30:00.125-01:00', '2024-02-29T23:30:00.125-01:00', '2024-03-01T00'],
     ['2026-11-02 08:07+0530', '2026-11-02T08:07:00+05:30', '2026-11-02T02'],
-  ])('takes %s for one moment on every machine', (text, time, hour) => {
+  ])('reads %s as the same instant on every machine', (text, time, hour) => {
     expect(utcTime(text)).toBe(time)
     expect(hourOf({ ...events[0]!, time })).toBe(hour)
   })

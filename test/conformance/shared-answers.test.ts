@@ -23,7 +23,7 @@ test.each([
   [256, 1],
   [257, 2],
   [300, 2],
-])('each of %i answers opens as its own, and together they have %i signatures', async (count, signatures) => {
+])('each of %i answers verifies separately, and together they have %i signatures', async (count, signatures) => {
   const answers = await answersOf(count)
   expect(answers.map((answer) => openApplied(answer, view).leaf)).toEqual([...answers.keys()])
   const signatureOf = (answer: Uint8Array) =>
@@ -31,7 +31,7 @@ test.each([
   expect(new Set(answers.map(signatureOf)).size).toBe(signatures)
 })
 
-test('a shared signature proves no other statement, and no signature of another purpose takes its place', async () => {
+test('a shared signature proves no other statement, and a signature for another purpose cannot replace it', async () => {
   const [statement, signature, index, count, proof] = decode(sharedApplied, (await answersOf(2))[0]!)
   const root = nodeHash(leafHash(statement), proof[0]!)
   const forged = [

@@ -132,7 +132,7 @@ describe('the calls', () => {
     await resumed.return()
   })
 
-  test('are all in the OpenAPI file, and each has been held to it', async () => {
+  test('are all in the OpenAPI file, and each was checked against it', async () => {
     expect((await agent.call('GET', '/v1/ready')).status).toBe(200)
     expect((await agent.call('GET', '/v1/openapi.json')).json).toEqual(description)
     const operations = Object.values(description.paths).flatMap((methods) => Object.values(methods))
@@ -184,14 +184,14 @@ describe('a bad request gets an error that names its cause', () => {
     ])
   })
 
-  test('also if it is not HTTP, and none has written anything', async () => {
+  test('even if it is not HTTP, and no bad request writes anything', async () => {
     expect(await text(connect(agent.socket).end('GET /v1/kv/a b HTTP/1.1\r\n\r\n'))).toMatch(/^HTTP\/1.1 400[^]*%20/)
     expect([await cluster.log.kv('shop/items').get('bad'), agent.printed()]).toEqual([undefined, ''])
   })
 })
 
 describe('access', () => {
-  test('only the owner can use the socket, and a second agent does not take it', async () => {
+  test('only the owner can use the socket, and a second agent cannot take it over', async () => {
     expect((await stat(agent.socket)).mode & 0o777).toBe(0o600)
     await expect(startAgent(cluster.directory)).rejects.toThrow('ERR_LISTEN_ADDRESS_IN_USE')
     expect((await agent.call('GET', '/v1/ready')).status).toBe(200)

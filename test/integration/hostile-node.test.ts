@@ -44,7 +44,7 @@ async function errorOf(run: () => Promise<unknown>): Promise<CipherlogError> {
 
 const brief = { readMsMax: 1_500, proposeMsMax: 3_000 }
 
-test('a registry without its newest key event is not believed', async () => {
+test('a registry without its newest key event is rejected', async () => {
   const dial = await behind((honest) => ({
     keyEvents: async (from, max) => {
       const events = await honest.keyEvents(from, max)
@@ -55,7 +55,7 @@ test('a registry without its newest key event is not believed', async () => {
   expect(error.code).toBe('ERR_KEY_UNPROVEN')
 })
 
-test('a checkpoint older than the client has seen is not believed', async () => {
+test('a checkpoint older than the client has seen is rejected', async () => {
   const memory = inMemory()
   const before = await world.connect({ memory })
   const old = await before.replicas.connection(before.replicas.addresses[0]!).checkpoint()
@@ -69,7 +69,7 @@ test('a checkpoint older than the client has seen is not believed', async () => 
   await (await world.connect({ ...brief, dial, memory: inMemory() })).close()
 })
 
-test('cosignatures older than a client accepts prove nothing', async () => {
+test("cosignatures older than the client's limit are rejected", async () => {
   const error = await errorOf(async () => {
     const log = await world.connect({ ...brief, memory: inMemory(), clock: late })
     await log.close()
@@ -93,7 +93,7 @@ function lieAboutValues(call: 'value' | 'values', lie: (honest: () => Promise<An
 }
 
 describe.each(['value', 'values'] as const)('a replica that answers %s', (call) => {
-  test('does not pass off a value older than this client wrote', async () => {
+  test('cannot pass off a value older than this client wrote', async () => {
     let replayed: unknown
     let lying = false
     const dial = await behind(lieAboutValues(call, async (honest) => (lying ? replayed : (replayed = await honest()))))
@@ -106,7 +106,7 @@ describe.each(['value', 'values'] as const)('a replica that answers %s', (call) 
     expect(error.code).toBe('ERR_REPLICA_BEHIND')
   })
 
-  test("does not pass off another name's value", async () => {
+  test("cannot pass off another name's value", async () => {
     let first: Answer | undefined
     const dial = await behind(
       lieAboutValues(call, async (honest) => {

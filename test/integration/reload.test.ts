@@ -60,7 +60,7 @@ async function shownCertificate(): Promise<string> {
 
 const again = 'the configuration was read again'
 
-test('what may change while it runs is taken over, and what needs a restart is named', async () => {
+test('a reload applies the settings that can change at run time, and names those that need a restart', async () => {
   const quiet = `${settings}\n[log]\nlevel = "error"\n`
   expect(await reload(quiet, again)).toMatchObject({ applied: ['log.level'] })
   const changed = `${settings}\n[log]\nlevel = "warn"\n[tuning]\ntick_ms = 90\n`
@@ -81,7 +81,7 @@ test('a broken file changes nothing, and the log says what is wrong with it', as
   expect(response).not.toBe('')
 })
 
-test('a certificate that was renewed under the same name is shown from then on', async () => {
+test('a certificate that was renewed under the same file name is served after a reload', async () => {
   const withTls = `${settings}\n[tls]\ncert_file = "api.crt"\nkey_file = "api.key"\n`
   const seen = new Set([await shownCertificate()])
   for (let i = 0; i < 2; i++) {

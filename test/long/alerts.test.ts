@@ -139,7 +139,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await caughtUp(cluster, node)
   }
 
-  test('has nothing to say while nothing is wrong', async () => {
+  test('raises no alert for a healthy cluster', async () => {
     await load.progress(50)
     // What is said of the machine that runs the tests may be true: a busy one has a slow disk, and others fill it.
     const ofHost = new Set(['files-few', 'swapped', 'clock-free', 'keys-readable', 'disk-slow', 'disk-full-soon'])
@@ -169,7 +169,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await expect.poll(empty, { timeout: 60_000, interval: 1_000 }).toEqual([])
   })
 
-  test('names a link that is cut, by both its ends', async () => {
+  test('reports a broken link, with both its ends', async () => {
     namespaces.part([2], [3])
     const { labels } = await prometheus.fires('CipherlogLinkCut')
     const ends = [

@@ -54,7 +54,7 @@ test('systemd finds nothing wrong with the units of the timer', async () => {
   expect(stderr).toBe('')
 })
 
-test('encrypted backups of a running cluster are tested, rotate, and a cluster goes on from the newest', async () => {
+test('encrypted backups of a running cluster are tested and rotated, and the newest can be restored', async () => {
   await createKv(cluster, 'customers')
   const customers = cluster.log.kv('customers')
   for (const name of ['ada', 'bob', 'eve']) await customers.put(name, `about ${name}`)
@@ -126,7 +126,7 @@ test('encrypted backups of a running cluster are tested, rotate, and a cluster g
   }
 })
 
-test('a backup of a node that does not run says so, and a new folder may be called `test`', async () => {
+test('the backup of a stopped node says that the node is stopped, and a new folder may be called `test`', async () => {
   expect((await cipherlog('down')).code).toBe(0)
   const to = join(folder, 'none')
   expect(await cipherlog('backup', to, '--keep', '2', '--node', '1')).toMatchObject({ code: 69 })

@@ -20,7 +20,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-test('each number that processes draw from one name is won by one of them, though a node is killed', async () => {
+test('each number that processes draw from one name goes to exactly one of them, although a node is killed', async () => {
   const count = 15
   const draw = async () => {
     const env = { ...process.env, CIPHERLOG_PASSPHRASE: passphrase }
@@ -37,7 +37,7 @@ test('each number that processes draw from one name is won by one of them, thoug
   expect(results.reduce((sum, { lost }) => sum + lost, 0)).toBeGreaterThan(0)
 })
 
-test('money that is moved by several clients at once is neither lost nor made', async () => {
+test('concurrent transfers by several clients preserve the total balance', async () => {
   const people = ['ada', 'bob', 'eve']
   const log = await connectAs(cluster.profile, passphrase, { memory: inMemory() })
   const logs = [cluster.log, log]

@@ -120,16 +120,20 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     await expect.poll(unconnected).toEqual([])
   }
 
-  test('the lines of docs/operating/deploy.md lead from nothing to a value that is read back', longTest, async () => {
-    const answers = await runLines('deploy.md', 'hosts')
-    expect(answers.get('cipherlog get orders order-42')).toBe('{"total":1999}\n')
-    expect(answers.get('cipherlog cluster status')).not.toContain('no answer')
-    await expectAllConnected([1, 2, 3])
-    // No key of a replica is left with the administrator.
-    expect(await readdir(join(folder, 'admin/.cipherlog/hosts'))).toEqual([])
-  })
+  test(
+    'the commands in docs/operating/deploy.md set up a cluster that stores and returns a value',
+    longTest,
+    async () => {
+      const answers = await runLines('deploy.md', 'hosts')
+      expect(answers.get('cipherlog get orders order-42')).toBe('{"total":1999}\n')
+      expect(answers.get('cipherlog cluster status')).not.toContain('no answer')
+      await expectAllConnected([1, 2, 3])
+      // No key of a replica is left with the administrator.
+      expect(await readdir(join(folder, 'admin/.cipherlog/hosts'))).toEqual([])
+    },
+  )
 
-  test('the administrator hands leadership over, also to the host behind NAT', async () => {
+  test('the administrator transfers leadership, also to the host behind NAT', async () => {
     for (const host of [3, 2]) {
       const { peerId } = (await status()).replicas.find(({ api }) => api.includes(nameOf(host)))!
       expect(await shell('admin', `cipherlog cluster transfer ${peerId}`)).toMatch(`${peerId} leads`)
@@ -137,31 +141,27 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     }
   })
 
-  test(
-    'a fourth host joins, and one that has lost its disk comes back, by the lines of the page',
-    longTest,
-    async () => {
-      const added = await runLines('members.md', 'host4')
-      expect(added.get(`cipherlog cluster add --host ${nameOf(4)}`)).toMatch(
-        /^Replica \w+ \(https:\/\/node4\.example\.org:7443\) takes part and votes/,
-      )
-      await expectAllConnected([1, 2, 3, 4])
+  test('the commands of the manual add a fourth host, and replace one that has lost its disk', longTest, async () => {
+    const added = await runLines('members.md', 'host4')
+    expect(added.get(`cipherlog cluster add --host ${nameOf(4)}`)).toMatch(
+      /^Replica \w+ \(https:\/\/node4\.example\.org:7443\) takes part and votes/,
+    )
+    await expectAllConnected([1, 2, 3, 4])
 
-      await stopNode('host3')
-      await rm(join(folder, 'host3/cipherlog'), { recursive: true })
-      const { peerId } = (await status()).replicas.find(({ api }) => api.includes(nameOf(3)))!
-      const replace = `cipherlog cluster replace ${peerId} --host ${nameOf(3)}`
-      await shell('admin', replace)
-      await expect(shell('admin', replace)).rejects.toThrow('does not answer at node3.example.org:7543')
-      await shell('admin', `scp -r .cipherlog/hosts/${nameOf(3)} ${nameOf(3)}:cipherlog`)
-      await shell('admin', `rm -r .cipherlog/hosts/${nameOf(3)}`)
-      await startNode('host3', 'cipherlog-node run --config cipherlog/node.toml')
-      expect(await shell('admin', replace)).toContain(`in the place of ${peerId}`)
-      await expectAllConnected([1, 2, 3, 4])
-      expect(await shell('admin', 'cipherlog get orders order-42')).toBe('{"total":1999}\n')
-      expect(await readdir(join(folder, 'admin/.cipherlog/hosts'))).toEqual([])
-    },
-  )
+    await stopNode('host3')
+    await rm(join(folder, 'host3/cipherlog'), { recursive: true })
+    const { peerId } = (await status()).replicas.find(({ api }) => api.includes(nameOf(3)))!
+    const replace = `cipherlog cluster replace ${peerId} --host ${nameOf(3)}`
+    await shell('admin', replace)
+    await expect(shell('admin', replace)).rejects.toThrow('does not answer at node3.example.org:7543')
+    await shell('admin', `scp -r .cipherlog/hosts/${nameOf(3)} ${nameOf(3)}:cipherlog`)
+    await shell('admin', `rm -r .cipherlog/hosts/${nameOf(3)}`)
+    await startNode('host3', 'cipherlog-node run --config cipherlog/node.toml')
+    expect(await shell('admin', replace)).toContain(`in the place of ${peerId}`)
+    await expectAllConnected([1, 2, 3, 4])
+    expect(await shell('admin', 'cipherlog get orders order-42')).toBe('{"total":1999}\n')
+    expect(await readdir(join(folder, 'admin/.cipherlog/hosts'))).toEqual([])
+  })
 
   test('a node of a host is backed up there, and a restore makes folders for hosts again', async () => {
     for (const machine of [...nodes.keys()]) await stopNode(machine)

@@ -34,7 +34,7 @@ test('leadership goes to a node whose last acknowledged record has a flipped bit
   await load.finish()
 })
 
-test('node by node, the leader last and after handing on, a restart of all is no outage', async () => {
+test('a rolling restart causes no outage if the leader goes last and transfers leadership first', async () => {
   load = await Load.start(cluster, { seed, name: 'rolling' })
   await load.progress()
   const leader = await waitForLeader(cluster, everyone)

@@ -72,7 +72,7 @@ describe('membership of a running cluster', () => {
     expect(cluster.faults).toEqual([])
   })
 
-  it('is run by who holds the TLS key of a listed replica, and by nobody else', async () => {
+  it('can be changed only with the TLS key of a listed replica', async () => {
     cluster = await NodeCluster.create(1)
     const [a] = cluster.places as [NodePlace]
     await cluster.startAll()
@@ -134,7 +134,7 @@ describe('membership of a running cluster', () => {
     expect(cluster.faults).toEqual([])
   })
 
-  it('refuses changes on a follower, and those after which the group could not go on', async () => {
+  it('refuses changes on a follower, and changes that would leave the group unable to continue', async () => {
     cluster = await NodeCluster.create(3)
     await cluster.startAll()
     const leader = await cluster.ready()
@@ -162,7 +162,7 @@ describe('a damaged log', () => {
     await cluster.stop()
   })
 
-  it('is mended from the other replicas, payload by payload, and holds nobody up for long', async () => {
+  it('is repaired from the other replicas, payload by payload, without long delays', async () => {
     cluster = await NodeCluster.create(3)
     await cluster.startAll({ storage: { ...cluster.config(cluster.places[0]!).storage, logEntriesMax: 100_000 } })
     const leader = await cluster.ready()
@@ -198,7 +198,7 @@ describe('a replica that was away', () => {
     await cluster.stop()
   })
 
-  it('signs for a change of cosigners that waits for it, whatever has become of the log', async () => {
+  it('signs a pending change of cosigners, whatever has happened to the log meanwhile', async () => {
     cluster = await NodeCluster.create(3, { snapshotEveryLeaves: 4 })
     await cluster.startAll()
     await cluster.addLeaves(12)
@@ -218,7 +218,7 @@ describe('a replica that was away', () => {
     expect(cluster.faults).toEqual([])
   })
 
-  it('hears members that are all new to it, and catches up', async () => {
+  it('accepts messages from members that are all new to it, and catches up', async () => {
     cluster = await NodeCluster.create(5, { snapshotEveryLeaves: 4 })
     await cluster.startAll()
     await cluster.ready()

@@ -56,7 +56,7 @@ interface Status {
 const isMark = (path: string): boolean => path.endsWith('.used')
 const nodeDirectory = (number: number): string => join(folder, 'cluster', 'nodes', String(number))
 
-test('replicas join, are replaced after losing their disk, and leave, while the log goes on', async () => {
+test('replicas join, are replaced after losing their disk, and leave, while the log keeps serving', async () => {
   await json('up', '-n', '3', '--base-port', '0', '--detach')
   await json('namespaces', 'create', 'orders', '--machine', 'kv')
   await json('put', 'orders', 'before', '1')
@@ -129,7 +129,7 @@ test('replicas join, are replaced after losing their disk, and leave, while the 
   expect(JSON.parse(gone.err)).toMatchObject({ error: { code: expect.stringMatching(/^ERR_TRANSFER_/) as string } })
 })
 
-test('a backup without keys brings the log back as the next generation, with what came after it gone', async () => {
+test('a backup without keys restores the log as the next generation, without later writes', async () => {
   const backup = join(folder, 'backup')
   // Of a backup that was interrupted.
   await mkdir(`${backup}.unfinished`)

@@ -4,7 +4,7 @@ import { report, runJob } from '../model/runner.ts'
 
 const seed = 2
 
-test(`seed ${seed} of the model test holds with real processes`, async () => {
+test(`seed ${seed} of the model test passes with real processes`, async () => {
   for await (const result of runJob({ runs: [seed], real: true })) {
     expect(result.failures, report(result, true)).toEqual([])
   }

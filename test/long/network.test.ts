@@ -37,7 +37,7 @@ describeUnless(reason)(`links that are cut (seed ${seed}; in network namespaces)
     namespaces.remove()
   })
 
-  test('a leader that its peers do not hear is deposed, and answers no read from before', async () => {
+  test('a leader whose messages are lost is deposed, and answers no stale read', async () => {
     load = await Load.start(cluster, { seed, name: 'cut' })
     await load.progress()
     const leader = await waitForLeader(cluster, everyone)
@@ -52,7 +52,7 @@ describeUnless(reason)(`links that are cut (seed ${seed}; in network namespaces)
     await load.progress()
   })
 
-  test('one way: a leader that speaks and does not hear', async () => {
+  test('one-way partition: a leader that can send but not receive', async () => {
     const leader = await waitForLeader(cluster, everyone)
     const others = everyone.filter((node) => node !== leader)
     for (const other of others) namespaces.cutOneWay(other, leader)
@@ -63,7 +63,7 @@ describeUnless(reason)(`links that are cut (seed ${seed}; in network namespaces)
     await load.progress()
   })
 
-  test('one way: a follower that hears nothing of its leader deposes nobody that works', async () => {
+  test('one-way partition: a follower that cannot hear its leader does not depose it', async () => {
     const leader = await waitForLeader(cluster, everyone)
     const deaf = everyone.find((node) => node !== leader)!
     const { term } = (await statusOf(cluster, leader))!
@@ -76,7 +76,7 @@ describeUnless(reason)(`links that are cut (seed ${seed}; in network namespaces)
     await caughtUp(cluster, deaf)
   })
 
-  test('a chain: two that only the third connects go on, and every cable that is pulled in turn', async () => {
+  test('partial partition: two nodes that only the third connects keep serving, whichever link is cut', async () => {
     const leader = await waitForLeader(cluster, everyone)
     const [a, b] = everyone.filter((node) => node !== leader)
     namespaces.part([a!], [b!])

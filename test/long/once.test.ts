@@ -66,7 +66,7 @@ interface Written {
   readonly duplicate: boolean
 }
 
-test('append, put and delete take a key, and repeated they say where the first one stands', async () => {
+test('append, put and delete take an idempotency key, and a repetition prints the first position', async () => {
   const commands = [
     ['append', 'usage', '{"units":3}', '--idempotency-key', 'evt-1'],
     ['put', 'accounts', 'fjord', '12', '--idempotency-key', 'evt-1'],
@@ -164,7 +164,7 @@ describe('append --lines', () => {
     expect(await onLog(name)).toEqual(records)
   })
 
-  test('run again after its end adds what is new by its key field, and everything without one', async () => {
+  test('a second run adds only new records with a key field, and all records without one', async () => {
     const records = recordsOf('again', 5)
     const file = await fileOf('again', records.slice(0, 3))
     const append = (...options: string[]) => json('append', 'usage', '--lines', file, ...options)
@@ -177,7 +177,7 @@ describe('append --lines', () => {
     expect(await onLog('again')).toHaveLength(13)
   })
 
-  test('names the line whose key belongs to another record, and goes on once it is corrected', async () => {
+  test('names the line whose key belongs to another record, and continues once it is corrected', async () => {
     const [first, second, third] = recordsOf('corrected', 3)
     const file = await fileOf('corrected', [first, second, { ...third, id: 1 }])
     const { code, err } = await cipherlog(
@@ -206,7 +206,7 @@ describe('append --lines', () => {
   })
 })
 
-test('resume sends a command that got no answer, and look-up only asks', async () => {
+test('resume sends a command that got no answer, and look-up only checks its outcome', async () => {
   const endpoints = (await json<{ replicas: { endpoint: string }[] }>('status')).replicas.map(
     ({ endpoint }) => endpoint,
   )

@@ -39,7 +39,7 @@ const operatorsOf = async (person: string) =>
     announced?: object
   }
 
-test('a second operator comes, both sign what counts, and one who has lost her key is replaced', async () => {
+test('a second operator is added, both sign changes, and one who has lost her key is replaced', async () => {
   const { replicas } = JSON.parse(await as('olga', 'status', '--json')) as { replicas: { endpoint: string }[] }
   const invitation = await as('olga', 'clients', 'add', 'otto', await as('otto', 'join', replicas[0]!.endpoint))
   await as('otto', ...invitation.split(' ').slice(1))

@@ -41,7 +41,7 @@ async function me(...args: readonly string[]): Promise<string> {
 const open = (person: string): Promise<Cipherlog> =>
   Cipherlog.open(join(folder, person), { passphrase: passphraseOf(person) })
 
-test('a colleague reads old and new records and sums, goes on after rotations, and after she left nothing new', async () => {
+test('a colleague reads old and new records and sums across rotations, and nothing new after she is revoked', async () => {
   await me('put', 'orders', 'old', '1')
   await me('add', 'revenue', '1999')
   const { replicas } = JSON.parse(await me('status', '--json')) as { replicas: { endpoint: string }[] }
@@ -92,7 +92,7 @@ test('a colleague reads old and new records and sums, goes on after rotations, a
   await me('audit', 'verify', trail, '--policy', join(folder, 'me', 'trust-policy.cbor'))
 })
 
-test('a service whose folder is made here reads and writes, and is left out of the next key once it is revoked', async () => {
+test('a service with a locally created folder reads and writes, and gets no new key once it is revoked', async () => {
   await me('clients', 'add', 'carol', '--read', '--grant', 'orders:put', '--out', join(folder, 'carol'))
   const carol = await open('carol')
   await carol.kv('orders').put('of carol', 'hello')
@@ -112,7 +112,7 @@ test('a service whose folder is made here reads and writes, and is left out of t
   await carol.close()
 })
 
-test('who joins is told what to do about a wrong line, and may save it to a file', async () => {
+test('a joining client gets advice about an invalid line, and can save the line to a file', async () => {
   const { replicas } = JSON.parse(await me('status', '--json')) as { replicas: { endpoint: string }[] }
   const address = replicas[0]!.endpoint
   const refused = async (person: string, ...args: readonly string[]) => (await as(person, ...args)).err

@@ -31,7 +31,7 @@ const addNode = async (): Promise<string> =>
 const members = async (): Promise<(readonly string[])[]> =>
   (await listGroups(cluster.log)).filter(({ successors }) => successors.length === 0).map((group) => group.members)
 
-test('a group leaves a node that is lost for ever, for one that has joined', async () => {
+test('a group moves from a permanently lost node to one that has joined', async () => {
   cluster = await startProcesses()
   const load = await Load.start(cluster, { seed: 1, name: 'moves', clients: 1 })
   await cluster.operator.enableGroups()
@@ -63,7 +63,7 @@ async function writeLoads(file: string): Promise<void> {
   await rename(`${file}.new`, file)
 }
 
-test('three nodes become six under load, and the load gets even', async ({ onTestFinished }) => {
+test('three nodes grow to six under load, and the load is balanced', async ({ onTestFinished }) => {
   // A measured load changes with whatever else the machine does, so the nodes are told which load to report.
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-loads-'))
   const loadFile = join(folder, 'loads.json')

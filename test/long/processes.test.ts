@@ -20,7 +20,7 @@ beforeAll(async () => (cluster = await startProcesses()))
 afterEach(() => load.close())
 afterAll(() => cluster.close())
 
-test(`killed leaders and followers: what clients see has one order (seed ${seed})`, async () => {
+test(`clients see one order of commands while leaders and followers are killed (seed ${seed})`, async () => {
   const random = new Prng(seed)
   load = await Load.start(cluster, { seed, name: 'kills' })
   await load.progress()
@@ -38,7 +38,7 @@ test(`killed leaders and followers: what clients see has one order (seed ${seed}
   await load.finish()
 })
 
-test(`a leader that stood still answers no read from before it fell asleep (seed ${seed})`, async () => {
+test(`a leader that was paused answers no stale read (seed ${seed})`, async () => {
   load = await Load.start(cluster, { seed, name: 'pauses' })
   await load.progress()
   const own = cluster.log.kv(namespace)

@@ -135,7 +135,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     expect(cluster.faults).toEqual([])
   }
 
-  it('asks the others about the end of its log, and goes on', async () => {
+  it('asks the others about the end of its log, and continues', async () => {
     const place = await damageFollower((segment) => {
       for (let back = 1; back <= 4; back++) segment.lose(segment.records.length - back)
     })
@@ -145,7 +145,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     expect(again.replica.status().inDoubt).toBe(false)
   })
 
-  it('asks about the middle of its log, and keeps what is equal', async () => {
+  it('asks about the middle of its log, and keeps the entries that match', async () => {
     const place = await damageFollower((segment) => {
       const entries = segment.records.flatMap(({ header }, at) => (header.kind === walRecordKinds.entry ? [at] : []))
       const middle = entries[entries.length >> 1]!
@@ -167,7 +167,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     expect(cluster.faults).toEqual([])
   })
 
-  it('with alertAndContinue answers from what it has, and takes no part', async () => {
+  it('with alertAndContinue answers from its own data, and does not take part in consensus', async () => {
     const place = await damageFollower((segment) => segment.lose(segment.records.length - 1))
     const storage = { ...changes.storage!, onDamage: 'alertAndContinue' as const }
     const { replica } = await cluster.start(place, { ...changes, storage })
@@ -180,7 +180,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     await expectService(place)
   })
 
-  it('has the payload of a change of membership fetched before it takes part', async () => {
+  it('fetches the payload of a membership change before it takes part', async () => {
     const newcomer = await cluster.newPlace()
     await cluster.start(newcomer, { ...changes, join: true })
     await cluster.setCosigners(cluster.places)
@@ -201,7 +201,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     expect(cluster.faults).toEqual([])
   })
 
-  it('makes its trail anew when that is gone, from the log and from peers, and publishes', async () => {
+  it('rebuilds a lost trail from the log and from peers, and publishes', async () => {
     const leader = await cluster.ready()
     await cluster.addLeaves(1)
     const place = await follower()

@@ -99,7 +99,7 @@ describeUnless(needs('the right to mount', canMount))('a store whose disk refuse
     }
   })
 
-  test('belongs to somebody else: says that this process needs the right', async () => {
+  test('belongs to another user: says that this process needs permission', async () => {
     const own = join(folder, 'own')
     await mkdir(own)
     await chmod(folder, 0o755)

@@ -5,7 +5,7 @@ import { firstRelease } from '../released/releases.ts'
 import { checkMsMax, expectOk } from '../released/run-check.ts'
 
 test.for(['program', 'commands'])(
-  `what was written for ${firstRelease.name} runs: %s`,
+  `a program written for ${firstRelease.name} runs: %s`,
   { timeout: checkMsMax },
   (part, context) => expectOk(context, join(firstRelease.directory, 'program/run.sh'), part),
 )

@@ -9,7 +9,7 @@ let mixed: MixedCluster | undefined
 afterEach(() => mixed?.close())
 
 test.each(releases)(
-  `from $name and back in every order, nothing is lost or stopped (seed ${seed})`,
+  `upgrades from $name and downgrades, in every order, cause no loss or outage (seed ${seed})`,
   async (release) => {
     mixed = await MixedCluster.start(release, seed)
     for (const [a, b, c] of orders) {

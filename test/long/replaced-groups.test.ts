@@ -37,7 +37,7 @@ async function cipherlog<T>(...args: string[]): Promise<T> {
   return JSON.parse(text) as T
 }
 
-test('a replacement that was cut off continues, and afterwards any node may fail', async () => {
+test('an interrupted replacement continues, and afterwards any node may fail', async () => {
   folder = await mkdtemp(join(tmpdir(), 'cipherlog-replaced-groups-'))
   const directory = join(folder, 'cluster')
   const node = (number: number) => nodeFiles(directory, number)

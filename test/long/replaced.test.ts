@@ -17,7 +17,7 @@ afterAll(async () => {
   await cluster.close()
 })
 
-test('three replicas lose their disks one after the other, and publication never ends', async () => {
+test('three replicas lose their disks one after the other, and publication never stops', async () => {
   load = await Load.start(cluster, { seed, name: 'replaced', clients: 1 })
   await load.progress(5)
   for (const { number, dataDirectory } of cluster.nodes) {

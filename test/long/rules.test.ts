@@ -23,7 +23,7 @@ afterEach(async () => {
 })
 
 test.each([firstRelease])(
-  '`cluster rules 3` names the node of $name that does not know them, and asks',
+  '`cluster rules 3` names the node of $name that does not support them, and asks for confirmation',
   async (release) => {
     folder = await mkdtemp(join(tmpdir(), 'cipherlog-rules-'))
     const software = await unpackSoftware(release, folder)

@@ -46,7 +46,7 @@ function invoke(file: string, event: object): Promise<string> {
     env -u CIPHERLOG_PASSPHRASE node --input-type=module -e "${program}" '${JSON.stringify(event)}'`)
 }
 
-test('a secret fits the environment of a function, needs named rights, and has no others', async () => {
+test('a secret fits into the environment of a serverless function, needs explicit grants, and has no others', async () => {
   expect(application.env['CIPHERLOG_SECRET']).toMatch(/^cipherlog-secret:[\w+/=]{100,2000}$/)
   await expect(shell('npx cipherlog clients add all --secret')).rejects.toThrow('Name the rights of the secret')
   await write(

@@ -51,7 +51,7 @@ while True:
     for fd in fds: __import__("os").close(fd)
 `
 
-test('a node says when it serves, reads its settings again, and says when it stops', async () => {
+test('a node reports when it is ready, reloads its settings, and reports when it stops', async () => {
   const directory = join(folder, 'cluster')
   await mkdir(directory)
   await createCluster(directory, { name: 'example.test/service', nodes: 1, passphrase: 'p' })
@@ -93,7 +93,7 @@ test('a node says when it serves, reads its settings again, and says when it sto
   await expect.poll(() => told).toContain('STOPPING=1')
 })
 
-test('a log file that logrotate has moved away goes on under its name after SIGHUP', async () => {
+test('after logrotate has moved the log file, SIGHUP reopens it under its name', async () => {
   const [log, moved] = [join(folder, 'node.log'), join(folder, 'node.log-20261224')]
   const config = join(folder, 'cluster/nodes/1/node.toml')
   const node = spawn(process.execPath, [program, 'run', '--config', config, '--log-file', log], { stdio: 'ignore' })

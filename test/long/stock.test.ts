@@ -34,7 +34,7 @@ async function node(...args: string[]): Promise<string> {
 }
 const cipherlog = (...args: string[]) => node('packages/cli/bin/cipherlog.js', ...args)
 
-test('the example sells what there is, and names the line that each other write breaks', async () => {
+test('the example sells the available stock, and names the line of the rule that each other write violates', async () => {
   const refused = 'The value of "sku-1" was not written.'
   expect((await node('examples/stock.ts')).split('\n')).toEqual([
     `sell 51: ${refused} It breaks line 6 of the rule stock: Fits(32)(parameter - sale);   // and within the limit`,

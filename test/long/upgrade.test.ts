@@ -60,7 +60,7 @@ async function goesBackAndStops(node: number): Promise<void> {
 
 const othersOf = (node: number): number[] => everyone.filter((other) => other !== node)
 
-test(`newer software node by node, then newer rules; who goes back stops and names what to install (seed ${seed})`, async () => {
+test(`a rolling upgrade precedes newer rules, and a node that is then downgraded stops and names the version to install (seed ${seed})`, async () => {
   load = await Load.start(cluster, { seed, name: 'upgrade' })
   await load.progress()
   expect(await rules()).toEqual({ inForce: 1, known: [1, 1, 1] })

@@ -73,7 +73,7 @@ async function signersOf(file: string): Promise<string[]> {
   return parseNote(parseTlogProof(tlogProof).checkpoint).signatures.map(({ name }) => name)
 }
 
-test('the lines of docs/operating/witnesses.md lead to receipts that a witness has signed', async () => {
+test('the commands in docs/operating/witnesses.md lead to receipts that a witness has signed', async () => {
   const page = await readFile(join(root, 'docs/operating/witnesses.md'), 'utf8')
   const [port] = await freePorts(1)
   const lines = /<!-- witnesses -->\n```\n([^`]*)```/.exec(page)![1]!.replaceAll('10.0.0.9:7300', `127.0.0.1:${port}`)

@@ -5,7 +5,7 @@ import { Pairs } from './pairs.ts'
 import { scenarioOf, shrink, type Scenario } from './scenario.ts'
 import { operatorsTour, tour } from './tours.ts'
 
-test('the tours take every operation', () => {
+test('the tours cover every operation', () => {
   expect(new Set([...tour, ...operatorsTour].map(({ op }) => op))).toEqual(new Set(Object.keys(operations)))
 })
 

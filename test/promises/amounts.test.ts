@@ -102,7 +102,7 @@ test('after a rekey, a reader without the old key gets sums at later positions, 
   expect(await reader.read({ at: before.position })).toBeUndefined()
 })
 
-test('a replica that omits a contribution is found out', async () => {
+test('a replica that omits a contribution is detected', async () => {
   await createCounter('tolls')
   const tolls = cluster.log.counter('tolls')
   const [, hidden] = [await tolls.add(1n), await tolls.add(2n), await tolls.add(3n)]

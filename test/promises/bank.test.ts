@@ -24,7 +24,7 @@ test.concurrent('the total of the example never changes, its audit is valid, and
   ])
 }, 600_000)
 
-test.concurrent('locks that outlive their client end by themselves, and none of its writes is applied', async ({
+test.concurrent('locks that outlive their client expire, and none of its writes is applied', async ({
   onTestFinished,
 }) => {
   const cluster = await startProcesses({ nodes: 1 })

@@ -191,7 +191,7 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
       expect(sizes['verify']).toBeLessThan(100_000)
     })
 
-    test('make one client in two tabs that start together, and both write at once, each value once', async () => {
+    test('create one client in two tabs that start together, and apply each of their concurrent writes once', async () => {
       const profile = await newProfile()
       tabs = [await profile.newPage(), await profile.newPage()]
       expect(await Promise.all(tabs.map((tab) => run(tab, `${origin}/kv/`)))).toEqual(['hello', 'hello'])
@@ -234,7 +234,7 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
       expect(stored).toEqual({ versions: [1, 0], remembers: [true, false] })
     })
 
-    test('watch what Node writes, and go on after the leader has stopped', async () => {
+    test('watch what Node writes, and continue after the leader has stopped', async () => {
       const [tab] = tabs as [Page]
       const { position } = await owner.kv('notes').put('before', 0)
       const watched = tab.evaluate(async (after) => {

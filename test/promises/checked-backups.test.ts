@@ -166,7 +166,7 @@ describe('a backup of an earlier version', () => {
     },
   )
 
-  test('that lacks an ended group takes its trail from elsewhere, and never that of a group that served', async () => {
+  test('that lacks an ended group takes its trail from elsewhere, but never the trail of a group that served data', async () => {
     const whole = join(folder, 'erased-by-merge')
     const groups = (await readManifest(whole))!.logs.flatMap((log) => /^groups\/(\w+)/.exec(log.folder)?.[1] ?? [])
     const restoreWithout = async (group: string, sources: readonly string[]) => {

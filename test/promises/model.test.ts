@@ -34,4 +34,4 @@ test(
   runMsMax,
 )
 
-test('the first 6 seeds hold', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)
+test('the first 6 seeds pass', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)

@@ -51,7 +51,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     return { page, complaints, [Symbol.asyncDispose]: () => context.close() }
   }
 
-  test('says who leads, with a tree that the browser has verified', async () => {
+  test('shows the leader, and a tree that the browser has verified', async () => {
     await using opened = await open(cluster.endpoints[0]!)
     const { page, complaints } = opened
     await page.getByText(well).waitFor()
@@ -72,7 +72,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect((await request.get(script, { headers: { 'if-none-match': etag } })).status()).toBe(304)
   })
 
-  test('is used by keyboard, and fits on a narrow screen', async () => {
+  test('works by keyboard, and fits on a narrow screen', async () => {
     await using opened = await open(cluster.endpoints[1]!, { viewport: { width: 360, height: 740 } })
     const { page } = opened
     await page.getByText(well).waitFor()
@@ -122,7 +122,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(complaints.filter((text) => !text.includes('404'))).toEqual([])
   })
 
-  test('names a file that has gone before it was read, and takes the next one', async () => {
+  test('names a file that disappeared before it was read, and accepts the next one', async () => {
     await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
     const { page } = opened
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-gone-'))

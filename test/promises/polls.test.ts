@@ -126,7 +126,7 @@ test('the poll moves to a group, which is split before it', async () => {
   })
 })
 
-test('after the close the trustees open the poll, and a stranger verifies its result', async () => {
+test('after the close the trustees open the poll, and an anonymous client verifies its result', async () => {
   await sleep((await cluster.log.poll('drinks').info()).closesAt + 500 - Date.now())
   expect(await cipherlog('polls vote drinks coffee')).toMatchObject({
     code: 3,

@@ -5,7 +5,7 @@ import { firstRelease, releases } from '../released/releases.ts'
 import { checkMsMax, expectOk } from '../released/run-check.ts'
 
 describe.concurrent.each(releases)('release $name', ({ directory }) => {
-  test('its data opens whole', (context) => expectOk(context, join(directory, 'check.sh')), checkMsMax)
+  test('all its data can be read', (context) => expectOk(context, join(directory, 'check.sh')), checkMsMax)
 
   test(
     'everything that it offered is still there',

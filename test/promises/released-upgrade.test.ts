@@ -48,7 +48,7 @@ async function eraseAndWriteAgain(log: Cipherlog): Promise<void> {
 }
 
 test.each(releases.slice(0, 2))(
-  `from $name on one node and back, nothing is lost or stopped (seed ${seed})`,
+  `an upgrade of one node from $name, and its downgrade, cause no loss or outage (seed ${seed})`,
   async (release) => {
     mixed = await MixedCluster.start(release, seed)
     await (release === firstRelease ? useFirstRelease(mixed.log) : eraseAndWriteAgain(mixed.log))
@@ -68,7 +68,7 @@ test.each(releases.slice(0, 2))(
 )
 
 test.each(releases.slice(2))(
-  `from $name with groups, all nodes change one by one, and the rules rise only after the last (seed ${seed})`,
+  `from $name with groups, all nodes are upgraded one by one, and the rules rise only after the last (seed ${seed})`,
   async (release) => {
     const cluster = (mixed = await MixedCluster.start(release, seed))
     await cluster.split()

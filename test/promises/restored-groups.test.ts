@@ -61,7 +61,7 @@ async function read(log: Cipherlog, after: string | undefined, count: number): P
   return entries
 }
 
-test('a cluster with groups goes on from a backup, with all that it held', async () => {
+test('a cluster with groups is restored from a backup, with all its data', async () => {
   await json('up', '--detach', '--nodes', '1', '--base-port', '0')
   await json('namespaces', 'create', 'orders', '--machine', 'kv')
   await json('put', 'orders', 'before groups', '1')

@@ -54,7 +54,7 @@ test('every manifest has the fields that Kubernetes knows, with values of their 
   expect(problemsIn(text.replace('replicas: 3', 'replicas: three'))).toEqual(['/spec/replicas'])
 })
 
-test('a start changes the permissions of no file, so that only a node reads its keys', () => {
+test('starting a pod changes no file permissions, so that only the node can read its keys', () => {
   const sets = manifests().filter((each) => (each as StatefulSet).kind === 'StatefulSet') as StatefulSet[]
   const policies = sets.map(({ spec }) => spec!.template.spec!.securityContext!.fsGroupChangePolicy)
   expect(policies).toEqual(['OnRootMismatch', 'OnRootMismatch'])
@@ -77,7 +77,7 @@ test('pods have the names, ports and probes of the nodes that the manual makes f
   expect(service.spec!.ports!.map((each) => each.port)).toEqual([port, port + 100])
 })
 
-test('Prometheus asks as often as the rates of the dashboard need it', () => {
+test('Prometheus scrapes often enough for the rates of the dashboard', () => {
   const manual = readFileSync(new URL('../../docs/operating/monitoring.md', import.meta.url), 'utf8')
   const [, settings] = /```yaml\n([^`]*)```/.exec(manual)!
   const [{ scrape_configs: jobs }] = manifests(settings) as [{ scrape_configs: { scrape_interval?: string }[] }]

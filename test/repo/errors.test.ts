@@ -146,7 +146,7 @@ describe('docs/ERRORS.md', () => {
     rest,
   }))
 
-  test('lists every code that the sources make, with every class it is made of, and no other', () => {
+  test('lists exactly the codes that the sources create, each with all its classes', () => {
     const listed = new Map(rows.map(({ code, classes }) => [code, classes]))
     const report = [
       ...[...found.made]
@@ -165,7 +165,7 @@ describe('docs/ERRORS.md', () => {
     expect(found.made.size).toBeGreaterThan(150)
   })
 
-  test('every code that something is compared with is one that somebody makes', () => {
+  test('every code that the sources compare against is created somewhere', () => {
     const codes = [...found.made.keys()]
     const unknown = [...found.compared].filter(
       ([code]) =>
@@ -174,7 +174,7 @@ describe('docs/ERRORS.md', () => {
     expect(unknown).toEqual([])
   })
 
-  test('says in a sentence what each code means, and in one what to do', () => {
+  test('gives each code one sentence of meaning and one of advice', () => {
     const bad = rows.filter(({ rest }) => rest.length !== 2 || rest.some((cell) => !/^[A-Z`].{8,}[.]$/.test(cell)))
     expect(bad.map(({ code }) => code)).toEqual([])
   })
@@ -252,7 +252,7 @@ describe('the collector', () => {
     [`const x = [Code.Canceled, ['ERR_A', 'It was cancelled.']]`, 'CipherlogError'],
     [`create(Schema, { code: 'ERR_A' })`, 'CipherlogError'],
     [`const code = matches ? given : 'ERR_A'`, 'CipherlogError'],
-  ])('finds what %s makes', (text, maker) => {
+  ])('finds the codes that %s creates', (text, maker) => {
     expect(read(text).made.get('ERR_A')).toEqual(new Set([maker]))
   })
   test.each([
@@ -262,11 +262,11 @@ describe('the collector', () => {
     `type Code = 'ERR_A' | 'ERR_B'`,
     `code.startsWith('ERR_A')`,
     `// throws ERR_A`,
-  ])('makes nothing of %s', (text) => {
+  ])('finds no code in %s', (text) => {
     expect(read(text)).toMatchObject({ made: new Map(), unclear: [] })
   })
   test.each([`throw new E(\`ERR_A_\${what}\`, 'x')`, `const code = 'ERR_A_' + what`, `explode('ERR_A', 'x')`])(
-    'asks what %s makes',
+    'asks which codes %s creates',
     (text) => {
       expect(read(text).unclear).toHaveLength(1)
     },

@@ -17,7 +17,7 @@ describe('brokenReferences()', () => {
     ['docs/a.md', '[parts](parts.md#second)'],
     ['docs/a.md', '[parts](parts.md#twice-2)'],
     ['docs/parts.md', '[above](#second)'],
-  ])('in %s: %j leads nowhere', (path, text) => {
+  ])('in %s: %j is broken', (path, text) => {
     expect(brokenReferences(path, text, known)).toHaveLength(1)
   })
 
@@ -30,7 +30,7 @@ describe('brokenReferences()', () => {
       'docs/a.md',
       '[parts](parts.md#the-first-part-1), [again](parts.md#twice-1), [all](../docs), [out](https://a.b/c.md)',
     ],
-  ])('in %s: %j leads somewhere', (path, text) => {
+  ])('in %s: %j resolves', (path, text) => {
     expect(brokenReferences(path, text, known)).toEqual([])
   })
 })

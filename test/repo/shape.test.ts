@@ -152,7 +152,7 @@ test(`no folder has more than ${sourcesPerFolderMax} sources`, () => {
   expect(crowdedFolders(files(sourcesPerFolderMax + 1))).toHaveLength(1)
 })
 
-test('no module loads itself through others', () => {
+test('there are no import cycles', () => {
   expect(importCycles(sources)).toEqual([])
   const cyclesWith = (line: string) => importCycles([parse('a.ts', `import { b } from './b.ts'`), parse('b.ts', line)])
   expect(cyclesWith(`import { type A } from './a.ts'`)).toEqual(['a.ts → b.ts → a.ts'])

@@ -325,7 +325,7 @@ const rules: Readonly<Record<string, Rule>> = {
 const tidyMsMax = 600_000
 
 describe('tidy', () => {
-  test('every package and source keeps the rules', { timeout: tidyMsMax }, () => {
+  test('every package and source follows the rules', { timeout: tidyMsMax }, () => {
     const sources = globSync('{packages/*/{src,bin},test,bench,scripts,examples,circuits}/**/*.ts', { cwd: root })
       .map((path) => path.replaceAll('\\', '/'))
       .filter((path) => !/(?:^|\/)(?:node_modules|gen|dist|artifacts|test\/released\/\w+)\//.test(path))

@@ -42,7 +42,7 @@ function summaryOf(other: { fullName: string; status: string } | undefined, succ
   return `${status}: ${stdout.trim().split('\n').at(-1)}`
 }
 
-test('the report fails for a missing program, but not for a missing right', () => {
+test('the report fails for a missing program, but not for a missing permission', () => {
   const skipped = (reason: string) => summaryOf({ fullName: `b [skipped: needs ${reason}]`, status: 'skipped' })
   expect(skipped('Chromium')).toBe('1: 1 passed, 1 failed, 0 skipped')
   expect(skipped('the right to mount')).toBe('0: 1 passed, 0 failed, 1 skipped')

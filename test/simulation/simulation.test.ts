@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { SimulationPool } from './pool.ts'
 
-test('the whole system on virtual time keeps its promises under one seed of faults', async ({ onTestFinished }) => {
+test('the whole system keeps its guarantees on virtual time, under one seed of faults', async ({ onTestFinished }) => {
   const pool = new SimulationPool()
   onTestFinished(() => pool.close())
   const { failure } = await pool.run(1)

@@ -24,7 +24,7 @@ function overTheWire(error: unknown): CipherlogError {
 }
 
 describe('errors on the wire', () => {
-  it('keep code, message, details and the class a caller decides by', () => {
+  it('keep their code, message, details and class', () => {
     const cases: readonly (readonly [CipherlogError, new (...args: never[]) => CipherlogError, Code])[] = [
       [new DecodeError('ERR_DECODE_VALUE', 'Bad.', { details: { path: 'a' } }), DecodeError, Code.InvalidArgument],
       [new VerificationError('ERR_VERIFY_X', 'No.', { details: {} }), VerificationError, Code.FailedPrecondition],
@@ -64,7 +64,7 @@ describe('errors on the wire', () => {
     expect(toConnectError(busy).metadata.get('retry-after')).toBe('2')
   })
 
-  it('say nothing of what is internal: unknown errors, invariants and codes that are not for clients', () => {
+  it('reveal nothing internal: unknown errors, invariants and codes that are not for clients', () => {
     const secret = 'seed 0123 in /var/lib/node'
     for (const error of [
       new Error(secret),
@@ -83,7 +83,7 @@ describe('errors on the wire', () => {
     expect([broken.code, broken.details]).toEqual(['ERR_INTERNAL', { cause: 'ERR_INVARIANT' }])
   })
 
-  it('from a server are only its word: bad codes are replaced, long texts cut, many details dropped', () => {
+  it('from a server are sanitized: bad codes are replaced, long texts truncated, excess details dropped', () => {
     const details = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`d${i}`, 'x'.repeat(5000)]))
     const error = fromErrorDetail(
       create(ErrorDetailSchema, { code: 'rm -rf', message: 'm'.repeat(9999), details, retryAfterMs: 3 }),
@@ -94,7 +94,7 @@ describe('errors on the wire', () => {
     expect(error.details['d0']).toHaveLength(1024)
   })
 
-  it('without a detail of ours get a code by what Connect says', () => {
+  it('without a Cipherlog detail get their code from the Connect status', () => {
     expect(fromConnectError(new ConnectError('x', Code.Unavailable)).code).toBe('ERR_UNAVAILABLE')
     expect(fromConnectError(new ConnectError('x', Code.ResourceExhausted)).code).toBe('ERR_REQUEST_TOO_LARGE')
     // What replicas of every version answer to a call that they do not know.

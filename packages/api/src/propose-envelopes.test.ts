@@ -61,13 +61,13 @@ describe('messages of ProposeStream', () => {
     )
   })
 
-  it('a field of a later version is passed over', () => {
+  it('an unknown field of a later version is skipped', () => {
     const request = create(ProposeRequestSchema, { kind: 3, tag: 7n })
     const field9 = new Uint8Array([0x4a, 2, 1, 1])
     expect(readProposeRequest(new Uint8Array([...toBinary(ProposeRequestSchema, request), ...field9]))).toEqual(request)
   })
 
-  it('bytes that are no message are refused, as are those that end too early', () => {
+  it('malformed and truncated messages are refused', () => {
     for (const wrong of [[0x12, 9, 1], [0x00], [0x12]]) {
       expect(codeOf(() => readProposeRequest(new Uint8Array(wrong)))).toBe('ERR_DECODE_ENVELOPE')
       expect(codeOf(() => readProposeResponse(new Uint8Array(wrong)))).toBe('ERR_DECODE_ENVELOPE')
@@ -76,7 +76,7 @@ describe('messages of ProposeStream', () => {
 })
 
 describe('EnvelopeReader', () => {
-  it('finds the same messages however they are cut', () => {
+  it('finds the same messages however the stream is chunked', () => {
     const cuts = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
     fc.assert(
       fc.property(fc.array(requests, { minLength: 1, maxLength: 5 }), cuts, (sent, lengths) => {
@@ -93,7 +93,7 @@ describe('EnvelopeReader', () => {
     )
   })
 
-  it('refuses a message above its limit at the head, and takes one at the limit', () => {
+  it('refuses a message above its limit from the frame header, and accepts one at the limit', () => {
     const reader = new EnvelopeReader(3)
     expect(messagesIn(reader, new Uint8Array([0, 0, 0, 0, 3, 1, 2, 3]))).toEqual([new Uint8Array([1, 2, 3])])
     expect(codeOf(() => messagesIn(reader, new Uint8Array([0, 0, 0, 0, 4])))).toBe('ERR_DECODE_ENVELOPE')
@@ -106,7 +106,7 @@ describe('EnvelopeReader', () => {
     expect(message!.buffer.byteLength).toBeLessThan(1400)
   })
 
-  it('refuses what is compressed', () => {
+  it('refuses compressed messages', () => {
     expect(codeOf(() => messagesIn(new EnvelopeReader(9), new Uint8Array([1, 0, 0, 0, 0])))).toBe('ERR_DECODE_ENVELOPE')
   })
 })

@@ -93,7 +93,7 @@ test('responses of GetValuesStream read and write as the generated code does', (
   )
 })
 
-test('known leaves need not be packed, and a field of a later version is passed over', () => {
+test('known leaves need not be packed, and an unknown field of a later version is skipped', () => {
   const request = readValuesRequest(Uint8Array.of(0x12, 6, 0x28, 7, 0x48, 1, 0x28, 9, 0x4a, 1, 0, 0x08, 3))
   expect(request).toMatchObject({ tag: 3n, query: { knownLeaves: [7, 9] } })
 })

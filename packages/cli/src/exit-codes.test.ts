@@ -16,23 +16,23 @@ describe('exitCodeOf()', () => {
     ['ERR_DIRECTORY', 78],
     ['ERR_PASSPHRASE', 78],
     ['ERR_KEYRING_FILE', 78],
-  ])('%s ends with %i', (code, exitCode) => {
+  ])('%s exits with %i', (code, exitCode) => {
     expect(exitCodeOf(new CipherlogError(code, 'It failed.'))).toBe(exitCode)
   })
 
-  test('what nobody expected is a fault of ours', () => {
+  test('an unexpected error counts as an internal error', () => {
     expect(exitCodeOf(new TypeError('x is undefined'))).toBe(70)
     expect(exitCodeOf('thrown text')).toBe(70)
     expect(exitCodeOf(new InvariantViolation('It cannot be'))).toBe(70)
   })
 
-  test('a disk that is full or closed, or a path that leads nowhere, is a setting of this machine', () => {
+  test('a full or inaccessible disk, or a missing path, counts as a configuration error', () => {
     for (const code of ['ENOENT', 'ENOSPC', 'EROFS', 'EACCES', 'ENOTDIR']) {
       expect(exitCodeOf(withFileErrors(Object.assign(new Error(code), { code, path: 'me.memory' })))).toBe(78)
     }
   })
 
-  test('a wrong command line ends with 2', () => {
+  test('an invalid command line exits with 2', () => {
     expect(exitCodeOf(new UsageError('What?'))).toBe(2)
   })
 })

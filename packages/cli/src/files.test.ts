@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { replaceContent, writeNew } from './files.ts'
 
-test('replaceContent() syncs the new file before it takes the place of the old one, and then the folder', async () => {
+test('replaceContent() syncs the new file before the rename, and the folder after it', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-files-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const path = join(folder, 'policy')

@@ -18,7 +18,7 @@ async function cipherlog(...args: string[]) {
 }
 
 describe('cipherlog', () => {
-  test('--help lists every command and ends with 0', async () => {
+  test('--help lists every command and exits with 0', async () => {
     const { code, out } = await cipherlog('--help')
     expect(code).toBe(0)
     const commands = [
@@ -40,7 +40,7 @@ describe('cipherlog', () => {
     }
   })
 
-  test('--help loads neither the SDK nor a node, and comes at once', async () => {
+  test('--help loads neither the SDK nor a node, and prints at once', async () => {
     const listing = `import { registerHooks } from 'node:module'
       registerHooks({ load: (url, context, next) => (console.error(url), next(url, context)) })`
     const bin = fileURLToPath(new URL('../bin/cipherlog.js', import.meta.url))
@@ -54,14 +54,14 @@ describe('cipherlog', () => {
     expect(new Set(packages)).toEqual(new Set(['cli', 'core', 'crypto', 'format']))
   })
 
-  test('a witness needs a name, and a folder that is there', async () => {
+  test('a witness needs a name and an existing folder', async () => {
     const folder = join(directory, 'witness')
     expect(await cipherlog('witness', 'init', folder, '--name', '')).toMatchObject({ code: 2 })
     const { code, err } = await cipherlog('witness', 'run', folder)
     expect([code, err]).toEqual([78, expect.stringMatching(/ERR_FILE.*there is no such file or folder/)])
   })
 
-  test('--version ends with 0', async () => {
+  test('--version exits with 0', async () => {
     expect(await cipherlog('--version')).toMatchObject({
       code: 0,
       out: expect.stringMatching(/^\d+\.\d+\.\d+\n$/) as string,
@@ -72,14 +72,14 @@ describe('cipherlog', () => {
     [['ststus'], 'status'],
     [['keys', 'lst'], 'list'],
     [['put', 'orders', 'a', '1', '--recipt', 'x'], '--receipt'],
-  ])('%j ends with 2 and suggests %s', async (args, suggestion) => {
+  ])('%j exits with 2 and suggests %s', async (args, suggestion) => {
     const { code, err } = await cipherlog(...args)
     expect(code).toBe(2)
     expect(err).toMatch(/^ERR_USAGE: /)
     expect(err).toContain(`Did you mean ${suggestion}?`)
   })
 
-  test.each([[[]], [['keys']]])('%j without a command shows the help and ends with 2', async (args) => {
+  test.each([[[]], [['keys']]])('%j without a command shows the help and exits with 2', async (args) => {
     const { code, err } = await cipherlog(...args)
     expect(code).toBe(2)
     expect(err).toMatch(/^Usage: cipherlog/)
@@ -107,7 +107,7 @@ describe('cipherlog', () => {
     })
   })
 
-  test('--json stands anywhere and turns errors into an object on standard error', async () => {
+  test('--json is accepted in any position, and prints errors as an object on standard error', async () => {
     for (const args of [
       ['--json', 'status', '--dir', directory],
       ['status', '--dir', directory, '--json'],
@@ -129,7 +129,7 @@ describe('cipherlog', () => {
   })
 })
 
-describe('a wrong file is named as such', () => {
+describe('a file of the wrong kind is reported', () => {
   beforeAll(async () => {
     const made = await cipherlog('init', '--dir', join(directory, 'cluster'), '--nodes', '1', '--base-port', '0')
     expect(made.code).toBe(0)

@@ -15,7 +15,7 @@ afterEach(() => rm(directory, { recursive: true }))
 const never = (): Promise<never> => Promise.reject(new Error('nobody asked'))
 const unanswered = (bytes: Uint8Array) => new CommandOutcomeUnknownError({ bytes, resend: never, lookUp: never })
 
-test('a command without an answer is kept in a file, and the error names the command that asks again', async () => {
+test('a command without an answer is saved to a file, and the error says how to resume it', async () => {
   const bytes = new Uint8Array([7, 8, 9])
   for (let time = 0; time < 2; time++) {
     const error = (await keepUnanswered(unanswered(bytes), { directory } as Context)) as CipherlogError
@@ -37,7 +37,7 @@ test('a file that cannot be written does not hide that the command may have been
   expect(error.message).toMatch(/could not be saved.*before you write it again/)
 })
 
-test('other errors stay as they are, those of key events too', async () => {
+test('other errors are unchanged, including those of key events', async () => {
   for (const error of [new CipherlogError('ERR_BUSY', 'later'), new ProposalOutcomeUnknownError()]) {
     expect(await keepUnanswered(error, { directory } as Context)).toBe(error)
   }

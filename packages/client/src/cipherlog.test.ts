@@ -42,7 +42,7 @@ describe('kv', () => {
     })
   })
 
-  test('get() tells values that are empty from each other, and from none', async () => {
+  test('get() distinguishes empty values from each other and from a missing value', async () => {
     const log = await world().connect()
     const empty = ['', new Uint8Array(0), null, [], {}, false, 0, -0, NaN, [''], [[]]]
     await Promise.all(empty.map((value, i) => log.kv('orders').put(`empty ${i}`, value)))
@@ -142,10 +142,10 @@ describe('kv', () => {
   })
 })
 
-describe('what the registry says stops a client before it sends', () => {
+describe('before it sends, a client checks the registry:', () => {
   const world = sharedWorld()
 
-  test('another machine, no such namespace', async () => {
+  test('a namespace of another machine, and an unknown namespace, are refused', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     await expect(log.kv('audit').put('a', 1)).rejects.toMatchObject({ code: 'ERR_POLICY_NAMESPACE' })
@@ -153,7 +153,7 @@ describe('what the registry says stops a client before it sends', () => {
     expect(testLog.proposals(3)).toEqual([])
   })
 
-  test('no grant for the operation, or for envelopes', async () => {
+  test('an operation or an envelope without a grant is refused', async () => {
     const { connect, testLog, operator } = world()
     const keyring = new Keyring()
     keyring.addNameKey(testLog.trustPolicy.cluster, systemRandom)
@@ -175,7 +175,7 @@ describe('what the registry says stops a client before it sends', () => {
     await expect(log.kv('later').put('a', 1)).resolves.toMatchObject({ verdict: 'applied' })
   })
 
-  test('a client that was never added, or under another key', async () => {
+  test('a client that was never added, or was added under another key, is refused', async () => {
     const { connect, identity } = world()
     const stranger = await connect({ identity: { client: new Uint8Array(16).fill(9), secretKey: identity.secretKey } })
     await expect(stranger.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_POLICY_CLIENT' })
@@ -254,7 +254,7 @@ describe('readers', () => {
     expect(await log.kv('orders').get('a')).toMatchObject({ value: 'sealed' })
   })
 
-  test('who holds no key of the keyset is told so', async () => {
+  test('a client without a key of the keyset gets an error that says so', async () => {
     const { connect, keyring, testLog } = world()
     await (await connect()).kv('orders').put('a', 'sealed')
     const log = await connect({ keyring: new Keyring(keyring.of('nameKey', testLog.trustPolicy.cluster)) })
@@ -263,7 +263,7 @@ describe('readers', () => {
     await expect(blind.kv('orders').get('a')).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
   })
 
-  test('a writer that may not read still reads its own, after a put that never left too', async () => {
+  test('a writer that is not a reader still reads its own values, even after an unsent put', async () => {
     const { connect, testLog, keyring, operator } = world()
     const writer = await operator.addClient({ grants: [{ namespaces: '*', operations: ['put', 'envelope'] }] })
     const own = new Keyring(keyring.of('nameKey', testLog.trustPolicy.cluster))
@@ -275,7 +275,7 @@ describe('readers', () => {
     expect(own.of('contentKey', log.cluster)).toHaveLength(1)
   })
 
-  test('a client that slept while every replica was replaced learns of the new ones, and continues', async () => {
+  test('a client that was idle while every replica was replaced discovers the new replicas, and continues', async () => {
     const { connect, testLog } = world()
     const dial: Dial = (address, check) => {
       const connection = testLog.dial(address, check)
@@ -387,7 +387,7 @@ describe('lying replicas', () => {
   })
 })
 
-describe('the clock of the options', () => {
+describe('the clock option', () => {
   const world = sharedWorld()
   /** The next write is asked to come back after 777 ms. */
   const busyOnce = ({ testLog }: TestWorld) => {
@@ -399,7 +399,7 @@ describe('the clock of the options', () => {
     }
   }
 
-  test('times the pauses', async () => {
+  test('is used to time pauses', async () => {
     const { testLog, connect } = world()
     const pauses: number[] = []
     const after = (ms: number, run: () => void) => {
@@ -421,7 +421,7 @@ describe('the clock of the options', () => {
 })
 
 describe('one endpoint', () => {
-  test('is enough: when it is lost, the others are known', async () => {
+  test('is enough to discover the others, which are used when it fails', async () => {
     const { connect, testLog } = await testWorld()
     const [only] = testLog.endpoints
     const log = await connect({ endpoints: [only!] })
@@ -433,7 +433,7 @@ describe('one endpoint', () => {
     await expect(log.kv('orders').put('a', 2)).resolves.toMatchObject({ verdict: 'applied' })
   })
 
-  test('that never says who the others are holds nobody up', async () => {
+  test('that never lists the other replicas does not block the client', async () => {
     const { connect, testLog } = await testWorld()
     let refuse = (_error: Error): void => undefined
     testLog.intercept = ({ method }, next) =>
@@ -448,7 +448,7 @@ describe('one endpoint', () => {
 })
 
 describe('watch', () => {
-  test('gives commands in order with values opened, past and future, without the envelopes', async () => {
+  test('yields past and future commands in order, with opened values and without envelopes', async () => {
     const { connect } = await testWorld()
     const log = await connect()
     await log.log('audit').append('one')
@@ -480,7 +480,7 @@ describe('watch', () => {
     }
   })
 
-  test('continues with another replica when one is lost, and does not take leaves left out or altered', async () => {
+  test('continues with another replica when one is lost, and rejects omitted or altered leaves', async () => {
     const { connect, testLog } = await testWorld()
     const log = await connect()
     await log.log('audit').append('one')
@@ -525,7 +525,7 @@ describe('watch', () => {
   })
 })
 
-test('status() tells proven facts from what replicas say', async () => {
+test('status() separates proven facts from the claims of replicas', async () => {
   const { connect, testLog } = await testWorld()
   const log = await connect()
   testLog.intercept = ({ method, endpoint }, next) =>
@@ -538,7 +538,7 @@ test('status() tells proven facts from what replicas say', async () => {
   expect(status.replicas.map(({ status: said }) => said?.role)).toEqual(['leader', 'follower', undefined])
 })
 
-test('close() rejects what was not sent, and everything after', async () => {
+test('close() rejects unsent commands and all later calls', async () => {
   const { connect } = await testWorld()
   const log = await connect()
   await log.close()

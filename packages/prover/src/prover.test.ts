@@ -29,7 +29,7 @@ describe('proveSealedAmount()', () => {
   it.each([
     [32, 2n ** 32n - 1n],
     [16, 0n],
-  ] as const)('of %d bits: 128 bytes that the verifier accepts for this command and no other', async (bits, amount) => {
+  ] as const)('of %d bits gives 128 bytes that the verifier accepts only for this command', async (bits, amount) => {
     const witness = sealed(amount, bits)
     const stages: ProveStage[] = []
     const proof = await prover.proveSealedAmount(witness, { onProgress: (stage) => stages.push(stage) })
@@ -72,7 +72,7 @@ describe('proveSealedAmount()', () => {
     })
   })
 
-  it('refuses to prove under another key than the cluster accepts', async () => {
+  it('refuses to prove with a key that the cluster does not accept', async () => {
     const verificationKey = await prover.verificationKey('sealed-amount-16')
     await expect(prover.proveSealedAmount({ ...sealed(5n), verificationKey })).rejects.toMatchObject({
       code: 'ERR_PROVE_KEY',

@@ -64,7 +64,7 @@ async function filesOn(disk: MemoryDisk): Promise<Map<string, Uint8Array>> {
   return files
 }
 
-test('a replica that joins with a snapshot has, once filled, the trail of one that was there from the start', async () => {
+test('a replica that joins from a snapshot has, after backfill, the same trail as an original member', async () => {
   const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 600 } })
   const driver = await LedgerDriver.start(cluster)
   const originalDisk = createMemoryDisk()

@@ -22,7 +22,7 @@ beforeAll(async () => {
 }, 120_000)
 
 describe(`byte flips (CIPHERLOG_SEED=${seed})`, () => {
-  test('the trail is valid and complete before anybody touches it', async () => {
+  test('the unmodified trail is valid and complete', async () => {
     const report = await audit(rich.files, true)
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ valid: true, complete: true, treeSize: rich.size, leavesReplayed: rich.size })

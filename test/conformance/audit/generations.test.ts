@@ -83,7 +83,7 @@ const audit = (files: ReadonlyMap<string, Uint8Array>, older: readonly ReadonlyM
   auditTrail(sourceOf(files), { trustPolicy, verifier: noProofs, olderGenerations: older.map(sourceOf) })
 
 describe('an audit of a restored cluster', () => {
-  test('computes everything again, from the genesis through the restore to the newest checkpoint', async () => {
+  test('recomputes everything, from the genesis through the restore to the newest checkpoint', async () => {
     const report = await audit(next.files, [old.files])
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ valid: true, complete: true, findings: [], treeSize: next.driver.leaves.length })
@@ -91,7 +91,7 @@ describe('an audit of a restored cluster', () => {
     expect(report.leaves).toMatchObject({ 'group start': 1, 'key event': 1 })
   })
 
-  test('is valid without the old trail, and says what it could not compute again', async () => {
+  test('is valid without the old trail, and says what it could not recompute', async () => {
     const report = await audit(next.files)
     expect(report).toMatchObject({ valid: true, complete: false, problems: [] })
     expect(report.findings.map(({ code }) => code)).toEqual(['older generation not at hand'])
@@ -109,7 +109,7 @@ describe('an audit of a restored cluster', () => {
     expect(report).toMatchObject({ valid: true, complete: true })
   })
 
-  test('finds an old trail that is another, or ends before the restore', async () => {
+  test('detects an old trail that differs, or that ends before the restore', async () => {
     const other = await LedgerDriver.start(cluster)
     await other.apply(new Writer(cluster, 'bob').open())
     await other.mark()
@@ -126,7 +126,7 @@ describe('an audit of a restored cluster', () => {
     expect(damaged).toMatchObject({ valid: false, problems: [{ code: 'ERR_AUDIT_BODY' }] })
   })
 
-  test('a chain with a forged group start leads nowhere', () => {
+  test('rejects a chain with a forged group start', () => {
     const chain = next.driver.ledger.registry.policyChain(() => undefined)
     expect(openPolicyChain(chain, trustPolicy)).toMatchObject({ generation: 1, origin: next.driver.ledger.origin })
     const [genesis, links] = decode(policyChain, chain)
@@ -188,7 +188,7 @@ describe('rebuildState()', () => {
   })
   const wrapsOf = (id: Uint8Array) => Promise.resolve(wraps.get(toHex(id)))
 
-  test('gives the very state that the log had, wraps included, to go on from', async () => {
+  test('rebuilds the exact state of the log, including wraps', async () => {
     const rebuilt = await rebuildState(sourceOf(old.files), { trustPolicy, verifier: noProofs, wrapsOf })
     expect(await contentsOf(rebuilt.state!)).toBe(await contentsOf(old.driver.state))
     const signed = cluster.groupStart(old.driver.ledger, endOf(old.driver), newReplicas)
@@ -208,7 +208,7 @@ describe('rebuildState()', () => {
   })
 })
 
-describe('an audit of a log in which an entry was set aside', () => {
+describe('an audit of a log with a quarantined entry', () => {
   async function quarantined(): Promise<{ driver: LedgerDriver; named: number; until: number }> {
     const driver = await LedgerDriver.start(cluster)
     const writer = new Writer(cluster)
@@ -238,7 +238,7 @@ describe('an audit of a log in which an entry was set aside', () => {
     expect(early.findings).toMatchObject([{ code: 'quarantine not covered yet', where: `leaf ${named}` }])
   })
 
-  test('finds a quarantine whose entry was applied all the same, whatever a lying quorum signs', async () => {
+  test('detects a quarantined entry that was applied anyway, whatever a lying quorum signs', async () => {
     const driver = await LedgerDriver.start(cluster)
     const writer = new Writer(cluster)
     const opening = writer.open()

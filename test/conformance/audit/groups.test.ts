@@ -81,7 +81,7 @@ beforeAll(async () => {
   }
 })
 
-test('with all trails everything is computed again, up to the newest group', async () => {
+test('with all trails, everything is recomputed up to the newest group', async () => {
   const { root, first, lower, upper } = trails
   const report = await audit(root, [upper, first, lower])
   expect([problems(report), findings(report)]).toEqual([[], []])
@@ -127,7 +127,7 @@ test('the page finds the trails of groups on the node that serves the root log',
   expect(says).toMatch(/^9 records /)
 })
 
-test('a group without its trail is named, and what came after it is not computed again', async () => {
+test('a group without its trail is reported, and its successors are not recomputed', async () => {
   const { root, first, lower, upper } = trails
   const without = await audit(root, [first, upper])
   expect(without).toMatchObject({ valid: true, complete: false })
@@ -141,13 +141,13 @@ test('a group without its trail is named, and what came after it is not computed
   ])
 })
 
-test('a group that others than its members signed for counts for nothing', async () => {
+test('a group that was signed by non-members is rejected', async () => {
   const { root, first, upper } = trails
   const report = await audit(root, [first, upper, await published(lower, ['r4', 'r5'])])
   expect(problems(report)).toEqual([['ERR_VERIFY_NOTE_UNSIGNED', `group ${ids[1]}, checkpoint`]])
 })
 
-test('a group that began with another sum than the log before it had is found out', async () => {
+test('a group that began with a different sum than its predecessor had is detected', async () => {
   const { group } = parts
   const state = await copyOf(group.state)
   const cell = decode(storedCell, state.get(stateKeys.cell(1))!)
@@ -160,12 +160,12 @@ test('a group that began with another sum than the log before it had is found ou
   expect(problems(report)).toEqual([['ERR_AUDIT_REPLAY', `group ${ids[2]}, leaf 1`]])
 })
 
-test('a root log that is older than its groups is called so', async () => {
+test('a root log that is older than its groups is reported as such', async () => {
   const report = await audit(trails.early, [trails.first])
   expect(problems(report)).toMatchObject([['ERR_AUDIT_ROLLED_BACK', expect.stringContaining(ids[0]!) as string]])
 })
 
-test('a group that was made of two is computed again from both', async () => {
+test('a merged group is recomputed from both predecessors', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('a', envelope), writer.add('x')]))
@@ -216,7 +216,7 @@ test('a group that was made of two is computed again from both', async () => {
   expect(problems(report2)).toEqual([['ERR_AUDIT_REPLAY', `group ${toHex(merged.ledger.group)}, leaf 1`]])
 })
 
-test('a group that has moved is computed again, and only its new members can sign for it', async () => {
+test('a group that has moved is recomputed, and only its new members can sign for it', async () => {
   const { root, group, writer, record } = await orderedMove()
   await group.mark()
   const before = await published(group)
@@ -244,7 +244,7 @@ test('a group that has moved is computed again, and only its new members can sig
   ])
 })
 
-test('a group to which the root log showed another history is found out', async () => {
+test('a group to which the root log showed a different history is detected', async () => {
   const { cluster, root, group } = await firstGroup()
   const event = cluster.event(cluster.addClient('eve', []))
   await root.apply(keyEvent(event))

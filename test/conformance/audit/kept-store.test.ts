@@ -123,7 +123,7 @@ test('a store in which any file is damaged or lost is not used', async () => {
   }
 })
 
-test('an audit that ends halfway leaves the store as it was, and two at once take turns', async () => {
+test('an interrupted audit leaves the store unchanged, and two concurrent audits take turns', async () => {
   await audit(early)
   const stopped = audit(late, { onProgress: ({ step }) => step === 'replay' && Promise.reject(new Error('stopped')) })
   await expect(stopped).rejects.toThrow('stopped')

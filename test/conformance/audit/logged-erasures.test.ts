@@ -25,7 +25,7 @@ async function write(driver: LedgerDriver): Promise<void> {
 
 const keyOf = (name: string) => opaque(`key ${name}`, 33)
 
-test('a trail names what was erased from a leaf on, and nothing that was rejected', async () => {
+test('a trail lists the erasures from a given leaf on, without rejected ones', async () => {
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const driver = await LedgerDriver.start(cluster)
   await driver.apply(keyEvent(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }]))))

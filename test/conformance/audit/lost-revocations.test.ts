@@ -81,13 +81,13 @@ test('a replaced signing key and a revoked version are repeated, and a retiremen
   expect(plan.notRepeated).toMatchObject([{ kind: 'endKeyVersion', keyset: toHex(idOf('keys')) }])
 })
 
-test('a rotation of another branch asks for a new version without the readers that it left out', () => {
+test('a rotation on another branch requires a new version without the readers that it removed', () => {
   const backup = logWith(...rotation('of the backup', 2, [0, 1]))
   const plan = planOf(eventsOf(logWith(...rotation('other', 2, [0]), ...rotation('third', 3, [0])), 1), backup)
   expect(plan).toMatchObject({ operations: [], staleKeysets: [{ keyset: idOf('keys'), readers: [memberOf('ada')] }] })
 })
 
-test('a reader of a repeated version gets its client back without grants, and its revocation', () => {
+test('the client of a reader of a repeated version is restored without grants, together with its revocation', () => {
   const eve = { ...addClient('eve', [everything]), reader: memberOf('reader eve') }
   const joined = [eve, example.addReader('keys', 1, 'reader eve')]
   const { operations } = planOf(eventsOf(logWith(...joined, ...rotation('second', 2, [0, 2]), revoke('eve'))))

@@ -5,8 +5,8 @@ import { CipherlogError, utf8 } from '@cipherlog/core'
 import { rich, verifier, audit, edited, codes, findings } from './edited-trail.ts'
 import { laterReplicas, noteOf } from './rich-trail.ts'
 
-describe('input that no trail ever was', () => {
-  test('a signed size of 2^53 − 1 ends where the files end', async () => {
+describe('input that is not a real trail', () => {
+  test('with a signed size of 2^53 − 1, the audit stops where the files end', async () => {
     const huge = { treeSize: Number.MAX_SAFE_INTEGER, rootHash: rich.rootHash }
     const note = utf8(noteOf(rich.origin, huge, { cosigners: laterReplicas, timeSeconds: 1_700_000_000 }))
     const report = await audit(edited((files) => files.set('checkpoint', note)))
@@ -28,12 +28,12 @@ describe('input that no trail ever was', () => {
     expect(report.findings.at(-1)).toMatchObject({ code: 'more remarks' })
   })
 
-  test('thousands of problems are cut too, and the report stays invalid', async () => {
+  test('a list of thousands of problems is truncated, and the report stays invalid', async () => {
     const report = await audit(edited((files) => files.get('tile/0/000')!.fill(1)))
     expect(codes(report).filter((code) => code === 'ERR_AUDIT_LEAF')).toHaveLength(256)
   })
 
-  test('files that cannot be read, or have another length than listed, are named and never crash the audit', async () => {
+  test('unreadable files and files of the wrong length are reported, and never crash the audit', async () => {
     const source = trailFiles(rich.files)
     for (const path of rich.files.keys()) {
       for (const read of [
@@ -77,7 +77,7 @@ describe('input that no trail ever was', () => {
     }
   })
 
-  test('what is no plain file is a finding, and then missing', async () => {
+  test('anything but a regular file is reported, and then treated as missing', async () => {
     const source = trailFiles(rich.files)
     const listed = await source.list()
     const report = await auditTrail(
@@ -121,7 +121,7 @@ describe('input that no trail ever was', () => {
   })
 })
 
-test('progress: every leaf of each step, up to its total', async () => {
+test('progress counts every leaf of each step, up to its total', async () => {
   const seen: string[] = []
   await audit(rich.files, { onProgress: ({ step, done, total }) => seen.push(`${step} ${done}/${total}`) })
   const expected = (step: string): string[] => rich.leaves.map((_, i) => `${step} ${i + 1}/${rich.size}`)

@@ -65,7 +65,7 @@ test('the trails of a backup give the state of each group that served data', asy
   expect(without).toMatchObject({ state: undefined, groups: [] })
 })
 
-test('an audit spans the restore: every group is computed from the one that it goes on from', async () => {
+test('an audit spans the restore: every group is recomputed from its predecessor', async () => {
   const [root, ...groups] = after
   const [older, ...olderGroups] = before
   const report = await auditTrail(trailFiles(root), options([...groups, ...olderGroups], [older]))
@@ -74,7 +74,7 @@ test('an audit spans the restore: every group is computed from the one that it g
   expect(report.groups!.map(({ verdicts }) => verdicts)).toEqual([{ applied: 3 }, {}, {}, { applied: 1 }, {}])
 })
 
-test('a trail that ends before the restore went on from it is found out', async () => {
+test('a trail that ends before the restore point is detected', async () => {
   const [root, ...groups] = after
   const [older, first, , upper] = before
   const short = await published(parts.before.halves[0], ['r1', 'r2'], 0)
@@ -86,7 +86,7 @@ test('a trail that ends before the restore went on from it is found out', async 
   })
 })
 
-test('a group that operators have begun anew is computed from where they say', async () => {
+test('a group that operators have restored is recomputed from the point that they signed', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('a', envelope), writer.add('x')]))
@@ -120,7 +120,7 @@ test('a group that operators have begun anew is computed from where they say', a
   ])
 })
 
-test('a group that begins anew has nothing of what was erased since, also if that needs several key events', async () => {
+test('a restored group holds nothing that was erased since, even if that needs several key events', async () => {
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)

@@ -52,7 +52,7 @@ async function audit(root: LedgerDriver, group: LedgerDriver, damage?: (files: M
   return { ...report, said, aboutTransactions: said.filter((line) => /^\S*transaction/i.test(line)) }
 }
 
-test('a commit that is applied once is whole', async () => {
+test('a commit that is applied once is reported as complete', async () => {
   const { root, group } = await decided(true)
   const report = await audit(root, group)
   expect(report).toMatchObject({ valid: true, complete: true, said: [] })

@@ -132,14 +132,14 @@ test.each([
   expect(() => verifySplitView(JSON.stringify(withoutWord))).toThrow()
 })
 
-test('a group for which others than its members have signed counts for nothing', async () => {
+test('a group that was signed by non-members is rejected', async () => {
   const policyChain = root.get('policy-chain')!
   const { groups } = await watchOf({ a: await published(leaves, policyChain, ['r4', 'r5']) }).look()
   expect(groups[0]!.size).toBeUndefined()
   expect(Object.values(groups[0]!.problems)).toHaveLength(1)
 })
 
-test('where nobody shows the list of groups, the report says that there are some', async () => {
+test('if no replica serves the list of groups, the report still says that groups exist', async () => {
   const watch = watchOf({ a: whole! })
   served = new Map([...served].filter(([path]) => !path.endsWith(listPath)))
   expect(await watch.look()).toMatchObject({ groups: [], lacksGroups: true })

@@ -98,7 +98,7 @@ describe('audit watch', () => {
     expect(() => verifySplitView(evidence, { trustPolicy: stranger })).toThrow(/cluster/)
   })
 
-  test('takes damaged and missing files for a fault of that replica, and believes the others', async () => {
+  test('treats damaged and missing files as a fault of that replica, and uses the others', async () => {
     const entries = entriesPath(1, rich.size % 256)
     const damaged = (path: string, at = -1): Files => {
       const bytes = rich.files.get(path)!.slice()
@@ -140,7 +140,7 @@ describe('evidence', () => {
     throw new Error('there is no split view')
   }
 
-  test('of two checkpoints that extend each other is none', async () => {
+  test('is rejected if one checkpoint extends the other', async () => {
     const text = await evidenceOf()
     const file = JSON.parse(text) as { views: { checkpoint: string }[]; prefix?: object }
     const honest = Buffer.from(younger!.get('checkpoint')!).toString()

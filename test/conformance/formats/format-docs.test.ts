@@ -9,7 +9,7 @@ it.each([...pages.keys()])('docs/reference/formats/%s is up to date', (name) => 
   expect(readFileSync(new URL(name, pagesFolder), 'utf8')).toBe(pages.get(name))
 })
 
-it('docs/reference/formats holds no page that nobody writes', () => {
+it('docs/reference/formats holds only generated pages', () => {
   const known = new Set([...pages.keys(), ...handWrittenPages.map((page) => `${page}.md`)])
   expect(readdirSync(pagesFolder).filter((name) => !known.has(name))).toEqual([])
 })

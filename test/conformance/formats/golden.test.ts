@@ -34,7 +34,7 @@ describe.each(committed.vectors)('$name', ({ name, hex, value, invalid }) => {
     expect(toHex(encode(codec, decoded))).toBe(hex)
   })
 
-  it('is refused when cut anywhere', () => {
+  it('is refused when truncated anywhere', () => {
     const bytes = fromHex(hex)
     const step = Math.ceil(bytes.length / 2_000)
     for (let length = 0; length < bytes.length; length += step) {

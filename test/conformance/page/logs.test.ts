@@ -48,7 +48,7 @@ test('the newest bundles come first, and rejected commands say why', async () =>
   expect(rejecting[0]!.position).toMatch(new RegExp(`^${testLog.ledger.origin}#\\d+$`))
 })
 
-test('a node that hides a rejection, or shows another bundle, is not believed', async () => {
+test('a node that hides a rejection, or shows another bundle, is detected', async () => {
   const { testLog, connect } = await testWorld()
   const log = await connect()
   await log.kv('orders').put('a', 1)

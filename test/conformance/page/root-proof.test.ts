@@ -35,7 +35,7 @@ async function write(connect: () => ReturnType<Awaited<ReturnType<typeof testWor
   await log.close()
 }
 
-test('proves registry and checkpoint from the genesis alone, and goes on as the log grows', async () => {
+test('proves registry and checkpoint from the genesis alone, and continues as the log grows', async () => {
   const { testLog, identity, connect } = await testWorld()
   const proof = new RootProof(testLog.trustPolicy, memoryStore())
   const { size } = await proof.check(nodeOf(testLog))
@@ -48,7 +48,7 @@ test('proves registry and checkpoint from the genesis alone, and goes on as the 
   expect(proof.proven!.checkpoint.size).toBe(testLog.size)
 })
 
-test('a policy that wants outside witnesses is held, and nodes are asked for what they have signed', async () => {
+test('a policy that requires external witnesses is enforced, with cosignatures from the nodes', async () => {
   const { testLog } = await testWorld()
   const policy = { ...testLog.trustPolicy, witnesses: [witnessVkey('wendy')], witnessesRequired: 1 }
   const asked: unknown[] = []
@@ -61,14 +61,14 @@ test('a policy that wants outside witnesses is held, and nodes are asked for wha
   expect(asked).toEqual([true, false])
 })
 
-test('a cluster with another genesis is not believed', async () => {
+test('a cluster with another genesis is rejected', async () => {
   const [mine, other] = [await testWorld(), await testWorld()]
   const proof = new RootProof(mine.testLog.trustPolicy, memoryStore())
   await expect(proof.check(nodeOf(other.testLog))).rejects.toMatchObject({ code: 'ERR_KEY_UNPROVEN' })
   expect(proof.proven).toBeUndefined()
 })
 
-test('a node that has less of the same log is behind, and no liar', async () => {
+test('a node with a prefix of the same log counts as lagging, not as dishonest', async () => {
   const { testLog, identity, connect } = await testWorld()
   const old = await nodeOf(testLog).checkpoint()
   await write(() => connect({ identity }), 'a', 'b')
@@ -111,7 +111,7 @@ test('histories that differ in their key events are noticed as such', async () =
   await expect(proof.check(nodeOf(fork))).rejects.toMatchObject({ code: 'ERR_VERIFY_CONSISTENCY' })
 })
 
-test('wrong hashes from the node with the largest tree are not held against another node', async () => {
+test('wrong hashes from the node with the largest tree are not blamed on another node', async () => {
   const { testLog, identity, connect } = await testWorld()
   const old = await nodeOf(testLog).checkpoint()
   await write(() => connect({ identity }), 'a', 'b')
@@ -124,7 +124,7 @@ test('wrong hashes from the node with the largest tree are not held against anot
   await expect(proof.check(wrong)).rejects.toMatchObject({ code: 'ERR_VERIFY_INCLUSION' })
 })
 
-test('a node that is behind takes nothing away from what is known of newer key events', async () => {
+test('a lagging node does not roll back the known key events', async () => {
   const { testLog, operator, keyset } = await testWorld()
   const old = await nodeOf(testLog).checkpoint()
   await operator.createNamespace({ name: 'new', machine: 'kv', suite: 1, keyset })
@@ -151,7 +151,7 @@ test('key events that no quorum has signed for are not fetched', async () => {
   expect(asked).toBe(0)
 })
 
-test('the largest tree is remembered between visits, so a log that was set back is known', async () => {
+test('the largest tree is remembered between visits, so that a rollback is detected', async () => {
   const { testLog } = await testWorld()
   const store = memoryStore()
   await new RootProof(testLog.trustPolicy, store).check(nodeOf(testLog))

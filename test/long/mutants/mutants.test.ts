@@ -42,7 +42,7 @@ async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mu
 }
 
 describe('known bugs', { timeout: 400_000 }, () => {
-  it('each is named once, and at least ten are the core’s', () => {
+  it('each has a unique name, and at least ten are in the core', () => {
     const names = [...mutants, ...unitMutants].map(({ name }) => name)
     expect(new Set(names).size).toBe(names.length)
     expect(core.length).toBeGreaterThanOrEqual(10)

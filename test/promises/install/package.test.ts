@@ -64,7 +64,7 @@ test('with that one package, a production cluster adds proven amounts, and its a
   expect(JSON.parse(/^\{.*\}$/m.exec(out)![0])).toMatchObject({ valid: true, proofsChecked: 41 })
 })
 
-test('the installed SDK and node use their binaries on Linux for x64, and do without them elsewhere', async () => {
+test('the installed SDK and node use their binaries on Linux for x64, and work without them elsewhere', async () => {
   const spy = `import { appendFileSync } from 'node:fs'
     import { basename } from 'node:path'
     const { dlopen } = process
@@ -198,7 +198,7 @@ test('a strict TypeScript application finds no error in any declaration', async 
   expect(Math.min(...counts)).toBeGreaterThan(0)
 })
 
-test("an application's own test has a cluster for itself", async () => {
+test("an application's test gets a cluster of its own", async () => {
   await cp(join(root, 'examples/own-test.ts'), join(app, 'own-test.mts'))
   expect(await shell('node --test own-test.mts')).toMatch(/pass 1\n/)
 })
@@ -230,7 +230,7 @@ test('a CommonJS application requires every entry', async () => {
   expect((await shell('node entries.cjs')).trim().split('\n')).toEqual(names.map(() => 'object'))
 })
 
-test('an old Node says which one is needed, whatever is imported', async () => {
+test('on an old Node, every import says which version is needed', async () => {
   const old = join(import.meta.dirname, '../../support/old-node.ts')
   for (const { name } of publicEntries) {
     await writeFile(join(app, 'old.mjs'), `import 'cipherlog${name.slice(1)}'\n`)

@@ -55,14 +55,14 @@ async function usable(over: Record<string, string> = {}): Promise<string> {
   })
 }
 
-test('a typo in the configuration is named, with what was probably meant', async () => {
+test('a typo in the configuration is reported with a suggestion', async () => {
   const { code, stderr } = await runNode(['run', '--config', await usable({ datadir: quoted('/x') })])
   expect(stderr).toMatch(/ERR_CONFIG.*datadir.*did you mean data_dir/)
   expect(code).toBe(78)
 })
 
 test.each([bin, fileURLToPath(import.meta.resolve('@cipherlog/cli/bin'))])(
-  'an old Node is told so in one line: %s',
+  'an unsupported Node version is reported in one line: %s',
   async (program) => {
     // A real old Node may not be at hand; what the program looks at is its version.
     const preload = join(folder, 'old-node.cjs')
@@ -139,7 +139,7 @@ test('keys that the genesis does not list are refused', async () => {
 test.each([
   ['keys_file', 'ERR_KEYS_FILE'],
   ['genesis_file', 'ERR_GENESIS_FILE'],
-])('a %s that is missing is a wrong setting: no other start will help', async (setting, expected) => {
+])('a missing %s is a configuration error, which a restart cannot fix', async (setting, expected) => {
   const { code, stderr } = await runNode(['run', '--config', await usable({ [setting]: quoted(join(folder, 'none')) })])
   expect(stderr).toMatch(new RegExp(`^${expected}: Cannot read .*none; .*\n$`))
   expect(code).toBe(78)

@@ -174,7 +174,7 @@ async function sharedSecrets({ log }: ProcessCluster): Promise<Canary[]> {
   return out
 }
 
-test('no log of a node holds a key of its own', async () => {
+test('no node writes its own keys to its log output', async () => {
   for (const { keysFile, logFile } of cluster.nodes) {
     const { log, cosigner, answer, tls } = await readNodeKeys(keysFile)
     const secrets = Object.entries({ log, cosigner, answer, tls }).map(([name, bytes]) => ({ name, bytes }))

@@ -154,7 +154,7 @@ describe('cipherlog', () => {
     }
   })
 
-  test('append --lines seals one record a line, and goes on after an interruption without repeating any', async () => {
+  test('append --lines seals one record a line, and resumes after an interruption without duplicates', async () => {
     await json('namespaces', 'create', 'usage', '--machine', 'log')
     const file = join(folder, 'usage.jsonl')
     const records = Array.from({ length: 600 }, (_, i) => ({ id: `evt-${i}`, note: 'ü'.repeat(i % 7) }))
@@ -200,7 +200,7 @@ describe('cipherlog', () => {
     expect(found.slice(0, 449)).toEqual(records.slice(0, 449))
   })
 
-  test('a receipt is verified offline, and not once it was changed', async () => {
+  test('a receipt verifies offline, and a modified receipt does not', async () => {
     const receipt = join(folder, 'order.receipt')
     await json('put', 'orders', 'order-44', '"kept"', '--receipt', receipt)
     const verified = await json('receipt', 'verify', receipt, '--bundle', `${receipt}.bundle`, '--command', '0')
@@ -225,7 +225,7 @@ describe('cipherlog', () => {
     expect(await refusal('read', 'orders')).toEqual([2, 'ERR_USAGE'])
   })
 
-  test('what was applied is no failure, although nothing can be saved afterwards', async () => {
+  test('an applied command succeeds even if nothing can be saved afterwards', async () => {
     const inTheWay = join(cluster, 'me.memory.new')
     for (const command of [
       ['put', 'orders', 'full', '1'],
@@ -270,7 +270,7 @@ describe('cipherlog', () => {
     expect((await asBob('put', 'orders', 'from-bob', '"again"')).err).toContain('ERR_POLICY_REVOKED')
   })
 
-  test('a namespace that is not public is read by who made it, and given to clients with a grant', async () => {
+  test('a private namespace is readable by its creator and by clients with a grant', async () => {
     await json('namespaces', 'create', 'staff/pay', '--machine', 'kv', '--read', 'granted')
     await json('put', 'staff/pay', 'ada', '4200')
     expect(await cipherlog('get', 'staff/pay', 'ada')).toMatchObject({ code: 0, out: '4200\n' })
@@ -335,7 +335,7 @@ describe('cipherlog', () => {
     ])
   })
 
-  test('sums move to the key in use, and stay what they were', async () => {
+  test('sums move to the active key, and keep their values', async () => {
     const { namespaces } = await json<{ namespaces: { name: string; keyset: string }[] }>('namespaces', 'list')
     const { keyset } = namespaces.find(({ name }) => name === 'revenue')!
     const before = await cipherlog('read', 'revenue')
@@ -395,7 +395,7 @@ describe('cipherlog', () => {
     expect(await refusal('status')).toEqual([69, 'ERR_UNAVAILABLE'])
   })
 
-  test('up in the foreground tells of a node that dies, goes on with the rest, and Ctrl-C stops them', async () => {
+  test('up in the foreground reports a node that dies, keeps the others running, and stops them on Ctrl-C', async () => {
     const child = start('up', '--json')
     const ended = outcomeOf(child)
     let printed = ''

@@ -34,14 +34,14 @@ describe.concurrent('an example', () => {
     )
   })
 
-  test('customer records: the second of two people who edit one record is told', async () => {
+  test('customer records: the second of two concurrent editors gets a conflict', async () => {
     const printed = await runShared('customers.ts')
     expect(printed).toContain('first change: 204\nsecond change: 412\n')
     expect(printed).toMatch(/id: 'ann', city: 'Bergen'/)
     expect(printed).toMatch(/id: 'ben'/)
   })
 
-  test('a team: a colleague reads what was imported, and a lost laptop nothing new', async () => {
+  test('a team: a colleague reads what was imported, and a lost laptop reads nothing new', async () => {
     expect(await runShared('team.ts')).toBe(
       'contacts in Oslo, as Alice reads them: 5000\nthe lost laptop gets ERR_KEY_MISSING\n',
     )

@@ -31,7 +31,7 @@ const connect = (onConnection?: OpenOptions['onConnection']): Promise<Cipherlog>
   Cipherlog.open(cluster.directory, { passphrase, memory: inMemory(), onConnection })
 
 describe.each(['SIGSTOP', 'SIGKILL'] as const)('while the leader is stopped by %s', (signal) => {
-  test('reads go on with another node, and writes with the next leader', async () => {
+  test('reads continue with another node, and writes with the next leader', async () => {
     const events: string[] = []
     const log = await connect(({ kind }) => events.push(kind))
     await log.kv('orders').put('a', signal)
@@ -54,7 +54,7 @@ describe.each(['SIGSTOP', 'SIGKILL'] as const)('while the leader is stopped by %
   })
 })
 
-test('a program reads pages and times, and a consumer goes on, over a node that freezes', async () => {
+test('a program reads pages and times, and a consumer continues, although a node freezes', async () => {
   const log = await connect()
   const since = new Date()
   for (let i = 0; i < 12; i++) await log.log('audit').append({ step: i })

@@ -132,7 +132,7 @@ describe('namespaces that are read with a grant', () => {
     }
   })
 
-  test('say to a caller without a signature what is missing', async () => {
+  test('tell a caller without a signature what is missing', async () => {
     expect(await post('GetValue', { namespace: 'staff/pay', key: 'AAAA' })).toMatchObject({
       status: 400,
       answer: { details: [{ debug: { code: 'ERR_POLICY_READ', details: { reason: 'unsigned' } } }] },
@@ -155,7 +155,7 @@ describe('namespaces that are read with a grant', () => {
 })
 
 test.each([firstRelease])(
-  'while a cluster changes from $name, clients with the grant read from the replicas that know signed requests',
+  'during an upgrade from $name, clients with the grant read from the replicas that support signed requests',
   async (release) => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-granted-'))
     const { cluster, startWith } = await unpackSoftware(release, folder)

@@ -80,7 +80,7 @@ const trailEvent = (id: string) => ({ eventVersion: '1.08', eventID: id, resourc
 const auditEvent = (stage: string) => ({ kind: 'Event', auditID: 'a-1', stage, sourceIPs: ['10.0.0.7'] })
 const cloudEvent = (id: string, source: string) => ({ specversion: '1.0', id, source, data: { tokens: 7 } })
 
-test('each command of the manual takes the files of the program that it names', async () => {
+test('each command of the manual imports the files of the program that it names', async () => {
   await file('cloudtrail.json', JSON.stringify({ Records: [trailEvent('e-1'), trailEvent('e-2')] }))
   const stages = ['RequestReceived', 'ResponseComplete'].map((stage) => JSON.stringify(auditEvent(stage)))
   await file('kubernetes-audit.log', stages.join('\n'))

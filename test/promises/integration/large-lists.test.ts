@@ -60,7 +60,7 @@ async function transfersOfList(limit: number, options: Partial<ConnectOptions>):
   }
 }
 
-test('without a cache or a store, each page brings its bundles again', async () => {
+test('without a cache or a store, each page fetches its bundles again', async () => {
   expect(await transfersOfList(1024, { bundleCacheBytesMax: 0 })).toBeGreaterThanOrEqual(4)
 })
 

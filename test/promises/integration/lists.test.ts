@@ -51,7 +51,7 @@ test('200 customers are read at once', async () => {
   expect(read.map((each) => each?.value.number)).toEqual(some.map((_, i) => 300 + i))
 })
 
-test('what a customer was before is there after all replicas have restarted', async () => {
+test('the history of a customer survives a restart of all replicas', async () => {
   const { position } = (await customers().get('customer-7'))!
   await customers().put('customer-7', { number: 7, city: 'Genf' })
   await customers().delete('customer-7')
@@ -70,7 +70,7 @@ async function run(...args: string[]) {
   return { code, lines: io.out().trimEnd().split('\n'), err: io.err() }
 }
 
-test('the command line lists ranges of an ordered namespace, and shows what was there before', async () => {
+test('the command line lists ranges of an ordered namespace, and shows earlier values', async () => {
   const lines = async (...args: string[]) => (await run(...args)).lines
   const { keyset, suite } = cluster.log.view.current.registry.namespace('customers')!
   await cluster.operator.createNamespace({ name: 'cities', machine: 'kv', keyset, suite, ordered: true })

@@ -88,7 +88,7 @@ describe('key events', () => {
 })
 
 describe('transactions', () => {
-  test('fifty that take two names in either order run at most 150 times', async () => {
+  test('fifty that lock two names in either order run at most 150 times', async () => {
     const shop = log.kv<number>('shop')
     const done = await times(50, (i) =>
       log.transaction(async (tx) => {
@@ -132,7 +132,7 @@ describe.each(['isolated', 'direct'])('a machine in the namespace %s', (namespac
     ['divide', 'state.share is NaN'],
     ['promise', 'async function'],
     ['random', 'not deterministic'],
-  ])('names the slip of %s before anything is sent', async (op, cause) => {
+  ])('reports the mistake of %s before anything is sent', async (op, cause) => {
     await expect(log.machine(namespace, machine).call(op, 'a')).rejects.toMatchObject({
       code: 'ERR_MACHINE_INVALID',
       message: expect.stringContaining(cause),
@@ -140,7 +140,7 @@ describe.each(['isolated', 'direct'])('a machine in the namespace %s', (namespac
     expect((await log.read({ namespace })).entries).toEqual([])
   })
 
-  test('ends no node by a rejected promise, and a state that differs is not retried', async () => {
+  test('crashes no node with a rejected promise, and a differing state is not retried', async () => {
     const operations = { promise: { apply: () => ({ state: 2 }) } }
     const untried = log.machine(namespace, { definition: { ...machine.definition, operations }, code: machine.code })
     await untried.call('promise', 'b')

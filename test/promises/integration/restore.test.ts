@@ -132,7 +132,7 @@ describe('a cluster that is restored from a backup', () => {
     expect(files.filter((name) => /key|signed|wal|lock/.test(name))).toEqual([])
   })
 
-  test('serves what was written before, proven in the old tree, takes new commands, and audits end to end', async () => {
+  test('serves older values with proofs from the old tree, accepts new commands, and passes a full audit', async () => {
     const { trustPolicy } = world.cluster
     const log = await Cipherlog.connect({ endpoints: [node.apiUrl], trustPolicy, keyring: world.keyring })
     try {
@@ -154,7 +154,7 @@ describe('a cluster that is restored from a backup', () => {
     expect(report).toMatchObject({ valid: true, complete: true })
   })
 
-  test('reads out the log from before, goes on into the new one, and after any position', async () => {
+  test('reads the old log and continues into the new one, also after any position', async () => {
     const { trustPolicy } = world.cluster
     const log = await Cipherlog.connect({ endpoints: [node.apiUrl], trustPolicy, keyring: world.keyring })
     const read = async (options: WatchOptions, count: number): Promise<WatchEntry[]> => {
@@ -202,7 +202,7 @@ describe('a cluster that is restored from a backup', () => {
     expect(node.replica.status()).toMatchObject({ generation: 1, treeSize })
   })
 
-  test.each(['trail', 'state'])('goes on if its %s is lost, with all that was in it', async (part) => {
+  test.each(['trail', 'state'])('recovers completely if its %s is lost', async (part) => {
     await expect.poll(() => readdir(at('data/snapshots'))).not.toEqual([])
     const { treeSize } = node.replica.status()
     await node.stop()
@@ -231,7 +231,7 @@ describe('a cluster that is restored from a backup', () => {
     expect(node.replica.status()).toMatchObject({ generation: 1 })
   })
 
-  test('runs without the trail from before, and says only of what was written then that it is not here', async () => {
+  test('runs without the old trail, and reports only older data as unavailable', async () => {
     await node.stop()
     await rename(at('data/trail-0'), at('trail-0.aside'))
     node = await start()

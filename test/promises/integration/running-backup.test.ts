@@ -56,7 +56,7 @@ async function audited(path: string) {
   return (await rebuildState(trailDirectory(backup.trail), { trustPolicy, wrapsOf: backup.wrapsOf })).report
 }
 
-test('a backup is whole while others write, and the next one fetches only what is new or erased', async () => {
+test('a backup is complete while others write, and the next one fetches only what is new or erased', async () => {
   const orders = world.log.kv('orders')
   // More than a tile, whose files never change again, but for erased bodies.
   for (let i = 0; i < 270; i++) await orders.put(`${i}`, i)
@@ -100,7 +100,7 @@ test('a backup is whole while others write, and the next one fetches only what i
   ])
 })
 
-test('a pack that is growing has no bodies that are erased in part', async () => {
+test('a growing pack has no partly erased bodies', async () => {
   await (await world.log.kv('orders').put('last', 'x'.repeat(500))).receipt()
   const clean = await backUp(join(folder, 'clean'), [])
   const growing = bodyPath(Math.floor((clean.treeSize - 1) / 256))
@@ -125,7 +125,7 @@ test('a pack that is growing has no bodies that are erased in part', async () =>
   expect(found!.equals(expected!)).toBe(true)
 })
 
-test('a backup that fails leaves the others as they are, and the next one goes on from it', async () => {
+test('a failed backup leaves the others unchanged, and the next one resumes it', async () => {
   const before = await backupsIn(folder)
   let requests = 0
   const failing: Pick<ClusterClient, 'backup' | 'status'> = {
@@ -176,7 +176,7 @@ test('a backup waits for a replica that lags, and says so if no quorum confirms 
   expect(await made(404)).toMatchObject({ hasCaughtUp: undefined })
 })
 
-test('a replica without a quorum, which publishes nothing, says so soon and names the way out', async () => {
+test('the backup of a replica without a quorum fails quickly, and says what to do', async () => {
   const alone: Pick<ClusterClient, 'backup' | 'status'> = {
     status: async () => ({ ...(await replica.status()), leaderId: '' }),
     async backup(path, options) {

@@ -62,7 +62,7 @@ test('an altered signature is refused', async () => {
   expect(await codeOf(lowLevel.proposeBundle({ ...bundle, signed }))).toBe('ERR_SIGNATURE')
 })
 
-test('a client without a grant is rejected, and the reason stands in the trail of every replica', async () => {
+test('a client without a grant is rejected, and the reason is in the trail of every replica', async () => {
   const limited = await world.operator.addClient({
     grants: [{ namespaces: 'audit', operations: ['append', 'envelope'] }],
   })
@@ -89,7 +89,7 @@ test('a revoked client is rejected from that position on', async () => {
   expect(await codeOf(log.kv('orders').put('after', 3))).toMatch(/REVOKED/)
 })
 
-test('rotation: the old version lives through its grace, then ends; readers open both', async () => {
+test('after a rotation, the old version accepts writes until its grace period ends, and readers open both versions', async () => {
   await world.log.kv('orders').put('old', 'under version 1')
   const { lowLevel } = world.log
   const withinGrace = await lowLevel.sealBundle(await lowLevel.sealPut('orders', 'grace', 1))

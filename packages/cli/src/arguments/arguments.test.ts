@@ -5,7 +5,7 @@ const usage = expect.objectContaining({ code: 'ERR_USAGE' }) as Error
 
 describe('integer()', () => {
   const port = integer(1, 65_000)
-  test('takes its bounds and nothing beyond', () => {
+  test('accepts its bounds and rejects values beyond them', () => {
     expect([port('1'), port('65000')]).toEqual([1, 65_000])
     for (const text of ['0', '65001', '-1', '1.5', '1e3', '0x10', '', ' 7', '७'])
       expect(() => port(text)).toThrow(usage)
@@ -26,7 +26,7 @@ describe('id()', () => {
   })
 })
 
-test('oneOf() names what may be chosen', () => {
+test('oneOf() lists the choices in its error', () => {
   expect(oneOf('kv', ['kv', 'log'], 'machine')).toBe('kv')
   expect(() => oneOf('kw', ['kv', 'log'], 'machine')).toThrow('"kw" is not a machine; choose one of kv, log.')
 })
@@ -66,7 +66,7 @@ describe('textOrJson()', () => {
       expect(() => textOrJson(text)).toThrow(usage)
     },
   )
-  test.each(['1e400', '[-1e400]', '"\\ud800"', '{"\\udfff":1}'])('refuses %s, which nobody could read back', (text) => {
+  test.each(['1e400', '[-1e400]', '"\\ud800"', '{"\\udfff":1}'])('refuses %s, which could not be read back', (text) => {
     expect(() => textOrJson(text)).toThrow(usage)
   })
 })

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseExactJson, syntaxProblem, toExactJson } from './exact-json.ts'
 
-test('parseExactJson() takes whatever JSON.stringify writes', () => {
+test('parseExactJson() accepts whatever JSON.stringify writes', () => {
   fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), (value) => {
       const text = JSON.stringify(value)
@@ -64,7 +64,7 @@ test('parseExactJson() counts lines and columns from where the text begins', () 
   expect(() => parseExactJson('{\n"a":1e-330}', 'x.json, ', begin)).toThrow('x.json, line 8, column 5: ')
 })
 
-test('parseExactJson() tells equal names of one object from those of others', () => {
+test('parseExactJson() distinguishes duplicate keys in one object from equal keys in different objects', () => {
   const text = '[{"a":{"a":1},"b":[{"a":2}]},{"a":3}]'
   expect(parseExactJson(text)).toEqual(JSON.parse(text))
   expect(() => parseExactJson('{"a":{"b":1},"\\u0061":2}')).toThrow('column 14: the name "a" appears twice')
@@ -83,6 +83,6 @@ test.each([
   ['{"a":1', 'line 1, column 7: a closing brace is missing'],
   ['["a\nb"]', 'line 1, column 2: the text is not closed in its line'],
   ["{\n 'a': 1}", 'line 2, column 2: '],
-])('syntaxProblem() says where %j is no JSON', (text, says) => {
+])('syntaxProblem() locates the syntax error in %j', (text, says) => {
   expect(syntaxProblem(text)).toContain(says)
 })

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { parseGrant, requireOperations, resettableBy } from './grants.ts'
 
 describe('parseGrant()', () => {
-  test('takes every operation where none is named', () => {
+  test('grants every operation if none is named', () => {
     expect(parseGrant('*').operations).toEqual([
       'envelope',
       'put',
@@ -17,7 +17,7 @@ describe('parseGrant()', () => {
     ])
   })
 
-  test('adds the envelope that sealed values need, once', () => {
+  test('adds the operation envelope, which sealed values need, once', () => {
     expect(parseGrant('orders/*:put')).toEqual({ namespaces: 'orders/*', operations: ['envelope', 'put'] })
     expect(parseGrant('orders:envelope,put').operations).toEqual(['envelope', 'put'])
     expect(parseGrant('revenue:add').operations).toEqual(['add'])
@@ -31,7 +31,7 @@ describe('parseGrant()', () => {
   )
 })
 
-test('requireOperations() takes unknown ones only where a state machine of the application runs', async () => {
+test("requireOperations() accepts unknown operations only for an application's state machine", async () => {
   const namespaces = [{ name: 'orders' }, { name: 'games/chess', application: { version: 1 } }]
   const log = { view: { current: { registry: { namespaces: () => namespaces } } } } as unknown as Cipherlog
   await requireOperations([parseGrant('*'), parseGrant('orders:put'), parseGrant('games/*:move,resign')], log)

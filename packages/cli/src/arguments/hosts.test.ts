@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { hostArgument, parseHosts, parseHostsFile, requireHosts } from './hosts.ts'
 
-test('a file with hosts may come from any editor, and from a person in a hurry', async () => {
+test('a hosts file is read despite differences between editors and untidy formatting', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-hosts-'))
   try {
     const file = join(folder, 'hosts.txt')
@@ -35,11 +35,11 @@ test.each([
   ['a address=https://b', 'hosts:1: "https://b" is not a valid host'],
   [`a zone=${'z'.repeat(65)}`, 'hosts:1: A zone has'],
   ['# nothing\n', 'hosts names no host'],
-])('a wrong line is named: %j', (text, message) => {
+])('an invalid line is reported: %j', (text, message) => {
   expect(() => parseHostsFile(text, 'hosts')).toThrow(message)
 })
 
-test('a list on the command line may have spaces, and one host has one spelling', async () => {
+test('a host list on the command line may contain spaces, and each host is normalized', async () => {
   expect(await parseHosts('A.example, [2001:DB8::0:1],10.0.0.3')).toEqual([
     { name: 'a.example' },
     { name: '2001:db8::1' },
@@ -49,6 +49,6 @@ test('a list on the command line may have spaces, and one host has one spelling'
   expect(() => hostArgument('fe80::1%eth0')).toThrow('is not a valid host')
 })
 
-test('a host that is there twice is refused', async () => {
+test('a duplicate host is refused', async () => {
   await expect(requireHosts(await parseHosts('node1,node2,NODE1'), undefined)).rejects.toThrow('node1 is listed twice')
 })

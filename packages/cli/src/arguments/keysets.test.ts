@@ -24,7 +24,7 @@ test.each([
   ['abcd', sums],
 ])('%s names a keyset', (text, id) => expect(keysetNamed(registry, text)).toEqual(id))
 
-test('a name that nothing has, or several, is refused', () => {
+test('a name that matches no keyset, or several, is refused', () => {
   for (const text of ['order', '12', '123x', '']) {
     expect(() => keysetNamed(registry, text)).toThrow(
       expect.objectContaining({ code: 'ERR_REGISTRY_UNKNOWN' }) as Error,

@@ -34,7 +34,7 @@ test('longPosition() refuses an unknown or ambiguous group', async () => {
   await expect(longPosition(log, 'aaaaaaaa/1#1.0')).rejects.toThrow('Several groups')
 })
 
-test('isPosition() tells positions from times', () => {
+test('isPosition() distinguishes positions from times', () => {
   expect(['17.0', '1#17', '3fa85f64/1#17', '5.1,3fa85f64/1#17'].filter((text) => !isPosition(text))).toEqual([])
   expect(['2026', '2026/12/24', '2026-12-24', '2026-12-24T18:00:00.5', '2h', '1.5h'].filter(isPosition)).toEqual([])
 })

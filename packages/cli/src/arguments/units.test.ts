@@ -14,7 +14,7 @@ describe('parseDuration()', () => {
   })
 
   test.each(['', '60', 's', '-5s', '1.5h', '5 m', '5M', '1h30m', '366d', '1e3s', '9999999999999ms'])(
-    'refuses %j with what it expects',
+    'refuses %j and names the expected format',
     (text) => {
       expect(() => parseDuration(text)).toThrow(expect.objectContaining({ code: 'ERR_USAGE' }) as Error)
     },
@@ -55,14 +55,14 @@ test.each([
   expect(() => parseMoment(text, now)).toThrow(expect.objectContaining({ code: 'ERR_USAGE' }) as Error)
 })
 
-test('sizes are read as people write them, and nothing else is', () => {
+test('sizes are parsed in their usual notations, and other text is refused', () => {
   expect(['4096', '1B', '10GB', '1.5 gb', '500 MB', '2TB'].map(parseSize)).toEqual([4096, 1, 1e10, 1.5e9, 5e8, 2e12])
   for (const text of ['', '0', '0GB', '-1', '10G', '10 GiB', '1e9', 'GB', '9999999999TB', '1,5GB', '0.1B']) {
     expect(() => parseSize(text), text).toThrow('write it like 10GB')
   }
 })
 
-test('sizes are shown short, and never as more than they are', () => {
+test('sizes are abbreviated, and never rounded up', () => {
   expect([0, 999, 1000, 5_690_000, 123_456_789, 9.99e14].map(formatSize)).toEqual([
     '0 B',
     '999 B',

@@ -22,7 +22,7 @@ const problemOf = async (name: string, content: string | Uint8Array, form: Value
     (error: { code: string; message: string }) => `${error.code}: ${error.message.replace(`${folder}/`, '')}`,
   )
 
-describe('readValue() says what it took a value for', () => {
+describe('readValue() reports how it interpreted a value', () => {
   test.each<[string, ValueForm, unknown, string]>([
     ['hello', {}, 'hello', 'Sealed as text.'],
     ['{"city":"Graz"}', {}, { city: 'Graz' }, 'Sealed as JSON.'],
@@ -36,7 +36,7 @@ describe('readValue() says what it took a value for', () => {
     expect(await readValue(argument, form, testIo())).toEqual({ value, taken })
   })
 
-  test('bytes of standard input that are no text', async () => {
+  test('binary data on standard input', async () => {
     const io = { ...testIo(), stdin: testIo({}, '').stdin }
     expect(await readValue('-', { bytes: true }, io)).toEqual({ value: new Uint8Array(), taken: 'Sealed as 0 bytes.' })
     const { value, taken } = await seal('photo', Uint8Array.of(0x89, 0x50, 0xff))

@@ -3,7 +3,7 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { expect, test } from 'vitest'
 import { nodeCertificate } from './node-certificate.ts'
 
-test('nodeCertificate() shows the key of the seed, signed by itself', () => {
+test('nodeCertificate() creates a self-signed certificate for the key of the seed', () => {
   const seed = new Uint8Array(32).fill(7)
   const { certificate, privateKey } = nodeCertificate(seed)
   const parsed = new X509Certificate(certificate)

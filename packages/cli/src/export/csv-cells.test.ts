@@ -12,7 +12,7 @@ test.each(['=1+1', '+49 30 1234', '-cmd|x', '@SUM(A1)', '＝1', '\t=1', '\r=1', 
   },
 )
 
-test('every text comes back, with whatever tabs it had', () => {
+test('any text survives a round trip, including its tabs', () => {
   const text = fc.string({ unit: fc.constantFrom('=', '-', '\t', ';', '\n', '\r', '1', 'a', '.') })
   fc.assert(
     fc.property(text, (text) => {

@@ -66,7 +66,7 @@ for (const [shell, program] of Object.entries(programs)) {
   })
 }
 
-test('another shell is a usage error that names the three', async () => {
+test('an unknown shell is a usage error that lists the three supported shells', async () => {
   const io = testIo()
   expect(await run(['completion', 'csh'], io)).toBe(2)
   expect(io.err()).toContain('bash, zsh, fish')

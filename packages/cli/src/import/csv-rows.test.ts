@@ -36,7 +36,7 @@ test.each([
   expect(await rowsOf(text)).toEqual(rows)
 })
 
-test('the separator can be named in a line above, as for Excel', async () => {
+test('a first line can declare the separator, as in Excel', async () => {
   expect(await rowsOf(`sep=;\r\n${written(';')}`)).toEqual(rows.map((row) => ({ ...row, line: row.line + 1 })))
   expect(await rowsOf('a;b\n1,5;2,5\n1,7;3,2\n')).toMatchObject([{ fields: { a: '1,5', b: '2,5' } }, {}])
 })
@@ -45,7 +45,7 @@ test.each([
   ['decimal commas', 'item;weight, kg\nnails;1.200,5\nwire;-0,25 kg\n', [], { item: 'nails', 'weight, kg': '1.200,5' }],
   ['a needed column', 'no|city,country\n7|Lund,SE\n', ['no'], { no: '7', 'city,country': 'Lund,SE' }],
   ['a needed column below a title', 'Stock, May\nno;kg, net\n7;1,5\n', ['no'], { no: '7', 'kg, net': '1,5' }],
-])('of two separators that are equally regular, %s can tell the right one', async (_what, text, needed, fields) => {
+])('if two separators fit equally well, %s decides between them', async (_what, text, needed, fields) => {
   expect((await rowsOf(text, needed))[0]!.fields).toEqual(fields)
 })
 
@@ -55,7 +55,7 @@ test('a table that can be split in two ways is refused until its separator is na
   expect(await rowsOf(text, [], 7, ';')).toMatchObject([{ fields: { no: '7', 'last,first': 'Holm,Ida' } }])
 })
 
-test('an older export is recognised although a field that is named by a number comes first', async () => {
+test('an older export is recognised even if its first field has a numeric name', async () => {
   const [row] = await rowsOf('7,cipherlog.position,team,"",phone\r\nx,o#1.0,"\t@ops",y,\r\n')
   expect(row!.fields).toEqual({ 7: 'x', 'cipherlog.position': 'o#1.0', team: '@ops', '': 'y' })
 })
@@ -65,12 +65,12 @@ test('spaces around a field are dropped unless it is in quotes', async () => {
   expect(row!.fields).toEqual({ a: 'x', b: ' y ', c: 'z' })
 })
 
-test('needed columns tell the names from a title above them', async () => {
+test('the required columns distinguish the header from a title above it', async () => {
   const report = `Report,,\nNovember,,\n\n${written(',')}`
   expect(await rowsOf(report, ['Value', 'customer_id'])).toMatchObject([{ line: 5 }, { line: 7 }])
 })
 
-test('names like __proto__ are names of columns', async () => {
+test('names like __proto__ are ordinary column names', async () => {
   const [row] = await rowsOf('__proto__,constructor\na,b\n')
   expect(Object.entries(row!.fields)).toEqual([
     ['__proto__', 'a'],

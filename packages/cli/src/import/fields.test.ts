@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
 import { fieldOf, nameAmong, textOfField, withoutField } from './fields.ts'
 
-test('nameAmong() prefers the very name, and guesses only where one name is alike', () => {
+test('nameAmong() prefers an exact match, and guesses only if exactly one name is similar', () => {
   expect(nameAmong(['ID', 'id'], 'id')).toBe('id')
   expect(nameAmong(['time', ' Customer ID'], 'customer_id')).toBe(' Customer ID')
   expect(nameAmong(['ID', 'Id'], 'id')).toBeUndefined()
 })
 
-test('fieldOf() finds fields inside others, also under names with dots', () => {
+test('fieldOf() finds nested fields, also under names with dots', () => {
   const event = { id: '7', data: { tokens: 12, a: { b: null } }, 'k8s.io/a': { 'x.y': 'z' }, 'data.id': 1 }
   expect(fieldOf(event, 'data.tokens')).toBe(12)
   expect(fieldOf(event, 'data.a.b')).toBeNull()
@@ -18,13 +18,13 @@ test('fieldOf() finds fields inside others, also under names with dots', () => {
   }
 })
 
-test('textOfField() keeps every digit, and takes nothing that cannot name a record', () => {
+test('textOfField() keeps every digit, and rejects values that cannot name a record', () => {
   const record = { large: 2n ** 60n, small: 7, text: '007', empty: '', none: null, list: ['a'], yes: true }
   const texts = Object.keys(record).map((field) => textOfField(record, field))
   expect(texts).toEqual(['1152921504606846976', '7', '007', undefined, undefined, undefined, undefined])
 })
 
-test('withoutField() leaves out the field that names the record, and keeps what is inside others', () => {
+test('withoutField() removes the field that names the record, and keeps nested fields', () => {
   expect(withoutField({ ID: 7, name: 'a' }, 'id')).toEqual({ name: 'a' })
   expect(withoutField({ meta: { id: 7 } }, 'meta.id')).toEqual({ meta: { id: 7 } })
 })

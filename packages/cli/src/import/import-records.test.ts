@@ -18,7 +18,7 @@ function journal() {
   return { before, after, onWritten }
 }
 
-test('importRecords() hands in many at once, in order, and never more than its bounds', async () => {
+test('importRecords() submits records concurrently, in order, and within its limits', async () => {
   for (const [size, most] of [
     [10, 768],
     [16 * 1024 * 1024, 2],
@@ -46,7 +46,7 @@ test('importRecords() hands in many at once, in order, and never more than its b
   }
 })
 
-test('importRecords() stops at a refusal, and tells which records behind it are on the log', async () => {
+test('importRecords() stops at a refusal, and reports which later records are on the log', async () => {
   const refusal = new Error('too large')
   const { before, after, onWritten } = journal()
   const write = async ({ number }: ImportRecord) => {
@@ -62,7 +62,7 @@ test('importRecords() stops at a refusal, and tells which records behind it are 
   ])
 })
 
-test('importRecords() waits for what was handed in if the rest cannot be read, or if it is interrupted', async () => {
+test('importRecords() waits for submitted records after a read error or an interruption', async () => {
   const unreadable = new Error('disk')
   async function* broken(): AsyncGenerator<ImportRecord[]> {
     yield* records(3)

@@ -15,7 +15,7 @@ async function textsOf(text: string, form: Form = 'document', length = 3): Promi
   return found
 }
 
-test('jsonValues() finds what JSON.stringify has written, wherever the text is cut', async () => {
+test('jsonValues() parses the output of JSON.stringify, however the text is chunked', async () => {
   const records = fc.array(fc.jsonValue({ maxDepth: 3 }), { minLength: 2, maxLength: 5 })
   await fc.assert(
     fc.asyncProperty(records, fc.constantFrom(0, 2), fc.integer({ min: 1, max: 9 }), async (values, indent, length) => {
@@ -27,7 +27,7 @@ test('jsonValues() finds what JSON.stringify has written, wherever the text is c
   )
 })
 
-test('jsonValues() takes the one list of records out of an object', async () => {
+test('jsonValues() extracts the only list of records from an object', async () => {
   const records = ['{"id":1,"tags":["a"]}', '{"id":2,"items":[{"b":[{}]}]}']
   const around = (list: string): string => `{"next":null,"of":{"list":[{"id":0}]},"tags":["x"],"data":[${list}],"n":2}`
   expect(await textsOf(around(records.join(', ')))).toEqual(records)
@@ -50,7 +50,7 @@ test('an object without a list of records is a record, and so are several object
   expect(await textsOf(`\n${order} {"id"`, 'unknown')).toEqual([order, '{"id"'])
 })
 
-test('an object that is too long for a record is taken apart while it is read', async () => {
+test('an object that is too long for a record is parsed as a stream', async () => {
   const record = JSON.stringify({ note: 'x'.repeat(1024 * 1024) })
   const text = `{"Records":[${Array.from({ length: 20 }, () => record).join()}],"more":[1]}`
   expect(await textsOf(text, 'document', 65536)).toEqual(Array.from({ length: 20 }, () => record))
@@ -73,6 +73,6 @@ test.each([
   ['[{"id":1},{"id":2}', 'a.json, line 1: the file ends before its JSON does'],
   ['[[1]]\n[[2]]', 'a.json, line 2: more JSON follows the first list'],
   [`[{"id":"${'x'.repeat(17_000_000)}"}]`, 'a.json, line 1: the record that begins here is longer'],
-])('jsonValues() refuses what it cannot take apart (%#)', async (text, says) => {
+])('jsonValues() refuses input that it cannot split into records (%#)', async (text, says) => {
   await expect(textsOf(text, 'document', 65536)).rejects.toThrow(says)
 })

@@ -19,12 +19,12 @@ test.each([1, 2, 3, 7, 1000])('readLines() finds the same lines in pieces of %i 
   expect(await linesOf(Buffer.from(`\ufeff${text}`, 'utf16le').swap16(), size)).toEqual(lines)
 })
 
-test('readLines() finds none in nothing', async () => {
+test('readLines() yields no lines for empty input', async () => {
   expect(await linesOf(new Uint8Array())).toEqual([])
   expect(await linesOf(Buffer.from('a'))).toEqual([{ number: 1, text: 'a' }])
 })
 
-test('readLines() names the line that is not text, after all before it', async () => {
+test('readLines() yields the valid lines, and then reports the line that is not text', async () => {
   const seen: number[] = []
   const read = async () => {
     for await (const lines of readLines(inPieces(Buffer.from('a\nb\nZürich\nd', 'latin1'), 100), 'x.log'))
@@ -37,7 +37,7 @@ test('readLines() names the line that is not text, after all before it', async (
   expect(seen).toEqual([1, 2])
 })
 
-test('readLines() refuses a line without end before it fills the memory', async () => {
+test('readLines() refuses an endless line before it fills the memory', async () => {
   async function* endless(): AsyncGenerator<Uint8Array> {
     for (;;) yield new Uint8Array(1024 * 1024).fill(0x61)
   }

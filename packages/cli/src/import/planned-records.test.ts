@@ -18,7 +18,7 @@ async function planned(
 
 const bills = 'id,customer,amount\n1,fjord,12.50\n2,lake,0.005\n3,fjord,-2.5\n4,lake,0.01\n'
 
-test('a record of a log stays whole, and has the key of its fields', async () => {
+test('a record for a log stays whole, and its idempotency key comes from its fields', async () => {
   const text = '{"id":9007199254740993,"at":"x"}\n{"id":"007","at":"x"}'
   const records = await planned(text, { keyField: ['id', 'at'] }, 'events.jsonl')
   expect(records).toMatchObject([
@@ -68,7 +68,7 @@ test('sums are rounded half away from zero, kept if they are 0, and split if the
   await expect(tooLarge).rejects.toThrow('line 2: 4294967296 does not fit one contribution')
 })
 
-test('another plan or another record before it makes another chain, so that an import goes on only with its own', async () => {
+test('the chain changes with the plan or an earlier record, so that only the same import can resume', async () => {
   const chains = async (text: string, plan: ImportPlan) => (await planned(text, plan)).map(({ chain }) => chain)
   const given = await chains(bills, { nameField: 'id' })
   expect(await chains(bills, { nameField: 'id' })).toEqual(given)
@@ -80,7 +80,7 @@ test('another plan or another record before it makes another chain, so that an i
   expect(others.filter((chain) => given.includes(chain))).toEqual([])
 })
 
-test('the ending of a file tells its format, and the text does where there is none', async () => {
+test('the format is detected from the file extension, or else from the content', async () => {
   const order = '{"id":1,"items":[{"id":2}]}'
   expect(await planned(order, {}, 'orders.NDJSON')).toMatchObject([{ value: { id: 1 } }])
   expect(await planned(order, {}, 'orders.json')).toMatchObject([{ value: { id: 2 } }])
@@ -98,7 +98,7 @@ async function notesOf(text: string, plan: ImportPlan, name: string): Promise<st
   return notes
 }
 
-test('a name that comes again is reported with both lines, however it is composed', async () => {
+test('a duplicate name is reported with both lines, in any Unicode normalization', async () => {
   const text = `sku,n\ncaf\u00e9,1\ntea,2\ncafe\u0301,3\n${'tea,4\n'.repeat(6)}`
   const notes = await notesOf(text, { nameField: 'sku' }, 'stock.csv')
   expect(notes[0]).toContain('stock.csv, line 4 has the same name as line 2')
@@ -112,14 +112,14 @@ test('fields beside the list of records are reported', async () => {
   expect(await notesOf('{"Records":[{"n":1}]}', {}, 'a.json')).toEqual([])
 })
 
-test('records get the subject of the command line or of their field', async () => {
+test('records get their subject from the command line or from a field', async () => {
   const abouts = async (plan: ImportPlan) => (await planned(bills, plan)).slice(0, 2).map(({ about }) => about)
   expect(await abouts({ subjectField: 'Customer' })).toEqual([{ subject: 'fjord' }, { subject: 'lake' }])
   expect(await abouts({ subject: 'all' })).toEqual([{ subject: 'all' }, { subject: 'all' }])
   await expect(planned('id,who\n1,\n', { subjectField: 'who' })).rejects.toThrow('line 2 has no text or number')
 })
 
-test('an exported record has its partition, expiry and subject again', async () => {
+test('an exported record is imported with its partition, expiry and subject', async () => {
   const attributes = { partition: 'north', expiresAt: Date.UTC(2031, 0, 2), subjectId: 'ab.cd' }
   const text = [attributes, {}]
     .map((each) => toStrictJson(exportedFields({ position: 'o#1.0', name: 'a', ...each }, new Date(5))))

@@ -11,7 +11,7 @@ async function valuesOf(text: string, form: RecordForm = {}): Promise<unknown[]>
 }
 
 describe('readRecords()', () => {
-  test('reads JSON or text, as the first line is, and leaves out empty lines', async () => {
+  test('detects JSON or text from the first line, and skips empty lines', async () => {
     expect(await valuesOf('{"a":1}\n\n  \n["b"]\r\n7')).toEqual([{ a: 1 }, ['b'], 7])
     const log = ['[INFO] started', '{"half": ', '7']
     expect(await valuesOf(log.join('\n'))).toEqual(log)
@@ -21,7 +21,7 @@ describe('readRecords()', () => {
     ['a comment', '// exported on Monday'],
     ['a code fence', '```json'],
     ['a title', 'Events of November'],
-  ])('refuses JSON below %s, which would make text of it, unless that is wanted', async (_what, above) => {
+  ])('refuses JSON that follows %s, unless text is requested', async (_what, above) => {
     const file = `\n${above}\n\n{"door":4}\n`
     await expect(valuesOf(file)).rejects.toThrow('events.jsonl, line 4 is JSON, and line 2 is text. ')
     expect(await valuesOf(file, { text: true })).toEqual([above, '{"door":4}'])

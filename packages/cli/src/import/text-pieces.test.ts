@@ -13,7 +13,7 @@ async function textOf(bytes: Uint8Array, length: number): Promise<string> {
 const text = 'name\r\nStraße 🦊;\ufeff\n'
 
 test.each([1, 2, 3, 4, 5, 1000])(
-  'textPieces() decodes UTF-8 and marked UTF-16 in chunks of %d bytes',
+  'textPieces() decodes UTF-8, and UTF-16 with a byte order mark, in chunks of %d bytes',
   async (length) => {
     for (const bytes of [
       Buffer.from(text),

@@ -19,11 +19,11 @@ test.each([
   ['\n', false],
   ['yesterday\n', false],
   ['', false],
-])('confirm() takes %j as %s', async (typed, answer) => {
+])('confirm() reads %j as %s', async (typed, answer) => {
   expect(await ask(typed)).toBe(answer)
 })
 
-test('confirm() asks no program', async () => {
+test('confirm() does not prompt without a terminal', async () => {
   expect(await ask('y\n', { isTTY: false })).toBe(false)
   expect(await ask('y\n', { json: true })).toBe(false)
 })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { formatValue } from './format-value.ts'
 
-test('formatValue() shows text as it is, bytes as hex, and every number as what it is', () => {
+test('formatValue() shows text unchanged, bytes as hex, and numbers exactly', () => {
   expect(formatValue('\ufeffa "b"\n')).toBe('\ufeffa "b"\n')
   expect(formatValue(Uint8Array.of(0, 171))).toBe('00ab')
   expect([NaN, Infinity, -Infinity, -0, 1e21, 0.1].map(formatValue)).toEqual([

@@ -33,7 +33,7 @@ describe('createOutput()', () => {
     expect(io.out()).toBe('done\n')
   })
 
-  test('cuts progress that is wider than the terminal, where a second line would stay', () => {
+  test('truncates a progress line that is wider than the terminal', () => {
     const io = testIo()
     const output = createOutput(false, { ...io, stderr: Object.assign(io.stderr, { isTTY: true, columns: 10 }) })
     output.progress('123456789')
@@ -42,7 +42,7 @@ describe('createOutput()', () => {
   })
 })
 
-test('who started the command with npx reads the next commands with npx, in hints and errors alone', () => {
+test('under npx, commands in hints and errors are shown with npx, and results are unchanged', () => {
   const [installed, npx] = [testIo(), testIo({ npm_lifecycle_event: 'npx' })]
   for (const io of [installed, npx]) {
     createOutput(false, io).note('Look at `cipherlog status`.')
@@ -54,7 +54,7 @@ test('who started the command with npx reads the next commands with npx, in hint
   expect(npx.err()).toBe('Look at `npx cipherlog status`.\nERR_DIRECTORY: Make one with `npx cipherlog init`.\n')
 })
 
-test('on a terminal, control characters of other people are spelled out; a pipe gets them as they are', () => {
+test('control characters are escaped on a terminal, and passed unchanged to a pipe', () => {
   const text = 'a\u001b[2Jb\u202ec\td\ne'
   const [terminal, pipe] = [testIo(), testIo()]
   Object.assign(terminal.stdout, { isTTY: true })
@@ -76,7 +76,7 @@ test('toJson() keeps numbers that JSON.stringify would change', () => {
 describe('printError()', () => {
   const error = new CipherlogError('ERR_DIRECTORY', 'There is none; make one.', { details: { path: '/x' } })
 
-  test('says code and sentence', () => {
+  test('prints the code and the message', () => {
     const io = testIo()
     printError(error, false, io)
     expect(io.err()).toBe('ERR_DIRECTORY: There is none; make one.\n')
@@ -89,7 +89,7 @@ describe('printError()', () => {
     expect(JSON.parse(io.err())).toEqual(expected)
   })
 
-  test('shows the stack of what nobody expected', () => {
+  test('prints the stack of an unexpected error', () => {
     const io = testIo()
     printError(new TypeError('x is undefined'), false, io)
     expect(io.err()).toMatch(/^ERR_INTERNAL: x is undefined\n(.|\n)*output\.test\.ts/)

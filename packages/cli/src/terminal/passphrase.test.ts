@@ -20,23 +20,23 @@ const source = (parts: Partial<PassphraseSource> & { readonly file?: string }): 
 const once = { confirm: false, question: 'Passphrase: ' }
 
 describe('readPassphrase()', () => {
-  test('takes the first line of the file before the environment', async () => {
+  test('prefers the first line of the file to the environment', async () => {
     const file = join(directory, 'two-lines')
     await writeFile(file, 'from the file\r\nsecond line\n')
     expect(await readPassphrase(source({ file, env: { CIPHERLOG_PASSPHRASE: 'other' } }), once)).toBe('from the file')
   })
 
-  test('takes the same from a file in UTF-16, as PowerShell writes it', async () => {
+  test('reads a file in UTF-16, as PowerShell writes it', async () => {
     const file = join(directory, 'utf-16')
     await writeFile(file, '\ufeffgrün und blau\r\n', 'utf16le')
     expect(await readPassphrase(source({ file }), once)).toBe('grün und blau')
   })
 
-  test('takes the environment', async () => {
+  test('reads the environment variable', async () => {
     expect(await readPassphrase(source({ env: { CIPHERLOG_PASSPHRASE: 'x' } }), once)).toBe('x')
   })
 
-  test('refuses an empty one, and says how to give one where nobody can be asked', async () => {
+  test('refuses an empty passphrase, and says how to give one without a terminal', async () => {
     await expect(readPassphrase(source({ env: { CIPHERLOG_PASSPHRASE: '' } }), once)).rejects.toMatchObject({
       code: 'ERR_PASSPHRASE',
     })
@@ -46,7 +46,7 @@ describe('readPassphrase()', () => {
     })
   })
 
-  test('asks at a terminal, twice for a new one, and shows the questions only', async () => {
+  test('prompts at a terminal without echo, twice for a new passphrase', async () => {
     const io = testIo()
     const stdin = Object.assign(new PassThrough(), { isTTY: true })
     const asked = readPassphrase(source({ stdin, stderr: io.stderr }), { confirm: true, question: 'New: ' })
@@ -64,7 +64,7 @@ describe('readPassphrase()', () => {
     await expect(asked).rejects.toThrow('No passphrase was given')
   })
 
-  test('refuses two that differ', async () => {
+  test('refuses a confirmation that differs', async () => {
     const io = testIo()
     const stdin = Object.assign(new PassThrough(), { isTTY: true })
     const asked = readPassphrase(source({ stdin, stderr: io.stderr }), { confirm: true, question: 'New: ' })

@@ -8,7 +8,7 @@ test('progressBar() is empty, half, full', () => {
   expect(progressBar(0, 0, 0, 4)).toBe('████ 0/0')
 })
 
-test('progressBar() reckons what is left from the pace so far', () => {
+test('progressBar() estimates the remaining time from the rate so far', () => {
   expect(progressBar(1, 4, 2000, 4)).toBe('█░░░ 1/4, about 6 s left')
   expect(progressBar(1, 100, 10_000, 4)).toBe('░░░░ 1/100, about 17 min left')
 })

@@ -11,7 +11,7 @@ test('table() aligns columns and leaves no space at the end', () => {
   )
 })
 
-test('table() breaks sentences of the last column between words', () => {
+test('table() wraps the last column between words', () => {
   expect(
     table(
       ['code', 'sentence'],

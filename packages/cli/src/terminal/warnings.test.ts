@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { warningLines } from './warnings.ts'
 
-test('what several replicas say of one is printed once, whoever says it', () => {
+test('a warning that several replicas give about one replica is printed once', () => {
   const wrong = "is 60 minutes ahead of the others'"
   const lines = warningLines([
     { peerId: 'a1', api: 'https://a.test', warnings: [`the clock of replica c3 (https://c.test) ${wrong}`] },

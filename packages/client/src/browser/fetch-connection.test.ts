@@ -47,7 +47,7 @@ test('a read that fails names the address', async () => {
   }
 })
 
-test('an answer without an end is refused', async () => {
+test('an endless answer is refused', async () => {
   const connection = answering(() => new Response(endless(), { headers: binary }))
   await expect(connection.status()).rejects.toMatchObject({ code: 'ERR_REQUEST_TOO_LARGE' })
   await expect(connection.tile('tile/0/000')).rejects.toMatchObject({ code: 'ERR_DECODE_TILE' })

@@ -77,7 +77,7 @@ test('a reader that connected before the change verifies what the new key has si
   expect(await reader.kv('orders').get('after')).toMatchObject({ value: 1 })
 })
 
-test('a copy of the keyring from before is told what to do, and a thief with it is locked out', async () => {
+test('an outdated copy of the keyring gets an error with advice, and a thief who has it is locked out', async () => {
   const { connect, keyring } = await rules3()
   const copy = copyOf(keyring)
   const elsewhere = await connect({ keyring: copy })
@@ -108,7 +108,7 @@ test('after a restore from before the change, a client signs with the key that t
   expect(log.identity!.secretKey).not.toEqual(identity.secretKey)
 })
 
-test('a crash between the event and the keyring loses no key, and the next call ends the change', async () => {
+test('a crash between the key event and saving the keyring loses no key, and the next call completes the change', async () => {
   const { connect, testLog, keyring, identity } = await rules3()
   // What a file would hold after each save.
   const saved: Uint8Array[] = []
@@ -169,7 +169,7 @@ test('a command without an answer is applied once, although the key has changed 
   expect(await orders.get('applied false')).toBeUndefined()
 })
 
-test('a client changes its key once an hour, and operators can revoke it under any key', async () => {
+test('a client can change its key once an hour, and operators can revoke it under any key', async () => {
   const { connect, testLog, operator, identity } = await rules3()
   const log = await connect()
   await log.changeKey()
@@ -182,7 +182,7 @@ test('a client changes its key once an hour, and operators can revoke it under a
   await expect(log.changeKey()).rejects.toMatchObject({ code: 'ERR_POLICY_REVOKED' })
 })
 
-test('in a cluster with many logs the client writes on to groups that learn of the change later', async () => {
+test('in a cluster with many logs, the client keeps writing to groups that learn of the change later', async () => {
   const { connect, testLog, operator } = await rules3()
   await operator.enableGroups()
   const [group] = testLog.groups

@@ -38,7 +38,7 @@ async function withInstance<T>(use: (log: Cipherlog) => Promise<T>): Promise<T> 
   return use(log).finally(() => log.close())
 }
 
-test('an instance cannot change the key that all others use', async () => {
+test('an instance cannot change the key that it shares with other instances', async () => {
   await expect(withInstance((log) => log.changeKey())).rejects.toMatchObject({ code: 'ERR_SECRET' })
   await withInstance((log) => log.kv('orders').put('still', 1))
 })
@@ -51,7 +51,7 @@ test('a secret outlasts a rotation of the keyset and of the name key', async () 
   expect(await owner.kv('orders').get('later')).toMatchObject({ value: 2 })
 })
 
-test('a secret keeps the way in which replicas are authenticated', () => {
+test('a secret preserves how replicas are authenticated', () => {
   const parts = decodeSecret(secret)
   const again = (tls: typeof parts.tls) => decodeSecret(encodeSecret({ ...parts, tls })).tls
   expect(again({ kind: 'pinned' })).toBeUndefined()

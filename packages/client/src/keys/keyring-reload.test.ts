@@ -33,7 +33,7 @@ test('values under a key version that is newer than the handle are opened, by co
   expect(list).toHaveLength(2)
 })
 
-test('sums under such a version are opened, and listed by their names', async () => {
+test('sums under a key version that is newer than the handle are opened, and listed by name', async () => {
   const world = await testWorld()
   const suite = suites.bfv4096
   const { keyset } = await world.operator.createKeyset({ suite, readers: [world.keyring] })

@@ -30,7 +30,7 @@ const keyVersion = (keyEpoch: number, secret: number): KeyringEntry => ({
 })
 
 describe('Keyring', () => {
-  test('a second secret of an epoch is preferred, and the first one stays', () => {
+  test('a second secret for an epoch is preferred, and the first one is kept', () => {
     const keyring = new Keyring([keyVersion(1, 10), keyVersion(2, 20)])
     keyring.add(keyVersion(1, 11))
     expect(keyring.entries).toHaveLength(3)
@@ -39,7 +39,7 @@ describe('Keyring', () => {
     expect(keyring.keyVersion(elsewhere, filled(16, 7), 1)).toBeUndefined()
   })
 
-  test('it is unsaved once something came or went, and until that is kept', async () => {
+  test('is unsaved from any addition or removal until a save succeeds', async () => {
     let kept = true
     const save = () => (kept ? Promise.resolve() : Promise.reject(new Error('disk')))
     const keyring = new Keyring([keyVersion(1, 10)], { save })
@@ -66,7 +66,7 @@ describe('Keyring', () => {
     expect(keyring.unsaved).toBe(true)
   })
 
-  test('an identity is chosen only if there is no choice', () => {
+  test('picks an identity by default only if it has exactly one', () => {
     const keyring = new Keyring([client(3), client(4, elsewhere)])
     expect(keyring.identity(cluster)).toEqual({ client: filled(16, 3), secretKey: filled(32, 3) })
     keyring.add(client(5))
@@ -75,7 +75,7 @@ describe('Keyring', () => {
     expect(keyring.identity(filled(32, 9))).toBeUndefined()
   })
 
-  test('the newest name key counts, operators come by index', () => {
+  test('uses the newest name key, and orders operator keys by index', () => {
     const keyring = new Keyring()
     keyring.addNameKey(cluster, systemRandom)
     expect(keyring.addNameKey(cluster, systemRandom).version).toBe(2)
@@ -84,7 +84,7 @@ describe('Keyring', () => {
     expect(keyring.operators(cluster).map(({ index }) => index)).toEqual([0, 1, 2])
   })
 
-  test('a full keyring makes room by the oldest content key, and never by anything else', () => {
+  test('a full keyring evicts the oldest content key, and nothing else', () => {
     const contentKey = (n: number): KeyringEntry => ({
       type: 'contentKey',
       cluster,
@@ -118,7 +118,7 @@ describe('keyring files', () => {
   })
   afterAll(() => rm(folder, { recursive: true }))
 
-  test('a keyring outlives its process, sealed, for its owner alone', async () => {
+  test('a keyring is saved sealed, and only its owner can read the file', async () => {
     const path = join(folder, 'ada.keyring')
     const keyring = await createKeyringFile(path, { ...options, label: 'ada' })
     keyring.add(client(0x5a))
@@ -159,7 +159,7 @@ describe('keyring files', () => {
     else await expect(without).rejects.toMatchObject({ code: 'ERR_TOKEN' })
   })
 
-  test('another passphrase, no file, or a file that is there already are told apart', async () => {
+  test('a wrong passphrase, a missing file and an existing file give different errors', async () => {
     const path = join(folder, 'bob.keyring')
     await createKeyringFile(path, options)
     await expect(openKeyringFile(path, { ...options, passphrase: 'wrong' })).rejects.toMatchObject({

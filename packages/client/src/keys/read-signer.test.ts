@@ -25,12 +25,12 @@ const wantSignatures: Intercept = (call, next) =>
     ? Promise.reject(new PolicyError('ERR_POLICY_READ', 'Sign it.', { details: { reason: 'unsigned' } }))
     : next()
 
-test('what is public is asked for without a signature', async () => {
+test('public data is requested without a signature', async () => {
   expect(await log.kv('orders').get('order-9')).toMatchObject({ value: 'nine' })
   expect(valuesAsked().map(isSigned)).toEqual([false])
 })
 
-test('a request is signed once a replica wants that, whatever this client knows of the namespace', async () => {
+test('a request is signed once a replica requires it, whatever the client knows of the namespace', async () => {
   world.testLog.intercept = wantSignatures
   expect(await log.kv('orders').get('order-9')).toMatchObject({ value: 'nine' })
   expect(valuesAsked().map(isSigned)).toEqual([false, true])
@@ -52,7 +52,7 @@ const withholdUnsigned: Intercept = async (call, next) => {
   return { ...(answer as WatchedLeaf), body: new Uint8Array(0), withheld: [0, 1] }
 }
 
-test('a watch is signed from the first leaf on of which something is withheld', async () => {
+test('a watch is signed from the first leaf that has withheld content', async () => {
   const signed: boolean[] = []
   world.testLog.intercept = (call, next) => {
     if (call.method === 'watched') signed.push(isSigned(call))
@@ -63,13 +63,13 @@ test('a watch is signed from the first leaf on of which something is withheld', 
   expect(signed).toEqual([false, ...signed.slice(1).fill(true)])
 })
 
-test('a watch of a public namespace is never signed, whatever is withheld beside it', async () => {
+test('a watch of a public namespace is never signed, even if other namespaces are withheld', async () => {
   world.testLog.intercept = withholdUnsigned
   const { value: entry } = await log.watch({ namespace: 'orders' }).next()
   expect(entry).toMatchObject({ value: undefined, problem: 'ERR_ERASED' })
 })
 
-test('a client that the log does not know signs nothing, and is told what the replica says', async () => {
+test("an unregistered client signs nothing, and gets the replica's error", async () => {
   const { secretKey } = generateSigningKey(systemRandom)
   const guest = await world.connect({ identity: { client: systemRandom.bytes(16), secretKey } })
   world.testLog.intercept = wantSignatures

@@ -78,7 +78,7 @@ describe.each(types)('%s', (_name, type, change) => {
   })
 })
 
-test('a tally and a balance have what was counted anywhere, once', () => {
+test('a tally and a balance count each change from any copy once', () => {
   const [shop, market] = [tally.increment(tally.empty, 'shop', 3), tally.increment(tally.empty, 'market')]
   expect(tally.value(tally.merge(tally.merge(shop, market), shop))).toBe(4)
   expect(() => tally.increment(shop, 'shop', -1)).toThrow(RangeError)
@@ -99,7 +99,7 @@ test('the last change of a register wins, even if the clock of its writer is beh
   expect(compareClocks(first.clock, first.clock)).toBe('equal')
 })
 
-test('a removal counts for what it knew of, and no more', () => {
+test('a removal affects only the additions that it has seen', () => {
   const bought = set.add(set.add(set.empty, 'ann', 'milk'), 'ann', 'tea')
   const removed = set.remove(bought, 'milk')
   expect(set.values(set.merge(bought, removed))).toEqual(['tea'])
@@ -107,7 +107,7 @@ test('a removal counts for what it knew of, and no more', () => {
   expect(set.has(set.merge(removed, addedAgain), 'milk')).toBe(true)
 })
 
-describe('a map keeps every change that no removal knew of', () => {
+describe('a map keeps every change that no removal has seen', () => {
   const tallies = mapOf(tally)
   const balances = mapOf(balance)
   const deep = mapOf(tallies)
@@ -184,7 +184,7 @@ describe('a map keeps every change that no removal knew of', () => {
     expect(set.values(nested.get(merged, 'a')!)).toEqual(expect.arrayContaining(['cyan', 'pink', 'grey']))
   })
 
-  test('and a tally that is counted again adds to what another copy brings back', () => {
+  test('and a tally that is incremented after its removal adds to the count from another copy', () => {
     const count = (map: typeof tallies.empty, writer: string, by: number) =>
       tallies.change(map, writer, 'a', (of) => tally.increment(of, writer, by))
     const common = count(tallies.empty, 'till', 50)

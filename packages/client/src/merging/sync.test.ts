@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { balance, mapOf, register, set, sync } from './index.ts'
 
-test('devices that were offline end with the same state, whoever comes first', async () => {
+test('devices that were offline converge, in whatever order they sync', async () => {
   const world = await testWorld()
   const notes = mapOf(set)
   const handles = await Promise.all([world.connect(), world.connect(), world.connect()])
@@ -21,7 +21,7 @@ test('devices that were offline end with the same state, whoever comes first', a
   await Promise.all(handles.map((log) => log.close()))
 })
 
-test('nothing is written where the log has all of a copy, and an error leaves the copy to its owner', async () => {
+test('sync() writes nothing if the log already has all changes, and keeps the local copy after an error', async () => {
   const world = await testWorld()
   const log = await world.connect()
   const counts = log.kv<typeof balance.empty>('orders')

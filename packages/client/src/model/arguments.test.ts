@@ -74,7 +74,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
 }
 
 describe.each(Object.entries(methods))('%s', (handle, ofHandle) => {
-  test('has no method that this test leaves out', () => {
+  test('has no method that this test omits', () => {
     const properties = Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(handles[handle])))
     const names = properties.filter(([, { value }]) => typeof value === 'function').map(([name]) => name)
     expect(names.filter((name) => !Object.hasOwn(ofHandle, name) && name !== 'close')).toEqual(['constructor'])
@@ -127,7 +127,7 @@ test('connecting and receipts name unknown options too, and undefined options ar
 })
 
 test.each([1_900_000_000, new Date(1_900_000_000), 60_000])(
-  'expiresAt: %o is no time in milliseconds',
+  'expiresAt: %o is refused because it is not a time in milliseconds',
   async (expiresAt) => {
     await expect(log.kv('orders').put('a', 1, { expiresAt })).rejects.toThrow(/Unix seconds/)
   },
@@ -149,7 +149,7 @@ test('statistics() refuses sums that no samples can have', async () => {
   }
 })
 
-test('a misspelt field makes neither a public namespace nor a key without rules', async () => {
+test('a misspelt field does not silently create a public namespace or a key without rules', async () => {
   const { operator, keyset } = world
   const definition = { name: 'pay', machine: 'kv', suite: suites.hpkeXwing, keyset, readpolicy: 2 }
   await expect(operator.createNamespace(definition)).rejects.toThrow('did you mean readPolicy?')

@@ -64,7 +64,7 @@ test('decodeContent() gives back what encodeContent() was given', () => {
 })
 
 describe('encodeContent()', () => {
-  test('writes text and bytes itself as cbor2 does', () => {
+  test('encodes text and bytes exactly as cbor2 does', () => {
     const long = fc.integer({ min: 0, max: 70_000 })
     const text = fc.oneof(
       fc.string({ unit: 'grapheme' }),
@@ -105,18 +105,18 @@ describe('encodeContent()', () => {
     expect(() => encodeContent('x', new Date(Number.NaN))).toThrow(RangeError)
   })
 
-  test('a row of a database driver comes back as it reads: fields that are undefined are not there', () => {
+  test('a row from a database driver survives a round trip, without its undefined fields', () => {
     const row = { id: 7n, email: 'a@b.example', phone: null, nick: undefined, createdAt: new Date('2026-03-01T10:00Z') }
     const { value: back } = decodeContent(encodeContent('row', row as unknown as Value))
     expect(back).toStrictEqual({ id: 7n, email: 'a@b.example', phone: null, createdAt: row.createdAt })
   })
 
-  test('a Buffer is sealed as the bytes it shows, not as the pool behind it', () => {
+  test('a Buffer is sealed as its own bytes, not as its underlying pool', () => {
     const bytes = Buffer.from('hello').subarray(1, 3)
     expect(decodeContent(encodeContent('b', bytes)).value).toEqual(new Uint8Array([101, 108]))
   })
 
-  test('the same content has the same bytes, whatever the order of an object', () => {
+  test("equal content has equal bytes, whatever the order of an object's keys", () => {
     expect(encodeContent('o', { b: 1, a: [2] })).toEqual(encodeContent('o', { a: [2], b: 1 }))
   })
 
@@ -195,7 +195,7 @@ test('checkedName() takes 1 to 1,024 bytes of UTF-8', () => {
   expect(() => checkedName('\udc00')).toThrow(TypeError)
 })
 
-test('checkFits() takes what fits once it is padded, and names the size and the largest one', () => {
+test('checkFits() accepts content that fits after padding, and its error names the size and the limit', () => {
   const bodiesBytesMax = 8_388_608
   // The next larger one is padded to 2^23 bytes, and salt and tag come on top.
   const most = 8_257_532

@@ -43,7 +43,7 @@ test('status() says which replicas do not answer in time', async () => {
 })
 
 describe('a write that ends before its answer', () => {
-  test('holds the bytes that were sent, and finds out that they were applied', async () => {
+  test('exposes the bytes that were sent, and can learn that they were applied', async () => {
     await log.log('audit').append('before')
     const { taken, release } = holdProposals()
     const left = new AbortController()
@@ -86,7 +86,7 @@ describe('a write that ends before its answer', () => {
     expect(await valuesOf()).toEqual(['next'])
   })
 
-  test('leaves other commands of its bundle alone', async () => {
+  test('does not affect the other commands of its bundle', async () => {
     await log.log('audit').append('before')
     const { taken, release } = holdProposals()
     const left = new AbortController()
@@ -104,7 +104,7 @@ describe('a write that ends before its answer', () => {
     expect(await valuesOf()).toEqual(['before', 'first', 'second', 'third'])
   })
 
-  test('is not sent in other bytes after its caller was told of these', async () => {
+  test('is not sealed again once its caller has been given the sent bytes', async () => {
     await log.log('audit').append('before')
     const { testLog } = world
     const taken = Promise.withResolvers<void>()

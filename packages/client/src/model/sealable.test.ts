@@ -14,7 +14,7 @@ interface Order {
   history?: readonly { at: Date; by?: string | undefined }[]
 }
 
-test('a handle takes and gives the types of an application, interfaces included', () => {
+test('a handle accepts and returns the types of an application, including interfaces', () => {
   expectTypeOf<Cipherlog['kv']>().toBeCallableWith('orders')
   expectTypeOf<Kv<Order>['put']>().parameter(1).toEqualTypeOf<Order | (Order & Value)>()
   expectTypeOf<AppendLog<Order>['append']>().parameter(0).toEqualTypeOf<Order | (Order & Value)>()

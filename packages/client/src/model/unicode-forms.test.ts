@@ -32,7 +32,7 @@ describe('names of values', () => {
     return world.testLog.calls.filter(({ method }) => method === 'value').length
   }
 
-  test('a name is one, however its letters are composed', async () => {
+  test('all Unicode normalizations of a name are the same name', async () => {
     await log.kv('orders').put(fromMacOs, 1)
     expect([await read(typed), await read(fromMacOs)]).toEqual([1, 1])
     await log.kv('orders').put(typed, 2)
@@ -85,7 +85,7 @@ describe('names of values', () => {
     expect([await read('a//b'), await read('a/b')]).toEqual([undefined, 'of a/b'])
   })
 
-  test('what an earlier version stored keeps opening, until something newer is put or it is deleted', async () => {
+  test('a value that an earlier version stored stays readable until it is overwritten or deleted', async () => {
     await asEarlierVersion(() => log.kv('orders').put(fromMacOs, 'old'))
     expect(await read(fromMacOs)).toBe('old')
     await log.kv('orders').put(typed, 'new')
@@ -96,14 +96,14 @@ describe('names of values', () => {
     expect([await read(typed), await read(fromMacOs)]).toEqual([undefined, undefined])
   })
 
-  test('only a name in another form costs a second question', async () => {
+  test('only a name that is not normalized needs a second request', async () => {
     await log.kv('orders').put('plain', 1)
     await log.kv('orders').put(typed, 1)
     expect([await questions('plain'), await questions(typed), await questions(fromMacOs)]).toEqual([1, 1, 2])
   })
 })
 
-test('a name that would outgrow the bound stays in the form in which it was given', () => {
+test('a name stays as given if normalization would exceed the length limit', () => {
   // Three bytes, composed six (a composition exclusion of Unicode).
   const name = '\u0958'.repeat(300)
   expect([composed(name), readableForms(name), storedForms(name)]).toEqual([name, [name], [name]])

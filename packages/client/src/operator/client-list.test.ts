@@ -30,13 +30,13 @@ test('a list that is interrupted and sent again adds each client once, and a rev
   expect((await labels()).filter((label) => label.startsWith('voter'))).toEqual(list.map(({ label }) => label))
 }, 60_000)
 
-test('two lists at the same time are both added', async () => {
+test('two concurrent lists are both added', async () => {
   const lists = ['left', 'right'].map((side) => [1, 2, 3].map((i) => listed(`${side} ${i}`)))
   await Promise.all(lists.map(outcomes))
   expect(await labels()).toEqual(expect.arrayContaining(lists.flat().map(({ label }) => label)))
 })
 
-test('a request gets an invitation with which its client writes, and none once that client is revoked', async () => {
+test('a request gets a working invitation, unless its client is revoked', async () => {
   const keyring = new Keyring()
   const list = [{ request: await requestToJoin(keyring, world.testLog.trustPolicy.cluster) }]
   const { client, invitation } = (await world.operator.addClients(list, { grants }))[0]!

@@ -23,7 +23,7 @@ afterEach(() => log.close())
 
 const settings = async () => (await log.view.refresh()).registry.groups
 
-test('a pause of the placement driver and its limits stay, whatever else is changed', async () => {
+test('the pause and the limits of the placement driver survive changes to other settings', async () => {
   const operator = new Operator(log, { signers: [world.testLog.genesis.operator] })
   await expect(operator.setPlacement({ paused: true })).rejects.toMatchObject({ code: 'ERR_REGISTRY_UNKNOWN' })
   expect(await settings()).toBeUndefined()

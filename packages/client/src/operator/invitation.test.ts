@@ -23,7 +23,7 @@ test.each([
   ['in lines of a mail that quotes it', wrapped],
   ['behind the command, in quotes', (line: string) => `$ cipherlog join "${line}" \n`],
   ['with an invisible character', (line: string) => `\u200b${line.slice(0, 90)}\u00ad${line.slice(90)}\ufeff`],
-])('a line is understood %s', async (_, changed) => {
+])('a line is parsed %s', async (_, changed) => {
   expect(openRequest(changed(request))).toEqual(openRequest(request))
   expect(isInvitation(changed(invitation))).toBe(true)
   expect(await acceptInvitation(alice, changed(invitation))).toMatchObject({ name: 'test.example/client' })

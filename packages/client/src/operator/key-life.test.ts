@@ -10,7 +10,7 @@ import { keyAges } from '../verify/key-ages.ts'
 const day = 86_400_000
 const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))
 
-test('rotateDueKeys() replaces what is due by rule, where a reader is here, and nothing else', async () => {
+test('rotateDueKeys() rotates only keys that are due and whose reader is in the keyring', async () => {
   const { operator, keyring, keyset, testLog, connect } = await rules3()
   const other = new Keyring()
   const suite = suites.hpkeXwing
@@ -35,7 +35,7 @@ test('rotateDueKeys() replaces what is due by rule, where a reader is here, and 
   expect((await log.kv('orders').get('a'))?.value).toBe(1)
 })
 
-test('a key that nobody replaces in time takes no more writes, and the error says what to do', async () => {
+test('a key that is not rotated in time accepts no more writes, and the error says what to do', async () => {
   const { operator, keyring, keyset, testLog, connect } = await rules3()
   const log = await connect()
   await log.log('audit').append('in time')
@@ -51,7 +51,7 @@ test('a key that nobody replaces in time takes no more writes, and the error say
   await log.log('audit').append('after the rotation')
 })
 
-test('a key is due, and ends, by what was written under it', async () => {
+test('a key becomes due, and then ends, according to how much was written under it', async () => {
   const { operator, keyring, keyset, testLog, connect } = await rules3()
   const log = await connect()
   const append = () => log.log('audit').append('entry')
@@ -71,7 +71,7 @@ test('a key is due, and ends, by what was written under it', async () => {
   expect(testLog.ledger.registry.activeEpoch(keyset)).toBe(2)
 })
 
-test('one replica that claims any number cannot make anybody replace a key', async () => {
+test('a false usage count from one replica cannot trigger a rotation', async () => {
   const { operator, keyset, testLog, connect } = await rules3()
   await operator.setKeyRules(keyset, { rotateAfterEntries: 3 })
   const log = await connect()
@@ -84,7 +84,7 @@ test('one replica that claims any number cannot make anybody replace a key', asy
   expect(await keyAges(log)).toMatchObject([{ entries: 0, isDue: false, hasEnded: false }])
 })
 
-test('readers open nothing with a retired version until it is taken back', async () => {
+test('readers open nothing with a retired version until the retirement is undone', async () => {
   const { operator, keyring, keyset, connect } = await rules3()
   const log = await connect()
   await log.kv('orders').put('old', 1)

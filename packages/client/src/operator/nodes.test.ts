@@ -16,7 +16,7 @@ beforeEach(async () => {
 })
 afterEach(() => log.close())
 
-test('operators list nodes for groups, say where nodes are, and let them retire', async () => {
+test('operators list nodes for groups, set their zones, and retire them', async () => {
   const { operator } = world
   const [first] = log.view.signers.members
   const peerId = new Uint8Array(16).fill(7)

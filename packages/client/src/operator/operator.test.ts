@@ -84,7 +84,7 @@ describe('Operator', () => {
     expect(testLog.ledger.registry.client(client)).toMatchObject({ label: 'by keyring' })
   })
 
-  test('what the registry refuses is refused before it is sent', async () => {
+  test('an event that the registry would refuse is refused before it is sent', async () => {
     const { testLog, operator } = world
     testLog.calls.length = 0
     await expect(operator.revokeClient(new Uint8Array(16), 'x')).rejects.toMatchObject({ code: 'ERR_REGISTRY_UNKNOWN' })
@@ -94,7 +94,7 @@ describe('Operator', () => {
     expect(testLog.proposals(1)).toEqual([])
   })
 
-  test('of two operators at once both succeed: the slower one signs again', async () => {
+  test('two concurrent operators both succeed: the slower one signs again', async () => {
     const { testLog, connect } = world
     const signers = [testLog.genesis.operator]
     const both = [new Operator(await connect(), { signers }), new Operator(await connect(), { signers })]
@@ -158,7 +158,7 @@ describe('Operator', () => {
     await expect(log.log('leaky').append(3)).resolves.toMatchObject({ verdict: 'applied' })
   })
 
-  test('secrets are kept before the event that names them is sent', async () => {
+  test('secrets are saved before the event that names them is sent', async () => {
     const { operator, testLog } = world
     const order: string[] = []
     const save = () => {
@@ -171,7 +171,7 @@ describe('Operator', () => {
     expect(order).toEqual(['saved after 0 events', 'saved after 1 events'])
   })
 
-  describe('whose answers come late', () => {
+  describe('when answers are late', () => {
     let late: Operator
     let answer: () => void
     const failure = (work: Promise<unknown>) =>
@@ -202,7 +202,7 @@ describe('Operator', () => {
       testLog.calls.length = 0
     })
 
-    test('a call that ends says that its event may have been applied, and how to find out', async () => {
+    test('a call that times out says that its event may have been applied, and how to find out', async () => {
       const { testLog } = world
       const error = await failure(late.addClient({ grants: [], label: 'late', timeoutMs: 200 }))
       expect(error).toBeInstanceOf(EventOutcomeUnknownError)
@@ -217,7 +217,7 @@ describe('Operator', () => {
       expect(testLog.ledger.registry.head).toEqual(head)
     })
 
-    test('a call of several events sends no other once it has ended', async () => {
+    test('a call with several events sends no more of them after it has ended', async () => {
       const { testLog } = world
       const left = new AbortController()
       const call = late.createKeyset({
@@ -236,7 +236,7 @@ describe('Operator', () => {
       expect(new Set(testLog.proposals(1).map(({ signed }) => toHex(signed)))).toEqual(new Set([toHex(error.signed)]))
     })
 
-    test('a call that ends before it sends anything leaves no doubt', async () => {
+    test('a call that times out before it sends anything fails with a plain timeout', async () => {
       const { testLog } = world
       const reader = new Keyring([], { save: () => new Promise<never>(() => undefined) })
       const call = late.addClient({ grants: [], keyring: reader, timeoutMs: 50 })
@@ -258,7 +258,7 @@ describe('Operator', () => {
   })
 })
 
-test('memberOf() names the same reader every time, and another one for every keyring', async () => {
+test('memberOf() is stable for one keyring, and differs between keyrings', async () => {
   const keyring = new Keyring()
   const cluster = new Uint8Array(32).fill(1)
   const first = await memberOf(keyring, cluster, systemRandom)

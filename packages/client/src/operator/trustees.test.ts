@@ -80,7 +80,7 @@ describe('a wrong dealing', () => {
   })
 })
 
-describe('a text', () => {
+describe('a message between trustees', () => {
   const file = fileOf(dealt)
   const [first] = file.dealings as [(typeof file.dealings)[0]]
 
@@ -106,12 +106,12 @@ describe('a text', () => {
     await expect(contributeToTrusteesKey(ben, forged)).rejects.toMatchObject(refusal('changed on its way'))
   })
 
-  test('is of no use to a keyring that is no trustee', async () => {
+  test('is useless to a keyring that is not a trustee', async () => {
     await expect(contributeToTrusteesKey(guest, dealt)).rejects.toMatchObject({ code: 'ERR_KEY_MISSING' })
   })
 })
 
-test('a key is not begun with a low threshold, a repeated trustee, a client that is no reader, or old rules', async () => {
+test('key generation refuses a low threshold, a repeated trustee, a client that is not a reader, and old rules', async () => {
   const begin = (some: readonly Uint8Array[], threshold = 2) => beginTrusteesKey(guest, { trustees: some, threshold })
   await expect(begin(trustees, 1)).rejects.toThrow('from 2 to 3')
   await expect(begin([trustees[0]!, trustees[0]!])).rejects.toMatchObject(refusal('named twice'))

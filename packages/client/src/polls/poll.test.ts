@@ -51,7 +51,7 @@ function hide(leaves: readonly number[], endpoints = testLog.endpoints): void {
   }
 }
 
-test('voters vote once, two of three trustees open the poll, and a stranger verifies its result', async () => {
+test('voters vote once, two of three trustees open the poll, and an anonymous client verifies its result', async () => {
   const options = ['pasta', 'curry', 'crème brûlée']
   const { name, closesAt, close } = await pollWith([['pasta', options[2]!.normalize('NFD')], []], {
     question: 'What do we eat?',
@@ -164,7 +164,7 @@ test('a trustee sends no shares unless its keyring has the share and was saved',
   expect(sharesSent(testLog, name)).toBe(0)
 })
 
-test('a process whose save has failed keeps to the tally that another process has opened since', async () => {
+test('a process whose save has failed respects the tally that another process has opened since', async () => {
   const { name, closesAt, close } = await pollWith(threeBallots.slice(0, 2))
   const restored = await testLog.restored()
   await cy.poll(name).vote(['curry'])
@@ -197,13 +197,13 @@ test('after a restore has lost a ballot, a trustee does not open the poll a seco
   expect(sharesSent(restored, name)).toBe(1)
 })
 
-test('options and choices match as they look', async () => {
+test('options and choices match if they look the same', async () => {
   const { name } = await pollWith([['tea'], [' coffee\t']], { options: ['\ufefftea ', 'coffee\r\n'] })
   expect((await guest.poll(name).info()).options).toEqual(['tea', 'coffee'])
   await expect(pollWith([], { options: ['tea', 'tea '] })).rejects.toThrow(/option/)
 })
 
-test('revoked trustees are marked, and too many of them get no new poll', async () => {
+test('revoked trustees are marked, and a key with too many of them gets no new poll', async () => {
   const own = await testTrustees()
   const key = await own.operator.createTrusteesKeyset(await contributed(own, [0, 1, 2, 0, 1]))
   const poll = { keyset: key.keyset, options: ['a'], closesAt: own.testLog.clock.time + 60_000, ballotsMin: 1 }

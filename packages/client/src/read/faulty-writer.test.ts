@@ -68,23 +68,23 @@ async function write(commands: readonly SealedCommand[]): Promise<void> {
 describe('a reader of a faulty writer', () => {
   const [one, two] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)]
 
-  test('opens what is sealed and committed as it should be', async () => {
+  test('opens a correctly sealed and committed value', async () => {
     await write(await craft({ committed: one, wrapped: one, used: one, name: 'good', sealedName: 'good' }))
     expect(await reader.kv('orders').get('good')).toMatchObject({ value: 'value' })
   })
 
-  test('does not take another content key than the envelope commits to', async () => {
+  test("rejects a content key that does not match the envelope's commitment", async () => {
     await write(await craft({ committed: two, wrapped: one, used: one, name: 'split', sealedName: 'split' }))
     await expect(reader.kv('orders').get('split')).rejects.toMatchObject({ code: 'ERR_VERIFY_COMMIT' })
   })
 
-  test('does not take a value under another name than it was sealed with', async () => {
+  test('rejects a value that was sealed under another name', async () => {
     const three = new Uint8Array(32).fill(3)
     await write(await craft({ committed: three, wrapped: three, used: three, name: 'here', sealedName: 'there' }))
     await expect(reader.kv('orders').get('here')).rejects.toMatchObject({ code: 'ERR_VERIFY_NAME' })
   })
 
-  test('says that a value does not open, or is no value, and a watch continues', async () => {
+  test('reports a value that cannot be opened or decoded, and a watch continues', async () => {
     const [four, five] = [new Uint8Array(32).fill(4), new Uint8Array(32).fill(5)]
     await write(await craft({ committed: four, wrapped: four, used: one, name: 'shut', sealedName: 'shut' }))
     await expect(reader.kv('orders').get('shut')).rejects.toMatchObject({ code: 'ERR_OPEN_FAILED' })

@@ -44,7 +44,7 @@ test('a history has all values and deletions of a name, the newest first', async
   expect(await versions('never')).toEqual([])
 })
 
-test('it can end at a position and after a number of versions', async () => {
+test('a history can end at a position or after a number of versions', async () => {
   const values = async (options: object) => (await versions('order-42', options)).map(({ value }) => value)
   expect(await values({ limit: 1 })).toEqual(['third'])
   expect(await values({ until: at[3], limit: 1 })).toEqual(['second'])
@@ -83,7 +83,7 @@ test('a version that cannot be opened says why, and does not hide the others', a
   await stranger.close()
 })
 
-test('a replica that repeats a search forever is not believed', async () => {
+test('a replica that repeats a search forever is rejected', async () => {
   const client = await world.connect({
     dial: (...args) => {
       const connection = dialManyValues(world.testLog)(...args)

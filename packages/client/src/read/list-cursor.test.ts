@@ -5,7 +5,7 @@ import { ListedNames } from './list-cursor.ts'
 
 const keyOf = (number: number): Uint8Array => sha256(utf8(`${number}`))
 
-test('a cursor carries the 256 names whose values go first', () => {
+test('a cursor carries the 256 names whose values expire first', () => {
   const listed = new ListedNames()
   for (let i = 0; i < 300; i++) listed.add(keyOf((i * 7) % 300), ((i * 7) % 300) * 60_000)
   const cursor = listed.cursorAt(keyOf(1))

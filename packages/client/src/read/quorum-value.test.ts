@@ -54,7 +54,7 @@ describe.each(['the log', 'a group'])('in %s', (where) => {
     await freezeFirst()
   })
 
-  test('one replica cannot hide a newer value from those who ask a quorum or all', async () => {
+  test('one replica cannot hide a newer value from a read of a quorum or of all replicas', async () => {
     await writer.kv('orders').put('7', 'new')
     expect(await read('7', 'one')).toBe('old')
     expect(await read('7', 'quorum')).toBe('new')
@@ -67,7 +67,7 @@ describe.each(['the log', 'a group'])('in %s', (where) => {
     expect(await read('7', 'quorum')).toBeUndefined()
   })
 
-  test('one replica cannot say that there is no value', async () => {
+  test('one replica cannot claim that an existing value is absent', async () => {
     await writer.kv('orders').put('8', 'new')
     expect(await read('8', 'one')).toBeUndefined()
     expect(await read('8', 'quorum')).toBe('new')
@@ -75,7 +75,7 @@ describe.each(['the log', 'a group'])('in %s', (where) => {
   })
 })
 
-test('those who ask all wait for a replica that lags', async () => {
+test('a read of all replicas waits for one that lags', async () => {
   await writer.kv('orders').put('7', 'old')
   await freezeFirst()
   const { intercept } = world.testLog
@@ -98,7 +98,7 @@ test('a value that has expired is absent for a quorum too', async () => {
   expect(await read('7', 'quorum')).toBeUndefined()
 })
 
-test('a quorum is enough if one replica is away, and those who ask all are told', async () => {
+test('with one replica down, a quorum read succeeds and a read of all replicas fails', async () => {
   await writer.kv('orders').put('7', 'new')
   const { testLog } = world
   testLog.intercept = (call, next) => {

@@ -33,7 +33,7 @@ async function startWorld(replicas: number): Promise<void> {
 beforeEach(() => startWorld(1))
 afterEach(() => log.close())
 
-test('reads of the same moment go together, as many as a request takes', async () => {
+test('concurrent reads are batched, up to the limit of a request', async () => {
   await connect(dialManyValues(world.testLog, requests))
   expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
   expect(requests).toEqual([256, 44])
@@ -47,7 +47,7 @@ test('reads of the same moment go together, as many as a request takes', async (
   expect(requests).toEqual([3])
 })
 
-test('reads that come while two requests are under way wait for one of them, and then go together', async () => {
+test('reads that arrive while two requests are in flight wait for one of them, and are then batched', async () => {
   const { testLog, connect: connectAlone } = await testWorld(await testGenesis({ replicas: 1 }))
   const answered = Promise.withResolvers<void>()
   const dial: Dial = (endpoint, checkPeerKey) => {
@@ -88,13 +88,13 @@ test('the first callers of a large answer send their next reads before the other
   expect(finishedAtRequest).toEqual([0, 128, 256])
 })
 
-test('the rest is asked for again where an answer ends early', async () => {
+test('the remaining keys are requested again if an answer ends early', async () => {
   await connect(dialManyValues(world.testLog, requests, 100))
   expect(await readAll(log)).toEqual(names.map((name) => `value of ${name}`))
   expect(requests).toEqual([256, 44, 156, 56])
 })
 
-test('replicas that know the call only by name are asked for one key at a time', async () => {
+test('replicas that do not implement the batch call are asked for one key at a time', async () => {
   let calls = 0
   const values = () => {
     calls++
@@ -106,7 +106,7 @@ test('replicas that know the call only by name are asked for one key at a time',
   expect(calls).toBe(2)
 })
 
-test('an answer with the value of another key is refused, and only the reader of that key is told', async () => {
+test('an answer with the value of another key is refused, and only the read of that key fails', async () => {
   await startWorld(3)
   await connect((...args) => {
     const connection = dialManyValues(world.testLog, requests)(...args)
@@ -189,7 +189,7 @@ test('a read lists only the leaves that were read for its namespace, in ascendin
   expect(listed).toEqual([])
 })
 
-test('a replica that leaves out a leaf which the client has not got is not believed', async () => {
+test('a replica that omits a leaf which the client has not cached is rejected', async () => {
   await connect((...args) => {
     const connection = dialManyValues(world.testLog, requests)(...args)
     const values = connection.values!
@@ -199,7 +199,7 @@ test('a replica that leaves out a leaf which the client has not got is not belie
   await expect(log.kv('orders').get('order 1')).rejects.toMatchObject({ code: 'ERR_DECODE_VALUE' })
 })
 
-describe('reads that meet the locks of a transaction', () => {
+describe('reads that are blocked by the locks of a transaction', () => {
   const locked = Uint8Array.of(1)
   const unlocked = Promise.withResolvers<void>()
   /** As a replica: a request for one key waits for its lock, and one for several keys names the locked ones. */
@@ -212,7 +212,7 @@ describe('reads that meet the locks of a transaction', () => {
     return { values: keys.map(() => undefined), appliedLeafCount: 1 }
   }
 
-  test('hold up no read of another key, in the same request or behind them', async () => {
+  test('do not delay reads of other keys, in the same request or a later one', async () => {
     log = await world.connect()
     const batches = new ValueBatches({ askNewest: (_connection, _range, request) => request([], []) }, log.clock, true)
     const connection = { values } as Connection

@@ -7,7 +7,7 @@ import { testGenesis, TestLog } from '../fixtures/test-log.fixture.ts'
 import { circuits, prover } from '../fixtures/test-prover.fixture.ts'
 import { everything } from '../fixtures/test-world.fixture.ts'
 
-test('a sum has one name and one value, under however many name keys it was added', async () => {
+test('a sum has one name and one value, even if it was added to under several name keys', async () => {
   const testLog = await TestLog.create(await testGenesis({ replicas: 1, circuits, rulesVersion: 3 }))
   const keyring = new Keyring()
   keyring.addNameKey(testLog.trustPolicy.cluster, systemRandom)

@@ -29,7 +29,7 @@ test('under rules 4 a counter needs no circuit in the log, and takes amounts of 
   expect(await usage.read()).toMatchObject({ value: 2n ** 31n, count: 4 })
 })
 
-test('a counter of 16 bits takes its own proofs only', async () => {
+test('a counter of 16 bits accepts only proofs for 16 bits', async () => {
   const { create, connect } = await worldOf(4)
   await create('small', 'range-16')
   await create('large')
@@ -115,7 +115,7 @@ test.each(['sum', 'list'])('an aborted %s up to a position fetches no further co
   expect(pages).toBe(2)
 })
 
-test('rules 3 refuse such a counter as the releases do, and the error says to raise them', async () => {
+test('rules 3 refuse a counter with range proofs, as the releases do, and the error says to raise the rules', async () => {
   const { create, operator } = await worldOf(3)
   await expect(create('usage')).rejects.toMatchObject({ code: 'ERR_REGISTRY_NAMESPACE' })
   await expect(create('usage', 'range-32')).rejects.toMatchObject({

@@ -29,7 +29,7 @@ describe.each([0, 2])('with %i threads', (threads) => {
     expect(order).toEqual([0, 2, 3, 4])
   })
 
-  test('closing ends the calls that run or wait, and refuses later ones', async () => {
+  test('closing fails running and queued calls, and refuses later ones', async () => {
     const prover = proverWith(threads)
     const calls = Array.from({ length: 100 }, (_, i) => prover.prove(jobOf(i)).catch(errorCode))
     await Promise.resolve()

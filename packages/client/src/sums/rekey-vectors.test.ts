@@ -57,7 +57,7 @@ test('two readers move sums of vectors to the key in use', async () => {
   expect(entries.map(({ name }) => name).sort()).toEqual(['eu', 'us'])
 })
 
-test('a sum stays that would have more contributions than its bounds allow', async () => {
+test('a sum is not moved if it would exceed its limit of contributions', async () => {
   for (const values of [[1], [2]]) await log.vector('latency').add(values, { cell: 'full' })
   await rotate()
   for (const values of [[3], [4]]) await log.vector('latency').add(values, { cell: 'full' })
@@ -67,7 +67,7 @@ test('a sum stays that would have more contributions than its bounds allow', asy
   expect(await read('full')).toEqual([10, 0, 0])
 })
 
-test('the second reader refuses a key that leads elsewhere, and the log refuses what one reader signed alone', async () => {
+test('the second reader refuses a switch to another key, and the log refuses a move that only one reader signed', async () => {
   await log.vector('latency').add([1, 2, 3], { cell: 'eu' })
   await rotate()
   const { cluster } = testLog.trustPolicy

@@ -61,7 +61,7 @@ describe('rekey()', () => {
     expect(await reader.counter('costs').read({ cell: 'north' })).toMatchObject({ value: 9n, count: 1 })
   })
 
-  test('was stopped, and the next call moves the rest', async () => {
+  test('moves the remaining sums on the next call after it was stopped', async () => {
     for (let i = 0; i < 6; i++) await log.counter(i % 2 ? 'revenue' : 'costs').add(1n, { cell: `${i}` })
     await rotate()
     const stop = new AbortController()
@@ -95,7 +95,7 @@ describe('rekey()', () => {
     expect(await counter.read({ cell: 'busy' })).toMatchObject({ value: 31n, count: 4 })
   })
 
-  test('gives no shift of a sum that a replica made up: it could open amounts with it', async () => {
+  test('refuses to compute the shift of a forged sum, which would let a replica open amounts', async () => {
     await log.counter('revenue').add(5n)
     await rotate()
     const victim = generateElgamalKey(systemRandom).publicKey

@@ -93,7 +93,7 @@ test('fewer transactions share a commit after a failure', async () => {
   expect(new Set(done.map(({ id }) => id)).size).toBeGreaterThan(1)
 })
 
-test('a rejection that one transaction may have caused reaches no other', async () => {
+test('a rejection that one transaction may have caused does not fail the others', async () => {
   reportVerdict(world.testLog, entryKinds.commandBundle, 'command', ({ group }) => group === world.testLog.groups[2])
   await Promise.all(together(addToEach))
   expect(await allValues()).toEqual([1, 1, 1, 1, 1, 1])
@@ -109,7 +109,7 @@ test('a false answer fails all transactions of its commit', async () => {
 test.each([
   ['its prepare', entryKinds.commandBundle, 'ERR_ABORTED', undefined],
   ['its commit', entryKinds.decide, 'ERR_OUTCOME_UNKNOWN', 1],
-])('a caller who leaves during %s learns that, and the others commit', async (_, kind, code, value) => {
+])('a caller who aborts during %s gets an error, and the others commit', async (_, kind, code, value) => {
   const left = new AbortController()
   onNextProposal(world.testLog, kind, (propose) => (left.abort(), propose()))
   const results = await Promise.allSettled(together(addToEach, { options: [{}, { signal: left.signal }] }))

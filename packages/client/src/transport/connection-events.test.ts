@@ -18,7 +18,7 @@ const down = () => Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'connect
 const kinds = (): string[] => events.map(({ kind }) => kind)
 
 describe('onConnection', () => {
-  test('tells that the cluster is lost and found again, once each', async () => {
+  test('reports the loss of the cluster and the reconnection, once each', async () => {
     expect(kinds()).toEqual(['connected'])
     const { testLog } = world
     testLog.intercept = down
@@ -35,7 +35,7 @@ describe('onConnection', () => {
     expect(kinds()).toEqual(['connected', 'disconnected', 'connected'])
   })
 
-  test('says nothing of a single replica that is down, nor of a refusal', async () => {
+  test('reports neither a single replica that is down nor a refusal', async () => {
     const [first] = world.testLog.endpoints
     world.testLog.intercept = ({ endpoint }, next) => (endpoint === first ? down() : next())
     for (let i = 0; i < 5; i++) await log.kv('orders').get('a')
@@ -43,7 +43,7 @@ describe('onConnection', () => {
     expect(kinds()).toEqual(['connected'])
   })
 
-  test('tells which endpoint leads now', async () => {
+  test('reports the endpoint of the new leader', async () => {
     const { testLog } = world
     await log.log('audit').append(1)
     testLog.leader = (testLog.leader + 1) % 3
@@ -52,7 +52,7 @@ describe('onConnection', () => {
     expect(events.slice(1)).toEqual([{ kind: 'leaderChanged', endpoint: testLog.endpoints[testLog.leader] }])
   })
 
-  test('comes to who only watches, too', async () => {
+  test('is also called for a client that only watches', async () => {
     const { testLog } = world
     const stop = new AbortController()
     const watching = (async () => {
@@ -76,7 +76,7 @@ describe('ready()', () => {
     await reader.ready()
   })
 
-  test('says why it cannot: nobody answers, nobody leads, the client is revoked', async () => {
+  test('rejects with the reason: no answer, no leader, or a revoked client', async () => {
     const { testLog, operator, identity } = world
     testLog.intercept = down
     await expect(log.ready()).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })

@@ -35,7 +35,7 @@ async function network(endpoints: string[], blocked: string[] = [], forwards = t
   return { world, routes, all: () => setImmediate().then(() => [a, b, c].map((address) => routes.routeTo(address))) }
 }
 
-test('a node that is down costs the others no new connection', async () => {
+test('a node that is down causes no new connections to the others', async () => {
   const { world, routes, all } = await network([a, b, c])
   world.down = b
   routes.lost(b)

@@ -66,7 +66,7 @@ describe.each(['ERR_UNAVAILABLE', 'ERR_NOT_PUBLISHED', 'ERR_TRAIL_NOT_HERE', 'ER
     ])
   })
 
-  test('while a key is fetched does not make a watch give an entry without its value', async () => {
+  test('while a key is fetched does not make a watch yield an entry without its value', async () => {
     const failures = failEveryOther('envelope', code)
     const values: unknown[] = []
     for await (const entry of reader.watch({ namespace: 'orders', caughtUp: true })) {
@@ -87,13 +87,13 @@ describe.each(['ERR_UNAVAILABLE', 'ERR_NOT_PUBLISHED', 'ERR_TRAIL_NOT_HERE', 'ER
   })
 })
 
-test('a fault that lasts reaches the caller, and no page has entries without their values', async () => {
+test('a persistent fault reaches the caller, and no page has entries without their values', async () => {
   fault = (method) => (method === 'envelope' ? 'ERR_UNAVAILABLE' : undefined)
   await expect(reader.read({ namespace: 'orders' })).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
   await expect(reader.read({ backwards: true })).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
 })
 
-test('a rollback is not concluded while a replica has not answered', async () => {
+test('a rollback is not reported while a replica has not answered', async () => {
   const { testLog } = world
   const old = await testLog.dial(testLog.endpoints[0]!, () => undefined).checkpoint()
   await writer.kv('orders').put('later', 1)

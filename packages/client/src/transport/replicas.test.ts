@@ -65,7 +65,7 @@ describe('read()', () => {
     expect(await read).toBe(third)
   })
 
-  test('follows the hint of a replica that does not lead, to one it was not told of too', async () => {
+  test('follows the leader hint of a follower, even to an unknown replica', async () => {
     testLog.leader = 2
     const leaderId = testLog.ledger.registry.cosignerSets[0]!.set.members[2]!.peerId
     const replicas = replicasOf([first])
@@ -91,7 +91,7 @@ describe('read()', () => {
     },
   )
 
-  test('what does not verify anywhere is thrown once every replica had its turn', async () => {
+  test('throws a verification error once every replica has been tried', async () => {
     let asked = 0
     const forged = () => {
       asked++
@@ -135,7 +135,7 @@ describe('read()', () => {
   })
 })
 
-describe('read() of something that older versions do not know', () => {
+describe('read() of a call that older versions do not implement', () => {
   const unknown = new CipherlogError('ERR_UNIMPLEMENTED', 'x')
   const down = new CipherlogError('ERR_UNAVAILABLE', 'x')
 
@@ -155,7 +155,7 @@ describe('read() of something that older versions do not know', () => {
     expect(asked.filter((address) => address === third)).toHaveLength(1)
   })
 
-  test('finds the one replica that knows it, though it is the last one to ask, and continues with the leader', async () => {
+  test('finds the only replica that implements the call, even if it is asked last, and continues with the leader', async () => {
     const replicas = replicasOf(undefined, 15_000)
     const silent = (_connection: Connection, address: string) =>
       address === second ? new Promise<string>(() => undefined) : Promise.resolve(address)
@@ -215,7 +215,7 @@ describe('pin()', () => {
     expect(replicas.addresses).toEqual(testLog.endpoints)
   })
 
-  test('takes no more addresses from one replica than there are keys', async () => {
+  test('accepts no more addresses from one replica than there are keys', async () => {
     const replicas = replicasOf([first])
     const peers = Array.from({ length: 100 }, (_, i) => ({ peerId: `${i}`, apiAddress: `https://nobody-${i}.test` }))
     testLog.intercept = async (_call, next) => ({ ...((await next()) as object), peers })
@@ -226,7 +226,7 @@ describe('pin()', () => {
   })
 })
 
-test('backoff() does what the replica asks for, within bounds, and else grows with each round', () => {
+test("backoff() follows the replica's retry delay within bounds, and otherwise grows with each round", () => {
   const replicas = replicasOf()
   const busy = (retryAfterMs: number) => new RefusedError('ERR_BUSY', 'x', { details: { retryAfterMs } })
   expect(replicas.backoff(0, busy(70))).toBe(70)
@@ -265,19 +265,19 @@ describe('read() without a cluster', () => {
     expect(ms).toSatisfy((passed) => passed > 14_000 && passed <= 15_000)
   })
 
-  test('says that nobody leads, and nothing of a proposal', async () => {
+  test('reports that there is no leader, without mentioning a proposal', async () => {
     const { error } = await readsUntil(() => new NotLeaderError(undefined))
     expect(error).toMatchObject({ code: 'ERR_UNAVAILABLE', message: expect.not.stringContaining('proposal') as string })
   })
 
-  test('says that nobody leads if one replica knows it and the other is down, in either order', async () => {
+  test('reports that there is no leader if one replica says so and the other is down, in either order', async () => {
     for (const down of [first, second]) {
       const { error } = await readsUntil((address) => (address === down ? refused : new NotLeaderError(undefined)))
       expect(error).toMatchObject({ message: expect.stringMatching(/^No replica leads/) as string })
     }
   })
 
-  test('does not say so of replicas that are all gone since', async () => {
+  test('reports the connection error if all replicas have gone down since they reported no leader', async () => {
     let asked = 0
     const { error } = await readsUntil(() => (asked++ < 2 ? new NotLeaderError(undefined) : refused))
     expect(error).toBe(refused)

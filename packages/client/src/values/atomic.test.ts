@@ -29,7 +29,7 @@ describe('a partition', () => {
     expect((await log.kv('orders').get('ada'))!.value).toBe(1)
   })
 
-  test('is shown by watch, and its name is one, however its letters are composed', async () => {
+  test('is shown by watch, and all Unicode normalizations of its name are the same partition', async () => {
     await bank(log, 'Köln'.normalize('NFD')).put('Zoë'.normalize('NFD'), 1)
     expect((await bank(log, 'Köln').get('Zoë'))!.value).toBe(1)
     for await (const entry of log.watch({ namespace: 'orders' })) {
@@ -39,7 +39,7 @@ describe('a partition', () => {
     }
   })
 
-  test('needs a name, and rules that know it', async () => {
+  test('needs a name, and rules that support partitions', async () => {
     expect(() => bank(log, '')).toThrow(RangeError)
     expect(() => bank(log, 7 as unknown as string)).toThrow('partition of kv() must be a string')
     const older = await testWorld(await testGenesis({ rulesVersion: 2 }))
@@ -62,7 +62,7 @@ describe('log.atomic()', () => {
     expect(values.map((read) => read?.value)).toEqual([80, 20, undefined])
   })
 
-  test('applies none if one is rejected, and names that one', async () => {
+  test('applies no write if one is rejected, and names the rejected write', async () => {
     const accounts = bank()
     const { position } = await accounts.put('ada', 100)
     await accounts.put('ada', 50)
@@ -76,7 +76,7 @@ describe('log.atomic()', () => {
     expect(await accounts.get('bob')).toBeUndefined()
   })
 
-  test('run again under its idempotency key gives the first results', async () => {
+  test('returns the first results when it is repeated under its idempotency key', async () => {
     const accounts = bank()
     const run = (amount: number) =>
       log.atomic([accounts.toPut('ada', 100 - amount), accounts.toPut('bob', amount, { ifAbsent: true })], {
@@ -105,7 +105,7 @@ describe('log.atomic()', () => {
     expect(await Promise.all(['a', 'b', 'c'].map(async (name) => (await accounts.get(name))!.value))).toEqual([4, 3, 5])
   })
 
-  test('refuses from the start what no single log could decide', async () => {
+  test('refuses in advance writes that no single log could decide', async () => {
     const [accounts, others, plain] = [bank(), bank(log, 'bank-2'), log.kv('orders')]
     world.testLog.calls.length = 0
     const wrong = [
@@ -120,7 +120,7 @@ describe('log.atomic()', () => {
     await log.atomic(Array.from({ length: 256 }, (_, i) => accounts.toPut(`${i}`, i)))
   })
 
-  test('never loses or makes money, however many processes move it at once', async () => {
+  test('preserves the total balance, however many processes transfer money at once', async () => {
     const names = ['ada', 'bob', 'eve', 'kim']
     const handles = [log, await world.connect(), await world.connect()]
     await log.atomic(names.map((name) => bank().toPut(name, 100)))

@@ -29,7 +29,7 @@ describe('a conditional write', () => {
     expect(await orders.get('order-1')).toBeUndefined()
   })
 
-  test('takes a name that is absent, and so does the position of a read that found nothing', async () => {
+  test('succeeds for an absent name, also with the position of a read that found nothing', async () => {
     const orders = log.kv('orders')
     await orders.put('a', 1, { ifAbsent: true })
     await expect(orders.put('a', 2, { ifAbsent: true })).rejects.toMatchObject(changed)
@@ -47,7 +47,7 @@ describe('a conditional write', () => {
     await expect(log.atomic([orders.toPut('a', 2, { ifAbsent: true })])).rejects.toMatchObject(exists)
   })
 
-  test('lets one of many processes win each round', async () => {
+  test('lets exactly one of many processes win each round', async () => {
     const handles = await Promise.all(Array.from({ length: 4 }, () => world.connect()))
     for (let round = 0; round < 5; round++) {
       const ifPosition = (await log.kv('orders').get('lock'))?.position
@@ -101,7 +101,7 @@ describe('a conditional write', () => {
     expect(await orders.get(name)).toBeUndefined()
   })
 
-  test('is refused before anything is sent if its options make no sense or the position is of another log', async () => {
+  test('is refused before anything is sent if its options are invalid or the position is of another log', async () => {
     const orders = log.kv('orders')
     const { position } = await orders.put('a', 1)
     world.testLog.calls.length = 0
@@ -142,7 +142,7 @@ describe('update()', () => {
     await Promise.all(handles.map((handle) => handle.close()))
   })
 
-  test('writes nothing if there is nothing to write, and gives the errors of the function', async () => {
+  test('writes nothing if there is nothing to write, and passes on the errors of the callback', async () => {
     const orders = log.kv<number>('orders')
     expect(await orders.update('none', (value) => value)).toBeUndefined()
     expect(await orders.get('none')).toBeUndefined()
@@ -153,7 +153,7 @@ describe('update()', () => {
 })
 
 describe('a value that expires', () => {
-  test('is absent from its time on, and says when that is', async () => {
+  test('is absent from its expiry time on, and reports that time', async () => {
     const sessions = log.kv('orders')
     const { clock } = world.testLog
     const done = await sessions.put('s-1', 'ada', { expiresIn: '15m' })
@@ -172,7 +172,7 @@ describe('a value that expires', () => {
     expect(await sessions.get('s-2')).toBeUndefined()
   })
 
-  test('is refused with a time that is none, before anything is sent', async () => {
+  test('is refused before anything is sent if the time is invalid', async () => {
     const put = (options: object) => log.kv('orders').put('a', 1, options)
     world.testLog.calls.length = 0
     for (const expiresIn of ['15', '1.5h', '0s', 0, -1, 1.5, Number.NaN])

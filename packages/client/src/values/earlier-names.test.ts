@@ -25,7 +25,7 @@ afterEach(() => Promise.all([ada!.close(), ben!.close()]))
 
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-test('nothing is written under the new key until no group takes writes under the earlier one', async () => {
+test('nothing is written under the new name key until no group accepts writes under the earlier one', async () => {
   const [a, b] = [ada!.kv('orders'), ben!.kv('orders')]
   await a.put('x', 'old')
   const replaced = world.operator.replaceNameKey()
@@ -44,7 +44,7 @@ test('nothing is written under the new key until no group takes writes under the
   expect((await b.get('x'))?.value).toBe('last')
 })
 
-test('conditions, jobs that run again, lists and histories hold across the groups', async () => {
+test('conditions, repeated jobs, lists and histories work across groups', async () => {
   const [a, b] = [ada!.kv('orders'), ben!.kv('orders')]
   const { position } = await a.put('seat', 'free')
   const job = await a.put('job', 1, { idempotencyKey: 'job' })
@@ -117,7 +117,7 @@ describe('under rules 5, a write that depends on a value under the earlier key',
       }),
   }
 
-  test.each(Object.keys(writes))('does not bring it back after its erasure: %s', async (way) => {
+  test.each(Object.keys(writes))('does not revive the value after its erasure: %s', async (way) => {
     beforeNextBundle(() => ada!.eraseSubject(subject))
     await writes[way]!(ben!)
     expect(await Promise.all(['chart', 'copy'].map((name) => ada!.kv('orders').get(name)))).toEqual([
@@ -126,7 +126,7 @@ describe('under rules 5, a write that depends on a value under the earlier key',
     ])
   })
 
-  test('does not bring it back after a merge', async () => {
+  test('does not revive the value after a merge', async () => {
     beforeNextBundle(async () => {
       await ada!.eraseSubject(subject)
       await lower!.merge(upper!)
@@ -143,7 +143,7 @@ describe('under rules 5, a write that depends on a value under the earlier key',
   })
 })
 
-describe('a list gives a name once although its value under the earlier key goes meanwhile:', () => {
+describe('a list returns a name once although its value under the earlier key disappears meanwhile:', () => {
   const names = ['a', 'b', 'c', 'd', 'e']
   const putAll = async (value: string, options = {}) => {
     for (const name of names) await ada!.kv('orders').put(name, value, options)

@@ -31,7 +31,7 @@ test('a value cannot be deleted or expire, whatever a client sends, and can be e
   expect(await meters.get('gas')).toBeUndefined()
 })
 
-test('such a namespace needs rules 5 and the machine kv', async () => {
+test('a namespace without deletion needs rules 5 and the machine kv', async () => {
   const { operator, keyset } = await testWorld(await testGenesis({ rulesVersion: 4 }))
   await expect(operator.createNamespace({ ...definition, keyset })).rejects.toThrow('cipherlog cluster rules 5')
   await operator.submit({ type: 'setRules', rulesVersion: 5 })

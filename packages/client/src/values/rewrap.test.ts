@@ -90,7 +90,7 @@ describe('with two readers', () => {
     await operator.rotateKey({ keyset, readers: [ada], members: all, graceMs: 0 })
   })
 
-  test('another one confirms, and until then the old wraps stay', async () => {
+  test('the old wraps stay until the other reader confirms', async () => {
     const [a, b] = [await connect(ada!), await connect(bob!)]
     const waiting = { keyEpoch: 2, done: 0, unconfirmed: 1, lacking: 0, faulty: [] }
     expect(await a.rewrap(keyset)).toEqual(waiting)
@@ -101,7 +101,7 @@ describe('with two readers', () => {
     expect(await b.kv('letters').get('first')).toMatchObject({ value: 'dear' })
   })
 
-  test('one who encrypts another key is found out by the other, and nobody loses a value', async () => {
+  test('a reader who wraps a wrong key is detected by the other, and no value is lost', async () => {
     const [a, b] = [await connect(ada!), await connect(bob!)]
     const lying = { open: () => Promise.resolve(systemRandom.bytes(32)) }
     await rewrapKeyset(a, keyset, {}, lying)
@@ -113,7 +113,7 @@ describe('with two readers', () => {
     expect(await a.kv('letters').get('first')).toMatchObject({ value: 'dear' })
   })
 
-  test('a former one gets no old key any more', async () => {
+  test('a former reader no longer gets old keys', async () => {
     const { operator, testLog } = world
     const { cluster } = testLog.trustPolicy
     const members = [await memberOf(ada!, cluster, systemRandom)]
@@ -151,7 +151,7 @@ test.each<[string, (wrap: Wrap) => Wrap]>([
   expect(await (await connect(keyring)).kv('orders').get('sound')).toMatchObject({ value: 'kept' })
 })
 
-test('a keyring without the secret of a version takes no envelope for damaged', async () => {
+test('a keyring without the secret of a version does not report its envelopes as damaged', async () => {
   const log = await connect(world.keyring)
   await log.kv('orders').put('sound', 'kept')
   expect(await envelopesNeeding(log, world.keyset, 1, [new Keyring()])).toBe(1)

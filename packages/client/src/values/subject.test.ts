@@ -167,7 +167,7 @@ describe('a deletion', () => {
     ])
   })
 
-  test('keeps a subject that it is given, and is not overtaken by a later put', async () => {
+  test('keeps the subject that it is given, and is not overtaken by a later put', async () => {
     const { shop, dpo } = await started(4)
     const orders = shop.kv('orders')
     for (const name of ['a', 'b']) await orders.put(name, 1, { subject })

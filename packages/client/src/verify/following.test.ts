@@ -22,7 +22,7 @@ async function revoke(): Promise<FollowingGroup[]> {
   return groups
 }
 
-test('a revocation ends when all groups follow it, and names each as it does', async () => {
+test('a revocation completes when all groups have synced it, and reports each group as it does', async () => {
   const { testLog, operator } = world
   await operator.enableGroups()
   await testLog.groups[0]!.split(routingKeyOf('orders'))
@@ -39,7 +39,7 @@ test('a revocation ends when all groups follow it, and names each as it does', a
   ])
 })
 
-test('a group that does not follow in time comes last', async () => {
+test('a group that does not sync in time is reported last', async () => {
   const { testLog, operator, identity } = world
   await operator.enableGroups()
   await testLog.groups[0]!.split(routingKeyOf('orders'))
@@ -57,7 +57,7 @@ test('a group that does not follow in time comes last', async () => {
   ])
 })
 
-test('if a group ended before it followed, its successors are asked', async () => {
+test('if a group ended before it synced, its successors are asked', async () => {
   const { testLog, operator } = world
   await operator.enableGroups()
   const [ending] = testLog.groups

@@ -35,7 +35,7 @@ describe('a client of a restored cluster', () => {
   const connect = (to: TestLog, trustPolicy: Partial<TrustPolicy> = {}) =>
     to.connect({ keyring: world.keyring, memory, trustPolicy: { ...to.trustPolicy, ...trustPolicy } })
 
-  test('continues in the new generation, reads what was written before, proven in the old tree, and writes', async () => {
+  test('continues in the new generation, verifies older values against the old tree, and writes', async () => {
     const log = await connect(restored)
     expect(log.origin).toBe(restored.ledger.origin)
     const before = await log.kv('orders').get('kept')
@@ -53,7 +53,7 @@ describe('a client of a restored cluster', () => {
     expect(highWaterMark).toBeGreaterThan(world.testLog.ledger.reads.sessions(world.identity.client).highWaterMark)
   })
 
-  test('that saw more than the backup held notices, and gets the evidence; it continues only when told to', async () => {
+  test('that saw more than the backup held reports the loss with evidence, and continues only when told to', async () => {
     const log = await world.connect({ memory })
     await log.kv('orders').put('lost', 9)
     await log.view.refresh()
@@ -144,7 +144,7 @@ describe('watch across restores', () => {
     return { keyring, logs, lost, log: await logs[2]!.connect({ keyring }) }
   }
 
-  test('begins with the oldest log and goes over into the next, with positions and receipts of each', async () => {
+  test('begins with the oldest log and continues into the next, with positions and receipts of each', async () => {
     const { log, logs } = await restoredTwice()
     for (const options of [{}, { from: 0 }]) {
       const entries = await valuesOf(log, { ...options, namespace: 'audit' }, 4)
@@ -157,7 +157,7 @@ describe('watch across restores', () => {
     expect(values(await valuesOf(log, { from: 1 }, 2))).toEqual(['kept 2', 'behind 2'])
   })
 
-  test('proves entries of an older log to who accepts only the newest generation', async () => {
+  test('gives receipts of an older log that verify under a trust policy for the newest generation', async () => {
     const { logs, keyring } = await restoredTwice()
     const trustPolicy = { ...logs[2]!.trustPolicy, generation: 2 }
     const log = await logs[2]!.connect({ keyring, trustPolicy })
@@ -193,7 +193,7 @@ describe('watch across restores', () => {
     expect(values(await valuesOf(log, { from: leaf + 1 }, 1))).toEqual(['e'])
   })
 
-  test('says that a restore cut a position away, and where to continue', async () => {
+  test('reports a position that a restore has discarded, and where to continue', async () => {
     const { log, lost } = await restoredTwice()
     for (const [generation, next] of [
       [0, ['kept 1', 'kept 2', 'behind 2']],
@@ -206,7 +206,7 @@ describe('watch across restores', () => {
     }
   })
 
-  test('says that a whole generation was cut away if an older backup was restored again', async () => {
+  test('reports that a whole generation was discarded if an older backup was restored again', async () => {
     const { testLog, keyring, connect } = await testWorld()
     const log = await connect()
     await log.log('audit').append('kept')
@@ -231,7 +231,7 @@ describe('watch across restores', () => {
     expect((await next).value).toMatchObject({ value: 'next' })
   })
 
-  test('refuses positions that are none, or of another log', async () => {
+  test('rejects a malformed position, and a position of another log', async () => {
     const { log } = await restoredTwice()
     const other = (await testWorld()).testLog.ledger.origin
     expect((await failing(log, { after: `${other}#3.0` })).code).toBe('ERR_POLICY_ORIGIN')
@@ -262,7 +262,7 @@ describe('watch across restores', () => {
     expect((await failing(log, { after: position })).code).toBe('ERR_TRAIL_NOT_HERE')
   })
 
-  test('takes no older entry from a replica that passes it off as a new one', async () => {
+  test('rejects an older entry that a replica presents as new', async () => {
     const { testLog, keyring, connect } = await testWorld()
     const { leaf } = await (await connect()).log('audit').append('pay 100')
     const restored = await testLog.restored()
@@ -302,7 +302,7 @@ describe('watch across restores', () => {
   })
 })
 
-test('Operator.quarantine() goes to the log of a group, and is signed for that', async () => {
+test('Operator.quarantine() is sent to the log of a group, and signed for that log', async () => {
   const { testLog, connect, operator: first } = await testWorld(await testGenesis({ rulesVersion: 3 }))
   await first.enableGroups({ membersMin: 1 })
   const operator = new Operator(await connect(), { signers: [testLog.genesis.operator] })
@@ -319,7 +319,7 @@ test('Operator.quarantine() goes to the log of a group, and is signed for that',
   expect(ledger.openQuarantine(sent[0]!)).toEqual({ index, digest })
 })
 
-test('Operator.quarantine() sends what operators signed, and nothing that a checkpoint covers', async () => {
+test('Operator.quarantine() sends what operators signed, and refuses an entry that a checkpoint covers', async () => {
   const { testLog, connect } = await testWorld()
   const operator = new Operator(await connect(), { signers: [testLog.genesis.operator] })
   const digest = new Uint8Array(32).fill(7)

@@ -38,7 +38,7 @@ const use = fc.record({
   position: fc.record({ leaf: fc.oneof(fc.nat(5), fc.maxSafeNat()), command: fc.nat(255) }),
 })
 
-test('RecentKeys keeps what a Map in the order of use keeps', () => {
+test('RecentKeys keeps the same keys as an LRU cache built on a Map', () => {
   fc.assert(
     fc.property(fc.constantFrom(1, 3, 64, 100, 200), fc.array(use, { maxLength: 600, size: 'max' }), (max, uses) => {
       const [keys, twin] = [new RecentKeys(max), new Twin(max)]
@@ -54,7 +54,7 @@ test('RecentKeys keeps what a Map in the order of use keeps', () => {
   )
 })
 
-test('a key is found in its own namespace only, and above 512 bytes refused', () => {
+test('a key is found only in its own namespace, and a key above 512 bytes is refused', () => {
   const keys = new RecentKeys(8)
   keys.record('a', new Uint8Array(3), { leaf: 1, command: 2 })
   expect(keys.get('a', new Uint8Array(3))).toEqual({ leaf: 1, command: 2 })

@@ -8,13 +8,13 @@ import { testGenesis, TestClock, TestLog } from '../fixtures/test-log.fixture.ts
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
 
 describe('connecting', () => {
-  test('another cluster than the pinned one is left alone', async () => {
+  test('a cluster other than the pinned one is refused', async () => {
     const [ours, theirs] = [await TestLog.create(), await TestLog.create()]
     const error = ours.connect({ dial: (_address, check) => theirs.dial(theirs.endpoints[0]!, check) })
     await expect(error).rejects.toMatchObject({ code: 'ERR_POLICY_GENESIS' })
   })
 
-  test('a checkpoint that no quorum has cosigned lately proves nothing', async () => {
+  test('a checkpoint without recent cosignatures of a quorum is rejected', async () => {
     const log = await TestLog.create()
     const late = new TestClock()
     late.time += 62_000
@@ -25,7 +25,7 @@ describe('connecting', () => {
     await expect(log.connect({ clock: late, registryMaxAgeMs: 120_000 })).resolves.toBeDefined()
   })
 
-  describe('a refusal for want of a recent checkpoint says', () => {
+  describe('the error for a missing recent checkpoint says', () => {
     const hour = 3_600_000
     const problemOf = async (log: TestLog, clock = log.clock) => {
       const error = (await log.connect({ clock, readMsMax: 1 }).catch((thrown: unknown) => thrown)) as CipherlogError
@@ -36,7 +36,7 @@ describe('connecting', () => {
     test.each([
       [hour, '60 minutes ahead of'],
       [-hour, '60 minutes behind'],
-    ])('that this clock is wrong, by %d ms', async (ms, how) => {
+    ])('that the local clock is wrong, by %d ms', async (ms, how) => {
       const log = await TestLog.create(await testGenesis({ replicas: 3 }))
       const clock = new TestClock()
       clock.time += ms
@@ -45,7 +45,7 @@ describe('connecting', () => {
       expect(message).toContain(`the clock of this machine is ${how} those of 3 replicas; set it`)
     })
 
-    test('which replica has a wrong clock, where another one is down', async () => {
+    test('which replica has a wrong clock, if another one is down', async () => {
       const log = await TestLog.create(await testGenesis({ replicas: 3 }))
       log.clocksAhead = [0, hour, 0]
       await expect(log.connect()).resolves.toBeDefined()
@@ -60,7 +60,7 @@ describe('connecting', () => {
       }
     })
 
-    test('that no quorum signs, where all clocks are right', async () => {
+    test('that no quorum signs, if all clocks are right', async () => {
       const log = await TestLog.create(await testGenesis({ replicas: 3 }))
       let old: unknown
       log.intercept = async ({ method }, next) => (method === 'checkpoint' ? (old ??= await next()) : next())
@@ -116,7 +116,7 @@ describe('connecting', () => {
     await expect(log.connect()).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_(KEY_UNPROVEN|DECODE_)/) })
   })
 
-  test('events held back, or added by nobody, are noticed', async () => {
+  test('withheld and forged key events are detected', async () => {
     const { testLog } = await testWorld()
     testLog.intercept = async ({ method }, next) => {
       const answer = (await next()) as Uint8Array[]
@@ -135,7 +135,7 @@ describe('connecting', () => {
     await expect(testLog.connect()).rejects.toMatchObject({ code: 'ERR_KEY_UNPROVEN', details: { reason: 'events' } })
   })
 
-  test('options that make no sense are refused before anything is dialled', async () => {
+  test('invalid options are refused before any connection is made', async () => {
     const log = await TestLog.create()
     await expect(log.connect({ endpoints: [] })).rejects.toThrow(TypeError)
     await expect(log.connect({ endpoints: ['http://plain.test'] })).rejects.toThrow(TypeError)
@@ -151,7 +151,7 @@ describe('connecting', () => {
   })
 })
 
-describe('never back', () => {
+describe('rollback protection', () => {
   test('a registry is proven again once it is older than registryMaxAgeMs, and not before', async () => {
     const { testLog, connect } = await testWorld()
     const log = await connect()
@@ -178,7 +178,7 @@ describe('never back', () => {
     expect(again.view.trusted.head!.treeSize).toBe(testLog.size)
   })
 
-  test('a log that was rolled back is noticed by a client that remembers, with both checkpoints', async () => {
+  test('a rollback is detected by a client with trusted state, with both checkpoints as evidence', async () => {
     const memory = inMemory()
     const { testLog, connect } = await testWorld()
     const before = await testLog.fork()
@@ -210,7 +210,7 @@ describe('never back', () => {
     expect(evidence).toContain(JSON.stringify(fork.note()).slice(1, -1))
   })
 
-  test('what one replica has not published yet is found at another', async () => {
+  test('a checkpoint that one replica has not published yet is found at another', async () => {
     const { testLog, operator, connect } = await testWorld()
     const old = await testLog.dial(testLog.endpoints[0]!, () => undefined).checkpoint()
     const identity = await operator.addClient({ grants: [everything] })
@@ -244,7 +244,7 @@ describe('never back', () => {
     expect(lagged).toBeGreaterThan(0)
   })
 
-  test('the trust policy’s starting checkpoint is held to from the first connection on', async () => {
+  test('the starting checkpoint of the trust policy is enforced from the first connection on', async () => {
     const { testLog } = await testWorld()
     const { history } = (await testLog.connect()).view
     const { treeSize, rootHash } = history.head!

@@ -39,7 +39,7 @@ const memories: readonly [string, () => { memory: ClientMemory; again: () => Cli
 ]
 
 describe.each(memories)('%s', (_name, create) => {
-  test('gives back what was seen, per origin', async () => {
+  test('returns the saved state of each origin', async () => {
     const { memory, again } = create()
     const trusted = await TrustedState.load(origin, memory)
     expect(trusted.head).toBeUndefined()
@@ -57,7 +57,7 @@ describe.each(memories)('%s', (_name, create) => {
     expect((await TrustedState.load('another.example/x', again())).session).toBe(1)
   })
 
-  test('what it holds is never silently forgotten', async () => {
+  test('unreadable saved state is an error, and is not discarded', async () => {
     const { memory } = create()
     await memory.save(origin, new Uint8Array([1, 2, 3]))
     await expect(TrustedState.load(origin, memory)).rejects.toMatchObject({
@@ -66,7 +66,7 @@ describe.each(memories)('%s', (_name, create) => {
   })
 })
 
-describe('History', () => {
+describe('TrustedState', () => {
   test('positions, sizes and session numbers only grow', async () => {
     const trusted = await TrustedState.load(origin, inMemory())
     await trusted.setHead(head)
@@ -82,7 +82,7 @@ describe('History', () => {
     expect(trusted.head).toMatchObject({ treeSize: 18, number: 4, checkpoint: 'newer\n' })
   })
 
-  test('keeps 65,536 keys and drops the one that was not used for longest', async () => {
+  test('keeps 65,536 keys and evicts the least recently used', async () => {
     const trusted = await TrustedState.load(origin, inMemory())
     const keyOf = (n: number) => new Uint8Array(new Uint32Array([n]).buffer)
     for (let n = 0; n < 65_536; n++) trusted.record('orders', keyOf(n), { leaf: n, command: 0 })
@@ -93,7 +93,7 @@ describe('History', () => {
     expect(trusted.position('orders', keyOf(2))).toBeDefined()
   })
 
-  test('a failed save is heard of, and the next one keeps everything', async () => {
+  test('a failed save is reported, and the next save includes everything', async () => {
     const memory = inMemory()
     let failures = 1
     const trusted = await TrustedState.load(origin, {
@@ -114,7 +114,7 @@ describe('fileMemory()', () => {
     expect((await readdir(folder)).filter((name) => name.startsWith('owner'))).toEqual(['owner'])
   })
 
-  test('saves in the order in which they were asked for', async () => {
+  test('saves in the order of the calls', async () => {
     const path = join(folder, 'order')
     const memory = fileMemory(path)
     await Promise.all([1, 2, 3, 4].map((n) => memory.save(origin, new Uint8Array([n]))))

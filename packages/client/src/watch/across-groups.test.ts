@@ -187,7 +187,7 @@ describe('an idempotency key in a namespace with two groups', () => {
     await created
   })
 
-  test('holds in both, also for a handle from before the split, and after a merge', async () => {
+  test('applies in both groups, also for a handle from before the split, and after a merge', async () => {
     const stale = await connect()
     await stale.kv('seats').put('b', 0)
     await splitSeats()
@@ -201,13 +201,13 @@ describe('an idempotency key in a namespace with two groups', () => {
     expect(await log.kv('seats').put('x', 1, once)).toMatchObject({ duplicate: true, position })
   })
 
-  test('holds for concurrent writes of one handle', async () => {
+  test('applies to concurrent writes of one handle', async () => {
     await splitSeats()
     const outcomes = await Promise.allSettled(['c', 'x'].map((name) => log.kv('seats').put(name, 1, once)))
     expect(outcomes).toMatchObject([{ status: 'fulfilled' }, { reason: repeated }])
   })
 
-  test('holds for atomic writes in partitions of two groups', async () => {
+  test('applies to atomic writes in partitions of two groups', async () => {
     const writes = ['a', 'b'].map((partition) => log.kv('rates', { partition }).toPut('chf', 1))
     const [lower, upper] = writes.toSorted((a, b) => compareBytes(a.place.key!, b.place.key!))
     await testLog.groups[0]!.split(routingKeyOf('rates', upper!.place.key!.subarray(0, 16)))

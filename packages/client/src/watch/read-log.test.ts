@@ -53,7 +53,7 @@ const positionOf = async (value: number): Promise<string> =>
   (await log.read({ namespace })).entries.find((entry) => entry.value === value)!.position
 
 describe('read()', () => {
-  test('gives pages forwards, each command once, also where a page ends inside a bundle', async () => {
+  test('returns pages forwards, each command once, even if a page ends inside a bundle', async () => {
     expect(await pages({ namespace, limit: 5 })).toEqual([numbers(1, 5), numbers(6, 10), [11, 12]])
     expect(await pages({ namespace, limit: 12 })).toEqual([numbers(1, 12)])
   })
@@ -91,17 +91,20 @@ describe('read()', () => {
     expect(await pages({ ...range, limit: 3, backwards: true })).toEqual([[6, 5, 4], [3]])
   })
 
-  test.each([false, true])('takes times before and after all that is there (backwards: %s)', async (backwards) => {
-    const read = async (range: ReadOptions) =>
-      valuesOf(await log.read({ namespace, backwards, ...range })).sort((a, b) => Number(a) - Number(b))
-    const [before, after] = [times[0]! - 1, times.at(-1)! + hour]
-    expect(await read({ since: 0, until: after })).toEqual(numbers(1, 12))
-    expect(await read({ since: after })).toEqual([])
-    expect(await read({ until: before })).toEqual([])
-    expect(await read({ since: before })).toEqual(numbers(1, 12))
-  })
+  test.each([false, true])(
+    'accepts times before the first and after the last entry (backwards: %s)',
+    async (backwards) => {
+      const read = async (range: ReadOptions) =>
+        valuesOf(await log.read({ namespace, backwards, ...range })).sort((a, b) => Number(a) - Number(b))
+      const [before, after] = [times[0]! - 1, times.at(-1)! + hour]
+      expect(await read({ since: 0, until: after })).toEqual(numbers(1, 12))
+      expect(await read({ since: after })).toEqual([])
+      expect(await read({ until: before })).toEqual([])
+      expect(await read({ since: before })).toEqual(numbers(1, 12))
+    },
+  )
 
-  test('finds a time by few leaves, whose records are proven', async () => {
+  test('finds a time by reading few leaves, and verifies their records', async () => {
     const { testLog } = world
     testLog.calls.length = 0
     await log.read({ namespace, since: times[3]!, limit: 1 })
@@ -159,7 +162,7 @@ describe('read()', () => {
     expect(error).toMatchObject({ code: 'ERR_UNAVAILABLE' })
   })
 
-  test('a replica that repeats leaves is not believed', async () => {
+  test('rejects a replica that repeats leaves', async () => {
     const { testLog } = world
     let last: WatchedLeaf | undefined
     testLog.intercept = async ({ method }, next) => {
@@ -193,7 +196,7 @@ describe('watch()', () => {
     expect(await watched({ namespace, after: await positionOf(9), until: await positionOf(9) })).toEqual([])
   })
 
-  test('ends at a time to come, with the first leaf of whatever namespace', async () => {
+  test('ends at a future time, once a leaf of any namespace reaches that time', async () => {
     const { clock } = world.testLog
     const until = clock.time + hour
     const watching = watched({ namespace, since: clock.time + 1, until })

@@ -21,8 +21,8 @@ const valuesUntilEnd = async (options: WatchOptions): Promise<unknown[]> => {
   return values
 }
 
-describe('watch of a namespace that is not there', () => {
-  test('says so, as reading it does', async () => {
+describe('watch of a namespace that does not exist', () => {
+  test('fails with the same error as a read', async () => {
     const code = 'ERR_POLICY_NAMESPACE'
     await expect(log.kv('order').get('a')).rejects.toMatchObject({ code })
     for (const namespace of ['order', 'Orders', 'orders/']) {
@@ -39,7 +39,7 @@ describe('watch of a namespace that is not there', () => {
   })
 })
 
-test('a replica that leaves out a body silently, as older versions do, is not the last one asked', async () => {
+test('another replica is asked if one silently omits a body, as older versions do', async () => {
   await log.log('audit').append('one')
   const older = world.testLog.endpoints[0]
   const asked = new Set<string>()
@@ -78,7 +78,7 @@ describe('close() while the log is watched', () => {
     },
   )
 
-  test('does not hide that a log was closed before', async () => {
+  test('does not hide the error if the handle was already closed', async () => {
     await log.close()
     await expect(log.watch().next()).rejects.toMatchObject({ code: 'ERR_CLOSED' })
   })

@@ -44,7 +44,7 @@ function followWhenNeeded(): void {
   }
 }
 
-test(`what two programs write after each other, a backup has without a gap (seed ${seed})`, async () => {
+test(`a backup has no gap in the alternating writes of two programs (seed ${seed})`, async () => {
   followWhenNeeded()
   const random = new Prng(seed)
   const written: string[] = []
@@ -80,7 +80,7 @@ test(`what two programs write after each other, a backup has without a gap (seed
   }
 })
 
-test('a replica that names a key event from the future stops nobody from writing', async () => {
+test('a replica that claims a future key event does not block writes', async () => {
   const { testLog } = world
   const dial: Dial = (endpoint, checkPeerKey, onSynced) => {
     onSynced?.(2 ** 40)

@@ -64,7 +64,7 @@ describe('bundles', () => {
     expect(testLog.proposals(3).map((proposal) => bundleOf(proposal).firstSequence)).toEqual([3, 6])
   })
 
-  test('no write overtakes an earlier one, not even while a new handle finds out what the first one needs', async () => {
+  test('no write overtakes an earlier one, even while a new handle prepares its first write', async () => {
     log = await world.connect()
     const puts: Promise<Done>[] = []
     for (let n = 0; n < 60; n++) {
@@ -112,7 +112,7 @@ describe('bundles', () => {
     await expect(log.log('audit').append(new Uint8Array(8_388_608))).rejects.toThrow(RangeError)
   })
 
-  test('the next bundle is on its way before the last one’s promises resolve', async () => {
+  test('the next bundle is sent before the promises of the previous one resolve', async () => {
     const { testLog } = world
     await connect()
     let later: Promise<Done> | undefined
@@ -128,7 +128,7 @@ describe('bundles', () => {
     await later
   })
 
-  test('a refusal that names a command is that command’s alone', async () => {
+  test('a refusal that names a command fails only that command', async () => {
     await connect()
     const others = [1, 2, 3].map((n) => log.log('audit').append(n))
     let seen = 0
@@ -147,7 +147,7 @@ describe('bundles', () => {
 })
 
 describe('exactly once', () => {
-  test('an answer that was lost is asked for with the same bytes, and the command is on the log once', async () => {
+  test('after a lost answer the same bytes are sent again, and the command is on the log once', async () => {
     const { testLog } = world
     await connect()
     const size = testLog.size
@@ -178,7 +178,7 @@ describe('exactly once', () => {
     expect(signed.length).toBeGreaterThan(1)
   })
 
-  test('the leader is found by the hint of a replica that is none', async () => {
+  test('the leader is found through the hint of a follower', async () => {
     const { testLog } = world
     await connect()
     testLog.leader = 2
@@ -187,7 +187,7 @@ describe('exactly once', () => {
     expect(sent).toEqual([testLog.endpoints[0], testLog.endpoints[2]])
   })
 
-  test('at the deadline the outcome of what may have been appended is unknown', async () => {
+  test('at the deadline, a command that may have been appended has an unknown outcome', async () => {
     log = await world.connect({ proposeMsMax: 100 })
     await log.log('audit').append('first')
     world.testLog.intercept = (call, next) =>
@@ -198,14 +198,14 @@ describe('exactly once', () => {
     await expect(log.log('audit').append(2)).resolves.toMatchObject({ verdict: 'applied' })
   })
 
-  test('at the deadline what was never sent says so', async () => {
+  test('at the deadline, a command that was never sent is reported as unsent', async () => {
     log = await world.connect({ proposeMsMax: 100 })
     world.testLog.intercept = (call, next) =>
       call.method === 'propose' ? Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'down')) : next()
     await expect(log.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
   })
 
-  test('a refusal after an unknown outcome says nothing of it', async () => {
+  test('an unknown outcome stays unknown after a later refusal', async () => {
     await connect()
     let sent = 0
     world.testLog.intercept = (call, next) => {
@@ -235,7 +235,7 @@ describe('sessions', () => {
     expect(opening!.number).toBeGreaterThan(bundles[0]!.session)
   })
 
-  test('a number that another process took is not used again', async () => {
+  test('a session number that another process has taken is not reused', async () => {
     const { testLog } = world
     const two = await Promise.all([world.connect(), world.connect()])
     await Promise.all(two.map((each) => each.log('audit').append(1)))
@@ -264,7 +264,7 @@ describe('sessions', () => {
     await Promise.all(many.map((each) => each.close()))
   })
 
-  test('no two handles take one session for theirs, though they open it in the same millisecond', async () => {
+  test('two handles never share a session, even if they open it in the same millisecond', async () => {
     const two = await Promise.all([world.connect(), world.connect()])
     const commands = await two[0].lowLevel.sealAppend('audit', 'by hand')
     const sealed = await Promise.all(two.map(({ lowLevel }) => lowLevel.sealBundle(commands)))
@@ -273,7 +273,7 @@ describe('sessions', () => {
     await two[1].close()
   })
 
-  test('an opening names the newest checkpoint that was verified', async () => {
+  test('opening a session names the newest verified checkpoint', async () => {
     const { testLog } = world
     log = await world.connect()
     const { treeSize, rootHash } = log.view.trusted.head!
@@ -281,7 +281,7 @@ describe('sessions', () => {
     expect(openingOf(testLog.proposals(2).at(-1)!).seen).toEqual({ treeSize, rootHash })
   })
 
-  test('a replica cannot use up the numbers by naming a huge one', async () => {
+  test('a replica cannot exhaust the session numbers by claiming a huge one', async () => {
     log = await world.connect()
     world.testLog.intercept = async (call, next) => (call.method === 'session' ? { highWaterMark: 2 ** 52 } : next())
     await expect(log.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_POLICY_SESSION_NUMBER' })
@@ -299,7 +299,7 @@ describe('answers', () => {
       },
     ],
   ]
-  test.each(corrupt)('%s are not believed; the same bytes go to another replica', async (_what, change) => {
+  test.each(corrupt)('%s are rejected, and the same bytes go to another replica', async (_what, change) => {
     const { testLog } = world
     await connect()
     testLog.intercept = onFirstBundle(async (next) =>
@@ -309,7 +309,7 @@ describe('answers', () => {
     expect(done).toMatchObject({ verdict: 'applied', duplicate: true })
   })
 
-  test('an answer about other bytes is not believed', async () => {
+  test('an answer about other bytes is rejected', async () => {
     const { testLog } = world
     await connect()
     let earlier: unknown
@@ -322,7 +322,7 @@ describe('answers', () => {
     expect(await log.log('audit').append(2)).toMatchObject({ duplicate: true })
   })
 
-  test('if no replica gives an answer that checks out, none is believed', async () => {
+  test('if no answer verifies, none is accepted', async () => {
     log = await world.connect({ proposeMsMax: 100 })
     world.testLog.intercept = async (call, next) => {
       const answer = (await next()) as object
@@ -346,7 +346,7 @@ describe('low level', () => {
     expect(await log.lowLevel.proposeBundle(next)).toMatchObject({ verdictNames: ['applied'], duplicate: false })
   })
 
-  test('another body than its head names is refused', async () => {
+  test('a body that does not match its head is refused', async () => {
     await connect()
     const [command] = await log.lowLevel.sealAppend('audit', 'by hand')
     const other = { ...command!, bodies: { ciphertext: command!.bodies.ciphertext!.slice().fill(7) } }
@@ -365,7 +365,7 @@ describe('low level', () => {
   })
 })
 
-test('headBytesMax() is never below what a head has, and not far above', () => {
+test('headBytesMax() is a close upper bound on the size of a head', () => {
   const [start, hash] = [{ namespace: 'n', op: 'o', keyset: id(1), keyEpoch: 1, suite: 1, commandId: id(2) }, digest(3)]
   const body = { sha256: hash, bytes: 8_388_608 }
   const heads: CommandHead[] = [

@@ -45,7 +45,7 @@ test('a value, a list and a history are read', async () => {
   expect((await orders.get('7'))?.value).toBe('paid')
 })
 
-test('a write ends with an error in its time if no other log takes over', async () => {
+test('a write fails by its deadline if no other log takes over', async () => {
   const hasty = await world.connect({ proposeMsMax: 500 })
   await world.testLog.groups[0]!.split(routingKeyOf('orders'))
   await expect(hasty.log('audit').append('too late')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })

@@ -69,7 +69,7 @@ describe('an idempotency key', () => {
     expect(places).toEqual(places.toSorted((a, b) => a - b))
   })
 
-  test('lets a job that runs again read each bundle once, not once for each of its commands', async () => {
+  test('lets a repeated job read each bundle once, not once for each of its commands', async () => {
     const run = (handle: Cipherlog) =>
       Promise.all(Array.from({ length: 60 }, (_, i) => handle.log('audit').append(i, { idempotencyKey: `shift ${i}` })))
     const first = await run(log)
@@ -83,7 +83,7 @@ describe('an idempotency key', () => {
     await again.close()
   })
 
-  test('that is new is not asked for any more after hundreds of new ones, and still counts once', async () => {
+  test('is no longer looked up after hundreds of new keys, and a repetition still counts once', async () => {
     const asked = () => world.testLog.calls.filter(({ method }) => method === 'findCommand').length
     const append = (from: number, to: number) =>
       Promise.all(
@@ -102,12 +102,12 @@ describe('an idempotency key', () => {
     expect(world.testLog.proposals(3).length).toBe(length)
   })
 
-  test('never drops equal records that have none', async () => {
+  test('is needed for deduplication: equal records without one are all kept', async () => {
     const sales = await Promise.all([1, 2, 3].map(() => log.log('audit').append('espresso, 2.20')))
     expect(new Set(sales.map(({ position }) => position)).size).toBe(3)
   })
 
-  test('of another command is told, with the position of that one, and nothing is changed', async () => {
+  test("that belongs to another command is refused with that command's position, and nothing changes", async () => {
     const first = await log.kv('orders').put('order-1', 'paid', { idempotencyKey: 'job 5' })
     for (const write of [
       () => log.kv('orders').put('order-1', 'cancelled', { idempotencyKey: 'job 5' }),
@@ -127,7 +127,7 @@ describe('an idempotency key', () => {
     expect(await log.log('audit').append('paid', { idempotencyKey: 'job 5' })).toMatchObject({ duplicate: false })
   })
 
-  test('takes equal objects for equal, in whatever order their fields are', async () => {
+  test('treats objects as equal whatever the order of their fields', async () => {
     const first = await log.log('audit').append({ a: 1, b: [2] }, { idempotencyKey: 'x' })
     expect(await log.log('audit').append({ b: [2], a: 1 }, { idempotencyKey: 'x' })).toMatchObject({
       position: first.position,
@@ -135,7 +135,7 @@ describe('an idempotency key', () => {
     })
   })
 
-  test('shows servers neither its text nor that of another namespace', async () => {
+  test('is never sent to servers as plain text', async () => {
     const idempotencyKey = 'patient Ærøskøbing 4711'
     await log.log('audit').append('a', { idempotencyKey })
     const sent = world.testLog.proposals(3).map(({ signed }) => Buffer.from(signed))
@@ -151,7 +151,7 @@ describe('an idempotency key', () => {
     expect(await append(undefined)).toMatchObject({ duplicate: false })
   })
 
-  test('is believed only if the client has signed it there', async () => {
+  test('counts as used only if the client has signed it at the claimed position', async () => {
     await log.log('audit').append('a', { idempotencyKey: 'k' })
     const other = await log.log('audit').append('b')
     world.testLog.intercept = async (call, next) =>
@@ -161,7 +161,7 @@ describe('an idempotency key', () => {
     })
   })
 
-  test('is a new one after its eight days, whatever a replica says of the old one', async () => {
+  test('expires after eight days, whatever a replica claims about its earlier use', async () => {
     const { testLog } = world
     const first = await log.log('audit').append('report', { idempotencyKey: 'weekly' })
     testLog.clock.time += 8 * 24 * 3600_000

@@ -42,7 +42,7 @@ describe('Rounds', () => {
   test.each([
     [5, 5 * holdFactor],
     [2_000, holdMsMax],
-  ])('waits once for a log that does not answer, after a first answer in %i ms', (firstMs, heldMs) => {
+  ])('waits only once for a silent log, after a first answer in %i ms', (firstMs, heldMs) => {
     const answerLate = firstOfTwoAnswered(roundCommandsMin, firstMs)
     vi.advanceTimersByTime(heldMs - 1)
     expect(rounds.next).toBeDefined()

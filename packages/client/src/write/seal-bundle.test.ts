@@ -85,7 +85,7 @@ test('sealTogether() gives the heads and bodies of commands that are sealed one 
   )
 })
 
-test('a pattern is for heads under one envelope, with parts of the same lengths', () => {
+test('a head template fits only commands with the same envelope and the same field lengths', () => {
   const like = { namespace: 'orders', op: 'put', keyset: filled(16, 1), keyEpoch: 1, suite: 1, envelope: filled(32, 3) }
   const template = new HeadTemplate(cluster, client, { ...like, commandId: filled(16, 0), key: filled(33, 0) })
   const { envelope } = like

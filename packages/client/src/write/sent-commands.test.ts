@@ -59,7 +59,7 @@ describe('a command without an answer', () => {
     expect(await log.resume(error.bytes.slice())).toMatchObject({ position: done.position, duplicate: true })
   })
 
-  test('knows its own outcome among those that went with it', async () => {
+  test('finds its own outcome among the commands of its bundle', async () => {
     log = await world.connect({ proposeMsMax: 100 })
     await log.log('audit').append('before')
     world.testLog.intercept = mute(true)
@@ -82,7 +82,7 @@ describe('a command without an answer', () => {
   })
 
   test.each(['ERR_SESSION_EXPIRED', 'ERR_SESSION_UNKNOWN', 'ERR_SEQUENCE_CONFLICT', 'ERR_SEQUENCE_PAST'])(
-    'that was applied is not called lost because its leader refuses it with %s',
+    'that was applied is not reported as lost if its leader refuses it with %s',
     async (code) => {
       const error = await unanswered(true, (handle) => handle.log('audit').append('17 EUR'))
       const found = await error.lookUp()
@@ -101,7 +101,7 @@ describe('a command without an answer', () => {
     expect(await (again as CommandOutcomeUnknownError).resend()).toMatchObject({ duplicate: true })
   })
 
-  test('of which only the session’s opening got no answer was not sent, and the error says so', async () => {
+  test('is reported as unsent if only the opening of its session got no answer', async () => {
     log = await world.connect({ proposeMsMax: 100 })
     world.testLog.intercept = mute(true)
     await expect(log.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
@@ -109,7 +109,7 @@ describe('a command without an answer', () => {
   })
 })
 
-test('resume() refuses bytes that are no sent command', async () => {
+test('resume() refuses bytes that are not a sent command', async () => {
   log = await world.connect()
   await expect(log.resume(new Uint8Array([1, 2, 3]))).rejects.toMatchObject({ name: 'DecodeError' })
 })

@@ -76,7 +76,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     'ERR_PROOF',
     'ERR_GATE',
     'ERR_KIND',
-  ])('with %s does not have it sent again, and a caller who repeats it under its key counts once', async (code) => {
+  ])('with %s does not cause a resend, and a repetition under the idempotency key counts once', async (code) => {
     await connect()
     world.testLog.intercept = liar(async (_call, next, count) => {
       const answer = await next()
@@ -90,7 +90,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(world.testLog)).toBe(2)
   })
 
-  test('only after the client has asked around does not get it applied twice', async () => {
+  test('after the client has asked the other replicas does not get the bundle applied twice', async () => {
     const { testLog } = world
     await connect()
     let held: (() => Promise<unknown>) | undefined
@@ -109,7 +109,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('just before the client uses the sequence up gives the command its one outcome', async () => {
+  test('just before the client retires the sequence number leaves the command applied once', async () => {
     const { testLog } = world
     await connect()
     let held: (() => Promise<unknown>) | undefined
@@ -123,7 +123,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('for one command of several gets none of the others applied twice', async () => {
+  test('for one of several commands does not get the others applied twice', async () => {
     const { testLog } = world
     await connect()
     testLog.intercept = liar(async (_call, next, count) => {
@@ -136,7 +136,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(4)
   })
 
-  test('and speaks under a second address too counts once, not twice', async () => {
+  test('and answers under two addresses counts as one replica', async () => {
     const { testLog } = world
     const [leader, ...others] = testLog.endpoints as [string, string, string]
     const twin = 'https://also-the-leader.test:7001'
@@ -171,7 +171,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(world.testLog)).toBe(2)
   })
 
-  test('and lets no honest claim through leaves the outcome unknown', async () => {
+  test('and blocks every honest answer leaves the outcome unknown', async () => {
     await connect({ proposeMsMax: 150 })
     world.testLog.intercept = (call, next) =>
       call.method === 'session'
@@ -182,7 +182,7 @@ describe('a leader that appends a bundle and refuses it', () => {
   })
 })
 
-test('a session that was evicted is replaced after one round of questions', async () => {
+test('an evicted session is replaced after one round of requests', async () => {
   const { testLog } = world
   await connect()
   const { sessionsPerClientMax } = testLog.ledger.registry.genesis.limits

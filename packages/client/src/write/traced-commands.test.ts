@@ -11,7 +11,7 @@ beforeAll(async () => {
 const unsampled = () => traced<Parameters<typeof traced>[0]>({ resolve() {}, reject() {} })
 const sent = (traceparent?: string) => Promise.resolve(traceparent)
 
-test('a bundle of unsampled commands says so, so that the node begins no trace for it', async () => {
+test('a bundle of unsampled commands is marked as such, so that the node starts no trace for it', async () => {
   expect(await sendTraced([unsampled(), unsampled()], sent)).toMatch(/^00-[0-9a-f]{32}-[0-9a-f]{16}-00$/)
 })
 
@@ -20,7 +20,7 @@ test('a bundle belongs to the trace of its first sampled command', async () => {
   expect(await sendTraced([unsampled(), { traceparent }], sent)).toMatch(/^00-a{32}-[0-9a-f]{16}-01$/)
 })
 
-test('unsampled work has a header for its requests, and nothing to tell other replicas', async () => {
+test('unsampled work has a trace header for its requests, but no traceparent for other replicas', async () => {
   const trace = tracing()!
   const seen = await trace.run({ name: 'work' }, () => Promise.resolve([trace.header, trace.traceparent]))
   expect(seen).toEqual([expect.stringMatching(/-00$/), undefined])

@@ -38,7 +38,7 @@ describe('proveSealedAmount()', () => {
     expect(a).not.toEqual(b)
   })
 
-  it('proves with the keys of the cluster’s ceremony, which it asks for once', async () => {
+  it('proves with the keys of the cluster’s ceremony, and fetches them once', async () => {
     const { file, verificationKey } = await ceremonyWithOtherKeys()
     const ceremony = vi.fn(() => Promise.resolve(file))
     const witness = { ...sealed(5n, 16), verificationKey }
@@ -52,7 +52,7 @@ describe('proveSealedAmount()', () => {
     expect(await holds(released, await prover.proveSealedAmount(released)), 'in the same thread').toBe(true)
   })
 
-  it('can be aborted before, in the queue and while it runs, and continues with the next', async () => {
+  it('can be aborted before it starts, in the queue and while it runs, and the next proof still works', async () => {
     const [running, queued] = [new AbortController(), new AbortController()]
     const results = Promise.allSettled([
       prover.proveSealedAmount(sealed(1n), {
@@ -67,7 +67,7 @@ describe('proveSealedAmount()', () => {
     expect(await results).toMatchObject([aborted, aborted, aborted, { status: 'fulfilled' }])
   })
 
-  it('a process that forgets to close it ends all the same, and has printed nothing', async () => {
+  it('a process that does not close the prover still exits, and prints nothing', async () => {
     const script = `
       import { systemRandom as random } from '@cipherlog/core'
       import { encryptElgamal, generateElgamalKey } from '@cipherlog/crypto/seal'
@@ -86,7 +86,7 @@ describe('proveSealedAmount()', () => {
 })
 
 describe('artifacts', () => {
-  it('a proving key with one byte changed is never used; repaired, it is', async () => {
+  it('a proving key with one byte changed is refused until it is repaired', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'cipherlog-prover-'))
     try {
       for (const path of ['manifest.json', 'artifacts/sealed-amount-16']) {

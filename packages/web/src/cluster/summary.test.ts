@@ -62,12 +62,12 @@ test('the page warns if any circuit has development keys, and other warnings sti
   })
 })
 
-test('one node that lags is named as such, and a moment of load is not lag', () => {
+test('a lagging node is reported, and a short burst of load is not', () => {
   const behind = summaryOf([nodeOf(1), nodeOf(2, {}, { appliedIndex: 100n }), nodeOf(3, {}, { appliedIndex: 4990n })])
   expect(behind.text).toContain('1 node of 3 is lagging')
 })
 
-test('a cluster without a leader is critical, also if old terms know one', () => {
+test('a cluster without a leader is critical, even if a node reports one from an old term', () => {
   const without = { leaderId: '', term: 5n }
   expect(summaryOf([nodeOf(1, {}, without), nodeOf(2, {}, without), nodeOf(3)])).toMatchObject({
     level: 'critical',
@@ -75,7 +75,7 @@ test('a cluster without a leader is critical, also if old terms know one', () =>
   })
 })
 
-test('one node changes neither who leads nor who lags, whatever numbers it names', () => {
+test('false numbers from one node change neither the reported leader nor the reported lag', () => {
   const liar = nodeOf(3, {}, { leaderId: 'p3', term: 9_999n, commitIndex: 1_000_000n, appliedIndex: 1_000_000n })
   expect(summaryOf([nodeOf(1), nodeOf(2), liar])).toMatchObject({
     level: 'good',
@@ -89,7 +89,7 @@ test('one node changes neither who leads nor who lags, whatever numbers it names
   ])
 })
 
-test('a sentence about one node names it, also if the node speaks of itself without a word for that', () => {
+test('a finding about one node names that node, even if its text does not', () => {
   const peerId = '3'.repeat(32)
   const said = ['nothing was published for 60 s', 'the disk of this replica is slow'].map((says, at) => ({
     ...finding,
@@ -115,7 +115,7 @@ test('a finding that several nodes report is shown once, with its earliest time'
   expect(findings).toEqual([older])
 })
 
-test('a node that only this browser does not reach has most likely a certificate that the browser does not know', () => {
+test('a node that only this browser cannot reach is reported as probably having an untrusted certificate', () => {
   const silent = { answer: 'silent', status: undefined } as const
   const [known] = summaryOf([nodeOf(1), nodeOf(2), nodeOf(3, silent)]).findings
   expect(known).toMatchObject({ code: 'page-refused', severity: 'info', link: addressOf(3) })
@@ -124,7 +124,7 @@ test('a node that only this browser does not reach has most likely a certificate
   expect(gone).toMatchObject({ code: 'page-silent', severity: 'warning' })
 })
 
-test('nodes are named as the page names them, and one that is down is named once', () => {
+test("findings use the page's names for nodes, and a node that is down is named once", () => {
   const id = 'ab'.repeat(16)
   const says = `this replica hears nothing of replica ${id} (https://node-3:7443)`
   const down: Finding = { ...finding, code: 'node-down', subject: `replica ${id}`, says, action: `start replica ${id}` }
@@ -142,7 +142,7 @@ test('a node that shows another history is critical, with both signed notes', ()
   expect(findings).toMatchObject([{ code: 'page-split', evidence: ['note a', 'note b'] }])
 })
 
-test('a node that keeps back the files behind its checkpoint is named after a while', () => {
+test('a node that withholds the files of its checkpoint is reported after a while', () => {
   const checked = { checkpoint: { size: 40 } } as unknown as NonNullable<WatchedNode['checked']>
   const hidingFor = (ms: number) =>
     summaryOf([nodeOf(1), nodeOf(2, { checked, uncheckedSince: now - ms }), nodeOf(3)]).findings
@@ -166,7 +166,7 @@ test('a group with two histories is critical, with both signed notes, and so is 
   expect(findingsOf({ checkpoint, sizeBefore: 40 })).toEqual([])
 })
 
-test('another cluster than the trusted one is named once, for all nodes', () => {
+test('a cluster other than the trusted one is reported once, for all nodes', () => {
   const details = { reason: 'checkpoint', cause: 'ERR_POLICY_GENESIS' }
   const problem = new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven: it is another one.', { details })
   const nodes = [1, 2, 3].map((i) => nodeOf(i, { checked: { problem } }))
@@ -180,7 +180,7 @@ test('a log that became shorter since the last visit is critical', () => {
   expect(summaryOf(nodes, 40).level).toBe('good')
 })
 
-test('no node hides what another one has found', () => {
+test('no node can hide the findings of another', () => {
   const worse = { ...finding, severity: 'critical' } as const
   const softer = { ...finding, severity: 'info', since: 0, says: 'nothing' } as const
   for (const [first, second] of [
@@ -192,7 +192,7 @@ test('no node hides what another one has found', () => {
   }
 })
 
-test('one node of another cluster does not make the user trust that one', () => {
+test('one node of another cluster does not make the user trust that cluster', () => {
   const details = { reason: 'checkpoint', cause: 'ERR_POLICY_GENESIS' }
   const problem = new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven: it is another one.', { details })
   const checked = { checkpoint: { size: 40 } } as unknown as NonNullable<WatchedNode['checked']>
@@ -200,13 +200,13 @@ test('one node of another cluster does not make the user trust that one', () => 
   expect(findings).toMatchObject([{ code: 'page-unproven', subject: 'node node-1' }])
 })
 
-test('links and remedies are never those of a node', () => {
+test('links and remedies never come from a node', () => {
   const [read] = readFindings({ findings: [{ ...finding, link: 'javascript:alert(1)' }] })
   expect(read).not.toHaveProperty('link')
   expect(readFindings({ findings: [{ ...finding, code: 'page-other-cluster' }] })).toEqual([])
 })
 
-test('findings of another form are left out', () => {
+test('malformed findings are ignored', () => {
   expect(
     readFindings({
       findings: [

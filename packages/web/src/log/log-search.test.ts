@@ -120,7 +120,7 @@ test('a node without the files is skipped', async () => {
   expect(await allOf(searchOf({}, [empty, b.node]))).toEqual(newestFirst(b.leaves))
 })
 
-test('a filter survives its address, and a wrong time is refused', () => {
+test('a filter survives a round trip through the URL, and an invalid time is refused', () => {
   const filter = { namespace: 'a/b&c=<d>#%2F', from: '2026-12-24T14:10' }
   expect(filterOf(fragmentOf(filter))).toEqual(filter)
   expect(problemOf(filter)).toBeUndefined()

@@ -19,18 +19,18 @@ test.each([
   expect(durationText(seconds)).toBe(text)
 })
 
-test('counts and sizes', () => {
+test('formats counts and sizes', () => {
   expect([countOfText(1, 'record'), countOfText(12_345, 'record')]).toEqual(['1 record', '12,345 records'])
   expect([bytesText(3.2e6), bytesText(79.6e9), bytesText(2e12)]).toEqual(['3.2 MB', '80 GB', '2.0 TB'])
 })
 
-test('a time that no calendar has is still a date', () => {
+test('a time outside the range of Date is still formatted', () => {
   expect(dateText(1e300)).toBe(dateText(8.64e15))
   expect(momentText(1e300)).toBe('+275760-09-13 00:00:00 UTC')
   expect(momentText(Date.UTC(2026, 11, 24, 16, 5))).toBe('2026-12-24 16:05:00 UTC')
 })
 
-test('nodes are named by what tells them apart', () => {
+test('nodes are named by the part of their address that differs', () => {
   const names = (...addresses: string[]) => [...nodeNames(addresses).values()]
   expect(names('https://bern:7443', 'https://chur:7443')).toEqual(['bern', 'chur'])
   expect(names('https://127.0.0.1:7101', 'https://127.0.0.1:7102')).toEqual(['port\u00a07101', 'port\u00a07102'])

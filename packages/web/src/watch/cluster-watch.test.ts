@@ -19,7 +19,7 @@ function nodeOf(name: string, answer: WatchedNode['answer'], peers: readonly str
   }
 }
 
-test('a silent node has left if no other one names it any more', () => {
+test('a silent node counts as removed once no other node lists it', () => {
   const silent = nodeOf('c', 'silent', ['a', 'b'])
   const here = (...peers: string[]) => [nodeOf('a', 'here', ['b']), nodeOf('b', 'here', peers), silent]
   expect(hasLeft(silent, here('a'))).toBe(true)
@@ -28,7 +28,7 @@ test('a silent node has left if no other one names it any more', () => {
   expect(hasLeft(nodeOf('c', 'here', []), here('a'))).toBe(false)
 })
 
-test('what was verified before says nothing about a checkpoint that could not be', () => {
+test('a checkpoint that fails verification is marked as unchecked, although an earlier one was verified', () => {
   const [old, newer] = [{ checkpoint: { size: 1 } }, { checkpoint: { size: 2 } }] as unknown as Checked[]
   const failed = { status: 'rejected', reason: new Error('The node lacks the file tile/0/000.') } as const
   const before = checkedAfter({ checked: undefined }, { status: 'fulfilled', value: old }, 10)

@@ -14,7 +14,7 @@ test.each([
   ['two name two', said([4, 'a'], [9_999, 'x']), ['a', 'x']],
   ['one answers', said([7, 'a']), ['a']],
   ['none answers', [], []],
-])('who leads if %s', (_, words, leaders) => {
+])('finds the leader if %s', (_, words, leaders) => {
   expect(leadersOf(words)).toEqual(leaders)
 })
 

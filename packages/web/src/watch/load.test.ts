@@ -15,21 +15,21 @@ cipherlog_stage_duration_seconds_bucket{le="+Inf",stage="applied"} ${count}`,
   ),
 })
 
-test('counts a command once, though every replica applies it, and knows when each node was asked', () => {
+test('counts a command once although every replica applies it, and uses the sample time of each node', () => {
   const load = new Load()
   load.record([nodeWith('a', 0, 100), nodeWith('b', 500, 100)], 1_000)
   load.record([nodeWith('a', 4_000, 180), nodeWith('b', 4_500, 180)], 5_000)
   expect(load.rates(2)).toEqual([{ at: 5_000, perSecond: 20 }])
 })
 
-test('a node that has restarted does not count backwards', () => {
+test('a node that has restarted does not cause a negative rate', () => {
   const load = new Load()
   load.record([nodeWith('a', 0, 100)], 0)
   load.record([nodeWith('a', 4_000, 3)], 4_000)
   expect(load.rates(1)).toEqual([{ at: 4_000, perSecond: 0 }])
 })
 
-test('times stages over the last minute, and over all time if nothing came in it', () => {
+test('measures stage latency over the last minute, or over all time if that minute had no samples', () => {
   const load = new Load()
   load.record([nodeWith('a', 0, 100)], 0)
   load.record([nodeWith('a', 30_000, 110)], 30_000)

@@ -23,12 +23,12 @@ test('reads the wanted series with their labels', () => {
   ])
 })
 
-test('labelOf() takes no label whose name only ends like the wanted one', () => {
+test('labelOf() ignores a label whose name only ends with the requested name', () => {
   expect(labelOf('subcode="a",code="b"', 'code')).toBe('b')
   expect(labelOf('subcode="a"', 'code')).toBeUndefined()
 })
 
-test('a quantile lies on a line within its bucket, and above the last bound nobody knows more', () => {
+test('a quantile is interpolated within its bucket, and not beyond the last bound', () => {
   const buckets = new Map([
     [1, 2],
     [2, 10],

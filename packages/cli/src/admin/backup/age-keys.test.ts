@@ -14,7 +14,7 @@ async function shownOf(failing: Promise<unknown>): Promise<string> {
   return [message, stack, String(cause)].join('\n')
 }
 
-test('a secret key that is damaged, or given as a public one, stands in no error', async () => {
+test('errors never show a secret key that is damaged or given as a public key', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-age-keys-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const key = await generateIdentity()

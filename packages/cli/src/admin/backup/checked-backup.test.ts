@@ -31,7 +31,7 @@ test('an encrypted backup removes the plain copy of a killed run for its own tar
   expect([other, next].map((folder) => existsSync(folder))).toEqual([false, false])
 })
 
-test('a transfer that breaks off is made again, and a cluster without a quorum is not asked again', async () => {
+test('an interrupted transfer is retried, and a cluster without a quorum is not', async () => {
   const attempts = async (error: Error): Promise<number> => {
     const fetch = vi.fn(() => Promise.reject(error))
     const options = {

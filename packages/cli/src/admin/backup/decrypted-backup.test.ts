@@ -8,7 +8,7 @@ import { writeNew } from '../../files.ts'
 import { BackupFolder, manifestName } from './backup-folder.ts'
 import { withDecrypted } from './decrypted-backup.ts'
 
-test('a damaged backup that nobody has named does not keep an older one from being restored', async () => {
+test('a damaged backup that was not selected does not prevent the restore of an older one', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-decrypted-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const [backup, identity, scratch] = ['backup', 'key.txt', 'scratch'].map((name) => join(folder, name)) as [

@@ -13,7 +13,7 @@ afterEach(() => rm(folder, { recursive: true }))
 
 const make = (to: string): Promise<void> => writeFile(join(to, 'genesis.cbor'), '')
 
-test('the newest backup stays, and counts as the newest, after a clock that was ahead was set right', async () => {
+test('the newest backup is kept, and counts as the newest, after a fast clock was corrected', async () => {
   await mkdir(join(folder, '2098-12-31T23-59-59Z'))
   const first = await addBackupTo(folder, 1, make)
   const second = await addBackupTo(folder, 1, make)
@@ -22,7 +22,7 @@ test('the newest backup stays, and counts as the newest, after a clock that was 
   expect(await readdir(join(folder, 'latest'))).toEqual(['genesis.cbor'])
 })
 
-test('runs that keep failing leave one attempt, and the backup before them', async () => {
+test('repeated failures leave one partial backup and the last good one', async () => {
   const backups = join(folder, 'failing')
   await addBackupTo(backups, 1, () => Promise.resolve())
   for (let run = 0; run < 3; run++) {
@@ -32,7 +32,7 @@ test('runs that keep failing leave one attempt, and the backup before them', asy
   expect(await backupsIn(backups)).toHaveLength(1)
 })
 
-test('of a link among the backups only the link is removed', async () => {
+test('removing a linked backup removes the link and not its target', async () => {
   const elsewhere = join(folder, 'elsewhere')
   await mkdir(elsewhere)
   await make(elsewhere)
@@ -42,7 +42,7 @@ test('of a link among the backups only the link is removed', async () => {
   expect(await readdir(elsewhere)).toEqual(['genesis.cbor'])
 })
 
-test('a single backup gets no others into its folder, where a restore would not see them', async () => {
+test('the folder of a single backup cannot hold further backups, which a restore would not see', async () => {
   const single = join(folder, 'single')
   await makeBackup(single, async (to) => {
     await mkdir(to)

@@ -29,7 +29,7 @@ describe('createCluster()', () => {
     expect(genesis.circuits.map(({ id }) => id)).toEqual(['sealed-amount-16', 'sealed-amount-32'])
   })
 
-  test('makes nodes that a real node would start from, each knowing the others', async () => {
+  test('creates node folders that a real node accepts, each listing the other nodes', async () => {
     const nodes = await listNodes(profile.directory)
     const configs = await Promise.all(
       nodes.map(async ({ configFile }) => (await loadConfig({ file: configFile, env: {}, flags: {} })).config),
@@ -75,7 +75,7 @@ describe('createCluster()', () => {
     await rm(directory, { recursive: true })
   })
 
-  test('takes any free ports for port 0, as sockets do', async () => {
+  test('picks free ports if the port is 0', async () => {
     const options = { name: 'example.test/free', nodes: 2, basePort: 0, passphrase: 'p', logN: 14 }
     const { directory, endpoints } = await createCluster(join(root, 'free'), options)
     const ports = endpoints.map((endpoint) => Number(new URL(endpoint).port))
@@ -84,7 +84,7 @@ describe('createCluster()', () => {
     await rm(directory, { recursive: true })
   })
 
-  test('seals the keyring at the cost that is named, and else at the default', async () => {
+  test('seals the keyring at the given passphrase cost, or else at the default', async () => {
     const options = { name: 'example.test/cost', nodes: 1, passphrase: 'p', logN: 14 }
     const { directory, keyringFile } = await createCluster(join(root, 'cost'), options)
     expect(passphraseCostOf(await readFile(keyringFile))).toBe(14)
@@ -92,7 +92,7 @@ describe('createCluster()', () => {
     await rm(directory, { recursive: true })
   })
 
-  test('keeps operator, client, reader and name key under the passphrase only', async () => {
+  test('stores the operator, client, reader and name keys only under the passphrase', async () => {
     const keyring = await openKeyringFile(profile.keyringFile, { passphrase: 'p' })
     expect(keyring.entries.map(({ type }) => type).sort()).toEqual(['client', 'nameKey', 'operator', 'reader'])
     const { cluster } = await readTrustPolicy(profile.trustPolicyFile)
@@ -102,7 +102,7 @@ describe('createCluster()', () => {
     })
   })
 
-  test('refuses a folder that is not empty, and leaves nothing half-made beside it', async () => {
+  test('refuses a folder that is not empty, and leaves no partial files beside it', async () => {
     const directory = join(root, 'taken')
     await mkdir(directory)
     await writeFile(join(directory, 'notes'), 'mine')
@@ -112,7 +112,7 @@ describe('createCluster()', () => {
     expect((await readdir(root)).sort()).toEqual(['taken', 'three'])
   })
 
-  test('takes no development circuit into production', async () => {
+  test('refuses development circuits in production mode', async () => {
     const production = { name: 'example.test/p', nodes: 1, passphrase: 'p', logN: 14, mode: 'production' } as const
     const { directory } = await createCluster(join(root, 'production'), production)
     expect(openGenesis(await readFile(join(directory, 'genesis.cbor'))).genesis.circuits).toEqual([])

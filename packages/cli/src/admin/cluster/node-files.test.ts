@@ -6,7 +6,7 @@ import { generateNodeKeys, readNodeKeys } from '@cipherlog/server'
 import { expect, test } from 'vitest'
 import { peerIdOf, takeNextFiles, writeNextFiles, writeNodeFiles } from './node-files.ts'
 
-test('a node keeps keys with which it can be replaced, wherever its replacement is interrupted', async () => {
+test('a node keeps the keys needed to replace it, wherever its replacement is interrupted', async () => {
   await using scope = new AsyncDisposableStack()
   const directory = await mkdtemp(join(tmpdir(), 'cipherlog-files-'))
   scope.defer(() => rm(directory, { recursive: true }))

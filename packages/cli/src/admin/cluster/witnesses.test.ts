@@ -45,7 +45,7 @@ test('the settings for a node on another host can be pasted into its file', () =
   }
 })
 
-test('nodes and clients of a folder follow the file, and later the next one', async () => {
+test('the nodes and clients of a cluster folder follow the witness file, also after it changes', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-witnesses-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   await mkdir(join(folder, 'nodes/1'), { recursive: true })

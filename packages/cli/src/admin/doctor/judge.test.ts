@@ -59,14 +59,14 @@ test('a replica that does not answer is a warning, and a lost quorum is critical
   expect(codes([silent('a')])).toEqual(['critical no-leader: cluster', 'warning node-down: https://a:7443'])
 })
 
-test('a replica that is left alone is not to blame, but one that the others lack is', () => {
+test('an isolated replica is reported only if the other replicas are running', () => {
   const isolated = { code: 'isolated', severity: 'critical' as const, subject: 'replica a', says: 'it reaches nobody' }
   const a = { ...answer('a'), findings: [isolated] }
   expect(codes([a, silent('b'), silent('c')]).join()).not.toContain('isolated')
   expect(codes([a, answer('b'), answer('c')])).toEqual(['critical isolated: replica a'])
 })
 
-test('who is down is told from who is not reached: from here, or by the other replicas', () => {
+test('a replica that is down is distinguished from one that this machine or its peers cannot reach', () => {
   expect(codes([answer('a'), answer('b'), silent('c')])).toEqual(['warning unreached-here: replica c'])
   const a = answer('a')
   a.findings.push({ code: 'node-down', severity: 'warning', subject: 'replica c', says: 'replica c does not answer' })
@@ -75,7 +75,7 @@ test('who is down is told from who is not reached: from here, or by the other re
   expect(codes([answer('a'), answer('b'), answer('c')], { closedPorts })).toEqual(['warning port-closed: b:7543'])
 })
 
-test('what several replicas say is said once, with the name of the one that means itself', () => {
+test('a finding that several replicas report appears once, with the name of the affected replica', () => {
   const clock = { code: 'clock-wrong', severity: 'warning' as const, subject: 'replica b', action: 'set it' }
   const [a, b] = [answer('a'), answer('b')]
   a.findings.push({ ...clock, says: 'the clock of replica b is wrong', since: 9 })
@@ -89,14 +89,14 @@ test('what several replicas say is said once, with the name of the one that mean
   expect(findings.filter(({ code }) => code === 'clock-wrong')).toHaveLength(1)
 })
 
-test('only this machine can see that its own clock is wrong', () => {
+test('a wrong clock on this machine is detected locally', () => {
   const ahead = (ms: number) => ['a', 'b', 'c'].map((id) => ({ ...answer(id), clockOffsetMs: -ms }))
   expect(codes(ahead(9_000))).toEqual([])
   expect(codes(ahead(12_000))).toEqual(['warning own-clock-wrong: this machine'])
   expect(codes(ahead(3_600_000))).toEqual(['critical own-clock-wrong: this machine'])
 })
 
-test('versions that differ, and clusters of an odd shape are named', () => {
+test('differing versions and unusual cluster layouts are reported', () => {
   const [a, b, c] = [answer('a'), answer('b', undefined, { version: '0.2.0', rulesVersionMax: 4 }), answer('c')]
   expect(codes([a, b, c])).toEqual(['info versions-differ: cluster'])
   const old = ['a', 'b', 'c'].map((id) => answer(id, undefined, { rulesVersion: 2 }))
@@ -111,7 +111,7 @@ test('settings that differ are named with their values', () => {
   expect(codes([a!, b!, c!])).toEqual(['warning settings-differ: setting lease'])
 })
 
-test('an older replica has only sentences', () => {
+test('the plain-text warnings of an older replica become findings', () => {
   const old = { ...answer('a', undefined, { warnings: ['its disk is full'] }), findings: undefined }
   expect(codes([old, answer('b'), answer('c')])).toEqual(['warning warning: its disk is full'])
 })

@@ -36,7 +36,7 @@ test.each([
   ['[{"value": {}, "expect": "accepted", "parameter": -1}]', 'parameter must be'],
 ])('the cases %s are refused', (text, says) => expect(() => parseCases(text, 'cases.json')).toThrow(says))
 
-test('a circuit file with any byte changed, or cut anywhere, is refused', () => {
+test('a circuit file with any byte changed, or truncated anywhere, is refused', () => {
   const parts = { r1cs: utf8('r1cs'), witnessProgram: utf8('wasm'), provingKey: utf8('zkey') }
   const file = {
     version: 1 as const,

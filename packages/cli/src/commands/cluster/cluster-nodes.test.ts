@@ -25,7 +25,7 @@ test('`cluster nodes` shows a retired node until it has left its groups', () => 
   expect(shown).not.toContain('gone')
 })
 
-test('`cluster nodes zone` wants a zone of at most 64 characters', async () => {
+test('`cluster nodes zone` requires a zone of at most 64 characters', async () => {
   const io = testIo()
   expect(await run(['cluster', 'nodes', 'zone', '1', 'z'.repeat(65)], io)).toBe(2)
   expect(io.err()).toContain('1 to 64 characters')

@@ -4,7 +4,7 @@ import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
 import { transfer } from './cluster.ts'
 
-test('transfer() hands nothing over to who leads already', async () => {
+test('transfer() does nothing if the target is already the leader', async () => {
   const status = () => Promise.resolve({ role: 'leader', peerId: 'a' } as ClusterStatus)
   const transferLeadership = vi.fn((to = 'b') => Promise.resolve(to))
   expect(await transfer({ status, transferLeadership }, 'a')).toEqual({ leaderId: 'a', before: true })
@@ -17,7 +17,7 @@ test.each([
   ['10.0.0.4', 'https://10.0.0.4:7443', '--peers-address 10.0.0.4'],
   ['10.0.0.4:7544', 'https://[::]:7443', '--api https://[::]:7443'],
   ['10.0.0.4:7544', '10.0.0.4:7443', '--api 10.0.0.4:7443'],
-])('`cluster add` lists no replica that others cannot reach: %s, %s', async (peers, api, named) => {
+])('`cluster add` refuses an address that other replicas cannot reach: %s, %s', async (peers, api, named) => {
   const io = testIo()
   const options = ['--member', 'member.json', '--peers-address', peers, '--api', api]
   expect(await run(['cluster', 'add', ...options], io)).toBe(2)

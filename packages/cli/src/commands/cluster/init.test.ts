@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest'
 import { movingSteps } from './init.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
-test('a service, which works in the root folder, says whole paths', () => {
+test('paths are shown as absolute if the working directory is /, as in a service', () => {
   const cwd = vi.spyOn(process, 'cwd').mockReturnValue('/')
   expect(shown('/var/lib/cipherlog')).toBe('/var/lib/cipherlog')
   cwd.mockReturnValue('/var')
@@ -12,7 +12,7 @@ test('a service, which works in the root folder, says whole paths', () => {
   cwd.mockRestore()
 })
 
-test('a shell takes a path as it is shown for one word', () => {
+test('a path is shown quoted, so that a shell reads it as one word', () => {
   for (const path of ['.cipherlog/hosts/1', 'my logs/hosts/1', "it's/$HOME & more/1", resolve('/tmp/a b')]) {
     const typed = shown(resolve(path))
     expect(execFileSync('sh', ['-c', `printf '%s' ${typed}`], { encoding: 'utf8' })).toBe(path)

@@ -15,7 +15,7 @@ async function fsck(folder: string) {
   return { code: await run(['node', 'fsck', folder], io), out: io.out(), err: io.err() }
 }
 
-test('`node fsck` takes the folder of a node for the data folder in it', async () => {
+test("`node fsck` accepts a node's folder in place of its data folder", async () => {
   const node = join(directory, '1')
   const identity = { cluster: new Uint8Array(32), peerId: new Uint8Array(16) }
   await (await openDataDirectory(join(node, 'data'), identity)).close()
@@ -24,7 +24,7 @@ test('`node fsck` takes the folder of a node for the data folder in it', async (
   }
 })
 
-test('`node fsck` gives no advice about a folder that is no node', async () => {
+test('`node fsck` gives no advice about a folder that does not belong to a node', async () => {
   const other = join(directory, 'other')
   await mkdir(other)
   expect(await fsck(other)).toMatchObject({

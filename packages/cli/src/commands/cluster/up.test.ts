@@ -35,7 +35,7 @@ describe('problemOf()', () => {
     expect(errorCode(await without)).toBe('ERR_UNAVAILABLE')
   })
 
-  test('does not try again what will not succeed, or once it was interrupted', async () => {
+  test('does not retry after a permanent error or an interruption', async () => {
     const register = failing('ERR_KEYRING_FILE')
     expect(errorCode(await problemOf(register, never))).toBe('ERR_KEYRING_FILE')
     expect(register).toHaveBeenCalledOnce()
@@ -72,7 +72,7 @@ describe('cipherlog up --detach', () => {
     expect(pid).toBeDefined()
   })
 
-  test('is not up without a quorum, however young the last checkpoint is', async () => {
+  test('does not report success without a quorum, however recent the last checkpoint is', async () => {
     await run(['--dir', directory, 'down', '--node', '2'], testIo())
     const context = contextOf(new Command().setOptionValue('dir', directory), testIo())
     const outcome = () => registerIfNew(context).then(() => 'up', String)

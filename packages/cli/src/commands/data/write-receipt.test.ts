@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterEach(() => rm(folder, { recursive: true }))
 
-test('a receipt that could not be written is refused before anything is sent', async () => {
+test('an unwritable receipt file is refused before anything is sent', async () => {
   await writeFile(join(folder, 'file'), '')
   await requireReceiptFiles({ receipt: join(folder, 'new') })
   for (const receipt of ['file', 'missing/new', 'file/new']) {
@@ -21,7 +21,7 @@ test('a receipt that could not be written is refused before anything is sent', a
   }
 })
 
-test('a command whose receipt cannot be kept is said to be applied, and where', async () => {
+test('if the receipt cannot be saved, the command is still reported as applied, with its position', async () => {
   const done = { position: 'log#7.0', receipt: () => Promise.resolve({ bytes: new Uint8Array(1) }) } as unknown as Done
   const kept = keepReceipt(done, { receipt: join(folder, 'missing', 'new') }, createOutput(true, testIo()))
   await expect(kept).rejects.toMatchObject({

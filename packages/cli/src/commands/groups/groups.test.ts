@@ -14,7 +14,7 @@ test.each([
   expect(io.err()).toContain(named)
 })
 
-test('a group is named by the beginning of its id, if that is clear and the group serves data', () => {
+test('a group can be named by a prefix of its id, if the prefix is unique and the group serves data', () => {
   const group = (id: string, successors: readonly string[] = []): GroupInfo => ({
     group: id,
     generation: 1,

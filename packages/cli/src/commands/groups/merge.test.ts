@@ -21,7 +21,7 @@ const [ended, a, b, c] = [
 ]
 const all = [ended, a, b, c]
 
-test('finds the group behind, and takes two neighbours in any order', () => {
+test('finds the next group, and accepts two adjacent groups in either order', () => {
   expect(neighbours(a, undefined, all)).toEqual([a.group, b.group])
   expect(neighbours(c, b, all)).toEqual([b.group, c.group])
   expect(() => neighbours(a, c, all)).toThrow('not adjacent')
@@ -46,10 +46,10 @@ function merged(...shown: readonly { readonly successor?: string; readonly order
   return merge({ output }, { mergeGroups: () => Promise.resolve(7) }, log, [a.group, b.group])
 }
 
-test('waits until the directory has the new group, also if it did not know the order at first', async () => {
+test('waits until the directory has the new group, even if the merge order is not listed at first', async () => {
   await expect(merged({}, { order: 7 }, { order: 7, successor: idOf('4') })).resolves.toBe(idOf('4'))
 })
 
-test('says that a group has refused if both go on', async () => {
+test('reports a refusal if both groups keep serving', async () => {
   await expect(merged({ order: 7 }, {})).rejects.toMatchObject({ code: 'ERR_GROUP_ORDER' })
 })

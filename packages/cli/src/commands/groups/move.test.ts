@@ -28,7 +28,7 @@ function exchange(...shown: readonly (readonly [members: readonly string[], orde
   return move({ output }, { moveGroup }, log, { group, comes: third, goes: first })
 }
 
-test('waits until the directory has the new members, also if it did not know the order at first', async () => {
+test('waits until the directory has the new members, even if the move order is not listed at first', async () => {
   const before = [first, second]
   await expect(exchange([before], [before], [before, 7], [[second, third]])).resolves.toEqual({
     group,
@@ -43,7 +43,7 @@ test('says that the group has refused if it keeps its members', async () => {
   await expect(exchange([before], [before, 7], [before])).rejects.toMatchObject(refused)
 })
 
-test('wants to know which node comes or goes', async () => {
+test('requires the node that joins or leaves', async () => {
   const io = testIo()
   expect(await run(['cluster', 'groups', 'move', 'ab'], io)).toBe(2)
   expect(io.err()).toContain('Give --from for the node that leaves')

@@ -24,7 +24,7 @@ const placement = create(GetPlacementResponseSchema, {
   ],
 })
 
-test('`cluster groups explain` says what is done and what is not, with ids that people can read', () => {
+test('`cluster groups explain` lists the actions taken and not taken, with readable ids', () => {
   const text = explained(placement)
   expect(text.split('\n').slice(0, 4)).toEqual([
     'node      zone  load  groups  leads  free     last contact',
@@ -39,7 +39,7 @@ test('`cluster groups explain` says what is done and what is not, with ids that 
   expect(explained({ ...placement, paused: true })).toMatch(/^Placement is paused: `cipherlog cluster groups resume`/)
 })
 
-test('about one group it says what concerns that group or its leader', () => {
+test('`cluster groups explain` for one group shows only what concerns that group or its leader', () => {
   const { nodes, groups, steps, reasons } = about(placement, second)
   expect(groups.map(({ group }) => group)).toEqual([second])
   expect(nodes.map(({ peerId }) => peerId)).toEqual([ada])

@@ -30,14 +30,14 @@ test('the record of a ceremony reveals a replaced contribution, in either part a
   expect(() => record.check(honest, [hash(9)])).toThrow('lacks the contribution 0909')
 })
 
-test('a contribution that was noted and then made again, after a crash, counts in its second form', async () => {
+test('a contribution that was recorded and then repeated after a crash counts in its second form', async () => {
   const again = { ...honest, provingKeys: [by('Jo', 3), by('Ida K.', 5)] }
   await (await CeremonyRecord.open(file)).add(again, 'Ida K.')
   const record = await CeremonyRecord.open(file)
   expect(() => record.check(again, [])).not.toThrow()
 })
 
-test('a damaged record is an error, and is not taken for an empty one', async () => {
+test('a damaged record is an error, and is not treated as empty', async () => {
   await writeFile(`${file}.hashes`, '0101')
   await expect(CeremonyRecord.open(file)).rejects.toMatchObject({ code: 'ERR_FILE' })
 })

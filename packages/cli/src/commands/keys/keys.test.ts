@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import { rewrappedText, shownState } from './keys.ts'
 
-test('`keys list` calls no version active that takes no more writes', () => {
+test('`keys list` does not show a version as active once it accepts no more writes', () => {
   const written = { entries: 2, bytes: 112, hasEnded: false }
   expect(shownState({ state: 'active', written })).toBe('active')
   expect(shownState({ state: 'active', written: { ...written, hasEnded: true } })).toBe('ended, takes no writes')
   expect(shownState({ state: 'grace or decrypt-only', graceUntilMax: 'noon' })).toBe('grace, until noon at the latest')
 })
 
-test('`keys rewrap` says what former readers keep, who has to act next, and who has done wrong', () => {
+test('`keys rewrap` reports what former readers keep, who must act next, and who has misbehaved', () => {
   const found = { keyEpoch: 3, done: 1, unconfirmed: 0, lacking: 0, faulty: [] }
   expect(rewrappedText(found)).toBe(
     '1 content key can be opened with version 3 only. Former readers keep what they have copied.',

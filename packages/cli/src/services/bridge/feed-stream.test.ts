@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { testWorld } from '@cipherlog/client/test-world'
 import { feedStream } from './feed-stream.ts'
 
-test('a feed repeats the entry that failed, leaves out rejected ones, and announces one that is too large', async () => {
+test('a feed retries the entry that failed, skips rejected entries, and announces one that is too large', async () => {
   const { operator, keyset, identity, connect } = await testWorld()
   await operator.createNamespace({ name: 'offsets', machine: 'kv', suite: suites.hpkeXwing, keyset })
   const log = await connect({ identity })

@@ -87,7 +87,7 @@ test('each message is sealed once and in order, although the answer to a write i
   expect((await log.kv('orders', { partition: 'p' }).get('7'))?.value).toEqual(stream.messages[6])
 })
 
-test.each([0, 2])('a bridge that another one overtakes after %i messages writes nothing', async (before) => {
+test.each([0, 2])('a bridge writes nothing once another bridge overtakes it after %i messages', async (before) => {
   stream.add(before)
   await seal()
   stream.add(5)
@@ -154,7 +154,7 @@ test.each([{ data: new Uint8Array(8_400_000) }, { headers: undefined }])(
   },
 )
 
-test('an offset that was deleted or overwritten doubles nothing', async () => {
+test('a deleted or overwritten offset causes no duplicates', async () => {
   stream.add(2)
   await seal()
   const kv = log.kv('orders', { partition: 'p' })

@@ -70,7 +70,7 @@ async function folderStore(): Promise<WitnessStore> {
 }
 
 describe('a witness (c2sp.org/tlog-witness)', () => {
-  test('signs the first checkpoint of a log, and then what extends it', async () => {
+  test('signs the first checkpoint of a log, and later checkpoints that extend it', async () => {
     const witness = witnessOn(await folderStore())
     for (const [before, size] of [
       [0, 5],
@@ -122,7 +122,7 @@ describe('a witness (c2sp.org/tlog-witness)', () => {
     expect(await store.read(origin)).toBe(before)
   })
 
-  test('decides one after the other, so that a smaller tree never follows a larger one', async () => {
+  test('handles requests in sequence, so that a smaller tree never follows a larger one', async () => {
     const witness = witnessOn(await folderStore())
     await witness.add(await request(0, 5))
     const answers = await Promise.all([20, 10, 30, 7].map(async (size) => witness.add(await request(5, size))))
@@ -141,7 +141,7 @@ describe('a witness (c2sp.org/tlog-witness)', () => {
     expect(await witness.add(await request(5, 5))).not.toEqual(first)
   })
 
-  test('signs nothing that is not durable, and after a power loss nothing else in its place', async () => {
+  test('signs only durable state, and signs no conflicting checkpoint after a power loss', async () => {
     let disk: string | undefined
     let hasPower = true
     const store: WitnessStore = {
@@ -218,7 +218,7 @@ describe('a witness over HTTP', () => {
     expect(warnings.at(-1)).toMatch(/logs:1: .* The logs stay as they were\.$/)
   })
 
-  test('bounds what it reads', async () => {
+  test('limits the size of requests', async () => {
     expect((await post('x'.repeat(200_000)))[0]).toBe(413)
     expect((await post(''))[0]).toBe(400)
     expect((await fetch(`${running.url}/add-checkpoint`)).status).toBe(405)
@@ -226,7 +226,7 @@ describe('a witness over HTTP', () => {
     expect((await post(await request(0, 5)))[0]).toBe(200)
   })
 
-  test('does not tell its operator of everybody who goes away in the middle of a request', async () => {
+  test('does not log clients that disconnect in the middle of a request', async () => {
     const before = warnings.length
     const socket = connect(Number(new URL(running.url).port), '127.0.0.1')
     socket.write('POST /add-checkpoint HTTP/1.1\r\nhost: w\r\ncontent-length: 9\r\n\r\nold')

@@ -125,7 +125,7 @@ test('a kit leaves the readers only by its revocation, also within one request',
   await expect(operator.addRecoveryKit(kit)).rejects.toThrow('revoked')
 })
 
-test('without a kit, an old copy of the only reader is told what it lacks, and warns once when it writes', async () => {
+test("without a kit, an old copy of the only reader's keyring reports its missing keys, and warns once on writing", async () => {
   const world = await testWorld()
   const { operator, keyring, keyset, connect } = world
   const oldCopy = copyOf(keyring)
@@ -151,7 +151,7 @@ test('the removal of one reader gives no new key to a kit that was revoked earli
   expect((await registryOf(world)).keyset(keyset)!.readers.size).toBe(1)
 })
 
-test('an operator key in a token is named as something that the kit does not hold', async () => {
+test('an operator key in a hardware token is reported as missing from the kit', async () => {
   const { connect, testLog } = await testWorld()
   const { index, secretKey: seed } = testLog.genesis.operator
   const secretKey = useExternalKey({ publicKey: publicKeyOf(seed), sign: (message) => sign(seed, message) })

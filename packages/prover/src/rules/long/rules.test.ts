@@ -23,7 +23,7 @@ const transition = (old: readonly number[] | undefined, value: readonly number[]
   old: old && openingOf(old),
 })
 
-test('a built circuit proves what follows its rule, binds each signal, and names a broken line', async () => {
+test('a built circuit proves values that follow its rule, binds each signal, and names a violated line', async () => {
   const built = await buildCircuit({ source: stock, fields })
   const { verificationKey } = built
   expect([problemOfTransitionKey(verificationKey), built.warnings]).toEqual([undefined, []])
@@ -114,7 +114,7 @@ test('a template that does not compile or is too large is refused with the reaso
   )
 })
 
-test("a copy of IsZero without its second constraint is a flaw, and circomlib's beside it is none", async () => {
+test("a copy of IsZero without its second constraint is reported as a flaw, and circomlib's original is not", async () => {
   const source = `include "circomlib/circuits/comparators.circom";
     template Zero() { signal input in; signal output out; signal inv <-- in != 0 ? 1 / in : 0; out <== 1 - in * inv; }
     ${rule('component own = Zero(); own.in <== value[0]; own.out === 1;\nsignal b <== IsZero()(value[1]); b === 1;')}`

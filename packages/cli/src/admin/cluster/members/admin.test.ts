@@ -9,7 +9,7 @@ import { listNodes } from '../layout.ts'
 import { peersAddress } from '../node-files.ts'
 import { startNodes, stopNodes } from '../processes/run-nodes.ts'
 
-test('keys that are listed no more give way to others', async () => {
+test('ClusterAdmin tries its next key if a key is no longer listed', async () => {
   await using scope = new AsyncDisposableStack()
   const directory = await mkdtemp(join(tmpdir(), 'cipherlog-admin-'))
   scope.defer(() => rm(directory, { recursive: true, force: true }))

@@ -28,11 +28,11 @@ describe('listCosigner()', () => {
   }
   const log = { view: { refresh: () => Promise.resolve(view) } } as unknown as Cipherlog
 
-  it('goes on after an interruption although the list is not published yet', async () => {
+  it('continues after an interruption although the list is not published yet', async () => {
     await expect(listCosigner(log, added, undefined)).resolves.toBeUndefined()
   })
 
-  it('names the replica that must come before the list can change again', async () => {
+  it('names the replica that must join before the list can change again', async () => {
     const error = { code: 'ERR_NOT_PUBLISHED', details: { coming: [address.peerId] } }
     await expect(listCosigner(log, undefined, member.peerId)).rejects.toMatchObject(error)
     const other = { ...added, member: { ...member, peerId: fromHex('0c'.repeat(16)) } }
@@ -98,7 +98,7 @@ describe('a change that needs the whole trail on more replicas', () => {
     return { progress, outcome: () => outcome }
   }
 
-  it('waits while they fetch it, however long that takes', async () => {
+  it('waits while the replicas fetch the trail, however long that takes', async () => {
     const { progress, outcome } = second((ms) => Math.max(0, 256 * (30 - Math.floor(ms / 50_000))))
     await vi.advanceTimersByTimeAsync(24.5 * 50_000)
     expect(outcome()).toBeUndefined()
@@ -107,7 +107,7 @@ describe('a change that needs the whole trail on more replicas', () => {
     expect(outcome()).toBe('done')
   })
 
-  it('ends with the reason of the leader if none gets ahead', async () => {
+  it("fails with the leader's reason if no replica makes progress", async () => {
     const { outcome } = second((ms) => (ms < 5_000 ? 512 : 256))
     await vi.advanceTimersByTimeAsync(60_000)
     expect(outcome()).toBeUndefined()
@@ -116,7 +116,7 @@ describe('a change that needs the whole trail on more replicas', () => {
   })
 })
 
-test('isUnlisted() tells who was removed from who is still to come', () => {
+test('isUnlisted() distinguishes a removed replica from one that has yet to join', () => {
   const [stays, leaves, comes] = ['01', '02', '03'].map((id) => fromHex(id.repeat(16)))
   const setOf = (...ids: unknown[]) => ({ members: ids.map((peerId) => ({ peerId })) })
   const current = { registry: { cosignerSets: [{ set: setOf(stays, leaves) }], nodes: () => [] }, laterEvents: {} }
@@ -156,7 +156,7 @@ describe('requireReplaceable()', () => {
     return outcome
   }
 
-  it('wants a majority of the voters without the one that is replaced', async () => {
+  it('requires a majority of the voters without the one that is replaced', async () => {
     expect(await replaceA('abc', 'bc')).toBe('done')
     expect(await replaceA('abcd', 'bcd')).toBe('done')
     expect(await replaceA('abcde', 'bcd')).toBe('done')
@@ -271,13 +271,16 @@ describe('bringIn()', () => {
     ['with four cosigners', 4, undefined, true],
     ['that is to be for groups', 3, true, false],
     ['that is to vote', 5, false, true],
-  ])('lists a node of a cluster with many logs for groups only: one %s', async (_, count, forGroups, votes) => {
-    const { events, changes } = await bringInto(ids(count), [], forGroups)
-    expect(events).toMatchObject([votes ? { published: false } : { type: 'nodes', listed: [{ member, zone: '' }] }])
-    expect(changes).toEqual(votes ? ['addLearner', 'addVoter'] : ['addLearner'])
-  })
+  ])(
+    'adds a node to a cluster with many logs, as a voter or for groups only: one %s',
+    async (_, count, forGroups, votes) => {
+      const { events, changes } = await bringInto(ids(count), [], forGroups)
+      expect(events).toMatchObject([votes ? { published: false } : { type: 'nodes', listed: [{ member, zone: '' }] }])
+      expect(changes).toEqual(votes ? ['addLearner', 'addVoter'] : ['addLearner'])
+    },
+  )
 
-  it('gives a node the part and the zone of the one that it replaces, which retires', async () => {
+  it('gives a node the role and zone of the node that it replaces, and retires that node', async () => {
     const node = { member: { ...member, peerId: earlier }, zone: 'north', retired: false }
     const event = { type: 'nodes', listed: [{ member, zone: 'north' }], retired: [earlier] }
     expect(await bringInto(ids(3), [node])).toMatchObject({ events: [event], changes: ['addLearner', 'remove'] })
@@ -286,7 +289,7 @@ describe('bringIn()', () => {
     expect(cosigner.changes).toContain('addVoter')
   })
 
-  it('gives up in the end, also if nobody has published that change', async () => {
+  it('times out if nobody publishes the change of cosigners', async () => {
     const [behind, unpublished] = [bring(() => 2), bring(() => transitionSize, [])]
     await vi.advanceTimersByTimeAsync(119_000)
     expect([behind.outcome(), unpublished.outcome()]).toEqual([undefined, undefined])

@@ -57,7 +57,7 @@ async function step(found: Survey, settling: Settling = {}, refused: readonly st
   return { orders, says: (await settleStep({ moveGroup }, found, settling)).map(({ says }) => says) }
 }
 
-test('settleStep() gives the place of a replaced node to its next incarnation, or to a node that is accepted', async () => {
+test('settleStep() swaps a replaced node for its next incarnation, or for another eligible node', async () => {
   const nodes: Nodes = { d: 'empty', A: 'empty', b: 'whole', c: 'whole' }
   expect((await step(survey('abc', nodes))).orders).toEqual([[id('A'), id('a')]])
   expect((await step(survey('abc', nodes), {}, [id('A')])).orders).toEqual([[id('d'), id('a')]])
@@ -81,7 +81,7 @@ test.each<[Nodes, string]>([
   expect((await step(survey('Abc', nodes), { joined: id('A') })).says).toEqual([expect.stringContaining(reason)])
 })
 
-test('another node that is down, and a small group, are warnings and no obstacles', async () => {
+test('another node that is down, and a small group, cause warnings but do not block', async () => {
   const found = survey('Abc', { A: 'whole', b: 'whole', c: 'down' })
   expect(await step(found, { joined: id('A') })).toEqual({ orders: [], says: [] })
   expect(warningsOf(found)).toEqual([expect.stringContaining(`${id('c')} does not answer`)])

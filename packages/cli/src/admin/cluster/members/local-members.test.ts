@@ -10,7 +10,7 @@ import { listNodes } from '../layout.ts'
 import { addLocal, removeReplica } from './local-members.ts'
 import { writeNodeFiles } from '../node-files.ts'
 
-test('removeReplica() sets the files aside, so that no command takes them for a node, and keeps the last replica', async () => {
+test("removeReplica() moves the node's files aside so that commands ignore them, and refuses to remove the last replica", async () => {
   await using scope = new AsyncDisposableStack()
   const directory = await mkdtemp(join(tmpdir(), 'cipherlog-members-'))
   scope.defer(() => rm(directory, { recursive: true }))
@@ -34,7 +34,7 @@ test('removeReplica() sets the files aside, so that no command takes them for a 
   await expect(last).rejects.toMatchObject({ code: 'ERR_MEMBERSHIP_INVALID' })
 })
 
-test('addLocal() makes no node here that replicas on other hosts could not reach', async () => {
+test('addLocal() refuses to create a local node that replicas on other hosts could not reach', async () => {
   const log = { view: { current: { policy: { generation: 0 } } } } as unknown as Cipherlog
   const peers = [
     { peerId: 'a', peers: '127.0.0.1:7544', voter: true },

@@ -14,7 +14,7 @@ afterAll(() => rm(directory, { recursive: true }))
 /** A process in the place of a node that never serves. */
 const startWith = () => [process.execPath, '-e', 'setTimeout(() => {}, 20_000)', '--']
 
-test('startNodes() notes a node before it serves, so that `down` finds it if the command is interrupted', async () => {
+test("startNodes() records a node's pid before it serves, so that `down` finds it if the command is interrupted", async () => {
   const node = nodeFiles(directory, 1)
   await mkdir(node.directory, { recursive: true })
   const started = expect(startNodes([node], { startWith })).rejects.toMatchObject({ code: 'ERR_NODE_START' })
@@ -25,7 +25,7 @@ test('startNodes() notes a node before it serves, so that `down` finds it if the
   expect(await readdir(node.directory)).toEqual(['node.log'])
 })
 
-test('the end of a process does not hide the one that runs the node by then', async () => {
+test('a process that exits does not hide a newer process of the same node', async () => {
   const node = nodeFiles(directory, 3)
   await mkdir(node.directory, { recursive: true })
   const started = expect(startNodes([node], { startWith })).rejects.toMatchObject({ code: 'ERR_NODE_START' })
@@ -49,7 +49,7 @@ test('of two commands that start a node at the same moment, one is refused, and 
   expect(codes.toSorted()).toEqual(['ERR_ALREADY_RUNNING', 'ERR_NODE_START'])
 })
 
-test('`down` finds a node that is started again while it looks whether the one before has ended', async () => {
+test('`down` finds a node that restarts while `down` checks whether the old process has exited', async () => {
   const node = nodeFiles(directory, 4)
   const tools = join(directory, 'tools')
   await mkdir(node.directory, { recursive: true })
@@ -76,7 +76,7 @@ PATH="$REAL_PATH" exec ps "$@"
   }
 })
 
-test('the note of a process is removed only if it still names that process', async () => {
+test('a pid file is removed only if it still names the same process', async () => {
   const node = nodeFiles(directory, 5)
   await mkdir(node.directory, { recursive: true })
   await writeFile(node.pidFile, '12\n')
