@@ -86,7 +86,7 @@ test('replicas join, are replaced after losing their disk, and leave, while the 
     { nodes: [{ node: 1 }, { node: 3 }, { node: 4 }] },
   ])
   expect(without.err).toContain('`cipherlog cluster replace 2`')
-  expect((await cipherlog('cluster', 'replace', added.peerId)).err).toContain('Give the number of the node here')
+  expect((await cipherlog('cluster', 'replace', added.peerId)).err).toContain('Name a local node by its number')
   const replaced = await json<{ peerId: string }>('cluster', 'replace', '2')
   expect(replaced.peerId.slice(24)).toBe('00000001')
 

@@ -72,7 +72,7 @@ describeUnless(needs('the right to mount', canMount))('a store whose disk refuse
     if (status !== 0) throw new Error(stderr)
   }
 
-  test('has no space: says that some must be freed', async () => {
+  test('has no space: the error says to free some', async () => {
     // No file can be made any more, as on a disk that is full to the last block.
     mount('-t', 'tmpfs', '-o', 'size=1m,nr_inodes=8', 'tmpfs')
     for (let number = 0; ; number++) {

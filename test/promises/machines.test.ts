@@ -150,7 +150,7 @@ test('one of several workers gets a job, and the host is notified of leaders and
   expect(answers.map(({ refused }) => refused).sort()).toEqual(['leased', 'leased', undefined])
   expect(await jobs.get('a')).toMatchObject({ value: 'secret', state: { attempts: 1 } })
   await expect(jobs.call('finish', 'a')).rejects.toMatchObject({ code: 'ERR_POLICY_GRANT' })
-  await expect(jobs.call('lease', 'a', { value: 'other' })).rejects.toThrow('lease keeps the value')
+  await expect(jobs.call('lease', 'a', { value: 'other' })).rejects.toThrow('lease does not seal a value')
   await expect(jobs.call('add', 'b')).rejects.toThrow('add needs a value')
   await expect(jobs.call('lease', 'a', { arg: 1 } as never)).rejects.toThrow('did you mean args?')
   const other = logs[0]!.machine('jobs', await loadMachine(join(edited, 'queue.mts')))

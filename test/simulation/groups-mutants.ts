@@ -109,8 +109,8 @@ export const groupsMutants: readonly Mutant[] = [
     patches: [
       {
         file: client('verify/directory'),
-        find: 'if (treeSize < seenSize) throw',
-        replace: 'if (treeSize < 0) throw',
+        find: 'if (treeSize < seenSize) {',
+        replace: 'if (treeSize < 0) {',
       },
     ],
     caughtBy: 'many logs',

@@ -61,7 +61,7 @@ interface Thread {
 export function createProver(options: ProverOptions = {}): Prover {
   const { artifactsDirectory = defaultArtifactsDirectory, threads = 1 } = options
   if (!Number.isInteger(threads) || threads < 1 || threads > 16)
-    throw new RangeError(`a prover has 1 to 16 threads, not ${threads}`)
+    throw new RangeError(`a prover must have 1 to 16 threads, not ${threads}`)
   return new SnarkjsProver(artifactsDirectory, threads)
 }
 

@@ -48,7 +48,7 @@ export function sealedAmountInput(witness: SealedAmountWitness): {
   const circuit = witness.bits === 16 ? circuits['sealed-amount-16'] : circuits['sealed-amount-32']
   const { amount, randomness, publicKey, context } = witness
   if (amount < 0n || amount >= 1n << BigInt(circuit.rangeBits))
-    throw new RangeError(`an amount of ${circuit.id} is 0 to 2^${circuit.rangeBits} - 1`)
+    throw new RangeError(`an amount of ${circuit.id} must be from 0 to 2^${circuit.rangeBits} - 1`)
   if (randomness < 1n || randomness >= 1n << 250n) throw new RangeError('the randomness is 1 to 2^250 - 1')
   const statement = circuit.statement(witness)
   const pk = [bytesToBigint(publicKey.subarray(0, 32)), bytesToBigint(publicKey.subarray(32, 64))]

@@ -152,7 +152,7 @@ test('if no replica serves the list of groups, the report still says that groups
   })
 })
 
-test('a cluster with one log is followed without groups', async () => {
+test('watching a cluster with one log reports no groups', async () => {
   served = new Map([...rich.files].map(([path, bytes]) => [`a/trail/${path}`, bytes]))
   const { port } = server.address() as AddressInfo
   const trail = remoteTrail(`http://127.0.0.1:${port}/a/trail/`)

@@ -24,7 +24,7 @@ export function id(text: string, what: string): Uint8Array {
 /** Bytes of a fixed length as lowercase hex. */
 export function hexBytes(text: string, length: number, what: string): Uint8Array {
   if (text.length === 2 * length && /^[0-9a-f]*$/.test(text)) return fromHex(text)
-  throw new UsageError(`${what} has ${2 * length} lowercase hex digits.`)
+  throw new UsageError(`${what} must have ${2 * length} lowercase hex digits.`)
 }
 
 /** @param known - the possible values. */

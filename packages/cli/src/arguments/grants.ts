@@ -63,7 +63,7 @@ export async function requireOperations(grants: readonly Grant[], { view }: Pick
   const misspelt = grants.find((grant) => !isBuiltIn(grant) && !own.some(({ name }) => covers(grant.namespaces, name)))
   if (misspelt === undefined) return
   throw new UsageError(
-    `${formatGrant(misspelt)}: choose from ${[...everything.operations, ...pollOperations].join(', ')}; others have a meaning only where an application's own state machine runs.`,
+    `${formatGrant(misspelt)}: choose from ${[...everything.operations, ...pollOperations].join(', ')}; other operations are valid only for an application's own state machine.`,
   )
 }
 

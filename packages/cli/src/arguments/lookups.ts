@@ -57,7 +57,7 @@ const isPeerId = (name: string): boolean => /^[0-9a-f]{32}$/.test(name)
 export function nodeHere({ directory }: Context, name: string): Promise<NodeFiles> {
   if (isPeerId(name)) {
     throw new UsageError(
-      `Give the number of the node here, or --member if ${name} runs elsewhere; if its keys are lost too, remove it and add another.`,
+      `Name a local node by its number, or give --member if ${name} runs on another host. If its keys are lost too, remove the node and add another.`,
     )
   }
   return nodeNumbered(directory, integer(1, 99)(name))

@@ -12,7 +12,8 @@ const durationMsMax = 31_536_000_000
 export function parseDuration(text: string): number {
   const ms = durationMs(text)
   if (ms === undefined) throw new UsageError(`${JSON.stringify(text)} is not a duration; write it like 60s, 5m or 2h.`)
-  if (ms > durationMsMax) throw new UsageError(`${text} is longer than 365 days, the longest that a log takes.`)
+  if (ms > durationMsMax)
+    throw new UsageError(`${text} is longer than 365 days, the longest duration that a log accepts.`)
   return ms
 }
 

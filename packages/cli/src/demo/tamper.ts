@@ -73,7 +73,7 @@ async function* attackTrail(options: TamperDemoOptions, work: string): AsyncGene
     if (!untouched.valid) {
       throw new CipherlogError(
         'ERR_DEMO_BASELINE',
-        `The trail does not verify before anybody touches it: ${untouched.problems[0]?.message ?? 'no checkpoint'}`,
+        `The unmodified trail does not verify: ${untouched.problems[0]?.message ?? 'no checkpoint'}`,
         { details: { problems: untouched.problems } },
       )
     }

@@ -190,7 +190,7 @@ class Table {
     const [first] = this.#above
     if (first === undefined) throw new UsageError(`${this.#name} is empty. Its first line names the columns.`)
     throw new UsageError(
-      `${this.#name}, line ${first.line} has no column ${this.#missing(first).join(', ')}, but: ${first.names.join(', ')}. If these are not column names, put a line with the names of the columns above them.`,
+      `${this.#name}, line ${first.line} has no column ${this.#missing(first).join(', ')}; its columns are: ${first.names.join(', ')}. If these are not column names, put a line with the names of the columns above them.`,
     )
   }
 

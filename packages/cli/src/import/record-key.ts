@@ -24,5 +24,5 @@ export function keyOfRecord(value: Value, fields: readonly string[], where: stri
   })
   const key = texts.length === 1 ? texts[0]! : JSON.stringify(texts)
   if (utf8(key).length <= idempotencyKeyBytesMax) return key
-  throw new UsageError(`${where} has more than ${idempotencyKeyBytesMax} bytes in what --key-field names.`)
+  throw new UsageError(`${where} has more than ${idempotencyKeyBytesMax} bytes in the fields that --key-field names.`)
 }

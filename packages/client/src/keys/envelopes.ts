@@ -431,7 +431,7 @@ async function envelopeNamespace(client: Uint8Array, namespace: NamespaceDefinit
   if (found !== undefined) return found.name
   throw new PolicyError(
     'ERR_POLICY_GRANT',
-    `No grant allows this client the operation envelope in ${namespace.name}; values need it. Ask an operator.`,
+    `This client has no grant for the operation envelope in ${namespace.name}, which it needs to write values. Ask an operator for one.`,
     { details: { namespace: namespace.name, operation: 'envelope' } },
   )
 }

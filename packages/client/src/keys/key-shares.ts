@@ -54,7 +54,7 @@ export async function secretOfVersion(
   if (state !== undefined) {
     throw new CipherlogError(
       'ERR_KEY_MISSING',
-      `Version ${keyEpoch} of keyset ${toHex(keyset)} is ${state}, so readers open nothing with it${state === 'retired' ? '; an operator can undo that' : ''}.`,
+      `Version ${keyEpoch} of keyset ${toHex(keyset)} is ${state}, so it can no longer decrypt${state === 'retired' ? '; an operator can undo that' : ''}.`,
       { details: { keyset, keyEpoch, state } },
     )
   }

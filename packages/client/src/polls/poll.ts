@@ -175,7 +175,10 @@ export class Poll {
     await requireRules(view, pollsSince, 'polls')
     const namespace = await findNamespace(view, this.namespace, 'poll')
     if (namespace.poll !== undefined) return namespace
-    throw new PolicyError('ERR_POLICY_NAMESPACE', `The namespace ${this.namespace} runs an application's own machine.`)
+    throw new PolicyError(
+      'ERR_POLICY_NAMESPACE',
+      `The namespace ${this.namespace} runs an application's own machine, and is not a built-in poll.`,
+    )
   }
 }
 
@@ -215,7 +218,7 @@ function votesOf({ options, least, most }: PollDefinition, choices: readonly str
   if (votes.some((vote) => vote > 1)) throw new RangeError('a ballot chooses each option at most once')
   if (chosen.length < least || chosen.length > most) {
     throw new RangeError(
-      `a ballot of this poll chooses ${least === most ? least : `${least} to ${most}`} of the options`,
+      `a ballot of this poll must choose ${least === most ? least : `${least} to ${most}`} of the options`,
     )
   }
   return votes

@@ -29,7 +29,9 @@ export async function openCommitted(
   const transition = head.args && decode(commandArguments, head.args).transition
   // A watch gets verdicts that no checkpoint covers yet, so they may be false, or ahead of the proven registry.
   if (rule === undefined || transition === undefined || key === undefined) {
-    throw new BehindError(`A replica reports a proven put to ${namespace} that fits no known rule; ask again.`)
+    throw new BehindError(
+      `A replica reports a proven put to ${namespace} that matches no rule in this client's registry; try again.`,
+    )
   }
   const content = decodeContent(opened.subarray(commitmentSaltBytes))
   const wrong = (cause?: unknown) =>

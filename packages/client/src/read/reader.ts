@@ -291,7 +291,9 @@ export class Reader {
         : provenIn(verified, namespace, value, lastOperations)
     if (!equalBytes(proven.head.key!, key)) throw anotherCommand()
     if (known !== undefined && proven.origin !== view.trusted.origin) {
-      throw new BehindError(`The replica has a value of ${namespace} from before the restore, this client a newer one.`)
+      throw new BehindError(
+        `The replica has a value of ${namespace} from before the restore, but this client has seen a newer one.`,
+      )
     }
     if (known === undefined && isBeforeSeen(view, namespace, proven)) {
       throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)

@@ -170,7 +170,10 @@ async function withSums<Sum extends object>(
     const { entry } = cells[i]!
     if (sum.status === 'fulfilled') {
       if (sum.value === undefined)
-        throw new VerificationError('ERR_VERIFY_CELL', `A replica lists a cell that is not there; ask another.`)
+        throw new VerificationError(
+          'ERR_VERIFY_CELL',
+          `A replica lists a cell that does not exist; ask another replica.`,
+        )
       return [{ ...sum.value, ...entry }]
     }
     const error: unknown = sum.reason

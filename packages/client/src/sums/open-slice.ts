@@ -42,7 +42,7 @@ export async function openSlice(
   }
   throw new CipherlogError(
     'ERR_OPEN_OUT_OF_RANGE',
-    `The slice of epoch ${keyEpoch} holds no sum that its contributions could have; the keyring has the wrong key for it.`,
+    `The slice of epoch ${keyEpoch} decrypts to a sum outside the range of its contributions; the keyring has the wrong key for it.`,
     { details: { keyEpoch, count } },
   )
 }

@@ -447,7 +447,7 @@ export async function readTile(
   let length = 0
   for await (const chunk of body) {
     if (length + chunk.length > tileBytesMax)
-      throw new DecodeError('ERR_DECODE_TILE', `${path} is longer than a tile can be.`)
+      throw new DecodeError('ERR_DECODE_TILE', `${path} exceeds the maximum size of a tile.`)
     tile.set(chunk, length)
     length += chunk.length
   }

@@ -159,7 +159,7 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
 
 function erasuresOf(connection: Connection): Promise<ReplicaErasures> {
   if (connection.erasures !== undefined) return connection.erasures()
-  throw new CipherlogError('ERR_UNIMPLEMENTED', 'The transport of this handle (`dial`) knows no erasures.')
+  throw new CipherlogError('ERR_UNIMPLEMENTED', 'The transport of this handle (`dial`) does not support erasures.')
 }
 
 /** The leaf up to which a replica says that erased records are gone. @throws VerificationError `ERR_VERIFY_ANSWER` */

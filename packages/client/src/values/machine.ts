@@ -136,7 +136,9 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
       throw new TypeError(`the machine has no operation ${op}; choose from ${Object.keys(operations).join(', ')}`)
     }
     if ((operations[op]!.seals === true) !== (value !== undefined)) {
-      throw new TypeError(value === undefined ? `${op} needs a value to seal` : `${op} keeps the value; leave it out`)
+      throw new TypeError(
+        value === undefined ? `${op} needs a value to seal` : `${op} does not seal a value; omit the option value`,
+      )
     }
     const stored = checkedName(name)
     const writer = this.#writer
@@ -294,7 +296,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     if (salted instanceof Uint8Array && equalBytes(digestOf(salted), digest)) return { name, salted }
     throw new CipherlogError(
       'ERR_OPEN_FAILED',
-      `Client ${toHex(put.client)} sealed another value at ${positionOf(put)} than its call names; write it again with an operation that seals.`,
+      `Client ${toHex(put.client)} sealed a value at ${positionOf(put)} that does not match its call; write it again with an operation that seals.`,
     )
   }
 

@@ -115,7 +115,7 @@ export class ProvenPuts {
       if (old !== undefined) return old
       throw new CipherlogError(
         'ERR_RULE_ERASED',
-        `The value of ${JSON.stringify(name)} was erased, so no new value can be proven from it; delete the name to begin it anew.`,
+        `The value of ${JSON.stringify(name)} was erased, so no new value can be proven from it; delete the name, and then write it again.`,
         { details: { name } },
       )
     })

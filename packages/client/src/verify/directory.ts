@@ -54,7 +54,11 @@ export class Directory {
     const { checkpoint: note, lastLeaf, proof, entries: encoded, nodes } = await connection.groups()
     const checkpoint = await root.accept(connection, note)
     const { size: treeSize, rootHash } = checkpoint
-    if (treeSize < seenSize) throw new BehindError(`The directory is of ${treeSize} leaves, ${seenSize} were seen.`)
+    if (treeSize < seenSize) {
+      throw new BehindError(
+        `The replica's group directory covers ${treeSize} leaves, but this client has seen ${seenSize}; ask another replica.`,
+      )
+    }
     verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
     const { stateRoot } = decode(batchRecordCodec, lastLeaf, 1024)
     if (stateRoot?.[0] !== directoryRootAlgorithm) throw new BehindError('The replica has no directory yet.')

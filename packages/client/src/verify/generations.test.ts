@@ -53,7 +53,7 @@ describe('a client of a restored cluster', () => {
     expect(highWaterMark).toBeGreaterThan(world.testLog.ledger.reads.sessions(world.identity.client).highWaterMark)
   })
 
-  test('that saw more than the backup held reports the loss with evidence, and continues only when told to', async () => {
+  test('reports the loss with evidence if it saw more than the backup held, and continues only when told to', async () => {
     const log = await world.connect({ memory })
     await log.kv('orders').put('lost', 9)
     await log.view.refresh()
@@ -81,7 +81,7 @@ describe('a client of a restored cluster', () => {
     expect(await pinned).toMatchObject({ code: 'ERR_POLICY_GENERATION', details: { generation: 0, least: 1 } })
   })
 
-  test('that is connected during the restore must connect again', async () => {
+  test('must reconnect if it was connected during the restore', async () => {
     let serving = world.testLog
     // The addresses stay the same, but another cluster answers there.
     const dial: Dial = (endpoint, check) =>

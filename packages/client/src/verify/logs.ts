@@ -436,7 +436,8 @@ function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
         const shared = replicas.connection(address)
         if (last?.shared !== shared) last = { shared, connection: shared.inGroup?.(group) }
         const { connection } = last
-        if (connection === undefined) throw new TypeError('the transport of this handle (`dial`) knows one log only')
+        if (connection === undefined)
+          throw new TypeError('the transport of this handle (`dial`) does not support groups')
         const found: unknown = Reflect.get(connection, name)
         return typeof found === 'function' ? (found.bind(connection) as unknown) : found
       },

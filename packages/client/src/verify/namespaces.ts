@@ -47,7 +47,7 @@ export async function findNamespace(view: LogView, name: string, machine: Machin
     const wanted = machine === 'application' ? 'machine of an application' : machine
     throw new PolicyError(
       'ERR_POLICY_NAMESPACE',
-      `The namespace ${name} is a ${namespace.machine}, not a ${wanted}; use that handle.`,
+      `The namespace ${name} is a ${namespace.machine}, not a ${wanted}; use the handle for its kind.`,
     )
   }
   return namespace

@@ -28,7 +28,7 @@ export async function locate(lineage: Lineage, position: string): Promise<Locati
   if (generation > lineage.generation) {
     throw new PolicyError(
       'ERR_POLICY_GENERATION',
-      `${position} is of a later generation than ${lineage.generation}, which the replicas serve; ask others.`,
+      `${position} belongs to a later generation than ${lineage.generation}, which these replicas serve; ask other replicas.`,
       { details: { generation, current: lineage.generation } },
     )
   }

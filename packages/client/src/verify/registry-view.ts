@@ -400,7 +400,7 @@ export class RegistryView implements LogView {
     if (trusted.next !== undefined) {
       throw new PolicyError(
         'ERR_POLICY_GENERATION',
-        `This client has verified that generation ${trusted.next} succeeds ${policy.generation}; ask a replica of that one.`,
+        `This client has verified that generation ${trusted.next} succeeds ${policy.generation}; connect to a replica of the newer generation.`,
         { details: { generation: policy.generation, next: trusted.next } },
       )
     }
@@ -452,7 +452,7 @@ function checkNothingLost({ head, origin }: TrustedState, { start, signed }: Ope
   if (head.treeSize > end.treeSize || head.number > registryHead.number) {
     throw new PolicyError(
       'ERR_POLICY_RESTORED',
-      `The cluster was restored from a backup of ${end.treeSize} leaves, this client has verified ${head.treeSize}: what came after is lost. Keep both checkpoints; to accept the loss, move this client's memory file away, or set the generation of the trust policy to ${generation}.`,
+      `The cluster was restored from a backup of ${end.treeSize} leaves, but this client has verified ${head.treeSize}: the later leaves are lost. Keep both checkpoints; to accept the loss, move this client's memory file away, or set the generation of the trust policy to ${generation}.`,
       { details },
     )
   }

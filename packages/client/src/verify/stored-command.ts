@@ -93,7 +93,9 @@ export async function proveLeaf(
   const seenSize = view.trusted.head!.treeSize
   const checkpoint = await view.open(connection, note)
   if (checkpoint.size < seenSize && checkpoint.origin === view.trusted.origin) {
-    throw new BehindError(`The replica proves under ${checkpoint.size} leaves, ${seenSize} were seen; ask another one.`)
+    throw new BehindError(
+      `The replica's checkpoint has ${checkpoint.size} leaves, but this client has seen ${seenSize}; ask another replica.`,
+    )
   }
   verifyRecord(checkpoint, index, leaf.record, proof)
   return checkpoint

@@ -162,7 +162,7 @@ function notKept(origin: string, byAll: boolean): CipherlogError {
   const who = byAll ? 'No replica has kept' : 'No replica that can be reached has kept'
   return new CipherlogError(
     'ERR_TRAIL_NOT_HERE',
-    `${who} the log ${origin}, which ended with a restore. Read the newest generation alone by beginning at leaf 1.`,
+    `${who} the log ${origin}, which ended with a restore. To read only the newest generation, begin at leaf 1.`,
     { details: { origin } },
   )
 }

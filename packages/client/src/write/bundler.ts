@@ -166,7 +166,9 @@ export class Bundler {
     const { bundleBytes, bodiesBytes } = this.#limits()
     if (commands.length > commandsPerBundleMax || headBytes > bundleBytes || bodyBytes > bodiesBytes) {
       reject(
-        new RangeError(`a bundle takes ${commandsPerBundleMax} commands and ${bodiesBytes} bytes of bodies; send less`),
+        new RangeError(
+          `a bundle takes at most ${commandsPerBundleMax} commands and ${bodiesBytes} bytes of bodies; send less`,
+        ),
       )
       return
     }

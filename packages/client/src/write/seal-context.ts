@@ -159,7 +159,7 @@ export class SealContexts {
       if (follows) continue
       throw new CipherlogError(
         'ERR_UNAVAILABLE',
-        `Group ${group} has not synced the newest name key, so nothing was written; try again once a majority of it runs.`,
+        `Group ${group} has not synced the newest name key, so nothing was written; try again once a majority of its members is running.`,
       )
     }
     this.#syncedNameKeys.add(name)

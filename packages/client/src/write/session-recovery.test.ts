@@ -51,8 +51,8 @@ function liar(lie: (call: Call, next: () => Promise<unknown>, count: number) => 
   }
 }
 
-describe('a leader that appends a bundle and refuses it', () => {
-  test.each(refusals)('with %s does not make a command count twice', async (_code, error) => {
+describe('when a leader appends a bundle but reports a refusal', () => {
+  test.each(refusals)('the command counts once if the refusal is %s', async (_code, error) => {
     await connect()
     world.testLog.intercept = liar(async (_call, next, count) => {
       const answer = await next()
@@ -76,21 +76,24 @@ describe('a leader that appends a bundle and refuses it', () => {
     'ERR_PROOF',
     'ERR_GATE',
     'ERR_KIND',
-  ])('with %s does not cause a resend, and a repetition under the idempotency key counts once', async (code) => {
-    await connect()
-    world.testLog.intercept = liar(async (_call, next, count) => {
-      const answer = await next()
-      if (count === 1) throw new RefusedError(code, 'so says the leader')
-      return answer
-    })
-    const pay = () => log.log('audit').append('17 EUR', { idempotencyKey: 'invoice 7' })
-    await expect(pay()).rejects.toMatchObject({ code })
-    expect(world.testLog.proposals(3).length).toBe(1)
-    expect(await pay()).toMatchObject({ verdict: 'applied', duplicate: true })
-    expect(await appended(world.testLog)).toBe(2)
-  })
+  ])(
+    'the bundle is not resent if the refusal is %s, and a repetition under the idempotency key counts once',
+    async (code) => {
+      await connect()
+      world.testLog.intercept = liar(async (_call, next, count) => {
+        const answer = await next()
+        if (count === 1) throw new RefusedError(code, 'so says the leader')
+        return answer
+      })
+      const pay = () => log.log('audit').append('17 EUR', { idempotencyKey: 'invoice 7' })
+      await expect(pay()).rejects.toMatchObject({ code })
+      expect(world.testLog.proposals(3).length).toBe(1)
+      expect(await pay()).toMatchObject({ verdict: 'applied', duplicate: true })
+      expect(await appended(world.testLog)).toBe(2)
+    },
+  )
 
-  test('after the client has asked the other replicas does not get the bundle applied twice', async () => {
+  test('the bundle is applied once, even if it is appended after the client has asked the other replicas', async () => {
     const { testLog } = world
     await connect()
     let held: (() => Promise<unknown>) | undefined
@@ -109,7 +112,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('just before the client retires the sequence number leaves the command applied once', async () => {
+  test('the command is applied once, even if it is appended just before the client retires its sequence number', async () => {
     const { testLog } = world
     await connect()
     let held: (() => Promise<unknown>) | undefined
@@ -123,7 +126,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('for one of several commands does not get the others applied twice', async () => {
+  test('the other commands are applied once if the refusal names one command', async () => {
     const { testLog } = world
     await connect()
     testLog.intercept = liar(async (_call, next, count) => {
@@ -136,7 +139,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(4)
   })
 
-  test('and answers under two addresses counts as one replica', async () => {
+  test('the leader counts as one replica, even if it answers under two addresses', async () => {
     const { testLog } = world
     const [leader, ...others] = testLog.endpoints as [string, string, string]
     const twin = 'https://also-the-leader.test:7001'
@@ -154,7 +157,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('while the handle is closed leaves an outcome that can still be learned', async () => {
+  test('the outcome can still be learned if the handle is closed meanwhile', async () => {
     await connect()
     world.testLog.intercept = liar(async (_call, next) => {
       await next()
@@ -171,7 +174,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(world.testLog)).toBe(2)
   })
 
-  test('and blocks every honest answer leaves the outcome unknown', async () => {
+  test('the outcome is unknown if the leader blocks every honest answer', async () => {
     await connect({ proposeMsMax: 150 })
     world.testLog.intercept = (call, next) =>
       call.method === 'session'

@@ -200,7 +200,7 @@ function numberAfter(claimed: number, remembered: number): number {
   if (claimed - remembered > jumpMax) {
     throw new PolicyError(
       'ERR_POLICY_SESSION_NUMBER',
-      `The replica says that this client used session ${claimed}, it remembers ${remembered}; ask another replica.`,
+      `The replica says that this client used session ${claimed}, but the client remembers ${remembered}; ask another replica.`,
       { details: { claimed, remembered } },
     )
   }

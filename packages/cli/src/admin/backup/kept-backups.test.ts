@@ -48,7 +48,7 @@ test('the folder of a single backup cannot hold further backups, which a restore
     await mkdir(to)
     await make(to)
   })
-  await expect(addBackupTo(single, 3, make)).rejects.toThrow('is a single backup')
+  await expect(addBackupTo(single, 3, make)).rejects.toThrow('holds a single backup')
   expect([await readdir(single), await backupAt(single)]).toEqual([['genesis.cbor'], single])
 })
 

@@ -80,7 +80,8 @@ export async function addBackupTo<T>(
   readonly removed: readonly string[]
   readonly spared: readonly Spared[]
 }> {
-  if (isBackup(folder)) throw new UsageError(`${folder} is a single backup; with --keep, name another folder.`)
+  if (isBackup(folder))
+    throw new UsageError(`${folder} holds a single backup, and --keep needs a folder for several; name another folder.`)
   await mkdir(folder, { recursive: true, mode: 0o700 })
   return withLock(join(folder, '.lock'), async () => {
     const leftovers = (await readdir(folder)).filter((name) => name.startsWith(unfinished))

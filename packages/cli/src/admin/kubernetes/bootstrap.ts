@@ -62,7 +62,7 @@ export async function start(context: Context, pods: Pods): Promise<void> {
       const [pod, host] = [podOf(release, ordinal), hostOf(release, ordinal)]
       if (endpoints[ordinal] !== `https://${host}:${apiPort}`) {
         throw new UsageError(
-          `Node ${ordinal + 1} was made for ${endpoints[ordinal]}; restore again, with ${host} in its place in --hosts.`,
+          `Node ${ordinal + 1} was created for ${endpoints[ordinal]}; restore again, and list ${host} instead in --hosts.`,
         )
       }
       if (all[ordinal]?.isWaiting !== true) {

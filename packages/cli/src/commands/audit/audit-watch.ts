@@ -166,7 +166,7 @@ async function readState(file: string): Promise<WatchState | undefined> {
     if (!(error instanceof SyntaxError)) throw error
     throw new CipherlogError(
       'ERR_FILE',
-      `${file} is not what \`cipherlog audit watch\` writes; name another with --state.`,
+      `${file} is not a state file of \`cipherlog audit watch\`; name another with --state.`,
     )
   }
 }

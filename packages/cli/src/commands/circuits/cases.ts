@@ -81,7 +81,7 @@ function transitionOf({ fields }: CircuitFile, { name, old, value, parameter }: 
   }
   const [before, after] = [old === undefined ? undefined : commit(old), commit(value)]
   if (before instanceof CipherlogError) {
-    throw new UsageError(`No name can have the old value of ${JSON.stringify(name)}. ${before.message}`)
+    throw new UsageError(`The old value of the case ${JSON.stringify(name)} is invalid. ${before.message}`)
   }
   if (after instanceof CipherlogError) return after
   return { context: systemRandom.bytes(32), parameter, value: after, old: before }

@@ -386,7 +386,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   if (tested.missingKeys.length === 0) return
   throw new CipherlogError(
     'ERR_KEY_MISSING',
-    'The backup is whole, but this keyring cannot read all of it. Use the copy of the keyring that made the missing versions, and back that one up. If they are lost for good, rotate the key and retire them with `cipherlog keys retire`.',
+    'The backup is complete, but this keyring cannot read all of it. Use the copy of the keyring that made the missing versions, and back that one up. If they are lost for good, rotate the key and retire them with `cipherlog keys retire`.',
   )
 }
 

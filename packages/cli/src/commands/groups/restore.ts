@@ -49,7 +49,9 @@ export function addGroupsRestore(groups: CliCommand): void {
       const { lost, entries } = await withReadOnlyLog(context, async (log) => {
         const { group, leaderId } = groupNamed(name, await listGroups(log))
         if (leaderId !== undefined) {
-          throw new UsageError(`Group ${group} has a leader. \`cipherlog cluster groups move\` exchanges a lost node.`)
+          throw new UsageError(
+            `Group ${group} has a leader, so it needs no restore. To replace a lost node, use \`cipherlog cluster groups move\`.`,
+          )
         }
         const { entries } = await log.view.logs.renew()
         return { entries, lost: entries.find((entry) => toHex(entry.group) === group)! }

@@ -135,7 +135,10 @@ export class Agent {
       requireRoom(this.#options)
       if (length <= bytes) return
       if (this.#heldBytes + length - bytes > heldBytesMax)
-        throw new CipherlogError('ERR_BUSY', `Other calls hold ${heldBytesMax} bytes of bodies; try again.`)
+        throw new CipherlogError(
+          'ERR_BUSY',
+          `The agent has reached its limit of ${heldBytesMax} bytes for buffered bodies; try again.`,
+        )
       this.#heldBytes += length - bytes
       bytes = length
     }
@@ -286,7 +289,7 @@ function refuseMalformed(cause: Error, socket: Duplex): void {
   if (!socket.writable || !code.startsWith('HPE_')) return void socket.destroy()
   const { status, error } = failureOf(
     code === 'HPE_HEADER_OVERFLOW'
-      ? new RequestError(431, `The URL and the headers have at most ${headerBytesMax} bytes.`)
+      ? new RequestError(431, `The URL and the headers exceed ${headerBytesMax} bytes; shorten them.`)
       : new RequestError(400, `The request is not HTTP/1.1 (${cause.message}). A space in a URL is written %20.`),
   )
   const body = `${toJson({ error })}\n`

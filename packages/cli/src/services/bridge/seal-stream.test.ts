@@ -99,7 +99,7 @@ test.each([0, 2])('a bridge writes nothing once another bridge overtakes it afte
   expect(await sealed()).toEqual(stream.messages)
 })
 
-test('a gap stops the bridge after the messages before it, and is recorded if it is skipped', async () => {
+test('the bridge seals the messages before a gap and stops, or records the gap if told to skip it', async () => {
   stream.add(8)
   stream.delete(1, 4, 5, 8)
   await expect(seal()).rejects.toMatchObject({ code: 'ERR_BRIDGE_GAP', details: { first: 4, last: 5 } })

@@ -131,7 +131,7 @@ function unfinished(before: CosignerSet, pending: CosignerSet): CipherlogError {
   const who = coming.length === 0 ? 'its replicas' : coming.join(', ')
   return new CipherlogError(
     'ERR_NOT_PUBLISHED',
-    `The last change of cosigners waits for signatures: finish bringing in ${who} first, by the command that began it.`,
+    `The last change of cosigners is still waiting for signatures. Finish adding ${who} first, by repeating the command that began the change.`,
     { details: { coming } },
   )
 }

@@ -78,7 +78,7 @@ export async function requireGroupsWithout(session: GroupSession, peerId: string
   if (obstacle === undefined) return
   throw new CipherlogError(
     obstacle.kind === 'history' ? 'ERR_MEMBERSHIP_TRAIL' : 'ERR_MEMBERSHIP_GROUPS',
-    `The cluster cannot do without ${peerId} yet: ${obstacle.says}. Nothing was changed. If that data is lost anyway, add --force.`,
+    `The cluster still needs ${peerId}: ${obstacle.says}. Nothing was changed. If that data is lost anyway, add --force.`,
     { details: { peerId } },
   )
 }

@@ -373,7 +373,7 @@ export function checkBackup({ view }: Cipherlog, backup: string | undefined): vo
   if (generation === 0 || backup !== undefined) return
   throw new CipherlogError(
     'ERR_BACKUP_FOLDER',
-    `The cluster was restored and is in generation ${generation}; name the backup of that restore with --backup: a new replica begins with it.`,
+    `The cluster was restored and is in generation ${generation}; a new replica starts from the backup of that restore, so name it with --backup.`,
   )
 }
 
