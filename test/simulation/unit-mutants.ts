@@ -69,7 +69,7 @@ const sdkMutants: readonly UnitMutant[] = [
     'locked-key-fails-its-request',
     ['read/value-batches', "error.code === 'ERR_KEYS_LOCKED' && rest.length > 1", 'false'],
     'read/value-batches',
-    'hold up no read',
+    'do not delay reads',
   ),
   sdk(
     'own-commit-is-forgotten',
