@@ -14,9 +14,18 @@ async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<void
 const vote = (voter: string, choice: string): Step => ({ op: 'vote', by: 'veteran', voter, choice })
 const open = (...trustees: string[]): Step => ({ op: 'openPoll', by: 'veteran', trustees, waits: true })
 const pollSteps: readonly Step[] = [
-  ...[{ op: 'newPoll', voter: 'ana', choice: 'pasta' }, { op: 'split', at: 'people' }, vote('me', 'curry')],
-  ...[{ op: 'changeKey' }, vote('me', 'pasta'), { op: 'mergeGroups', group: 0 }, vote('ana', 'curry')],
-  ...[{ op: 'backup' }, vote('ben', 'curry'), open('me', 'ben'), { op: 'restore' }, open('ana', 'ben', 'me')],
+  { op: 'newPoll', voter: 'ana', choice: 'pasta' },
+  { op: 'split', at: 'people' },
+  vote('me', 'curry'),
+  { op: 'changeKey' },
+  vote('me', 'pasta'),
+  { op: 'mergeGroups', group: 0 },
+  vote('ana', 'curry'),
+  { op: 'backup' },
+  vote('ben', 'curry'),
+  open('me', 'ben'),
+  { op: 'restore' },
+  open('ana', 'ben', 'me'),
 ]
 
 test(
@@ -25,4 +34,4 @@ test(
   runMsMax,
 )
 
-test('the first 6 seeds hold', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)
+test('the first 6 seeds pass', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)

@@ -67,7 +67,9 @@ test('the next audit replays only the new leaves, and names the others', async (
   expect(first).toEqual(await inMemory(early))
   expect(await audit(late)).toMatchObject({
     ...(await inMemory(late)),
-    ...{ complete: true, leavesReplayed: 2, proofsChecked: 1 },
+    complete: true,
+    leavesReplayed: 2,
+    proofsChecked: 1,
     findings: [{ code: 'replayed before', where: `leaves 0 to ${first.treeSize - 1}` }],
   })
   expect(await audit(late, {}, true)).toEqual(await inMemory(late))
@@ -121,7 +123,7 @@ test('a store in which any file is damaged or lost is not used', async () => {
   }
 })
 
-test('an audit that ends halfway leaves the store as it was, and two at once take turns', async () => {
+test('an interrupted audit leaves the store unchanged, and two concurrent audits take turns', async () => {
   await audit(early)
   const stopped = audit(late, { onProgress: ({ step }) => step === 'replay' && Promise.reject(new Error('stopped')) })
   await expect(stopped).rejects.toThrow('stopped')

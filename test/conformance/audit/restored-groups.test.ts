@@ -29,7 +29,8 @@ let parts: Awaited<ReturnType<typeof restored>>
 let before: readonly [root: Files, ...groups: Files[]]
 let after: readonly [root: Files, ...groups: Files[]]
 const options = (groups: readonly Files[], older: readonly Files[]): AuditOptions => ({
-  ...{ trustPolicy, verifier },
+  trustPolicy,
+  verifier,
   groups: groups.map((files) => trailFiles(files)),
   olderGenerations: older.map((files) => trailFiles(files)),
 })
@@ -64,7 +65,7 @@ test('the trails of a backup give the state of each group that served data', asy
   expect(without).toMatchObject({ state: undefined, groups: [] })
 })
 
-test('an audit spans the restore: every group is computed from the one that it goes on from', async () => {
+test('an audit spans the restore: every group is recomputed from its predecessor', async () => {
   const [root, ...groups] = after
   const [older, ...olderGroups] = before
   const report = await auditTrail(trailFiles(root), options([...groups, ...olderGroups], [older]))
@@ -73,7 +74,7 @@ test('an audit spans the restore: every group is computed from the one that it g
   expect(report.groups!.map(({ verdicts }) => verdicts)).toEqual([{ applied: 3 }, {}, {}, { applied: 1 }, {}])
 })
 
-test('a trail that ends before the restore went on from it is found out', async () => {
+test('a trail that ends before the restore point is detected', async () => {
   const [root, ...groups] = after
   const [older, first, , upper] = before
   const short = await published(parts.before.halves[0], ['r1', 'r2'], 0)
@@ -85,16 +86,22 @@ test('a trail that ends before the restore went on from it is found out', async 
   })
 })
 
-test('a group that operators have begun anew is computed from where they say', async () => {
+test('a group that operators have restored is recomputed from the point that they signed', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('a', envelope), writer.add('x')]))
   await group.mark()
   const start = encode(successorStart, {
-    ...{ version: 2, cluster: cluster.id, group: idOf('the group behind it') },
-    ...{ generation: root.ledger.directory!.nextGeneration, height: 2, from: new Uint8Array(0), order: 0 },
+    version: 2,
+    cluster: cluster.id,
+    group: idOf('the group behind it'),
+    generation: root.ledger.directory!.nextGeneration,
+    height: 2,
+    from: new Uint8Array(0),
+    order: 0,
     predecessors: [{ origin: group.ledger.origin, end: endOf(group) }],
-    ...{ registryHead: root.ledger.registry.head, startedAt: group.ledger.logTime },
+    registryHead: root.ledger.registry.head,
+    startedAt: group.ledger.logTime,
   })
   await root.apply(keyEvent(cluster.event({ type: 'restoreGroup', start, members: [idOf('r1')] })))
   await root.mark()
@@ -113,7 +120,7 @@ test('a group that operators have begun anew is computed from where they say', a
   ])
 })
 
-test('a group that begins anew has nothing of what was erased since, also if that needs several key events', async () => {
+test('a restored group holds nothing that was erased since, even if that needs several key events', async () => {
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
@@ -136,7 +143,9 @@ test('a group that begins anew has nothing of what was erased since, also if tha
       return join(folder, name)
     }
     const copy = {
-      ...{ signedGenesis: root.ledger.registry.signedGenesis, trail: await written('trail', trail), olderTrails: [] },
+      signedGenesis: root.ledger.registry.signedGenesis,
+      trail: await written('trail', trail),
+      olderTrails: [],
       groupTrails: [{ group: toHex(group.ledger.group), path: await written('group', groupTrail) }],
       wrapsOf: (id: Uint8Array) => Promise.resolve(wraps.get(toHex(id))),
     }

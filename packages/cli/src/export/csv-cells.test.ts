@@ -12,7 +12,7 @@ test.each(['=1+1', '+49 30 1234', '-cmd|x', '@SUM(A1)', '＝1', '\t=1', '\r=1', 
   },
 )
 
-test('every text comes back, with whatever tabs it had', () => {
+test('any text survives a round trip, including its tabs', () => {
   const text = fc.string({ unit: fc.constantFrom('=', '-', '\t', ';', '\n', '\r', '1', 'a', '.') })
   fc.assert(
     fc.property(text, (text) => {
@@ -23,7 +23,14 @@ test('every text comes back, with whatever tabs it had', () => {
 
 test('csvCell() leaves numbers to spreadsheets, and writes everything else as text or JSON', () => {
   expect(['-12.50', '007', -5, 2n ** 60n, true, null, undefined, ''].map(csvCell)).toEqual([
-    ...['-12.50', '007', '-5', '1152921504606846976', 'true', '', '', '""'],
+    '-12.50',
+    '007',
+    '-5',
+    '1152921504606846976',
+    'true',
+    '',
+    '',
+    '""',
   ])
   expect(csvCell(new Date(0))).toBe('1970-01-01T00:00:00.000Z')
   expect(csvCell(Uint8Array.of(171))).toBe('ab')

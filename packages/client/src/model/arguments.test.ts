@@ -30,14 +30,42 @@ const bytes = new Uint8Array(16)
 /** Valid arguments before the options, for every public method. */
 const methods: Record<string, Record<string, unknown[]>> = {
   log: {
-    ...{ kv: ['a'], log: ['a'], counter: ['a'], vector: ['a'], atomic: [[]], watch: [], read: [], consume: ['a'] },
-    ...{ eraseSubject: ['a'], erasureStatus: ['a#1'], untilErased: ['a#1'], resume: [bytes], lookUp: [bytes] },
-    ...{ rekey: [bytes], makeKeySwitches: [bytes], sumsUnder: [bytes, 1], rewrap: [bytes], envelopesUnder: [bytes] },
-    ...{ machine: ['a', {}], poll: ['a'], transaction: [() => 1], changeKey: [], ready: [], status: [] },
+    kv: ['a'],
+    log: ['a'],
+    counter: ['a'],
+    vector: ['a'],
+    atomic: [[]],
+    watch: [],
+    read: [],
+    consume: ['a'],
+    eraseSubject: ['a'],
+    erasureStatus: ['a#1'],
+    untilErased: ['a#1'],
+    resume: [bytes],
+    lookUp: [bytes],
+    rekey: [bytes],
+    makeKeySwitches: [bytes],
+    sumsUnder: [bytes, 1],
+    rewrap: [bytes],
+    envelopesUnder: [bytes],
+    machine: ['a', {}],
+    poll: ['a'],
+    transaction: [() => 1],
+    changeKey: [],
+    ready: [],
+    status: [],
   },
   kv: {
-    ...{ put: ['a', 1], toPut: ['a', 1], update: ['a', () => 1], delete: ['a'], toDelete: ['a'], erase: ['a'] },
-    ...{ get: ['a'], history: ['a'], list: [], page: [] },
+    put: ['a', 1],
+    toPut: ['a', 1],
+    update: ['a', () => 1],
+    delete: ['a'],
+    toDelete: ['a'],
+    erase: ['a'],
+    get: ['a'],
+    history: ['a'],
+    list: [],
+    page: [],
   },
   appendLog: { append: [1] },
   counter: { add: [1n], sealAdd: [1n], read: [], total: [['a']], contributions: [], list: [], page: [] },
@@ -46,7 +74,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
 }
 
 describe.each(Object.entries(methods))('%s', (handle, ofHandle) => {
-  test('has no method that this test leaves out', () => {
+  test('has no method that this test omits', () => {
     const properties = Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(handles[handle])))
     const names = properties.filter(([, { value }]) => typeof value === 'function').map(([name]) => name)
     expect(names.filter((name) => !Object.hasOwn(ofHandle, name) && name !== 'close')).toEqual(['constructor'])
@@ -99,7 +127,7 @@ test('connecting and receipts name unknown options too, and undefined options ar
 })
 
 test.each([1_900_000_000, new Date(1_900_000_000), 60_000])(
-  'expiresAt: %o is no time in milliseconds',
+  'expiresAt: %o is refused because it is not a time in milliseconds',
   async (expiresAt) => {
     await expect(log.kv('orders').put('a', 1, { expiresAt })).rejects.toThrow(/Unix seconds/)
   },
@@ -121,7 +149,7 @@ test('statistics() refuses sums that no samples can have', async () => {
   }
 })
 
-test('a misspelt field makes neither a public namespace nor a key without rules', async () => {
+test('a misspelt field does not silently create a public namespace or a key without rules', async () => {
   const { operator, keyset } = world
   const definition = { name: 'pay', machine: 'kv', suite: suites.hpkeXwing, keyset, readpolicy: 2 }
   await expect(operator.createNamespace(definition)).rejects.toThrow('did you mean readPolicy?')

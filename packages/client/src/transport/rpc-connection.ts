@@ -447,7 +447,7 @@ export async function readTile(
   let length = 0
   for await (const chunk of body) {
     if (length + chunk.length > tileBytesMax)
-      throw new DecodeError('ERR_DECODE_TILE', `${path} is longer than a tile can be.`)
+      throw new DecodeError('ERR_DECODE_TILE', `${path} exceeds the maximum size of a tile.`)
     tile.set(chunk, length)
     length += chunk.length
   }
@@ -522,7 +522,11 @@ function statusOf(status: api.StatusResponse): ReplicaStatus {
     clockMs: status.clockMs === 0n ? undefined : safeNumber(status.clockMs),
     warnings: status.warnings,
     keyUses: status.keyUses.map(({ keyset, keyEpoch, entries, bytes, ended: hasEnded }) => ({
-      ...{ keyset, keyEpoch, entries: safeNumber(entries), bytes: safeNumber(bytes), hasEnded },
+      keyset,
+      keyEpoch,
+      entries: safeNumber(entries),
+      bytes: safeNumber(bytes),
+      hasEnded,
     })),
     disk: status.disk && diskOf(status.disk),
   }

@@ -51,8 +51,8 @@ function liar(lie: (call: Call, next: () => Promise<unknown>, count: number) => 
   }
 }
 
-describe('a leader that appends a bundle and refuses it', () => {
-  test.each(refusals)('with %s does not make a command count twice', async (_code, error) => {
+describe('when a leader appends a bundle but reports a refusal', () => {
+  test.each(refusals)('the command counts once if the refusal is %s', async (_code, error) => {
     await connect()
     world.testLog.intercept = liar(async (_call, next, count) => {
       const answer = await next()
@@ -68,23 +68,32 @@ describe('a leader that appends a bundle and refuses it', () => {
   })
 
   test.each([
-    ...['ERR_CLIENT_UNKNOWN', 'ERR_OTHER_GROUP', 'ERR_TOO_LARGE', 'ERR_BODY_DIGEST'],
-    ...['ERR_PROOF_UNCHECKED', 'ERR_PROOF', 'ERR_GATE', 'ERR_KIND'],
-  ])('with %s does not have it sent again, and a caller who repeats it under its key counts once', async (code) => {
-    await connect()
-    world.testLog.intercept = liar(async (_call, next, count) => {
-      const answer = await next()
-      if (count === 1) throw new RefusedError(code, 'so says the leader')
-      return answer
-    })
-    const pay = () => log.log('audit').append('17 EUR', { idempotencyKey: 'invoice 7' })
-    await expect(pay()).rejects.toMatchObject({ code })
-    expect(world.testLog.proposals(3).length).toBe(1)
-    expect(await pay()).toMatchObject({ verdict: 'applied', duplicate: true })
-    expect(await appended(world.testLog)).toBe(2)
-  })
+    'ERR_CLIENT_UNKNOWN',
+    'ERR_OTHER_GROUP',
+    'ERR_TOO_LARGE',
+    'ERR_BODY_DIGEST',
+    'ERR_PROOF_UNCHECKED',
+    'ERR_PROOF',
+    'ERR_GATE',
+    'ERR_KIND',
+  ])(
+    'the bundle is not resent if the refusal is %s, and a repetition under the idempotency key counts once',
+    async (code) => {
+      await connect()
+      world.testLog.intercept = liar(async (_call, next, count) => {
+        const answer = await next()
+        if (count === 1) throw new RefusedError(code, 'so says the leader')
+        return answer
+      })
+      const pay = () => log.log('audit').append('17 EUR', { idempotencyKey: 'invoice 7' })
+      await expect(pay()).rejects.toMatchObject({ code })
+      expect(world.testLog.proposals(3).length).toBe(1)
+      expect(await pay()).toMatchObject({ verdict: 'applied', duplicate: true })
+      expect(await appended(world.testLog)).toBe(2)
+    },
+  )
 
-  test('only after the client has asked around does not get it applied twice', async () => {
+  test('the bundle is applied once, even if it is appended after the client has asked the other replicas', async () => {
     const { testLog } = world
     await connect()
     let held: (() => Promise<unknown>) | undefined
@@ -103,7 +112,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('just before the client uses the sequence up gives the command its one outcome', async () => {
+  test('the command is applied once, even if it is appended just before the client retires its sequence number', async () => {
     const { testLog } = world
     await connect()
     let held: (() => Promise<unknown>) | undefined
@@ -117,7 +126,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('for one command of several gets none of the others applied twice', async () => {
+  test('the other commands are applied once if the refusal names one command', async () => {
     const { testLog } = world
     await connect()
     testLog.intercept = liar(async (_call, next, count) => {
@@ -130,7 +139,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(4)
   })
 
-  test('and speaks under a second address too counts once, not twice', async () => {
+  test('the leader counts as one replica, even if it answers under two addresses', async () => {
     const { testLog } = world
     const [leader, ...others] = testLog.endpoints as [string, string, string]
     const twin = 'https://also-the-leader.test:7001'
@@ -148,7 +157,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(testLog)).toBe(2)
   })
 
-  test('while the handle is closed leaves an outcome that can still be learned', async () => {
+  test('the outcome can still be learned if the handle is closed meanwhile', async () => {
     await connect()
     world.testLog.intercept = liar(async (_call, next) => {
       await next()
@@ -165,7 +174,7 @@ describe('a leader that appends a bundle and refuses it', () => {
     expect(await appended(world.testLog)).toBe(2)
   })
 
-  test('and lets no honest claim through leaves the outcome unknown', async () => {
+  test('the outcome is unknown if the leader blocks every honest answer', async () => {
     await connect({ proposeMsMax: 150 })
     world.testLog.intercept = (call, next) =>
       call.method === 'session'
@@ -176,7 +185,7 @@ describe('a leader that appends a bundle and refuses it', () => {
   })
 })
 
-test('a session that was evicted is replaced after one round of questions', async () => {
+test('an evicted session is replaced after one round of requests', async () => {
   const { testLog } = world
   await connect()
   const { sessionsPerClientMax } = testLog.ledger.registry.genesis.limits

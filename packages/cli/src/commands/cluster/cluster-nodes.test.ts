@@ -6,7 +6,11 @@ import { nodeRows } from './cluster-nodes.ts'
 
 test('`cluster nodes` shows a retired node until it has left its groups', () => {
   const node = (peerId: string, changes: Partial<NodeInfo> = {}): NodeInfo => ({
-    ...{ peerId, zone: undefined, isCosigner: false, isRetired: false, groups: [] },
+    peerId,
+    zone: undefined,
+    isCosigner: false,
+    isRetired: false,
+    groups: [],
     ...changes,
   })
   const shown = nodeRows([
@@ -21,7 +25,7 @@ test('`cluster nodes` shows a retired node until it has left its groups', () => 
   expect(shown).not.toContain('gone')
 })
 
-test('`cluster nodes zone` wants a zone of at most 64 characters', async () => {
+test('`cluster nodes zone` requires a zone of at most 64 characters', async () => {
   const io = testIo()
   expect(await run(['cluster', 'nodes', 'zone', '1', 'z'.repeat(65)], io)).toBe(2)
   expect(io.err()).toContain('1 to 64 characters')
