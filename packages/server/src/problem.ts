@@ -9,20 +9,49 @@ import type { Readiness } from './node-api.ts'
  */
 export const problemCodes = [
   // This replica in its group.
-  ...['joining', 'removed', 'in-doubt', 'stopped', 'applying-paused', 'applying-behind', 'replaying', 'catching-up'],
-  ...['no-leader', 'publishing-stalled', 'trail-incomplete', 'log-damaged', 'follower-behind', 'other-root'],
+  'joining',
+  'removed',
+  'in-doubt',
+  'stopped',
+  'applying-paused',
+  'applying-behind',
+  'replaying',
+  'catching-up',
+  'no-leader',
+  'publishing-stalled',
+  'trail-incomplete',
+  'log-damaged',
+  'follower-behind',
+  'other-root',
   // The members of groups.
-  ...['state-missing', 'history-missing', 'member-gone'],
+  'state-missing',
+  'history-missing',
+  'member-gone',
   // The machines and the network.
-  ...['node-down', 'link-cut', 'isolated'],
-  ...['clock-wrong', 'clocks-differ', 'disk-full', 'disk-full-soon', 'disk-slow', 'disk-decays'],
-  ...['files-few', 'swapped', 'clock-free', 'keys-readable'],
+  'node-down',
+  'link-cut',
+  'isolated',
+  'clock-wrong',
+  'clocks-differ',
+  'disk-full',
+  'disk-full-soon',
+  'disk-slow',
+  'disk-decays',
+  'files-few',
+  'swapped',
+  'clock-free',
+  'keys-readable',
   // Outside witnesses.
-  ...['witness-silent', 'witness-differs'],
+  'witness-silent',
+  'witness-differs',
   // Other services that a replica uses.
-  ...['archive-fails', 'mirror-fails', 'token-fails'],
+  'archive-fails',
+  'mirror-fails',
+  'token-fails',
   // Expiries.
-  ...['key-due', 'certificate-ends', 'grant-ends'],
+  'key-due',
+  'certificate-ends',
+  'grant-ends',
   'backup-late',
 ] as const
 

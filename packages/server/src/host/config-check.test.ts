@@ -59,14 +59,14 @@ test('all wrong settings are named, not only the first', async () => {
   expect((await check({ data_dir: '' })).problems[0]!.message).toContain('is not valid TOML')
 })
 
-test('a port that another program has is named', async () => {
+test('a port that another program uses is reported', async () => {
   const other = createServer()
   await new Promise<void>((resolve) => other.listen(place.api, '127.0.0.1', resolve))
   expect((await check()).codes).toEqual(['ERR_LISTEN_ADDRESS_IN_USE'])
   other.close()
 })
 
-test('every file and port that would end a start is named', async () => {
+test('every file and port that would prevent a start is reported', async () => {
   const none = join(place.folder, 'none')
   const wrong = await check({
     genesis_file: JSON.stringify(none),
@@ -84,7 +84,7 @@ test('every file and port that would end a start is named', async () => {
   expect((await check({ data_dir: '"other"' })).codes).toEqual(['ERR_DATA_DIR_FOREIGN'])
 })
 
-test('a node that runs with these settings is no problem, but another start would lack its data', async () => {
+test('the settings of a running node pass the check, but a data_dir without its data is reported', async () => {
   await cluster.start(place)
   expect(await check()).toMatchObject({ codes: [], isRunning: true })
   // It still listens where the file said before.

@@ -17,11 +17,11 @@ test.each([
   ['a token that is away', new CipherlogError('ERR_TOKEN', 'x', { details: { isOutage: true } }), 70],
   ['a broken invariant', new CipherlogError('ERR_INVARIANT', 'x'), 70],
   ['anything else', new TypeError('x'), 70],
-])('after %s a node ends with the code that tells whether another start helps', (_what, error, code) => {
+])('after %s a node exits with a code that shows whether a restart helps', (_what, error, code) => {
   expect(exitCodeOf(error)).toBe(code)
 })
 
-test('LevelDB says in words why a disk refused, behind two errors', () => {
+test('a disk error is recognised from the LevelDB message, two causes deep', () => {
   const cause = new Error('Database failed to open', {
     cause: new Error('IO error: /data/lock/LOCK: No space left on device'),
   })

@@ -178,7 +178,10 @@ function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles
  * The error for a group that already has a folder: this node has fetched its trail, or has begun to fetch its state.
  */
 function comesFromOthers(group: Uint8Array): CipherlogError {
-  return new CipherlogError('ERR_GROUP_STATE', `The data of group ${toHex(group)} come from its other members.`)
+  return new CipherlogError(
+    'ERR_GROUP_STATE',
+    `The data of group ${toHex(group)} must be fetched from its other members.`,
+  )
 }
 
 /** A joining member has no state, so it answers no requests. */

@@ -17,7 +17,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true })
 })
 
-test('the program of systemd gets the state and the socket', async () => {
+test('the systemd notifier receives the state and the socket', async () => {
   await writeFile(join(folder, 'systemd-notify'), `#!/bin/sh\necho "$NOTIFY_SOCKET $*" >> ${folder}/told\n`, {
     mode: 0o755,
   })

@@ -12,7 +12,7 @@ describe('a replica that loses power at random', () => {
     cluster = await TestCluster.build(['r1'])
   })
 
-  it.each([1, 2, 3])('ends like one that never did (seed %i)', async (seed) => {
+  it.each([1, 2, 3])('reaches the same state as a replica that never lost power (seed %i)', async (seed) => {
     const random = new Prng(seed)
     const witnessed = new Witnessed()
     const machine = new Machine('torn', random)

@@ -81,8 +81,8 @@ class LoneMember {
   }
 }
 
-describe('a replica that takes no part', () => {
-  it('hands out what its log holds, and says of nothing that it has it not', async () => {
+describe('a replica that is not participating', () => {
+  it('serves the entries in its log, and never claims to lack an entry', async () => {
     const cluster = await TestCluster.build(['r1'], 'values')
     const voter = new LoneMember(cluster)
     const before = await voter.start()
@@ -132,7 +132,7 @@ describe('a replica whose state is lost', () => {
 })
 
 describe('a replica whose trail is lost', () => {
-  it('publishes again, also where the cosigners had changed and nobody else has the checkpoint of that', async () => {
+  it('publishes again, even after a cosigner change whose checkpoint no other replica has', async () => {
     const cluster = await TestCluster.build(['r1'], 'values')
     const lone = new LoneMember(cluster)
     const before = await lone.start()
@@ -175,7 +175,7 @@ it('a group elects its leader when it begins and when another member does, witho
 describe('a follower whose leader closes the connection', () => {
   const [self, leader, other] = ['r1', 'r2', 'r3'].map((name) => toHex(idOf(name))) as [string, string, string]
 
-  it('asks for votes without waiting for an election timeout, but not when anybody else leaves', async () => {
+  it('campaigns without waiting for an election timeout, but not when another peer disconnects', async () => {
     const lone = new LoneMember(await TestCluster.build(['r1', 'r2', 'r3'], 'values'))
     // No time passes for the core: its timeout never comes.
     const { member, stop } = await lone.start({ ticking: false })

@@ -114,7 +114,10 @@ export function problemsOf(
   const { leaderId } = replicator.status()
   const { membership, inDoubt, damagedEntries } = condition()
   const of = (code: ProblemCode, severity: Severity, says: string, action?: string): Problem => ({
-    ...{ code, severity, says, action },
+    code,
+    severity,
+    says,
+    action,
     subject: code === 'no-leader' ? 'cluster' : `replica ${toHex(keys.peerId)}`,
   })
   const reasons = [

@@ -144,7 +144,7 @@ describe('three replicas on Raft', () => {
     })
   })
 
-  it('publish the same history, each for itself, and any of them hands out receipts', async () => {
+  it('each publish the same history, and any of them serves receipts', async () => {
     const writer = await setUp()
     let leaf = 0
     for (let i = 0; i < 10; i++) leaf = appliedOf(await propose(writer.bundle(writer.put(String(i))))).leaf
@@ -192,7 +192,7 @@ describe('three replicas on Raft', () => {
     await expectSameTrails()
   })
 
-  it('stop one that computes another root, with the evidence of the others; these continue', async () => {
+  it('stop a replica that computes a different root, with evidence, while the others continue', async () => {
     const node = await stop('r3')
     const wrong = await startOn(await raft.startNode('r3', node.disk), {
       // The disk is fine, but the replica computes wrongly. Its tree passes its own cross-check.
@@ -217,7 +217,7 @@ describe('three replicas on Raft', () => {
     await wrong.stop()
   })
 
-  it('pass from one cosigner set to the next; a replica that slept meanwhile publishes it too', async () => {
+  it('switch to the next cosigner set, and a replica that was offline publishes the transition too', async () => {
     const writer = await setUp()
     await propose(writer.bundle(writer.put('before')))
     const sleeper = await stop('r2')

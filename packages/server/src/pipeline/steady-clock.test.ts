@@ -15,16 +15,20 @@ function host() {
   return errorAfter
 }
 
-test('a clock that is ahead and is set right again leaves no trace, however often', () => {
+test('a clock that jumps ahead and is corrected has no lasting effect, however often that happens', () => {
   const errorAfter = host()
   const changes = [
-    ...[{ error: day }, { real: jumpLastsMs - 1 }, { error: 0 }],
-    ...[{ error: jumpMsMin + 1 }, { real: 2 * jumpLastsMs - 2 }, { error: 0 }],
+    { error: day },
+    { real: jumpLastsMs - 1 },
+    { error: 0 },
+    { error: jumpMsMin + 1 },
+    { real: 2 * jumpLastsMs - 2 },
+    { error: 0 },
   ]
   expect(changes.map(errorAfter)).toEqual(changes.map(() => 0))
 })
 
-test('a jump counts once it has lasted', () => {
+test('a clock jump is accepted once it has persisted', () => {
   const errorAfter = host()
   expect([{ error: day }, { real: jumpLastsMs - 1 }, { real: jumpLastsMs }].map(errorAfter)).toEqual([0, 0, day])
 })

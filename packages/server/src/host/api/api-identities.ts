@@ -33,12 +33,12 @@ async function readIdentity({ certFile, keyFile }: NonNullable<NodeConfig['tls']
   try {
     leaf = new X509Certificate(certificate)
   } catch (cause) {
-    throw new ConfigError(certFile, 'tls.cert_file', 'is no certificate in PEM', cause)
+    throw new ConfigError(certFile, 'tls.cert_file', 'is not a certificate in PEM format', cause)
   }
   try {
     key = createPrivateKey(privateKey)
   } catch (cause) {
-    throw new ConfigError(keyFile, 'tls.key_file', 'is no private key in PEM without a passphrase', cause)
+    throw new ConfigError(keyFile, 'tls.key_file', 'is not a private key in PEM format without a passphrase', cause)
   }
   if (!leaf.checkPrivateKey(key)) {
     throw new ConfigError(keyFile, 'tls.key_file', `is not the key of the first certificate in ${certFile}`)

@@ -33,7 +33,7 @@ async function replica(name: string, accepted: readonly string[] = [hex], others
 }
 
 describe('the file of a ceremony', () => {
-  it('goes from who hands it in to every writer, from any replica that has it, and once for each user', async () => {
+  it('reaches every writer from any replica that has it, and is fetched once for each user', async () => {
     const [empty, full] = [await replica('a'), await replica('b')]
     await expect(ceremonyFile([empty.url], sha256)).rejects.toMatchObject({ code: 'ERR_CEREMONY_MISSING' })
     await giveCeremonyFile(full.url, file)
@@ -44,7 +44,7 @@ describe('the file of a ceremony', () => {
     expect((await ceremonyFile([full.url], sha256)).length).toBe(file.length)
   })
 
-  it('is taken under its own hash alone, if the log names it, and leaves nothing else behind', async () => {
+  it('is accepted only under its own hash and if the log names it, and leaves no other file', async () => {
     const { http, url, files } = await replica('a', [hex, 'ab'.repeat(32)])
     const put = { method: 'PUT', body: 'another file' }
     expect(await http(`/ceremony/${hex}`, put)).toMatchObject({ status: 400, text: 'the file has another hash\n' })
@@ -57,7 +57,7 @@ describe('the file of a ceremony', () => {
     expect(await files()).toEqual([])
   })
 
-  it('comes to a replica that lacks it, from one that has it', async () => {
+  it('is fetched by a replica that lacks it from one that has it', async () => {
     const [empty, full] = [await replica('a'), await replica('b')]
     await giveCeremonyFile(full.url, file)
     const late = await replica('c', [hex, 'ab'.repeat(32)], [empty.url, full.url])
@@ -65,7 +65,7 @@ describe('the file of a ceremony', () => {
     expect(await late.files()).toEqual([hex])
   })
 
-  it('is not believed if a replica sends another one', async () => {
+  it('is rejected if a replica sends a different file', async () => {
     const { url } = await replica('a')
     await giveCeremonyFile(url, file)
     const lying = await start({

@@ -50,7 +50,7 @@ describe('a call with a deadline', () => {
     for await (const { leaf } of api.watch({ fromLeaf: 5n }, { timeoutMs })) if (leaf === 6n) break
   })
 
-  it('that is over ends it', async () => {
+  it('is ended when the deadline has passed', async () => {
     const { grpc } = await start()
     const error = await grpc.propose({ kind: 3, signed: utf8('hang') }, { timeoutMs: 50 }).catch(ConnectError.from)
     expect(error).toMatchObject({ code: Code.DeadlineExceeded })

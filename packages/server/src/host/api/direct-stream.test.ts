@@ -25,7 +25,8 @@ function call(port: number): ClientHttp2Stream {
   session.on('error', () => undefined)
   closers.push(() => session.destroy())
   const stream = session.request({
-    ...{ ':method': 'POST', ':path': proposeStreamPath },
+    ':method': 'POST',
+    ':path': proposeStreamPath,
     'content-type': envelopeContentType,
   })
   return stream.on('error', () => undefined)
@@ -48,7 +49,7 @@ async function answers(stream: ClientHttp2Stream) {
   return { tags, end }
 }
 
-describe('proposals straight on their HTTP/2 stream', () => {
+describe('proposals directly on an HTTP/2 stream', () => {
   it('the stream ends once all that was sent has its answer', async () => {
     const { address, node } = await start()
     const stream = call(address.port)
@@ -83,7 +84,7 @@ describe('proposals straight on their HTTP/2 stream', () => {
     await closed
   })
 
-  it('a client that takes no answers is not read from', async () => {
+  it('the server stops reading from a client that reads no answers', async () => {
     const { address, node } = await start()
     const proposing = vi.spyOn(node, 'propose')
     const stream = call(address.port)

@@ -18,7 +18,7 @@ describe('FairLimiter', () => {
     return addresses.flatMap((address, i) => (connections[i]!.isOpen ? [`${i} ${address}`] : []))
   }
 
-  it('keeps nobody out because of one who has opened all there are', () => {
+  it('does not let a client that holds all connections lock others out', () => {
     expect(left(3, ['10.0.0.1', '10.0.0.1', '10.0.0.1', '10.0.0.2'])).toEqual([
       '0 10.0.0.1',
       '1 10.0.0.1',
@@ -26,7 +26,7 @@ describe('FairLimiter', () => {
     ])
   })
 
-  it('refuses one more of the many', () => {
+  it('refuses another connection from the client that holds the most', () => {
     expect(left(3, ['10.0.0.2', '10.0.0.1', '10.0.0.1', '10.0.0.1'])).toEqual([
       '0 10.0.0.2',
       '1 10.0.0.1',
@@ -34,7 +34,7 @@ describe('FairLimiter', () => {
     ])
   })
 
-  it('counts what each connection holds, until it gives it back', () => {
+  it('counts what each connection holds until it is released', () => {
     const bound = new FairLimiter<Connection>(4)
     const [modest, greedy, newcomer] = [new Connection(), new Connection(), new Connection()]
     bound.take(modest, '10.0.0.2')
@@ -61,7 +61,7 @@ describe('FairLimiter', () => {
     ['2001:db8::6', '2001:db8:0:0'],
     ['2001:db8:1:2::', '2001:db8:1:2'],
     ['::1', '0:0:0:0'],
-  ])('takes %s for a part of %s', (address, network) => {
+  ])('treats %s as part of %s', (address, network) => {
     expect(networkOf(address)).toBe(network)
   })
 })

@@ -10,7 +10,7 @@ const { SERVING, NOT_SERVING, SERVICE_UNKNOWN } = ServingStatus
 
 describe('the health service', () => {
   it.each(['', 'cipherlog.v1.CipherlogService', 'grpc.health.v1.Health'])(
-    'says of "%s" what /readyz says',
+    'reports the same status for "%s" as /readyz',
     async (service) => {
       const { health, http, node } = await start()
       for (const [isReady, status, httpStatus] of [
@@ -24,13 +24,13 @@ describe('the health service', () => {
     },
   )
 
-  it('does not find a service that is not here', async () => {
+  it('reports an unknown service as not found', async () => {
     const { health } = await start()
     const error = await health.check({ service: 'cipherlog.v1.ClusterService' }).catch(ConnectError.from)
     expect(error).toMatchObject({ code: Code.NotFound })
   })
 
-  it('tells those who watch each change once, and does not end for a service that is not here', async () => {
+  it('sends each change to watchers once, and keeps a watch of an unknown service open', async () => {
     const { health, node } = await start()
     const abort = new AbortController()
     const seen: number[] = []
@@ -47,7 +47,7 @@ describe('the health service', () => {
     await Promise.all(watching)
   })
 
-  it('has watchers go elsewhere when the server closes', async () => {
+  it('tells watchers to go elsewhere when the server closes', async () => {
     const { health, server } = await start({ closeMsMax: 5_000 })
     const stream = health.watch({})[Symbol.asyncIterator]()
     expect(await stream.next()).toMatchObject({ value: { status: SERVING } })

@@ -183,7 +183,7 @@ describe('API server', () => {
     expect(await codeOf(tooLarge)).toBe('ERR_REQUEST_TOO_LARGE')
   })
 
-  it('refuses large messages in JSON, either way, since base64 of them would keep it from all else', async () => {
+  it('refuses large JSON requests and responses, because their base64 would block the server', async () => {
     const { client, http, node } = await start()
     const propose = (bytes: number) => {
       const signed = Buffer.alloc(bytes).toString('base64')
@@ -201,7 +201,7 @@ describe('API server', () => {
     expect((await client.getLeaf({})).body).toHaveLength(263_000)
   })
 
-  it('gives as many key events at once as one answer may hold, and always one', async () => {
+  it('returns as many key events as fit in one answer, and at least one', async () => {
     const { client, http, node } = await start()
     node.events = Array.from({ length: 12 }, () => new Uint8Array(1_000_000))
     expect((await client.getKeyEvents({})).signed).toHaveLength(10)
@@ -210,7 +210,7 @@ describe('API server', () => {
     expect((JSON.parse(text) as { signed: string[] }).signed).toHaveLength(2)
   })
 
-  it('says nothing of its own faults to clients, and logs them', async () => {
+  it('logs internal errors without revealing them to clients', async () => {
     const lines: string[] = []
     const logger = createLogger({
       level: 'error',
@@ -258,7 +258,7 @@ describe('API server', () => {
     }
   })
 
-  it('answers 404 to a call that it does not have, which gRPC and Connect take for unimplemented', async () => {
+  it('answers 404 to an unknown call, which gRPC and Connect treat as unimplemented', async () => {
     const { http, client, grpc } = await start()
     for (const path of [
       '/nothing',
@@ -285,7 +285,7 @@ describe('API server', () => {
     expect((await http('/healthz')).text).toBe('ok\n')
   })
 
-  it('survives a request that breaks off', async () => {
+  it('survives an aborted request', async () => {
     const { address, http } = await start()
     const socket = connect({ ...address, rejectUnauthorized: false })
     await once(socket, 'secureConnect')
@@ -297,7 +297,7 @@ describe('API server', () => {
     expect((await http('/healthz')).status).toBe(200)
   })
 
-  it('lets one request wait for the answer before it, over HTTP/1.1, and cuts off who sends more', async () => {
+  it('allows one pipelined HTTP/1.1 request, and disconnects a client that sends more', async () => {
     const { address, node } = await start()
     const open = async () => {
       const socket = connect({ ...address, rejectUnauthorized: false })
@@ -327,7 +327,7 @@ describe('API server', () => {
     expect(node.watching).toHaveLength(1)
   })
 
-  it('has a bound of connections', async () => {
+  it('limits the number of connections', async () => {
     const { address, http } = await start({ connectionsMax: 2 })
     const open = () => connect({ ...address, rejectUnauthorized: false })
     const first = open()
@@ -340,7 +340,7 @@ describe('API server', () => {
     first.destroy()
   })
 
-  it('has a bound of calls over all connections', async () => {
+  it('limits the number of calls across all connections', async () => {
     const { client, client1, node } = await start({ callsMax: 3 })
     const watch = async (api: Client<typeof CipherlogService>) => {
       for await (const _ of api.watch({ fromLeaf: 9n }));
@@ -353,7 +353,7 @@ describe('API server', () => {
     expect((await client.status({})).treeSize).toBe(7n)
   })
 
-  it('tells health, readiness and metrics', async () => {
+  it('serves health, readiness and metrics', async () => {
     const { http, node } = await start()
     expect((await http('/readyz')).status).toBe(200)
     node.isReady = false
@@ -371,7 +371,7 @@ describe('API server', () => {
     expect([post.status, post.headers.allow]).toEqual([405, 'GET, HEAD, OPTIONS'])
   })
 
-  it('lets web pages of any origin ask', async () => {
+  it('allows requests from web pages of any origin', async () => {
     const { http } = await start()
     const preflight = await http(`${service}/Status`, { method: 'OPTIONS', headers: { origin: 'https://a.example' } })
     expect(preflight.status).toBe(204)
@@ -485,7 +485,7 @@ describe('API server, answers that nobody reads', () => {
   it.each([
     ['calls', leaf, 429],
     ['files of the trail', '/trail/tile/bundle/000', 503],
-  ])('refuses more %s on a connection that holds its share, until it reads', async (_what, path, busy) => {
+  ])('refuses more %s on a connection that has used its share, until the client reads', async (_what, path, busy) => {
     const { address, node } = await start({ answerLimits: { bytesMax: 9_000_000, connectionBytesMax: 600_000 } })
     node.body = new Uint8Array(262_144)
     const { ask, reads } = unreading(address.port)
@@ -498,7 +498,7 @@ describe('API server, answers that nobody reads', () => {
     expect((await ask(path)).status).toBe(200)
   })
 
-  it('cuts off who has read nothing for the longest when it holds as much as it may', async () => {
+  it('disconnects the client that has not read for longest when its buffers are full', async () => {
     const { address, client, node } = await start({
       answerLimits: { bytesMax: 1_000_000, connectionBytesMax: 600_000 },
     })
@@ -522,7 +522,7 @@ describe('API server, answers that nobody reads', () => {
     await once(slowly.stream, 'end')
   })
 
-  it('counts a watch by what is on its way, not by what it has sent', async () => {
+  it('counts only the bytes in flight of a watch, not those already sent', async () => {
     const { client, node } = await start({ answerLimits: { bytesMax: 500_000, connectionBytesMax: 400_000 } })
     node.body = new Uint8Array(300_000)
     let leaves = 0
@@ -530,7 +530,7 @@ describe('API server, answers that nobody reads', () => {
     expect(leaves).toBe(7)
   })
 
-  it('holds nothing for a client that went before its answer was there', async () => {
+  it('holds no memory for a client that left before its answer was ready', async () => {
     const { client, node } = await start({ answerLimits: { bytesMax: 500_000, connectionBytesMax: 400_000 } })
     for (let i = 0; i < 3; i++) {
       let answer = (_leaf: StoredLeaf): void => {}
@@ -617,7 +617,7 @@ describe('API server, streams', () => {
     await eventually(() => expect(node.watching[0]!.aborted).toBe(true))
   })
 
-  it('takes calls on a connection after many watches of large bodies broke off on it', async () => {
+  it('accepts calls on a connection after many watches of large bodies were aborted on it', async () => {
     const { client, node } = await start()
     node.body = new Uint8Array(2_000_000)
     for (let i = 0; i < 20; i++) {
@@ -630,7 +630,7 @@ describe('API server, streams', () => {
     }
   })
 
-  it('has a client reconnect before what broke off fills a connection', async () => {
+  it('makes a client reconnect before aborted streams fill its connection', async () => {
     const { address } = await start()
     const settings = { initialWindowSize: 2 * 65_536 }
     const session = connectHttp2(`https://127.0.0.1:${address.port}`, { rejectUnauthorized: false, settings })
@@ -675,7 +675,7 @@ describe('API server, streams', () => {
     await closed
   })
 
-  it('cuts what does not end', async () => {
+  it('aborts calls that do not finish', async () => {
     const { client, node, server } = await start({ closeMsMax: 30 })
     const code = codeOf(client.propose({ kind: 3, signed: utf8('hang') }))
     await eventually(() => expect(node.hanging).toHaveLength(1))

@@ -89,7 +89,7 @@ describe('proposeStream()', () => {
     await stream.return(undefined)
   })
 
-  it('reads little from who is refused and takes no answer', async () => {
+  it('reads little from a client that is refused and reads no answers', async () => {
     const { requests, read, options } = open()
     const refusing = { ...options, propose: () => Promise.reject(new RefusedError('ERR_SEQUENCE_GAP', 'Too high.')) }
     const stream = proposeStream(requests(endless()), refusing)

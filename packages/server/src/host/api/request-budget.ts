@@ -17,9 +17,13 @@ export class RequestBudget {
   /** @throws RefusedError `ERR_BUSY` */
   take(bytes: number): void {
     if (this.#bytes + bytes > this.#bytesMax) {
-      throw new RefusedError('ERR_BUSY', 'The replica holds as many requests as it can; send it again later.', {
-        details: { retryAfterMs: 100 },
-      })
+      throw new RefusedError(
+        'ERR_BUSY',
+        'The replica is at its limit of pending requests; send the request again later.',
+        {
+          details: { retryAfterMs: 100 },
+        },
+      )
     }
     this.#bytes += bytes
   }

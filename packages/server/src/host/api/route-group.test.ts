@@ -21,7 +21,7 @@ describe('the log that a request is about', () => {
     }
   })
 
-  test('is never another one than the header names', async () => {
+  test('is always the one that the header names', async () => {
     const { client } = await start()
     const headers = { [groupHeader]: group }
     expect(await codeOf(client.getLeaf({ leaf: 4n }, { headers }))).toBe('ERR_UNAVAILABLE')
@@ -43,14 +43,17 @@ test('an answer that waited for witnesses names the key event that the log follo
   expect(node.followed).toBe(4)
 })
 
-test('a replica that can run no groups says so, and one that can lists them', async () => {
+test('a replica lists its groups, or reports that it cannot run groups', async () => {
   const { client, node } = await start()
   expect(await codeOf(client.getGroups({}))).toBe('ERR_UNIMPLEMENTED')
   expect(await codeOf(client.getSession({ client: new Uint8Array(16), ended: new Uint8Array(16) }))).toBe(
     'ERR_UNIMPLEMENTED',
   )
   const answer = {
-    ...{ checkpoint: 'note\n', lastLeaf: utf8('l'), proof: [utf8('p')], entries: [utf8('e')] },
+    checkpoint: 'note\n',
+    lastLeaf: utf8('l'),
+    proof: [utf8('p')],
+    entries: [utf8('e')],
     nodes: [{ peerId: 'cd'.repeat(16), apiAddress: 'https://10.0.0.4:7443' }],
   }
   Object.assign(node, { groups: () => Promise.resolve(answer) })

@@ -26,7 +26,11 @@ export function statusMessage(status: NodeStatus): StatusResponse {
     clockMs: BigInt(Math.max(0, Math.floor(status.clockMs ?? 0))),
     warnings: [...(status.warnings ?? [])],
     keyUses: (status.keyUses ?? []).map(({ keyset, keyEpoch, entries, bytes, hasEnded: ended }) => ({
-      ...{ keyset, keyEpoch, entries: BigInt(entries), bytes: BigInt(bytes), ended },
+      keyset,
+      keyEpoch,
+      entries: BigInt(entries),
+      bytes: BigInt(bytes),
+      ended,
     })),
     disk: disk && diskMessage(disk),
     paused: paused && { ...paused, index: BigInt(paused.index) },

@@ -56,14 +56,14 @@ describe('trailResponse()', () => {
   })
 
   it.each(['tile/0/000', '7/tile/0/000'])(
-    'lets no cache keep %s, which another log may have tomorrow',
+    'forbids caching of %s, which may later belong to another log',
     async (path) => {
       const { status, headers } = await trailOf({ 'tile/0/000': digits }).get(path)
       expect([status, headers['cache-control']]).toEqual([200, 'no-cache'])
     },
   )
 
-  it('finds nothing of a log that is not here', async () => {
+  it('finds no files of a log that this node does not have', async () => {
     const { get, asked } = trailOf({ 'tile/0/000': digits })
     for (const other of ['8', log.replace(/7$/, '8'), log.slice(1), `${log}/7`, '07', log.toUpperCase()]) {
       expect((await get(`${other}/tile/0/000`)).status, other).toBe(404)
@@ -114,7 +114,7 @@ describe('trailResponse()', () => {
     expect(asked).toEqual([])
   })
 
-  it('asks for nothing outside the grammar of the trail', async () => {
+  it('never reads a path outside the grammar of the trail', async () => {
     const { get, asked } = trailOf({})
     for (const path of [
       '',

@@ -142,8 +142,10 @@ describe.each([
     const { send, finish } = open(address.port, { ...headers, 'cipherlog-group': a })
     send({ query }, { query, group: b }, { query, group: absent }, { query, group: 'x' })
     expect((await finish()).map((answer) => answer.followed ?? kindOf(answer))).toEqual([
-      ...[0n, 1n],
-      ...['ERR_UNAVAILABLE', 'ERR_REQUEST_INVALID'],
+      0n,
+      1n,
+      'ERR_UNAVAILABLE',
+      'ERR_REQUEST_INVALID',
     ])
   })
 
@@ -203,7 +205,7 @@ describe.each([
     expect(answers).toEqual([])
   })
 
-  it('leaves the budget of proposals to them while reads wait', async () => {
+  it('waiting reads do not use the budget of proposals', async () => {
     const { address, node, client } = await start({ requestBytesMax: 70_000 })
     holdReads(node)
     const proposing = vi.spyOn(node as NodeApi, 'propose')

@@ -10,7 +10,7 @@ let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-age-'))))
 afterEach(() => rm(folder, { recursive: true }))
 
-test('backups that came regularly and have stopped are a finding, also after a restart, and a single one is none', async () => {
+test('a finding is raised when regular backups stop, also after a restart, but not after a single backup', async () => {
   const file = join(folder, 'backups')
   const age = await BackupAge.open(file)
   await age.record(100 * day, 100 * day)

@@ -22,7 +22,7 @@ test('backUp() writes nothing if the replica has published nothing', async () =>
   expect(await addToBackup({ ...owner, dataDir: join(folder, 'none'), to }, whole)).toEqual(whole)
 })
 
-test('logs of many are not copied without a key event that cuts them', async () => {
+test('a cluster with many logs is not copied without a key event that sets the backup point', async () => {
   // Only the root log of a cluster with many logs has entries of a directory.
   const state = (...letters: readonly string[]) => ({
     get: (key: Uint8Array) => (letters.includes(String.fromCharCode(key[0]!)) ? Uint8Array.of(1) : undefined),

@@ -86,7 +86,7 @@ describe('loadConfig()', () => {
     expect([config.dataDir, config.genesisFile]).toEqual([join(folder, 'd'), '/g'])
   })
 
-  it('names the key, and what it may have been, when a key is unknown', async () => {
+  it('reports an unknown key and suggests the intended one', async () => {
     expect(await failure(`${minimal}[tuning]\nelction_ticks = 3`)).toMatchObject({
       message: expect.stringMatching(/node\.toml: tuning\.elction_ticks: .*did you mean tuning\.election_ticks\?/),
       details: { path: 'tuning.elction_ticks', source: join(folder, 'node.toml') },
@@ -111,7 +111,7 @@ describe('loadConfig()', () => {
     expect((await failure(`${minimal}[tls]\ncert_file = "x"`)).message).toMatch(/tls\.key_file: is missing/)
   })
 
-  it('names the unit of a number that is none, or out of range', async () => {
+  it('names the unit when a number is malformed or out of range', async () => {
     const problems = {
       tick_ms: ['"100ms"', 'must be a whole number of milliseconds, not "100ms"'],
       proof_threads: ['1.5', 'must be a whole number, not 1.5'],
@@ -167,7 +167,7 @@ describe('loadConfig()', () => {
     await expect(missing).rejects.toMatchObject({ code: 'ERR_CONFIG' })
   })
 
-  it('reads a file in UTF-16 that says so, and names the place of a byte in another encoding', async () => {
+  it('reads a UTF-16 file with a byte order mark, and reports the position of a byte in another encoding', async () => {
     const file = join(folder, 'windows.toml')
     const read = () => loadConfig({ file, env: {}, flags: {} })
     await writeFile(file, `\ufeff${minimal.replaceAll('\n', '\r\n')}`, 'utf16le')
@@ -176,7 +176,7 @@ describe('loadConfig()', () => {
     await expect(read()).rejects.toThrow(/windows\.toml: is not text in UTF-8 \(line 1, column 4\); save it as UTF-8/)
   })
 
-  it('warns about variables with the prefix that nobody reads, not about those of the cipherlog command', async () => {
+  it('warns about unknown variables with the prefix, except those of the cipherlog command', async () => {
     const ofTheCommand = {
       CIPHERLOG_PASSPHRASE: 'y',
       CIPHERLOG_NEW_PASSPHRASE: 'y',

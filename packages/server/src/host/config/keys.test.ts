@@ -21,7 +21,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string | undefined> =>
   )
 
 describe('node keys', () => {
-  it('come back as they were written, in a file that only its user can read', async () => {
+  it('round-trip through a file that only its owner can read', async () => {
     const file = join(folder, 'node.keys')
     const keys = generateNodeKeys()
     await writeNodeKeys(file, keys)
@@ -31,7 +31,7 @@ describe('node keys', () => {
     expect((await readNodeKeys(file)).log.constructor).toBe(Uint8Array)
   })
 
-  it('of the next incarnation share the node and nothing else', () => {
+  it('of the next incarnation share only the node id', () => {
     const lost = generateNodeKeys()
     const next = generateNodeKeys(undefined, { replaces: lost.peerId })
     expect(next.peerId.slice(0, 12)).toEqual(lost.peerId.slice(0, 12))
@@ -58,22 +58,25 @@ describe('node keys', () => {
     }
   })
 
-  it.each([true, false])('of a token stay there, or in a file that it alone opens (Ed25519: %s)', async (ed25519) => {
-    const uri = `pkcs11:token=node${ed25519}?module-path=/memory.so`
-    const token = openToken(uri, {
-      createDriver: memoryTokens([{ label: `node${ed25519}`, pin: '1234', ed25519 }]),
-      env: { CIPHERLOG_PIN: '1234' },
-    })
-    const file = join(folder, 'node.keys')
-    const keys = generateNodeKeys(undefined, { token })
-    await writeNodeKeys(file, keys, token)
-    expect(await readNodeKeys(file, uri)).toEqual(keys)
-    expect([keys.log, keys.cosigner, keys.answer].map(isExternalKey)).toEqual([ed25519, ed25519, ed25519])
-    expect(isExternalKey(keys.tls)).toBe(false)
-    const sealed = await readFile(file)
-    for (const key of [keys.tls, keys.log]) expect(sealed.includes(Buffer.from(key))).toBe(false)
-    expect(await codeOf(readNodeKeys(file))).toBe('ERR_TOKEN')
-  })
+  it.each([true, false])(
+    'of a token stay in the token, or in a file that only the token opens (Ed25519: %s)',
+    async (ed25519) => {
+      const uri = `pkcs11:token=node${ed25519}?module-path=/memory.so`
+      const token = openToken(uri, {
+        createDriver: memoryTokens([{ label: `node${ed25519}`, pin: '1234', ed25519 }]),
+        env: { CIPHERLOG_PIN: '1234' },
+      })
+      const file = join(folder, 'node.keys')
+      const keys = generateNodeKeys(undefined, { token })
+      await writeNodeKeys(file, keys, token)
+      expect(await readNodeKeys(file, uri)).toEqual(keys)
+      expect([keys.log, keys.cosigner, keys.answer].map(isExternalKey)).toEqual([ed25519, ed25519, ed25519])
+      expect(isExternalKey(keys.tls)).toBe(false)
+      const sealed = await readFile(file)
+      for (const key of [keys.tls, keys.log]) expect(sealed.includes(Buffer.from(key))).toBe(false)
+      expect(await codeOf(readNodeKeys(file))).toBe('ERR_TOKEN')
+    },
+  )
 
   it('have a fresh peer id of incarnation 0, and a key of its own for each purpose', () => {
     const [a, b] = [generateNodeKeys(), generateNodeKeys()]

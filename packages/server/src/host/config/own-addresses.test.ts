@@ -5,8 +5,8 @@ import { advertisedApi, advertisedPeers, localUrl, missingAddresses, unlessWildc
 const at = (text: string) => parseAddress(text)!
 const listening = (api: string, peers: string) => ({ listen: { api: at(api), peers: at(peers) } })
 
-describe('a replica hands out', () => {
-  test('where it listens, with the port that it got', () => {
+describe('the address that a replica announces', () => {
+  test('is its listen address, with the assigned port', () => {
     const settings = listening('10.0.0.1:0', '[2001:db8::1]:0')
     const bound = { api: at('10.0.0.1:7443'), peers: at('[2001:db8::1]:7444') }
     expect(advertisedApi(settings, bound)).toBe('https://10.0.0.1:7443')
@@ -14,7 +14,7 @@ describe('a replica hands out', () => {
     expect(missingAddresses(settings)).toEqual([])
   })
 
-  test('what is advertised before anything else', () => {
+  test('is the advertised address, if there is one', () => {
     const advertise = { api: 'https://node1.example.org', peers: at('node1.example.org:7444') }
     const settings = { ...listening('0.0.0.0:7443', '[::]:7444'), advertise }
     const bound = { api: at('0.0.0.0:7443'), peers: at('[::]:7444') }
@@ -23,18 +23,21 @@ describe('a replica hands out', () => {
     expect(missingAddresses(settings)).toEqual([])
   })
 
-  test.each(['0.0.0.0', '[::]', '[::ffff:0.0.0.0]'])('never %s, and says what to set instead', (host) => {
-    const settings = listening(`${host}:7443`, `${host}:7444`)
-    const bound = { api: at(`${host}:7443`), peers: at(`${host}:7444`) }
-    expect([advertisedApi(settings, bound), advertisedPeers(settings, bound)]).toEqual(['', ''])
-    expect(advertisedPeers(settings, bound, '10.0.0.1:7444')).toBe('10.0.0.1:7444')
-    expect(missingAddresses(settings)).toEqual([
-      expect.stringMatching(/^listen\.api .* set advertise\.api$/),
-      expect.stringMatching(/^listen\.peers .* set advertise\.peers$/),
-    ])
-    expect(unlessWildcard(`${host}:7444`)).toBe('')
-    expect(unlessWildcard(`https://${host}:7443`)).toBe('')
-  })
+  test.each(['0.0.0.0', '[::]', '[::ffff:0.0.0.0]'])(
+    'is never %s, and the replica says what to set instead',
+    (host) => {
+      const settings = listening(`${host}:7443`, `${host}:7444`)
+      const bound = { api: at(`${host}:7443`), peers: at(`${host}:7444`) }
+      expect([advertisedApi(settings, bound), advertisedPeers(settings, bound)]).toEqual(['', ''])
+      expect(advertisedPeers(settings, bound, '10.0.0.1:7444')).toBe('10.0.0.1:7444')
+      expect(missingAddresses(settings)).toEqual([
+        expect.stringMatching(/^listen\.api .* set advertise\.api$/),
+        expect.stringMatching(/^listen\.peers .* set advertise\.peers$/),
+      ])
+      expect(unlessWildcard(`${host}:7444`)).toBe('')
+      expect(unlessWildcard(`https://${host}:7443`)).toBe('')
+    },
+  )
 })
 
 test('a host reaches its own wildcard by its loopback address', () => {

@@ -32,7 +32,7 @@ const others: Readonly<Record<string, string>> = {
   witnesses_required: '1',
 }
 
-test('every setting that changed is named, as applied or as one for a restart, and only what is applied changes', async () => {
+test('each changed setting is reported as applied or as needing a restart, and only applied settings change', async () => {
   const before = await load()
   expect(changedSettings(before, await load())).toEqual({ applied: [], needRestart: [] })
   const applied: string[] = []

@@ -7,9 +7,17 @@ import { valueAt } from './toml-lines.ts'
 
 /** These settings are not agreed with other replicas, and no file depends on them. */
 const liveSettings: ReadonlySet<string> = new Set([
-  ...['log.level', 'peers', 'advertise.api', 'advertise.peers', 'tls.cert_file', 'tls.key_file'],
-  ...['allowed_origins', 'witnesses', 'witnesses_required'],
-  ...['storage.log_entries_max', 'storage.log_bytes_max'],
+  'log.level',
+  'peers',
+  'advertise.api',
+  'advertise.peers',
+  'tls.cert_file',
+  'tls.key_file',
+  'allowed_origins',
+  'witnesses',
+  'witnesses_required',
+  'storage.log_entries_max',
+  'storage.log_bytes_max',
 ])
 
 export interface SettingsChange {

@@ -49,14 +49,14 @@ describe('openSignedHead()', () => {
     expect(head.read()!.rootHash).toEqual(root)
   })
 
-  it('is there before the first signature, so that losing it is noticed', async () => {
+  it('exists before the first signature, so that its loss is detected', async () => {
     await openSignedHead(file, { isNew: true })
     expect((await openSignedHead(file, { isNew: false })).read()).toBeUndefined()
     await unlink(file)
     expect(await codeOf(openSignedHead(file, { isNew: false }))).toBe('ERR_SIGNED_HEAD')
   })
 
-  it('refuses every single flipped bit, a cut, an appended byte and an empty file', async () => {
+  it('refuses any flipped bit, a truncation, an appended byte and an empty file', async () => {
     const head = await openSignedHead(file, { isNew: true })
     await head.write(300, root)
     const good = new Uint8Array(await readFile(file))

@@ -29,7 +29,9 @@ export async function openSignedHead(
     read: () => current,
     async write(size, rootHash) {
       if (size < 1 || rootHash.length !== 32)
-        throw new RangeError(`${size} leaves and a root of ${rootHash.length} bytes`)
+        throw new RangeError(
+          `a signed head needs a size of at least 1 and a root of 32 bytes, not ${size} and ${rootHash.length}`,
+        )
       const root = new Uint8Array(rootHash)
       await replaceFile(file, format(size, root))
       current = { size, rootHash: root }

@@ -46,7 +46,7 @@ test.each([
   ['a changed term', /\.ldb$/, changeTerm],
   ['a lost file', /\.ldb$/, (path: string) => rm(path)],
   ['a damaged manifest', /^MANIFEST/, (path: string) => writeFile(path, 'damaged')],
-])('an index with %s hides nothing, and is rebuilt', async (_what, pattern, damage) => {
+])('an index with %s hides no results, and is rebuilt', async (_what, pattern, damage) => {
   const folder = await newFolder()
   // At the second start LevelDB moves its log into a table.
   for (let starts = 0; starts < 2; starts++) {
@@ -63,7 +63,7 @@ test.each([
   expect(seen).toEqual({ failures: 1, backlog: 0 })
 })
 
-test('records that cannot be opened are not tried in every round, and searches work without them', async () => {
+test('records that cannot be opened are not retried in every round, and searches work without them', async () => {
   const { seen, round, search } = await start('', { openRecords: () => Promise.reject(new Error('read-only')) })
   for (let i = 0; i < 5; i++) await round()
   expect(await search()).toEqual([9, 300])

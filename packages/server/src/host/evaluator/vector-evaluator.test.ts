@@ -34,7 +34,7 @@ describe('createThreadedEvaluator()', () => {
     expect(await whole).toEqual(expected)
   })
 
-  it('fails permanently: what it is asked afterwards, and what waited, gets the same fault', async () => {
+  it('stays failed: waiting and later jobs get the same error', async () => {
     evaluator = createThreadedEvaluator()
     const bad = new Uint8Array(113 + 16 * 2 * 4096)
     const [first, second] = [0, 1].map(() => evaluator.add(suite, bad, copies([bad]))) as [
@@ -46,7 +46,7 @@ describe('createThreadedEvaluator()', () => {
     expect(await codeOf(evaluator.add(suite, undefined, [bad]))).toBe('ERR_EVALUATOR')
   })
 
-  it('leaves nobody waiting when it is closed', async () => {
+  it('leaves no call pending when it is closed', async () => {
     evaluator = createThreadedEvaluator()
     const waiting = codeOf(evaluator.add(suite, undefined, [new Uint8Array(8)]))
     await evaluator.close()

@@ -40,7 +40,7 @@ export function createThreadedEvaluator(): ThreadedEvaluator {
   const fail = (cause: unknown): void => {
     failure ??= new CipherlogError(
       'ERR_EVALUATOR',
-      'Adding ciphertexts failed; this is no verdict, the node must stop.',
+      'Adding ciphertexts failed, so no verdict can be given and the node must stop.',
       { cause },
     )
     for (const { reject } of waiting.splice(0)) reject(failure)

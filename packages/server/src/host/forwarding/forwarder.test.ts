@@ -80,7 +80,7 @@ test('a tunnel ends at the API of the named node, whatever host it names', async
   inner.destroy()
 })
 
-test('the peer port takes no forwarded requests from a stranger', async () => {
+test('the peer port accepts no forwarded requests from an unknown peer', async () => {
   const { keys } = await cluster.newPlace()
   const accept = [cosignerMemberOf(target.keys).tlsKey]
   const socket = await connectToPeerPort(
@@ -96,7 +96,7 @@ test('the peer port takes no forwarded requests from a stranger', async () => {
   expect(socket.bytesRead).toBe(0)
 })
 
-test('requests that break off do not use up the calls of a node', async () => {
+test('aborted requests do not use up the call limit of a node', async () => {
   for (let round = 0; round < 22; round++) {
     // A server ends a connection that cancels too many streams.
     const other = connect(baseUrl, { rejectUnauthorized: false })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { DiskDamage } from './disk-damage.ts'
 
-test('damage is a finding for a day after the last of it', () => {
+test('disk damage remains a finding for a day after it was last seen', () => {
   const clock = { ms: 0, monotonic: () => clock.ms }
   const damage = new DiskDamage('a1', clock)
   damage.found(0)

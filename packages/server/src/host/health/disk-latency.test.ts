@@ -15,7 +15,7 @@ function testDisk() {
   return { time, times, registry, write, says }
 }
 
-test('a disk is slow once the writes of a minute were, and no longer than they are', async () => {
+test('a disk is reported as slow after a minute of slow writes, and only while they stay slow', async () => {
   const { time, write, says } = testDisk()
   for (let i = 0; i < 20; i++) await write('log', 90)
   expect(says()).toEqual([])
@@ -27,7 +27,7 @@ test('a disk is slow once the writes of a minute were, and no longer than they a
   expect(says()).toEqual([])
 })
 
-test('one long write says nothing, unless it hangs: then it counts before it ends', async () => {
+test('one long write is not reported, but a hanging write is reported before it ends', async () => {
   const { time, times, registry, says } = testDisk()
   let end = (): void => {}
   const written = times.timed('trail', () => new Promise<void>((resolve) => (end = resolve)))()

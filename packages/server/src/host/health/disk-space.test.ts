@@ -28,7 +28,7 @@ function testDisk(freeBytes: number) {
 }
 
 describe('a disk that is nearly full', () => {
-  test('ends commands and not events of operators, until there is clearly more free space', async () => {
+  test('blocks commands but not operator events, until clearly more space is free', async () => {
     const { disk, monitor, refusal } = testDisk(0.4 * gigabyte)
     await monitor.poll()
     expect(await refusal(entryKinds.commandBundle)).toMatchObject({ code: 'ERR_DISK_FULL' })
@@ -55,7 +55,7 @@ describe('a disk that is nearly full', () => {
     expect(monitor.problems()).toEqual([])
   })
 
-  test('is not assumed if the disk cannot be asked', async () => {
+  test('is not reported if the free space cannot be read', async () => {
     const { disk, monitor, refusal } = testDisk(0)
     await monitor.poll()
     disk.isGone = true

@@ -38,7 +38,7 @@ test('a certificate that ends within two weeks is a finding, and a critical one 
   ])
 })
 
-test('grants that end within a week are one finding, whatever their number; ended and revoked ones are none', () => {
+test('grants that end within a week give one finding, and ended or revoked grants give none', () => {
   const client = (n: number, days: number | undefined, more: object = {}) => ({
     id: new Uint8Array(16).fill(n),
     grants: [{}, { notAfter: days === undefined ? undefined : now + days * day }],
@@ -60,7 +60,7 @@ test('grants that end within a week are one finding, whatever their number; ende
   ])
 })
 
-test('metrics have the time of the next end of each kind', async () => {
+test('metrics show the next expiry of each kind', async () => {
   const rules = { rotateAfterMs: 90 * day, endAfterMs: 30 * day, setBy: 3, since: now }
   const active = { keyEpoch: 1, activatedBy: 2, activatedAt: now }
   const { expiries, certificate } = testExpiries(

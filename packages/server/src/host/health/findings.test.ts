@@ -41,7 +41,7 @@ const leader: Problem = {
   isUnready: true,
 }
 
-test('a finding keeps the time at which it began, while its words change', () => {
+test('a finding keeps its start time while its text changes', () => {
   const { world, findings, pass } = testFindings()
   world.problems = [clock]
   pass(10)
@@ -57,7 +57,7 @@ test('a finding keeps the time at which it began, while its words change', () =>
   expect(findings.list()).toEqual([{ ...clock, since: begin + world.ms }])
 })
 
-test('an election is a reason not to be ready, and no finding until it has lasted; the worst comes first', () => {
+test('an election makes a node unready, but is a finding only if it lasts; the worst finding comes first', () => {
   const { world, findings, pass } = testFindings()
   world.problems = [clock, leader]
   pass(2)
@@ -81,7 +81,7 @@ test('each finding is logged once, and its end once', () => {
   expect(world.lines.slice(1)).toEqual([`resolved: ${clock.says}`])
 })
 
-test('status has the findings as warnings, without what passes by itself', () => {
+test('status lists findings as warnings, except transient ones', () => {
   const { world, findings, pass } = testFindings()
   const note: Problem = { ...clock, code: 'replaying', severity: 'info', says: 'the log is replayed' }
   world.problems = [clock, note]
@@ -91,7 +91,7 @@ test('status has the findings as warnings, without what passes by itself', () =>
   expect(node.findings?.()).toHaveLength(2)
 })
 
-test('what a new leader does not know yet is no finding', () => {
+test('information that a new leader still lacks is not a finding', () => {
   const { world, findings, pass } = testFindings()
   world.problems = [{ ...clock, code: 'follower-behind' }]
   pass(3)
@@ -100,7 +100,7 @@ test('what a new leader does not know yet is no finding', () => {
   expect(findings.list()).toHaveLength(1)
 })
 
-test('clients learn of key events that the log follows later', () => {
+test('clients are told of key events that the log follows later', () => {
   const log = { followed: 3 }
   const facade = {
     get followed() {
@@ -112,7 +112,7 @@ test('clients learn of key events that the log follows later', () => {
   expect(node.followed).toBe(4)
 })
 
-test('each finding is a series while it lasts', async () => {
+test('each finding is a metric series while it lasts', async () => {
   const { world, findings } = testFindings()
   const registry = new Registry()
   findings.observe(registry)

@@ -10,11 +10,16 @@ import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, 
 const refreshEveryMs = 1_000
 /** A problem becomes a finding only after this time, so that elections and reconnections raise no alarm. Default: 0. */
 const shortMs: Partial<Record<ProblemCode, number>> = {
-  ...{ 'no-leader': 5_000, 'node-down': 10_000, 'link-cut': 10_000, isolated: 10_000 },
+  'no-leader': 5_000,
+  'node-down': 10_000,
+  'link-cut': 10_000,
+  isolated: 10_000,
   // A new leader knows what the others have stored once they have answered it.
   'follower-behind': 5_000,
   // Every move passes through these states.
-  ...{ 'state-missing': 10_000, 'history-missing': 10_000, 'member-gone': 10_000 },
+  'state-missing': 10_000,
+  'history-missing': 10_000,
+  'member-gone': 10_000,
 }
 /** Many groups may have the same problem. The worst are first. */
 const seriesMax = 100

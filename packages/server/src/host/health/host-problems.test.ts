@@ -12,7 +12,7 @@ async function codesOf(facts: HostFacts): Promise<string[]> {
   return host.problems().map(({ code }) => code)
 }
 
-test('a host is judged by what its system says, and not by what it does not say', async () => {
+test('host findings come only from values that the system reports', async () => {
   expect(await codesOf({})).toEqual([])
   const good = { openFilesMax: 65_536, swappedBytes: 4096, isClockSet: true, keysMode: 0o100600 }
   expect(await codesOf(good)).toEqual([])

@@ -31,10 +31,14 @@ test('a key without rules, or one that was replaced or compromised, needs no war
   expect(keyProblems(registryWith(rules, { compromised: { number: 4, reason: '' } }), [], late)).toEqual([])
 })
 
-test('a key is due by what all groups have written under it, and critical once one of them takes no more', () => {
+test('a key is due by the total use in all groups, and critical once one group refuses writes', () => {
   const rules = { rotateAfterEntries: 10, endAfterEntries: 5, setBy: 3, since: begun }
   const use = (entries: number, hasEnded = false, keyEpoch = 1) => ({
-    ...{ keyset: new Uint8Array(16).fill(1), keyEpoch, entries, bytes: 2e6, hasEnded },
+    keyset: new Uint8Array(16).fill(1),
+    keyEpoch,
+    entries,
+    bytes: 2e6,
+    hasEnded,
   })
   const found = (...uses: ReturnType<typeof use>[]) => keyProblems(registryWith(rules), uses, begun)
   expect(found(use(4), use(5), use(9, true, 2), { ...use(9), keyset: new Uint8Array(16) })).toEqual([])
@@ -47,13 +51,16 @@ test('a key is due by what all groups have written under it, and critical once o
   ])
 })
 
-test('a look at many keysets takes each use once, because a node looks every second', () => {
+test('checking many keysets reads each use once, because a node checks every second', () => {
   const version = { keyEpoch: 1, activatedBy: 2, activatedAt: begun }
   const ids = Array.from({ length: 200 }, (_, i) => new Uint8Array(16).fill(i))
   const keysets = ids.map((id) => ({ id, versions: new Map([[1, version]]) }))
   let reads = 0
   const uses = ids.map((keyset) => ({
-    ...{ keyset, entries: 1, bytes: 1, hasEnded: false },
+    keyset,
+    entries: 1,
+    bytes: 1,
+    hasEnded: false,
     get keyEpoch() {
       reads++
       return 1

@@ -63,14 +63,14 @@ test('a link is cut if another replica reaches both ends; both name the same lin
   expect(ids.map(found)).toEqual([[], [], []])
 })
 
-test('a replica that reaches nobody blames its own network, and the others say that it does not answer', () => {
+test('a replica that reaches no peer blames its own network, and the others report it as unresponsive', () => {
   const { cut, pass, found } = world()
   cut.add('a1 b2').add('a1 c3')
   pass(10)
   expect(ids.map(found)).toEqual([['isolated: replica a1'], ['node-down: replica a1'], ['node-down: replica a1']])
 })
 
-test('the word of a replica that has gone silent does not count', () => {
+test('reports from a replica that has gone silent are ignored', () => {
   const { cut, down, pass, found } = world()
   cut.add('a1 b2')
   pass(10)

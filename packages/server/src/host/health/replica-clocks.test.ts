@@ -44,7 +44,7 @@ function worldOf(offsets: readonly number[]) {
 }
 
 describe('a replica', () => {
-  test('names the clock that is wrong, whose it is and by how much, on every replica', () => {
+  test('every replica reports which clock is wrong, and by how much', () => {
     const { of, ok } = worldOf([0, 20, hour])
     const wrong = /^the clock of replica c \(https:\/\/c\.test\) is 60 minutes ahead of the others'; set it, .*NTP$/
     expect(of('a')).toEqual([expect.stringMatching(wrong)])
@@ -54,7 +54,7 @@ describe('a replica', () => {
     expect([ok('a'), ok('b'), ok('c')]).toEqual([true, true, false])
   })
 
-  test('is not ready once the others with a right clock are no quorum any more', () => {
+  test('is not ready once the replicas with a correct clock no longer form a quorum', () => {
     const { of, ok, gone } = worldOf([0, 20, hour])
     gone.add('b')
     expect([ok('a'), ok('c')]).toEqual([false, false])
@@ -62,7 +62,7 @@ describe('a replica', () => {
     expect(of('a')).toEqual([expect.stringMatching(/^the clock of replica c .* is 60 minutes ahead/)])
   })
 
-  test('says that two clocks differ where no third one decides', () => {
+  test('reports that two clocks differ if there is no third clock to decide', () => {
     const { found, of, ok } = worldOf([0, -hour])
     expect(of('a')).toEqual([expect.stringMatching(/^the clocks of this replica and of replica b .* apart/)])
     expect([ok('a'), ok('b')]).toEqual([false, false])
@@ -81,7 +81,7 @@ describe('a replica', () => {
     expect(await metrics.registry.metrics()).toMatch(/cipherlog_clock_offset_seconds 0\n/)
   })
 
-  test('whose own clock is set right blames no peer for it, not even one that is gone', () => {
+  test('blames no peer after its own clock is corrected, not even a peer that is gone', () => {
     const { of, gone, ahead, tick } = worldOf([hour, 0, 0])
     expect(of('a')).toEqual([expect.stringMatching(/^the clock of this replica is 60 minutes ahead/)])
     gone.add('c')

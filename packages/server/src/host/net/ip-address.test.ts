@@ -16,7 +16,7 @@ it.each([
 })
 
 it.each(['', 'localhost', '192.0.2', '192.0.2.256', '1::2::3', '[::1]', '::12345'])(
-  'ipBytes() takes "%s" for no address',
+  'ipBytes() rejects "%s"',
   (address) => {
     expect(ipBytes(address)).toBeUndefined()
   },

@@ -131,7 +131,7 @@ describe('endWhenGone()', () => {
     await eventually(() => expect(sockets.size).toBe(0))
   })
 
-  it('leaves a client alone that answers, also after it has said that it makes no more calls', async () => {
+  it('keeps a responsive client connected, also after it has announced that it makes no more calls', async () => {
     const streams: ServerHttp2Stream[] = []
     const { port, sockets } = await serve((stream) => {
       stream.respond()
@@ -157,7 +157,7 @@ describe('the API server', () => {
     return bytes
   }
 
-  it('outlives clients that send anything and go at any time', async () => {
+  it('survives clients that send arbitrary bytes and disconnect at any time', async () => {
     const { address, http } = await start({ pingIntervalMs: 5 })
     let seed = 7
     const random = (): number => (seed = (seed * 48_271) % 2_147_483_647) / 2_147_483_647

@@ -66,7 +66,9 @@ export function browserTlsIdentity(hosts: readonly string[]): TlsIdentity {
 }
 
 const otherSignatureAlgorithms = [
-  ...['ecdsa_secp256r1_sha256', 'ecdsa_secp384r1_sha384', 'ecdsa_secp521r1_sha512'],
+  'ecdsa_secp256r1_sha256',
+  'ecdsa_secp384r1_sha384',
+  'ecdsa_secp521r1_sha512',
   ...['rsa_pss_rsae', 'rsa_pss_pss', 'rsa_pkcs1'].flatMap((kind) =>
     [256, 384, 512].map((bits) => `${kind}_sha${bits}`),
   ),

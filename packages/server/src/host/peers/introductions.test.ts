@@ -73,7 +73,7 @@ describe('introductions', () => {
       ...said,
     })
 
-  it('make a member of whom operators listed, until this replica knows as much of the log', () => {
+  it('admit a replica that operators listed, until this replica has caught up with the log', () => {
     expect(introduce(newcomer, { listing: listingOf([known, newcomer]), peers: '10.0.0.4:7444' })).toBe(true)
     const { tlsKey } = cosignerMemberOf(newcomer)
     const address = { host: '10.0.0.4', port: 7444 }
@@ -84,16 +84,16 @@ describe('introductions', () => {
     expect(introductions.members()).toEqual([])
   })
 
-  it('need no listing of whom this replica knows, who may have come back', () => {
+  it('need no listing for a known replica, which may have rejoined', () => {
     expect(introduce(known, {})).toBe(true)
   })
 
-  it('convince nobody who knows as much of the log: its configuration decides', () => {
+  it('are ignored by a replica that has caught up, because its configuration decides', () => {
     expect(introduce(newcomer, { commitIndex: 10, listing: listingOf([known, newcomer]) })).toBe(false)
     expect(introduce(known, { commitIndex: 10 })).toBe(false)
   })
 
-  it('convince nobody from before a restore, whatever was listed then', () => {
+  it('from before a restore are not accepted, whatever was listed then', () => {
     const restored = Object.create(registry, { generation: { value: 1 } }) as Registry
     const after = new Introductions({ registry: () => restored, commitIndex: () => 10, logger: silentLogger })
     const { tlsKey } = cosignerMemberOf(newcomer)

@@ -227,7 +227,7 @@ export class PeerLink {
     }
     if (header.type === 'notMember') {
       this.#options.onNotMember(header)
-      throw new CipherlogError('ERR_PEER_NOT_MEMBER', 'The peer says that this replica has no part in the group.')
+      throw new CipherlogError('ERR_PEER_NOT_MEMBER', 'The peer says that this replica is not a member of the group.')
     }
     if (!this.#connected) {
       const { rulesVersionMax } = checkHello(header, hello.cluster, [peer.peerId])

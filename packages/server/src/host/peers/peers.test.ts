@@ -230,7 +230,7 @@ describe('peer transport', () => {
 describe('peer transport and membership', () => {
   const notMember = { type: 'notMember', group, index: 40 } as const
 
-  it('tells a listed replica that is no member so, and takes nothing from it', async () => {
+  it('tells a listed replica that it is not a member, and accepts no frames from it', async () => {
     const { dial, received, states } = await startListener({
       members: () => [],
       listed: () => [{ peerId: a.peerId, tlsKey: a.identity.publicKey }],
@@ -243,7 +243,7 @@ describe('peer transport and membership', () => {
     expect([received, states]).toEqual([[], []])
   })
 
-  it('tells a member that is removed so, and never counts as connected for it again', async () => {
+  it('tells a removed member of its removal, and never counts as connected for it again', async () => {
     let isMember = true
     const said: unknown[] = []
     const right = await start(b, () => (isMember ? [{ ...memberOf(a, nowhere), address: undefined }] : []), {
@@ -264,7 +264,7 @@ describe('peer transport and membership', () => {
     ])
   })
 
-  it('takes frames of a replica that shows to be a member, and answers it where it says to be', async () => {
+  it('accepts frames from a replica that proves its membership, and answers at the address that it gives', async () => {
     const ahead: PeerMember[] = []
     let address = nowhere
     const right = await start(b, () => ahead, {
@@ -282,7 +282,7 @@ describe('peer transport and membership', () => {
     await eventually(() => expect(right.transport.send(a.peerId, heartbeat(2))).toBe(true))
   })
 
-  it('takes nothing from a stranger whose introduction does not convince', async () => {
+  it('accepts no frames from an unknown peer with an invalid introduction', async () => {
     const introduced = vi.fn(() => false)
     const { dial, received } = await startListener({ introduced })
     const { socket, answers, closed } = await dial(stranger.identity)
@@ -326,7 +326,7 @@ describe('peer transport, dialled', () => {
     await closed
   })
 
-  it('refuses a stranger, whatever it says', async () => {
+  it('refuses an unknown peer, whatever it sends', async () => {
     const { dial, received } = await startListener()
     const { socket, answers, closed } = await dial(stranger.identity)
     socket.write(concatBytes(helloA, frame(heartbeat(1))))
@@ -388,7 +388,7 @@ describe('peer transport, dialled', () => {
     await eventually(() => expect(second.answers.map(({ header }) => header.type)).toEqual(['hello']))
   })
 
-  it('outlives members and strangers that send any bytes and go at any time', async () => {
+  it('survives members and unknown peers that send arbitrary bytes and disconnect at any time', async () => {
     let seed = 11
     const random = (below: number): number => {
       seed = (seed * 48_271) % 2_147_483_647
@@ -425,7 +425,7 @@ describe('peer transport, dialled', () => {
     await eventually(() => expect(received.map(({ header }) => header)).toEqual([heartbeat(2)]))
   })
 
-  it('gives up on a peer that says nothing, before and after its hello', async () => {
+  it('disconnects a silent peer, before and after its hello', async () => {
     const { dial } = await startListener({ timing: { ...timing, handshakeMsMax: 30, idleMsMax: 60 } })
     const silent = await dial()
     const silentLater = await dial()
@@ -489,7 +489,7 @@ describe('peer transport, dialling', () => {
     await eventually(() => expect(left.transport.send(b.peerId, heartbeat(1))).toBe(true))
   })
 
-  it('dials again when the peer takes and answers nothing any more', async () => {
+  it('reconnects when the peer stops reading and answering', async () => {
     const raw = await startRaw(b, (socket) => {
       socket.write(frame(helloOf(cluster, fromHex(b.peerId))))
       socket.pause()

@@ -12,9 +12,16 @@ const start = 600_000
 /** A log whose leaves are bundles. A leaf without commands stands for a batch record. */
 function logWith(...bundles: (readonly Command[])[]) {
   const leaves = bundles.map((commands, leafIndex) => ({
-    ...{ leafIndex, logTime: start, verdicts: commands.map(([, , verdict = verdicts.applied]) => verdict) },
+    leafIndex,
+    logTime: start,
+    verdicts: commands.map(([, , verdict = verdicts.applied]) => verdict),
     heads: commands.map(([namespace, bytes]) => ({
-      ...{ namespace, op: 'put', keyset: id, keyEpoch: 1, suite: 1, commandId: id },
+      namespace,
+      op: 'put',
+      keyset: id,
+      keyEpoch: 1,
+      suite: 1,
+      commandId: id,
       ciphertext: { sha256: new Uint8Array(32), bytes },
     })),
   })) satisfies CountedLeaf[]
@@ -91,7 +98,7 @@ test.each([
 })
 
 test.each([{ isArchived: (leaf: number) => leaf < 2 }, { trailFrom: 2 }])(
-  'leaves that are not on the disk stay uncounted: %o',
+  'leaves that are not on disk are not counted: %o',
   async (other) => {
     const { ask, askTwice } = logWith(...mixed)
     expect(ask(other)).toMatchObject({ uncountedLeaves: 6, isCounting: true })

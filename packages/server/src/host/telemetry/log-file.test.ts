@@ -11,7 +11,7 @@ beforeEach(async () => {
 afterEach(() => rm(folder, { recursive: true, force: true }))
 const read = (name: string) => readFile(join(folder, name), 'utf8')
 
-test('a full log moves up, and the oldest goes; no line is cut', async () => {
+test('a full log is rotated and the oldest file is deleted, without splitting a line', async () => {
   const log = new LogFile(join(folder, 'node.log'), 20)
   for (let i = 10; i < 30; i++) log.write(`line ${i}\n`)
   expect((await readdir(folder)).sort()).toEqual(['node.log', 'node.log.1', 'node.log.2', 'node.log.3', 'node.log.4'])
@@ -39,7 +39,7 @@ test('a log that another program moved away continues in a new file', async () =
   expect([await read('moved'), await read('node.log')]).toEqual(['ab', 'c'])
 })
 
-test('older logs stay if there is no present one to set aside', async () => {
+test('older logs are kept if there is no current log to rotate', async () => {
   const log = new LogFile(join(folder, 'node.log'), 2)
   for (const line of ['a\n', 'b\n', 'c\n']) log.write(line)
   await rename(join(folder, 'node.log'), join(folder, 'moved'))
@@ -48,7 +48,7 @@ test('older logs stay if there is no present one to set aside', async () => {
   expect(await readdir(folder)).toHaveLength(4)
 })
 
-test('what the disk does not take goes to standard error, and the node keeps running', async () => {
+test('lines that cannot be written to disk go to standard error, and the node keeps running', async () => {
   const log = new LogFile(join(folder, 'node.log'), 2)
   const said = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
   try {
@@ -62,7 +62,7 @@ test('what the disk does not take goes to standard error, and the node keeps run
   }
 })
 
-test('a place that cannot be written is an error of the configuration', () => {
+test('an unwritable location is a configuration error', () => {
   const open = () => new LogFile(join(folder, 'missing', 'node.log'), 10)
   expect(open).toThrow(
     expect.objectContaining({

@@ -16,7 +16,7 @@ describe('createMetrics()', () => {
     expect(text).not.toContain('process_cpu')
   })
 
-  it('has a series for each way to be refused or rejected before it happens', async () => {
+  it('creates a series for each refusal and rejection reason before it first occurs', async () => {
     const text = await createMetrics({ process: false }).registry.metrics()
     expect(text).toContain('cipherlog_proposals_rejected_total{verdict="proof"} 0\n')
     const sources = join(import.meta.dirname, '../../../..')

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { createMetrics } from './metrics.ts'
 import { leadershipObserver } from './observers.ts'
 
-it('counts a leader that comes back as etcd does, and apart from it changes to another one', async () => {
+it('counts a returning leader as etcd does, and counts changes to a different leader separately', async () => {
   const metrics = createMetrics({ process: false })
   const observe = leadershipObserver(metrics, silentLogger as never)
   const seen: (string | undefined)[] = [undefined, 'a', 'a', undefined, 'a', 'b', undefined, undefined, 'a']

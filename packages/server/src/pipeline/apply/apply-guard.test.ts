@@ -41,7 +41,7 @@ describe('ApplyGuard', () => {
     }
   })
 
-  it('lets other software try again', async () => {
+  it('lets another software version try again', async () => {
     for (let i = 0; i < stopsMax; i++) await (await begin()).failed(entry(9))
     expect((await begin(5, 20, '1')).refuses(entry(9))).toBe(true)
     const next = await begin(5, 20, '2')
@@ -50,7 +50,7 @@ describe('ApplyGuard', () => {
     expect((await begin(5, 20, '2')).refuses(entry(9))).toBe(false)
   })
 
-  it('finds the entry that kills the process silently, though nothing is recorded in the first run', async () => {
+  it('finds the entry that silently kills the process, although the first run records nothing', async () => {
     await killedAt(9)
     expect(writes).toHaveLength(1)
     await killedAt(9)
@@ -67,7 +67,7 @@ describe('ApplyGuard', () => {
   it.each([
     ['the end of its log', 8],
     ['a quorum that commits the rest of its log', 20],
-  ])('accuses no entry that was applied before the process was killed while it waited at %s', async (_at, logTo) => {
+  ])('does not blame an applied entry if the process was killed while waiting at %s', async (_at, logTo) => {
     for (let runs = 0; runs < 4; runs++) {
       const guard = await begin(5, logTo)
       for (const index of [6, 7, 8]) {
@@ -78,7 +78,7 @@ describe('ApplyGuard', () => {
     }
   })
 
-  it('accuses no entry for what happens at those that are not noted any more', async () => {
+  it('does not blame an entry for faults at later entries that are no longer recorded', async () => {
     await killedAt(9)
     for (let runs = 0; runs < 3; runs++) {
       const guard = await begin(5, 7)
@@ -87,7 +87,7 @@ describe('ApplyGuard', () => {
     }
   })
 
-  it('notes nothing ahead after a run that ended in good order, or that got further', async () => {
+  it('records no entry in advance after a run that stopped cleanly or got further', async () => {
     await (await killedAt(9)).end()
     writes.length = 0
     await killedAt(9)
@@ -97,14 +97,14 @@ describe('ApplyGuard', () => {
     expect(writes.every((note) => note.entry === undefined)).toBe(true)
   })
 
-  it('counts a fault in an entry that was noted ahead once', async () => {
+  it('counts a fault only once for an entry that was recorded in advance', async () => {
     await killedAt(9)
     const guard = await killedAt(9)
     await guard.failed(entry(9))
     expect(notes.read()).toMatchObject({ ended: false, entry: { index: 9, stops: 1 } })
   })
 
-  it('keeps an entry that stopped it, though the run ends in good order before it', async () => {
+  it('remembers an entry that caused a fault, even if a later run stops cleanly before that entry', async () => {
     await (await begin()).failed(entry(9))
     await (await begin()).end()
     expect(notes.read()).toMatchObject({ ended: true, entry: { index: 9, stops: 1 } })

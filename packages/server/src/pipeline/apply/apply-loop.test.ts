@@ -147,7 +147,7 @@ describe('ApplyLoop', () => {
     expect(ledger.appliedIndex).toBe(log.entries.length)
   })
 
-  it('answers a refusal to the copy that was refused, and not to one behind it', async () => {
+  it('sends a refusal only to the refused copy, not to a later copy', async () => {
     const writer = await setUp()
     const first = writer.bundle(writer.envelope(), writer.put('a'))
     const second = writer.bundle(writer.put('b'))
@@ -190,7 +190,7 @@ describe('ApplyLoop', () => {
     expect(closed).toHaveLength(1)
   })
 
-  it('stops before an entry of a kind that it does not know, and names what to do', async () => {
+  it('stops before an entry of an unknown kind, and says what to do', async () => {
     await setUp()
     const applied = ledger.appliedIndex
     replicator.inject(63, utf8('from the future'))
@@ -217,7 +217,7 @@ describe('ApplyLoop', () => {
     expect(ledger.appliedIndex).toBe(log.entries.length)
   })
 
-  it('decides a proof that a faulty leader let in, the same for good and bad ones beside it', async () => {
+  it('verifies proofs that a faulty leader admitted, whether valid or invalid proofs are next to them', async () => {
     const writer = await setUp()
     const outcome = await propose(writer.bundle(writer.add('a', 1n), writer.add('b', 2n, true), writer.add('c', 3n)))
     expect(outcome).toMatchObject({
@@ -226,7 +226,7 @@ describe('ApplyLoop', () => {
     })
   })
 
-  it('takes a failing verifier for no verdict: it applies nothing and the node must stop', async () => {
+  it('applies nothing and stops the node if the verifier fails', async () => {
     const writer = await setUp()
     const { treeSize, appliedIndex } = ledger
     await verifier.close()

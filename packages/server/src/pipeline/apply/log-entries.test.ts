@@ -5,13 +5,13 @@ import { encodeEntry, proposalIn } from './log-entries.ts'
 const kind = entryKinds.commandBundle
 const proposal = { kind, signed: Uint8Array.of(1, 2), body: Uint8Array.of(3) }
 
-it('finds the proposal that a leader admitted with the entry, and everywhere else an equal one in its payload', () => {
+it('returns the admitted proposal on the leader, and decodes an equal one from the payload elsewhere', () => {
   const payload = encodeEntry(proposal)
   const carried = { proposal, opened: undefined }
   expect(proposalIn({ kind, payload, carried })).toBe(carried)
   expect(proposalIn({ kind, payload })).toEqual(carried)
 })
 
-it('finds none in bytes that are no entry', () => {
+it('returns no proposal for bytes that are not an entry', () => {
   expect(proposalIn({ kind, payload: Uint8Array.of(0x82) })).toBeUndefined()
 })

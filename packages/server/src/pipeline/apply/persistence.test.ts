@@ -63,7 +63,7 @@ describe('Persistence', () => {
     }
   }
 
-  it('syncs the trail, then writes the state, then says so', async () => {
+  it('syncs the trail, then writes the state, then reports completion', async () => {
     const release = holdFlush()
     close(2)
     await turns()
@@ -85,7 +85,7 @@ describe('Persistence', () => {
     expect(persisted).toHaveLength(1)
   })
 
-  it('lets batches that closed meanwhile share the next write, to the last of them', async () => {
+  it('persists all batches that closed during a write in the next write', async () => {
     const release = holdFlush()
     close(2)
     close(5)
@@ -96,7 +96,7 @@ describe('Persistence', () => {
     expect(persisted).toEqual([2, 9])
   })
 
-  it('waits for the next batch record if one has begun when it could write again', async () => {
+  it('waits for the next batch record if a new batch has begun by the time it can write again', async () => {
     const release = holdFlush()
     close(2)
     close(5)
@@ -111,7 +111,7 @@ describe('Persistence', () => {
     expect(persisted).toEqual([2, 9])
   })
 
-  it('holds applying back while too many bytes wait for the disk', async () => {
+  it('pauses applying while too many bytes wait for the disk', async () => {
     expect(persistence.backpressure()).toBeUndefined()
     const release = holdFlush()
     close(2)

@@ -23,7 +23,7 @@ const faulty: StateMachine = {
 }
 let poisonKey = ''
 
-describe('a replica that stops again and again at one entry', () => {
+describe('a replica that repeatedly stops at the same entry', () => {
   let cluster: TestCluster
   let log: MemoryLog
   let disk: ReplicaDisk
@@ -79,7 +79,7 @@ describe('a replica that stops again and again at one entry', () => {
   })
   afterEach(() => bench.stop())
 
-  it('pauses before it while the log continues, and says so; operators quarantine it, and it continues', async () => {
+  it('pauses before the entry and reports it, then continues once operators quarantine the entry', async () => {
     await untilPaused()
     const { paused, appliedIndex, commitIndex } = bench.replica.status()
     expect(paused).toEqual({ index: appliedIndex + 1, kind: 3, digest: toHex(sha256(poison.signed)) })
@@ -112,7 +112,7 @@ describe('a replica that stops again and again at one entry', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('finds the quarantine before it, wherever it begins: after a restart, and from nothing', async () => {
+  it('finds the quarantine before applying the entry, after a restart and from an empty state', async () => {
     await untilPaused()
     const { index, digest } = bench.replica.status().paused!
     await propose(cluster.quarantine(index, fromHex(digest!)))
@@ -129,7 +129,7 @@ describe('a replica that stops again and again at one entry', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('tries it once more under other software', async () => {
+  it('retries the entry under another software version', async () => {
     await untilPaused()
     await bench.stop()
     poisonKey = ''
@@ -140,7 +140,7 @@ describe('a replica that stops again and again at one entry', () => {
   })
 })
 
-it('a leader that applies its log admits no quarantine, and one that did stops at it with what to do', async () => {
+it('a leader that is not paused admits no quarantine, and a replica that applied the entry stops with advice', async () => {
   const cluster = await TestCluster.build(['r1'])
   const log: MemoryLog = { entries: [], term: 0 }
   const replicator = new MemoryReplicator({ log, id: 'me', now: () => createdAt })

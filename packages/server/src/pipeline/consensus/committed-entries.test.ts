@@ -56,7 +56,7 @@ describe('committed entries reach their reader', () => {
     vi.useRealTimers()
   })
 
-  it('at once after a quiet time, and then together, at a follower', async () => {
+  it('at a follower, at once after an idle period and then in groups', async () => {
     await commit()
     await commit()
     expect(pieces).toEqual([[1]])

@@ -40,13 +40,13 @@ function codeOf(of: MembershipView, asked: MembershipChange, force = false): str
 }
 
 describe('checkMembershipChange()', () => {
-  it('lets a learner replace a voter, and a new one learn', () => {
+  it('lets a learner replace a voter, and a new replica join as a learner', () => {
     expect(codeOf(view(), change(remove('a'), add('d')))).toBeUndefined()
     expect(codeOf(view(), change(learn('e')))).toBeUndefined()
     expect([...afterChange(configuration, change(remove('a'), add('d'))).voters]).toEqual(['b', 'c', 'd'])
   })
 
-  it('takes the vote of a voter that is to learn', () => {
+  it('demotes a voter to a learner', () => {
     expect(codeOf(view(), change(learn('a')))).toBeUndefined()
     expect(afterChange(configuration, change(learn('a')))).toEqual({
       voters: new Set(['b', 'c']),
@@ -66,19 +66,19 @@ describe('checkMembershipChange()', () => {
     expect(codeOf(view(), asked)).toBe('ERR_MEMBERSHIP_INVALID')
   })
 
-  it('takes nothing but the end of a joint configuration while there is one', () => {
+  it('accepts only the change that leaves a joint configuration while one is active', () => {
     const joint = view({ configuration: { ...configuration, votersOutgoing: ['a', 'b'] } })
     expect(codeOf(joint, change(learn('e')))).toBe('ERR_MEMBERSHIP_PENDING')
     expect(codeOf(joint, change())).toBeUndefined()
   })
 
-  it('lets nobody take part whom operators have not listed, and anybody leave', () => {
+  it('lets only replicas that operators have listed join, and any replica leave', () => {
     expect(codeOf(view(), change(learn('f')))).toBe('ERR_MEMBERSHIP_UNLISTED')
     const cosigners = { peerIds: ['b', 'c', 'd', 'e'], quorum: 3 }
     expect(codeOf(view({ cosigners }), change(remove('a')))).toBeUndefined()
   })
 
-  it('lets a node that is listed for groups learn, and not vote', () => {
+  it('lets a node that is listed for groups be a learner, but not a voter', () => {
     expect(codeOf(view(), change(learn('g')))).toBeUndefined()
     expect(codeOf(view(), change(add('g')))).toBe('ERR_MEMBERSHIP_UNLISTED')
     const learners = Array.from({ length: 256 }, (_, n) => `node ${n}`)
@@ -87,7 +87,7 @@ describe('checkMembershipChange()', () => {
     )
   })
 
-  it('refuses to lose the quorum: one voter of two that are left does not answer', () => {
+  it('refuses to lose the quorum when one of the two remaining voters does not answer', () => {
     expect(codeOf(view({}, { b: { alive: false } }), change(remove('c')))).toBe('ERR_MEMBERSHIP_QUORUM')
     expect(codeOf(view({}, { b: { alive: false } }), change(remove('b')))).toBeUndefined()
     // Three of five answer.
@@ -103,7 +103,7 @@ describe('checkMembershipChange()', () => {
     )
   })
 
-  it('lets a learner come for whose signature the newest set waits', () => {
+  it('lets a learner join if the newest cosigner set is waiting for its signature', () => {
     const alone = view({
       configuration: { ...configuration, voters: ['a'], learners: [] },
       cosigners: { peerIds: ['a', 'b'], quorum: 2 },
@@ -115,7 +115,7 @@ describe('checkMembershipChange()', () => {
     expect(codeOf(learning, change(remove('b')))).toBe('ERR_MEMBERSHIP_COSIGNERS')
   })
 
-  it('refuses to lose the last whole trails unless forced', () => {
+  it('refuses to remove the last complete trails unless forced', () => {
     const joined = view({}, { d: { trailFrom: 256 }, c: { trailFrom: undefined } })
     expect(codeOf(joined, change(remove('a'), add('d')))).toBe('ERR_MEMBERSHIP_TRAIL')
     expect(codeOf(joined, change(remove('a'), add('d')), true)).toBeUndefined()

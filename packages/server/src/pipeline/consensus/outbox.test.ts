@@ -45,7 +45,7 @@ describe('Outbox', () => {
 
   const news = (to: string, commit: number) => outbox.send({ type: 'send', to, message: append(commit), news: true })
 
-  it('holds news of the commit back, and sends the newest to each peer', () => {
+  it('delays commit notifications, and sends only the newest to each peer', () => {
     news('b', 4)
     news('c', 4)
     news('b', 5)
@@ -78,14 +78,14 @@ describe('Outbox', () => {
     expect(sent).toHaveLength(2)
   })
 
-  it('drops news that the next append says too', () => {
+  it('drops a commit notification that the next append includes', () => {
     news('b', 4)
     outbox.send({ type: 'send', to: 'b', message: append(4, [entry]) })
     vi.advanceTimersByTime(100)
     expect(sent).toEqual([['b', 'append', 4]])
   })
 
-  it('sends them before anything else that it tells the same peer', () => {
+  it('sends delayed notifications before any other message to the same peer', () => {
     news('b', 5)
     news('c', 5)
     outbox.send({ type: 'send', to: 'b', message: heartbeat })
@@ -95,19 +95,19 @@ describe('Outbox', () => {
     ])
   })
 
-  it('drops news that a heartbeat says too', () => {
+  it('drops a commit notification that a heartbeat includes', () => {
     news('b', 4)
     outbox.send({ type: 'send', to: 'b', message: heartbeat })
     vi.advanceTimersByTime(100)
     expect(sent).toEqual([['b', 'heartbeat', 4]])
   })
 
-  it('sends an empty append at once that is no news: a probe', () => {
+  it('sends an empty append at once if it is a probe', () => {
     outbox.send({ type: 'send', to: 'b', message: append(4) })
     expect(sent).toEqual([['b', 'append', 4]])
   })
 
-  it('forgets what it is told to, and holds news again', () => {
+  it('discards delayed notifications on request, and delays new ones again', () => {
     news('b', 4)
     outbox.drop()
     vi.advanceTimersByTime(100)
@@ -149,7 +149,12 @@ describe('Outbox, with payloads that have left memory', () => {
       logger: silentLogger,
     })
     return {
-      ...{ outbox, payloads, sent, reads, lost, timers },
+      outbox,
+      payloads,
+      sent,
+      reads,
+      lost,
+      timers,
       /** Sends the entries behind `prevLogIndex` up to `to`. */
       append(prevLogIndex: number, to: number, { term = 1, news = false } = {}) {
         const message = { ...append(0, indexes(prevLogIndex + 1, to).map(refOf)), prevLogIndex, term } as Message
@@ -180,17 +185,20 @@ describe('Outbox, with payloads that have left memory', () => {
     expect(sent).toEqual(['after 4: 5 6', 'after 20: 21'])
   })
 
-  it.each([false, true])('lets heartbeats overtake, and no empty append (news: %s)', async (news) => {
-    const { outbox, append, answerAll, sent, timers } = slowOutbox()
-    append(4, 6)
-    for (let i = 0; i < 1000; i++) append(6, 6, { news })
-    for (const run of timers) run()
-    outbox.send({ type: 'send', to: 'b', message: heartbeat })
-    await answerAll()
-    expect(sent).toEqual(['heartbeat', 'after 4: 5 6', 'after 6: '])
-  })
+  it.each([false, true])(
+    'lets heartbeats overtake waiting appends, but not empty appends (commit notification: %s)',
+    async (news) => {
+      const { outbox, append, answerAll, sent, timers } = slowOutbox()
+      append(4, 6)
+      for (let i = 0; i < 1000; i++) append(6, 6, { news })
+      for (const run of timers) run()
+      outbox.send({ type: 'send', to: 'b', message: heartbeat })
+      await answerAll()
+      expect(sent).toEqual(['heartbeat', 'after 4: 5 6', 'after 6: '])
+    },
+  )
 
-  it('reads around the payloads that are in memory', async () => {
+  it('reads only the payloads that are not in memory', async () => {
     const { append, answerAll, payloads, sent, reads } = slowOutbox()
     payloads.set(refOf(7), payloadOf(7))
     append(4, 9)

@@ -59,7 +59,7 @@ describe('RaftReplicator', () => {
     expect(settled).toBe(true)
   })
 
-  it('gives back what came with a proposal once, with its entry, and only where it was proposed', async () => {
+  it('returns the context of a proposal once, with its entry, and only on the proposing replica', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const leader = await raft.elect()
     const carried = { known: true }
@@ -131,7 +131,7 @@ describe('RaftReplicator', () => {
     expect(old.replicator.leadingSince()).toBeUndefined()
   })
 
-  it('leads since its own no-op, behind everything that earlier leaders committed', async () => {
+  it('leads from its own no-op on, which follows everything that earlier leaders committed', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const first = await raft.elect()
     const committed = await first.replicator.propose(kind, utf8('of the first term'))
@@ -145,7 +145,7 @@ describe('RaftReplicator', () => {
     expect(noOp).toMatchObject({ kind: 32, index: since })
   })
 
-  it('takes calls out of a leadership listener, after the effects of the step', async () => {
+  it('handles calls from a leadership listener after the effects of the step', async () => {
     raft = await RaftCluster.start(['r1'])
     const node = raft.nodes.get('r1')!
     const seen: Leadership[] = []
@@ -162,7 +162,7 @@ describe('RaftReplicator', () => {
     expect(node.faults).toEqual([])
   })
 
-  it('restarts from its log, and hands out only what it can know to be committed', async () => {
+  it('restarts from its log, and delivers only entries that it knows to be committed', async () => {
     raft = await RaftCluster.start(['r1'])
     const before = await raft.elect()
     await before.replicator.propose(kind, utf8('kept'))
@@ -216,7 +216,7 @@ describe('RaftReplicator', () => {
     expect(node.faults).toHaveLength(1)
   })
 
-  it('votes for nobody and fetches no snapshot while it takes no part', async () => {
+  it('neither votes nor fetches a snapshot while it is not participating', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const leader = await raft.elect()
     raft.tick([leader.name])

@@ -20,8 +20,13 @@ export function erasuresAnswer(
   const { ledger, keys, now } = by
   const { registry, group, generation } = ledger
   const bytes = encode(erasureStatement, {
-    ...{ version: formatVersion, cluster: registry.cluster, group, generation, replica: keys.peerId },
-    ...{ leaf: done, time: now },
+    version: formatVersion,
+    cluster: registry.cluster,
+    group,
+    generation,
+    replica: keys.peerId,
+    leaf: done,
+    time: now,
   })
   const signature = signAnswer(keys.answer, labels.statement, bytes)
   return { statement: encode(signedErasureStatement, [bytes, signature]), step, leaves }

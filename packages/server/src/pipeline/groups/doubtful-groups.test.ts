@@ -16,7 +16,7 @@ async function loseRecords(node: MemoryNode): Promise<void> {
   await until(isCertain, 'the others have settled the doubt')
 }
 
-test('a group begins although the disks of most nodes have once lost records, which were of no such group', async () => {
+test('a group starts even if most nodes once lost records that did not belong to it', async () => {
   many = await ManyLogs.start()
   const writer = await many.writer()
   const [first, second] = many.nodes as [MemoryNode, MemoryNode]

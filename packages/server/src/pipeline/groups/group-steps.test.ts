@@ -26,8 +26,15 @@ function log(number: number, successors: readonly Successor[] = [], publishedSiz
 function successor(number: number, names: readonly string[], ...before: readonly number[]): Successor {
   const digest = new Uint8Array(32)
   const start = encode(successorStart, {
-    ...{ version: 2, cluster: digest, group: idOfGroup(number), generation: number, height: number },
-    ...{ from: emptyBytes, order: number, registryHead: { number: 1, digest }, startedAt: 0 },
+    version: 2,
+    cluster: digest,
+    group: idOfGroup(number),
+    generation: number,
+    height: number,
+    from: emptyBytes,
+    order: number,
+    registryHead: { number: 1, digest },
+    startedAt: 0,
     predecessors: before.map((each) => ({ origin: `log ${each}`, end: { treeSize: 10, rootHash: digest } })),
   })
   return { group: idOfGroup(number), start, members: cosignerSetOf([...names]), addresses: [], cellCount: 0 }
@@ -63,7 +70,7 @@ describe('the next step of a node', () => {
   const ended = successor(1, all, 0)
   const first = new Map([log(0, [ended])])
 
-  it('begins a group once the end of the log before it is published', () => {
+  it('starts a group once the end of its predecessor is published', () => {
     expect(stepOf({ running: first })).toBe('begin 1 after log 0')
     expect(stepOf({ running: new Map([log(0, [ended], 9)]) })).toBe('wait')
     expect(stepOf({ running: new Map([log(0, [successor(1, others, 0)])]) })).toBe('none')
@@ -81,7 +88,7 @@ describe('the next step of a node', () => {
     expect(stepOf({ running: new Map([log(0), log(1, [merged])]), entries })).toBe('take 3')
   })
 
-  it('takes a group whose members have it, or whose data are missing here', () => {
+  it('fetches a group if its members already have it, or if its data is missing locally', () => {
     const entries = [entry(0, all, { successors: [idOfGroup(1)] }), entry(1, others)]
     expect(stepOf({ running: first, entries })).toBe('none')
     expect(stepOf({ running: first, entries: [entries[0]!, entry(1, others, move(4, 'r1'))] })).toBe(
@@ -95,7 +102,7 @@ describe('the next step of a node', () => {
     )
   })
 
-  it('waits for its own replica of the log before, through any number of splits', () => {
+  it('waits for its own replica of the predecessor, through any number of splits', () => {
     const chain = [0, 1, 2].map((number) => entry(number, all, { successors: [idOfGroup(number + 1)] }))
     const entries = [...chain, entry(3, all)]
     // The root log here has not ended yet, and the others will follow from it.
@@ -107,7 +114,7 @@ describe('the next step of a node', () => {
     expect(stepOf({ running: first, entries: moved })).toBe('take 3')
   })
 
-  it('never begins a group that it has left, and takes it back by a later order alone', () => {
+  it('never restarts a group that it has left, and rejoins only on a later order', () => {
     const left = new Map([[nameOf(1), 5]])
     const stepWith = (each: GroupEntry) => stepOf({ running: first, left, entries: [entry(0, all), each] })
     expect(stepOf({ running: first, left })).toBe('none')

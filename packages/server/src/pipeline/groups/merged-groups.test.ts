@@ -69,7 +69,7 @@ describe('two groups of a node become one', () => {
     await expectWhole()
   })
 
-  it('also on a node that was away, and on one whose process ends before the group is complete', async () => {
+  it('also on a node that was offline, and on one that crashes before the group is complete', async () => {
     const both = await halves()
     const leader = await rootNode()
     const [away, crashing] = many.nodes.filter((node) => node !== leader) as [MemoryNode, MemoryNode]

@@ -139,7 +139,10 @@ export class NodeTrails {
       forget: (erasures) => this.earlier.forget(erasures),
       get: trailOf,
       has: (generation) => trailOf(generation) !== undefined,
-      bring: () => Promise.reject(new TypeError('the node fetches the trails of earlier logs for all its groups')),
+      bring: () =>
+        Promise.reject(
+          new TypeError('a group cannot fetch the trail of an earlier log; its node does that for all groups'),
+        ),
       keys: () => {
         const generations = [...this.#options.running()[0]!.olderTrails.keys(), ...this.#lineageOf(group).keys()]
         return [...new Set(generations)].filter((generation) => trailOf(generation) !== undefined)

@@ -31,7 +31,7 @@ describe('the search for data of other groups', () => {
     return log.cleanUpState.mock.calls.length
   }
 
-  it('ends for ever with the first run that finds none', async () => {
+  it('ends permanently after the first run that finds nothing', async () => {
     const log = logWith(5)
     expect(await run(log)).toBe(1)
     expect(noted.size).toBe(0)

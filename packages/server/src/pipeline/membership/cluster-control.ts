@@ -99,7 +99,7 @@ export class ClusterControl implements ClusterApi {
         .filter((peer) => peer !== selfId && members[peer]?.alive === true)
         .sort((a, b) => members[b]!.matchIndex - members[a]!.matchIndex)[0]
     if (target === undefined) {
-      throw new CipherlogError('ERR_TRANSFER_FAILED', 'There is no other voter that answers; bring one back first.')
+      throw new CipherlogError('ERR_TRANSFER_FAILED', 'No other voter is reachable; bring one back first.')
     }
     await replicator.transferLeadership(target)
     return target

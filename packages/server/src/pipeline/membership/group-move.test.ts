@@ -80,7 +80,7 @@ test('a node replaces another, and both memberships decide until the move is fin
   }
 })
 
-test('the next order ends the joint configuration of the one before, also under another leader', async () => {
+test('the next order ends the joint configuration of the previous one, also under another leader', async () => {
   raft = await RaftCluster.start(['r1', 'r2', 'r3'])
   const first = await lead('r1')
   await raft.startNode('r4')
@@ -93,7 +93,7 @@ test('the next order ends the joint configuration of the one before, also under 
   expect([[...voters].sort(), votersOutgoing]).toEqual([peers('r2', 'r3', 'r4'), []])
 })
 
-test('the group says no if the node has not come after ten minutes, and forgets it', async () => {
+test('the group declines a move and removes the new node if it has not joined after ten minutes', async () => {
   raft = await RaftCluster.start(['r1', 'r2', 'r3'])
   const leader = await lead('r1')
   const move = moveOf(leader)

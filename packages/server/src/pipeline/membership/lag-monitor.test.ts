@@ -20,7 +20,10 @@ function testLog() {
     const commitIndex = world.ms / 100
     const [own, other] = [peer('a1', commitIndex), peer('b2', commitIndex - world.behind, world.learner)]
     return {
-      ...{ peerId: 'a1', commitIndex, appliedIndex: commitIndex - world.unapplied, paused: world.paused },
+      peerId: 'a1',
+      commitIndex,
+      appliedIndex: commitIndex - world.unapplied,
+      paused: world.paused,
       peers: [own, { ...other, connected: world.connected }],
     }
   }

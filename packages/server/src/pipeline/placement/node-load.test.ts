@@ -12,7 +12,7 @@ function process() {
   return { load, pass }
 }
 
-test('groups share the processor time by what they applied and were asked', () => {
+test('processor time is attributed to groups by the entries that they applied and the requests that they served', () => {
   const { load, pass } = process()
   for (let i = 0; i < 300; i++) load.applied('a', 16, 0)
   for (let i = 0; i < 100; i++) load.applied('b', 16, 0)
@@ -24,7 +24,7 @@ test('groups share the processor time by what they applied and were asked', () =
   expect(ofGroup('c')).toBe(0)
 })
 
-test('a group that did little is not charged for the whole process', () => {
+test('a mostly idle group is not charged for the whole process', () => {
   const { load, pass } = process()
   load.asked('a')
   pass(1000, 500)
@@ -34,7 +34,7 @@ test('a group that did little is not charged for the whole process', () => {
   expect(ofGroup('a')).toBeGreaterThan(0)
 })
 
-test('only the newest time counts, however often it is asked', () => {
+test('only the most recent interval counts, however often the load is read', () => {
   const { load, pass } = process()
   pass(60_000, 60_000)
   for (let i = 0; i < 10; i++) {

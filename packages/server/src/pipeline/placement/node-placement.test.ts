@@ -21,8 +21,13 @@ class Node {
   constructor() {
     const cosigners = { members: [{ peerId: fromHex(self) }], quorum: 1 }
     const entries = [group, neighbour].map((id, i) => ({
-      ...{ number: i + 1, group: fromHex(id), generation: 1, height: 1, members: cosigners },
-      ...{ from: Uint8Array.of(i), ...(i === 0 ? { to: Uint8Array.of(1) } : {}) },
+      number: i + 1,
+      group: fromHex(id),
+      generation: 1,
+      height: 1,
+      members: cosigners,
+      from: Uint8Array.of(i),
+      ...(i === 0 ? { to: Uint8Array.of(1) } : {}),
     }))
     const root = {
       ledger: {
@@ -54,11 +59,18 @@ class Node {
       return Promise.resolve(1)
     }
     const groups: NodePlacementOptions['groups'] = {
-      ...{ root, members: [root], find: (id) => (id === group ? member : undefined) },
-      ...{ split: order('split'), move: order('move'), merge: order('merge') },
+      root,
+      members: [root],
+      find: (id) => (id === group ? member : undefined),
+      split: order('split'),
+      move: order('move'),
+      merge: order('merge'),
     }
     this.placement = new NodePlacement({
-      ...{ selfId: self, groups, clock, logger: silentLogger },
+      selfId: self,
+      groups,
+      clock,
+      logger: silentLogger,
       send: (to, header) => this.sent.push([to, header]),
       load: new NodeLoad({ clock, cpuMs: () => 0 }),
       disk: { freeBytes: 2 ** 40, ofGroup: () => 0 },
@@ -97,7 +109,7 @@ test('the leader of the root log reports to itself, and merges groups that stay 
   expect([node.sent, node.faults]).toEqual([[], []])
 })
 
-test('only the leader of the root log can have a group led by another member', async () => {
+test('only the leader of the root log can transfer the leadership of a group', async () => {
   const node = new Node()
   const wish = { type: 'leadershipWish', group: fromHex(group), to: fromHex(other) } as const
   node.placement.receive(idOf('c'), wish)

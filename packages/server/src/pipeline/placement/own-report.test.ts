@@ -60,7 +60,7 @@ test('a node reports its disk, its load, and what each group costs it', async ()
   expect((await node.report()).groups).toEqual([])
 })
 
-test('a leader looks for the split point once a split is near, and rarely again', async () => {
+test('a leader looks for the split point when a split is near, and rarely repeats the search', async () => {
   const node = new Node()
   node.member.stateBytes = 3e9
   expect((await node.report()).groups[0]).not.toHaveProperty('splitAt')

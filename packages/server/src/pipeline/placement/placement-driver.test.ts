@@ -13,7 +13,11 @@ type Reported = NodeReport['groups'][number]
 
 function entryOf(number: number, name: string, members: readonly string[], rest: Partial<GroupEntry> = {}): GroupEntry {
   return {
-    ...{ number, group: idOf(name), generation: 1, height: 1, from: Uint8Array.of(number) },
+    number,
+    group: idOf(name),
+    generation: 1,
+    height: 1,
+    from: Uint8Array.of(number),
     members: { members: members.map(memberOf), quorum: 2 },
     ...rest,
   }
@@ -72,7 +76,10 @@ class Leader {
       freeBytes: terabyte,
       load,
       groups: groups.map(({ name, ...own }) => ({
-        ...{ group: idOf(name), load: 0, stateBytes: 1e6, diskBytes: 1e7 },
+        group: idOf(name),
+        load: 0,
+        stateBytes: 1e6,
+        diskBytes: 1e7,
         ...own,
       })),
     })
@@ -88,7 +95,7 @@ class Leader {
   }
 }
 
-test('a node that leads all groups is to hand over one of them, and its own load decides', async () => {
+test('a node that leads all groups is told to hand one over, based on its own load', async () => {
   const leader = new Leader()
   await leader.pass(60_000, () => {
     leader.report('n1', 700, [
@@ -140,7 +147,7 @@ test('a node that never reports is lost ten minutes after the driver began, and 
   expect(leader.orders[0]).toMatchObject({ kind: 'move', comes: toHex(idOf('n4')), goes: toHex(idOf('n3')) })
 })
 
-test('a replica that leads no longer forgets all, and starts over when it leads again', async () => {
+test('a replica that loses leadership discards its driver state, and starts over when it leads again', async () => {
   const leader = new Leader()
   const report = (): void => leader.report('n1', 10, [])
   await leader.pass(500_000, report)

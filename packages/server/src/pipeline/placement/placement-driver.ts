@@ -72,8 +72,13 @@ export class PlacementDriver {
     this.#plannedAt = nowMs
     const memory = this.#placement?.plan.memory
     const view = clusterView({
-      ...{ registry, entries: directory.entries, reports: this.#reports, since: this.#since },
-      ...{ nowMs, nodeCores: limits.nodeCores, memory },
+      registry,
+      entries: directory.entries,
+      reports: this.#reports,
+      since: this.#since,
+      nowMs,
+      nodeCores: limits.nodeCores,
+      memory,
     })
     this.#placement = { view, plan: plan(view, limits), paused: limits.paused }
     observer.planned(this.#placement)

@@ -24,14 +24,14 @@ function budgetOf(costMsMax: number): {
 }
 
 describe('CostBudget', () => {
-  it('admits up to the bound and refuses one past it, with a time to come back', () => {
+  it('admits work up to the bound, and refuses more with a retry delay', () => {
     const { budget, busy } = budgetOf(200)
     for (let i = 0; i < 4; i++) budget.take('a', 50)
     expect(budget.total).toBe(200)
     expect(busy('a', 0.01)).toMatchObject({ code: 'ERR_BUSY', details: { retryAfterMs: 200 } })
   })
 
-  it('takes more when work is given back, and comes back to exactly nothing', () => {
+  it('admits more when work is released, and returns to exactly zero', () => {
     const { budget, busy } = budgetOf(1)
     const given = Array.from({ length: 10 }, () => budget.take('a', 0.1))
     expect(busy('a', 0.1)?.code).toBe('ERR_BUSY')
@@ -41,7 +41,7 @@ describe('CostBudget', () => {
     expect(budget.total).toBe(0)
   })
 
-  it('admits work above the whole bound, alone', () => {
+  it('admits work larger than the bound only when nothing else is admitted', () => {
     const { budget, busy } = budgetOf(200)
     const giveBack = budget.take('a', 1280)
     expect(busy('a', 1)?.details['retryAfterMs']).toBe(1000)
@@ -50,7 +50,7 @@ describe('CostBudget', () => {
     expect(busy('b', 1)).toBeUndefined()
   })
 
-  it('leaves half to others while they wait', () => {
+  it('reserves half of the budget for other clients while they wait', () => {
     const { budget, busy } = budgetOf(200)
     const greedy = Array.from({ length: 200 }, () => budget.take('greedy', 1))
     expect(busy('modest', 10)?.code).toBe('ERR_BUSY')
@@ -65,7 +65,7 @@ describe('CostBudget', () => {
     expect(busy('greedy', 1)?.code).toBe('ERR_BUSY')
   })
 
-  it('lets a large bundle in once the others hold no more than half', () => {
+  it('admits a large bundle once other clients hold at most half of the budget', () => {
     const { budget, busy } = budgetOf(200)
     const greedy = Array.from({ length: 101 }, () => budget.take('greedy', 1))
     expect(busy('large', 1280)?.code).toBe('ERR_BUSY')
@@ -73,7 +73,7 @@ describe('CostBudget', () => {
     expect(busy('large', 1280)).toBeUndefined()
   })
 
-  it('gives the whole bound to one again when nobody waited for a second', () => {
+  it('gives one client the whole budget again after no other client has waited for a second', () => {
     const { budget, clock, busy } = budgetOf(200)
     const greedy = Array.from({ length: 200 }, () => budget.take('greedy', 1))
     expect(busy('modest', 10)?.code).toBe('ERR_BUSY')

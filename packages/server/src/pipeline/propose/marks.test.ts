@@ -83,7 +83,7 @@ describe('Marks', () => {
     expect(reasons()).toHaveLength(1)
   })
 
-  it('marks again for a receipt that was asked for while a mark was under way', async () => {
+  it('proposes another mark for a receipt that was requested while a mark was in flight', async () => {
     replicator.hold()
     marks.want()
     await vi.advanceTimersByTimeAsync(5)
@@ -142,12 +142,12 @@ describe('Marks', () => {
       return counts
     }
 
-    it('shares the idle interval: the node closes as many batches as if it had one group', async () => {
+    it('shares the idle interval, so the node closes as many batches as with one group', async () => {
       expect(await marksOf([{ hasLeaves: true }])).toEqual([60])
       expect(await marksOf(Array.from({ length: 4 }, () => ({ hasLeaves: true })))).toEqual([15, 15, 15, 15])
     })
 
-    it('shares it with the groups that other nodes lead', async () => {
+    it('shares the idle interval with the groups that other nodes lead', async () => {
       expect(await marksOf([{ hasLeaves: true }, { hasLeaves: true, leads: false }])).toEqual([30, 0])
     })
 

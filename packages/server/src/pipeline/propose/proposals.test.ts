@@ -11,7 +11,7 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 describe('PendingProposals', () => {
-  it('gives the one answer to the first and to every retry that joined it', async () => {
+  it('gives the same answer to the first proposal and to every retry that joined it', async () => {
     const proposals = new PendingProposals(systemClock)
     expect(proposals.join(digest, 1000)).toBeUndefined()
     const { answer } = proposals.start(digest, 1000)
@@ -25,7 +25,7 @@ describe('PendingProposals', () => {
     expect(proposals.join(digest, 1000)).toBeUndefined()
   })
 
-  it('ignores a refusal of another copy: the own one may still have an effect', async () => {
+  it('ignores the refusal of another copy, because its own copy may still be applied', async () => {
     const proposals = new PendingProposals(systemClock)
     const { pending, answer } = proposals.start(digest, 1000)
     proposals.settle(digest, 3, refused)
@@ -36,7 +36,7 @@ describe('PendingProposals', () => {
     expect(await answer).toBe(applied)
   })
 
-  it('passes on the refusal of the own copy', async () => {
+  it('reports the refusal of its own copy', async () => {
     const proposals = new PendingProposals(systemClock)
     const { pending, answer } = proposals.start(digest, 1000)
     pending.index = 5
@@ -51,7 +51,7 @@ describe('PendingProposals', () => {
     expect(await answer).toBe(applied)
   })
 
-  it('says unknown when no answer comes in time, and forgets', async () => {
+  it('reports an unknown outcome after a timeout, and drops the proposal', async () => {
     const proposals = new PendingProposals(systemClock)
     const { answer } = proposals.start(digest, 1000)
     const code = answer.catch(errorCode)
@@ -64,7 +64,7 @@ describe('PendingProposals', () => {
     proposals.settle(digest, 1, applied)
   })
 
-  it('lets a retry that joined wait its own time', async () => {
+  it('gives a joined retry its own timeout', async () => {
     const proposals = new PendingProposals(systemClock)
     const first = proposals.start(digest, 1000).answer.catch(errorCode)
     await vi.advanceTimersByTimeAsync(600)

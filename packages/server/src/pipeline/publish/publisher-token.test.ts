@@ -18,7 +18,7 @@ function withToken() {
   return { token, bench: new Bench('r1', { logKey }) }
 }
 
-test('a replica whose token is away publishes what the others sign, and signs when it is back', async () => {
+test('a replica whose token is unavailable publishes what the others sign, and signs when the token returns', async () => {
   const { token, bench } = withToken()
   token.isAway = true
   await bench.close(4)
@@ -35,7 +35,7 @@ test('a replica whose token is away publishes what the others sign, and signs wh
   expect([bench.sizes, bench.publisher.problems(), bench.faults]).toEqual([[4, 9], [], []])
 })
 
-test('a token that is away when an unchanged size is signed again stops nothing', async () => {
+test('an unavailable token does not stop the replica when an unchanged size is signed again', async () => {
   const { token, bench } = withToken()
   await bench.close(4)
   token.isAway = true

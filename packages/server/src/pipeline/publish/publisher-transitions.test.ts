@@ -47,7 +47,7 @@ describe('Publisher, transition of cosigner sets', () => {
     expect(opened(note, next).logSignatures).toHaveLength(2)
   })
 
-  it('signs nothing above an unpublished transition size, so that a crash of all leaves it to be signed', async () => {
+  it('signs nothing above an unpublished transition size, so that it can still be signed after all replicas crash', async () => {
     const bench = new Bench('r1', { sets })
     await bench.close(2, { size: 7, transition: true }, 9, 12)
     expect(bench.signedSizes).toEqual([2, 7])
@@ -60,7 +60,7 @@ describe('Publisher, transition of cosigner sets', () => {
     expect(again.signedSizes.at(-1)).toBe(12)
   })
 
-  it('passes backup points whose checkpoints nobody has any more, but never a change of cosigners', async () => {
+  it('skips backup points whose checkpoints are lost, but never a change of cosigners', async () => {
     const pinned = (size: number) => ({ size, transition: true })
     const bench = new Bench('r1', { sets })
     const ticks = async (count: number): Promise<void> => {
@@ -142,7 +142,7 @@ describe('Publisher, transition of cosigner sets', () => {
       return bench
     }
 
-    it('is taken over from anyone who published it, and the newcomer signs what follows', async () => {
+    it('is adopted from any replica that published it, and the new replica signs what follows', async () => {
       const r4 = await left()
       const r5 = new Bench('r5', { sets: inTurn })
       await r5.close({ size: 7, transition: true }, { size: 14, transition: true }, 16)
@@ -190,7 +190,7 @@ describe('Publisher, transition of cosigner sets', () => {
       expect(opened(r5.published[0]!.note, second).cosignatures).toHaveLength(3)
     })
 
-    it('is not taken without both quorums, a log line of each set, or when it is not the one due', async () => {
+    it('is not adopted without both quorums and a log line of each set, or if another transition is due', async () => {
       const r4 = await left()
       const whole = r4.transitions.get(7)!
       const { text } = parseNote(whole)

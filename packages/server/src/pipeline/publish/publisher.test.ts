@@ -47,7 +47,7 @@ describe('Publisher, signing', () => {
     expect(after.sent).toEqual([])
   })
 
-  it('never signs a log that does not pass through the size it signed last', async () => {
+  it('never signs a log that does not extend the size that it signed last', async () => {
     const before = new Bench('r1')
     await before.close(2, 5)
     const after = new Bench('r1', { signedHead: before.signedHead })
@@ -162,7 +162,7 @@ describe('Publisher, publishing', () => {
     expect(note.unknownLines).toEqual([])
   })
 
-  it('puts the log lines of all who signed into the note, its own first, for tools that know one key', async () => {
+  it('puts the log lines of all signers into the note, its own first, for tools that know only one key', async () => {
     const bench = new Bench('r2')
     bench.publisher.received(idOf('r1'), bench.linesOf('r1', 2))
     bench.publisher.received(idOf('r3'), bench.linesOf('r3', 2))
@@ -175,7 +175,7 @@ describe('Publisher, publishing', () => {
     }
   })
 
-  it('completes a note with the log lines that came after its quorum, in one more publication once the log rests', async () => {
+  it('adds late log lines to a note in one more publication once the log is idle', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     await bench.hear('r2', 2)
@@ -277,7 +277,7 @@ describe('Publisher, publishing', () => {
     expect(again.sizes).toEqual([2])
   })
 
-  it('replaces a time far in the future by a sane one', async () => {
+  it('replaces a time far in the future with a plausible one', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     const now = Math.floor(bench.clock.now() / 1000)
@@ -291,7 +291,7 @@ describe('Publisher, publishing', () => {
     expect(times().toSorted((a, b) => a - b)).toEqual([20, 20])
   })
 
-  it('wakes those who wait for a size, gives up in time, on abort and when halted', async () => {
+  it('wakes callers that wait for a size, and fails them on timeout, abort or halt', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     const abort = new AbortController()
@@ -311,7 +311,7 @@ describe('Publisher, publishing', () => {
 })
 
 describe('Publisher, hostile peers', () => {
-  it('drops bad signatures, of strangers, and log and cosigner lines exchanged', async () => {
+  it('drops invalid signatures, those of unknown peers, and swapped log and cosigner lines', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     const good = bench.linesOf('r2', 2)
@@ -335,7 +335,7 @@ describe('Publisher, hostile peers', () => {
     expect(bench.sizes).toEqual([2])
   })
 
-  it('checks few bad signatures of a peer in a second, and keeps accepting its messages and the others', async () => {
+  it('limits the invalid signatures checked per peer and second, and keeps accepting messages from all peers', async () => {
     const bench = new Bench('r1')
     await bench.close(2, 3)
     const bad = { ...bench.linesOf('r2', 3), rootHash: rootOf(5) }
@@ -390,7 +390,7 @@ describe('Publisher, hostile peers', () => {
     expect(bench.sent).toHaveLength(sent)
   })
 
-  it('keeps the proof that a peer signed two roots, and counts it for each', async () => {
+  it('keeps the evidence that a peer signed two roots, and counts the peer for both', async () => {
     const bench = new Bench('r1')
     await bench.hear('r2', 2, { log: 'other' })
     await bench.hear('r2', 2)
@@ -403,7 +403,7 @@ describe('Publisher, hostile peers', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('keeps no more of a peer than its share, and those of the others', async () => {
+  it('limits the signatures stored per peer, and keeps those of other peers', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     const self = nodeKeysOf('r2')

@@ -613,7 +613,7 @@ function anotherRoot(evidence: {
   readonly notes: readonly string[]
 }): InvariantViolation {
   return new InvariantViolation(
-    'A quorum signed another root than this replica computed. Keep its disk as evidence.',
+    'A quorum signed a different root than this replica computed. Keep its disk as evidence.',
     evidence,
   )
 }

@@ -4,7 +4,7 @@ import type { TrailStore } from '@cipherlog/storage'
 import { PublishingMonitor } from './publishing-monitor.ts'
 import type { Replica } from '../replica.ts'
 
-it('PublishingMonitor says so once nothing was published for a minute although the tree grew, and not a moment longer', () => {
+it('PublishingMonitor warns only while the tree has grown and nothing has been published for a minute', () => {
   let [now, treeSize, publishedSize] = [0, 10, 10]
   const watch = new PublishingMonitor({
     self: new Uint8Array(16),

@@ -161,7 +161,7 @@ test('a checkpoint is witnessed soon after it is published, and each next one ex
   expect(ada.requests).toHaveLength(6)
 })
 
-test('a log that grows all the time asks once a second', async () => {
+test('a continuously growing log asks a witness once a second', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
   for (let size = 100; size < 200; size++) {
@@ -185,7 +185,7 @@ test('a witness that hangs holds up nobody while enough others sign', async () =
   expect(ben.requests).toHaveLength(1)
 })
 
-test('nothing is out before enough witnesses have signed one checkpoint', async () => {
+test('no witnessed checkpoint is served until enough witnesses have signed the same one', async () => {
   const [ada, ben] = some('ada', 'ben') as [Outside, Outside]
   ben.answer = () => Promise.resolve({ status: 503, body: '' })
   const bench = new Bench([ada, ben], 2)
@@ -199,7 +199,7 @@ test('nothing is out before enough witnesses have signed one checkpoint', async 
   expect([bench.size, bench.signers.sort()]).toEqual([20, ['ada', 'ben']])
 })
 
-test('a witness that knows a smaller or larger tree than expected is asked again from there', async () => {
+test('a witness that knows a smaller or larger tree than expected is asked again from its own size', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
   bench.published = noteAt(300)
@@ -225,7 +225,7 @@ test.each([
   [{ status: 409, body: 'soon\n' }, /answers 409/],
   [{ status: 200, body: 'thanks\n' }, /signs with another key/],
   [{ status: 200, body: '\u2014 ada AAAA\n'.repeat(1000) }, /signs with another key/],
-])('an answer %j is asked for again ever more rarely, and explained', async (answer, explained) => {
+])('the response %j is retried with backoff, and explained', async (answer, explained) => {
   const [ada] = some('ada') as [Outside]
   ada.answer = () => Promise.resolve(answer)
   const bench = new Bench([ada], 1)
@@ -261,7 +261,7 @@ test.each([
 })
 
 test.each(['', 'root mismatch\n'])(
-  '409 with the body %j for the size that was signed is another history',
+  'a 409 with the body %j for the signed size is reported as a different history',
   async (body) => {
     const [ada] = some('ada') as [Outside]
     ada.answer = (request) => Promise.resolve({ status: 409, body: request.startsWith('old 300\n') ? body : '300\n' })
@@ -272,7 +272,7 @@ test.each(['', 'root mismatch\n'])(
   },
 )
 
-test('an unchanged checkpoint keeps new signatures of replicas at once, and of witnesses every two minutes', async () => {
+test('an unchanged checkpoint stores new replica signatures at once, and new witness signatures every two minutes', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
   const timeOf = (what: 'replica' | 'ada'): number => {
@@ -303,7 +303,7 @@ test('after a restart it continues from what is on the disk', async () => {
   expect(ada.requests.at(-1)).toMatch(/^old 100\n/)
 })
 
-test('other replicas copy what the leader has, and ask themselves only if that brings nothing', async () => {
+test('followers copy the witnessed checkpoint of the leader, and ask witnesses only if that fails', async () => {
   const [ada] = some('ada') as [Outside]
   const [leader, follower] = [new Bench([ada], 1), new Bench([ada], 1)]
   follower.leader = 'the leader'
@@ -346,7 +346,7 @@ test('a lying leader cannot make another replica show a tree that it does not ha
   }
 })
 
-test('readers wait for a witnessed checkpoint, and no longer than they want', async () => {
+test('readers wait for a witnessed checkpoint until their timeout', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
   bench.published = noteAt(7)

@@ -8,8 +8,11 @@ const bytes = (length: number, fill: number): Uint8Array => new Uint8Array(lengt
 
 const setOf = (...members: number[]): CosignerSet => ({
   members: members.map((id) => ({
-    ...{ peerId: bytes(16, id), logKey: bytes(32, id), cosignerKey: bytes(32, id) },
-    ...{ tlsKey: bytes(32, id), answerKey: bytes(32, id) },
+    peerId: bytes(16, id),
+    logKey: bytes(32, id),
+    cosignerKey: bytes(32, id),
+    tlsKey: bytes(32, id),
+    answerKey: bytes(32, id),
   })),
   quorum: Math.floor(members.length / 2) + 1,
 })
@@ -23,8 +26,13 @@ function receiptWith(named: CosignerSet, signing: readonly CosignerSet[]): Promi
   const text = formatCheckpoint({ origin: 'example/1', size: 9, rootHash: bytes(32, 9) })
   const note = `${text}\n— example ${Buffer.alloc(68, 1).toString('base64')}\n`
   const attestation = {
-    ...{ batchRecord: bytes(3, 1), tlogProof: 'root', policyChain: bytes(3, 2), registryNumber: 4, cosignersNumber: 0 },
-    ...{ entry: { entry, entryCount: 2, path: [bytes(32, 3)] }, neighbour: undefined },
+    batchRecord: bytes(3, 1),
+    tlogProof: 'root',
+    policyChain: bytes(3, 2),
+    registryNumber: 4,
+    cosignersNumber: 0,
+    entry: { entry, entryCount: 2, path: [bytes(32, 3)] },
+    neighbour: undefined,
   }
   const proven = { leafRecord: bytes(3, 4), tlogProof: formatTlogProof({ index: 4, proof: [], checkpoint: note }) }
   return groupReceiptOf({ attestation: () => Promise.resolve(attestation) }, group, proven, (size) =>
@@ -44,7 +52,7 @@ it('a receipt names members who have signed its checkpoint, before, during and a
   }
 })
 
-it('no receipt is given out that nobody could verify, because the root log names others', async () => {
+it('no receipt is issued while the root log names other members, because it could not be verified', async () => {
   await expect(receiptWith(after, [before])).rejects.toMatchObject({ code: 'ERR_NOT_PUBLISHED' })
   await expect(receiptWith(before, [after])).rejects.toMatchObject({ code: 'ERR_NOT_PUBLISHED' })
 })

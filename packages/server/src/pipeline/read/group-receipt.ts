@@ -33,8 +33,13 @@ export async function groupReceiptOf(
     throw notYet('The group is moving, and the root log names other members than those who have signed; ask again.')
   }
   return encode(groupReceipt, {
-    ...{ version: 2, leafRecord, tlogProof },
-    ...{ entry, rootBatchRecord, rootTlogProof, policyChain },
+    version: 2,
+    leafRecord,
+    tlogProof,
+    entry,
+    rootBatchRecord,
+    rootTlogProof,
+    policyChain,
   })
 }
 

@@ -69,7 +69,7 @@ const shownIn = ({ signed, body, record }: StoredLeaf | WatchedLeaf) => {
 }
 
 describe('a value of a namespace that is not public', () => {
-  test('is for clients whose grants name the operation read, and for nobody else, its writer included', async () => {
+  test('is readable only by clients with the read grant, and not even by its writer without that grant', async () => {
     const read = await bench.replica.value({ ...value, reader: signedBy('rita', valueAsked) })
     expect(read.value).toMatchObject({ leaf: mixed, command: 1 })
     expect(await refusalOf(bench.replica.value(value))).toBe('unsigned')
@@ -100,7 +100,7 @@ describe('a value of a namespace that is not public', () => {
     expect(await refusalOf(bench.replica.value({ ...value, reader: reader() }))).toBe(reason)
   })
 
-  test('is not given any more once the reader is revoked, or the grant is taken', async () => {
+  test('is no longer served once the reader is revoked or loses the grant', async () => {
     await propose(
       cluster.event({ type: 'setGrants', client: idOf('alice'), grants: [{ namespaces: '*', operations: ['read'] }] }),
     )
@@ -122,14 +122,14 @@ describe('a bundle with commands of several namespaces', () => {
     throw new Error('nothing came')
   }
 
-  test('hides only what the asker may not read', async () => {
+  test('hides only the commands that the caller may not read', async () => {
     const stranger = await bench.replica.leaf(mixed)
     expect([shownIn(stranger), stranger.withheld]).toEqual([[true, false, true], [1]])
     const reader = await bench.replica.leaf(mixed, undefined, signedBy('rita', asked()))
     expect([shownIn(reader), reader.withheld]).toEqual([[true, true, true], []])
   })
 
-  test('is watched command by command, by older clients as far as they understand', async () => {
+  test('is filtered per command in a watch, and for older clients as far as they support it', async () => {
     expect(shownIn(await watched({ singleBodies: true }))).toEqual([true, false, true])
     const whole = signedBy('rita', { call: readCalls.watch, leaf: mixed })
     expect(shownIn(await watched({ singleBodies: true }, whole))).toEqual([true, true, true])
@@ -145,7 +145,7 @@ describe('a bundle with commands of several namespaces', () => {
     expect([shownIn(leaf), leaf.withheld]).toEqual([[true, false, true], [1]])
   })
 
-  test('shows no more under a running watch from the revocation on', async () => {
+  test('is hidden from a running watch once the reader is revoked', async () => {
     const abort = new AbortController()
     const query = { fromLeaf: mixed, namespace: 'secrets', singleBodies: true }
     const reader = signedBy('rita', { call: readCalls.watch, leaf: mixed, namespace: 'secrets' })
@@ -158,7 +158,7 @@ describe('a bundle with commands of several namespaces', () => {
   })
 })
 
-test('what is public is answered without a quorum, signed or not, whatever time the reader has', async () => {
+test('public data is served without a quorum, signed or not, whatever the clock of the reader shows', async () => {
   bench.replicator.readBarrier = () => Promise.reject(new Error('no quorum'))
   const open = { namespace: 'orders', key: opaque('key a', 33), linearizable: false }
   const reader = signedBy('rita', { call: readCalls.value, ...open }, { time: now - 3_600_000 })
@@ -169,7 +169,7 @@ test('what is public is answered without a quorum, signed or not, whatever time 
   await expect(bench.replica.value({ ...value, reader: signedBy('rita', valueAsked) })).rejects.toThrow('no quorum')
 })
 
-test('key envelopes of a keyset without a public namespace are for who may read one of its namespaces', async () => {
+test('key envelopes of a keyset without a public namespace are served only to readers of one of its namespaces', async () => {
   const shared = writer.envelopeId
   for (const event of cluster.keyset('apart')) await propose(cluster.event(event))
   await propose(cluster.event(cluster.privateNamespace('vault', 'apart')))

@@ -174,14 +174,14 @@ describe('Reads', () => {
       await expect(leavesOf(size + 1, size + 5)).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
     })
 
-    it('is read backwards if its last leaf is the lower one, from the end of the log on', async () => {
+    it('is read backwards, from the end of the log, if its last leaf is below its first', async () => {
       await setUp()
       const { size } = bench.trail
       expect(await leavesOf(4, 2)).toEqual(numbers(4, 2))
       expect(await leavesOf(Number.MAX_SAFE_INTEGER, 0)).toEqual(numbers(size - 1, 0))
     })
 
-    it('has only leaves of the namespace, and passes over the others to its end', async () => {
+    it('contains only leaves of the namespace, and skips the others up to its end', async () => {
       const writer = await setUp()
       const { leaf } = appliedOf(await bench.replica.propose({ ...writer.bundle(writer.add('a', 1n)), receipt: false }))
       const { size } = bench.trail

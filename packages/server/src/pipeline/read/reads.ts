@@ -532,7 +532,7 @@ export class Reads {
     if (size <= treeSize) return
     throw new CipherlogError(
       'ERR_NOT_FOUND',
-      `The log has ${treeSize} leaves and cannot be read from beyond them, as if it had ${size}. Was it restored from a backup? Continue from the position of the last entry you have, which names its generation.`,
+      `The log has only ${treeSize} leaves, but the request assumes ${size}. If the log was restored from a backup, continue from the position of the last entry you have, which names its generation.`,
       { details: { treeSize, size } },
     )
   }

@@ -6,7 +6,7 @@ import { ManualClock } from '../consensus/raft-cluster.fixture.ts'
 import type { RootLog } from '../root/root-log.ts'
 import { RecordedCheckpoint } from './recorded-checkpoint.ts'
 
-test('all who wait for a group share one look into the root log', async () => {
+test('all callers that wait for a group share one lookup in the root log', async () => {
   let looks = 0
   const root = {
     witnessedAttestation() {
@@ -22,7 +22,7 @@ test('all who wait for a group share one look into the root log', async () => {
   expect([await ask(), looks]).toEqual([[false, false, false], 2])
 })
 
-test("the note of a recorded checkpoint is this replica's own one, or is searched for once", async () => {
+test('the note of a recorded checkpoint comes from the local replica, or is searched for once', async () => {
   const [group, clock] = [new Uint8Array(16).fill(1), new ManualClock()]
   const noteOf = (size: number): string => {
     const text = formatCheckpoint({ origin: 'example/1', size, rootHash: new Uint8Array(32).fill(size) })

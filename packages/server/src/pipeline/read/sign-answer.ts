@@ -8,6 +8,10 @@ export function signAnswer(...what: Parameters<typeof signLabelled>): Uint8Array
     return signLabelled(...what)
   } catch (cause) {
     if (errorCode(cause) !== 'ERR_TOKEN') throw cause
-    throw new CipherlogError('ERR_UNAVAILABLE', 'The token of this replica does not sign; ask another one.', { cause })
+    throw new CipherlogError(
+      'ERR_UNAVAILABLE',
+      'The token of this replica cannot sign at the moment; ask another replica.',
+      { cause },
+    )
   }
 }

@@ -36,7 +36,7 @@ test.each([
   expect([await costOf(10, 50), await costOf(10, 50)]).toEqual([tableBytes + 1050, 0])
 })
 
-test('any commands of a leaf give their own values, except one that is overwritten', async () => {
+test('each command of a leaf gives its own value, unless it is overwritten', async () => {
   const { trail, cache } = await scene(1)
   await trail.erase([{ leaf: 2, commands: [7] }])
   await fc.assert(

@@ -178,7 +178,7 @@ describe('list()', () => {
     expect(await readAll(max)).toEqual(sorted)
   })
 
-  test('gives what was there all the time once, whatever is written between pages', async () => {
+  test('returns each key that exists throughout exactly once, despite writes between pages', async () => {
     await write(...names.map((name) => writer.put(name)))
     const found = await readAll(4, (i) => write(writer.put(`name ${i}`, 'again'), writer.put(`new ${i}`)))
     expect(new Set(found).size).toBe(found.length)

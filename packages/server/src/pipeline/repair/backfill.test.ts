@@ -27,7 +27,7 @@ it('a fetch that turns to the next peer after a stop fails instead of waiting', 
 })
 
 describe('the trail of a generation before a restore', () => {
-  it('comes back from the first peer that has it, and stays', async () => {
+  it('is fetched from the first peer that has it, and is kept', async () => {
     const disk = createReplicaDisk()
     const bench = await startAlone(await TestCluster.build(['r1'], 'values'), { entries: [], term: 0 }, disk)
     await until(() => bench.replica.status().publishedSize >= 2, 'the genesis is published')

@@ -61,7 +61,7 @@ function lose(disk: MemoryDisk, from: number, to = Infinity): void {
   })
 }
 
-describe('a replica in doubt whose vote a change of membership needs', () => {
+describe('a recovering replica whose vote is needed for a membership change', () => {
   let raft: RaftCluster
   afterEach(() => raft.stop())
 
@@ -91,7 +91,7 @@ describe('a replica in doubt whose vote a change of membership needs', () => {
     expect(configuration.votersOutgoing).toEqual([])
   }
 
-  it('is answered by one who does not know yet that a third voter has come', async () => {
+  it('is answered by a replica that does not yet know of a third voter', async () => {
     // r1 leads. r3 is taken out, comes back as a learner and votes again; r1 knows that the last is committed, nobody else does.
     const events = [written, change('auto', 'remove', 'r3'), change('auto', 'addLearner', 'r3')]
     events.push(change('auto', 'addVoter', 'r3'))
@@ -105,7 +105,7 @@ describe('a replica in doubt whose vote a change of membership needs', () => {
     await expectService(disks, 'r1')
   })
 
-  it('is answered by those who do not know yet that a joint configuration was left', async () => {
+  it('is answered by replicas that do not yet know that a joint configuration has ended', async () => {
     // r3 leads. r2 is taken out, and comes back by two joint changes; r1 and r2 do not know that the second is over.
     const events = [written, change('auto', 'remove', 'r2'), change('jointImplicit', 'addLearner', 'r2'), left]
     events.push(change('jointImplicit', 'addVoter', 'r2'), left)

@@ -17,14 +17,21 @@ const peers = ['r1', 'r2', 'r3', 'r4', 'r5'].map((name) => toHex(idOf(name)))
 const [self, b, c, d, e] = peers as [string, string, string, string, string]
 const payload = utf8('sealed')
 const entry = (index: number, term: number) => ({
-  ...{ index, term, kind: entryKinds.commandBundle, time: 0 },
-  ...{ bytes: payload.length, digest: sha256(payload) },
+  index,
+  term,
+  kind: entryKinds.commandBundle,
+  time: 0,
+  bytes: payload.length,
+  digest: sha256(payload),
 })
 
 /** A replica that knows of entries 1 to 4, of term 1, and that the first is committed; the others were damaged. */
 function doubting(voters = [self, b, c]) {
   const contents: RecoveringContents = {
-    ...{ baseIndex: 0, baseTerm: 0, baseTime: 0, holes: [] },
+    baseIndex: 0,
+    baseTerm: 0,
+    baseTime: 0,
+    holes: [],
     refs: [1, 2, 3, 4].map((index) => entry(index, 1)),
     hardState: { term: 1, votedFor: b, commit: 1 },
     recovery: { reason: 'headersLost', fromIndex: 2, termAtLeast: 1, termUnknown: true, known: [] },
@@ -33,7 +40,11 @@ function doubting(voters = [self, b, c]) {
   const settled: unknown[] = []
   const asked: [string, RecoveryQuestion][] = []
   const options: LogRecoveryOptions = {
-    ...{ group: group0, selfId: self, contents, applied: 0, logger: silentLogger },
+    group: group0,
+    selfId: self,
+    contents,
+    applied: 0,
+    logger: silentLogger,
     wal: {
       append: (append) => Promise.resolve(void appended.push(append)),
       finishRecovery: (_group, logRecovery) => {
@@ -48,7 +59,9 @@ function doubting(voters = [self, b, c]) {
   }
   const logRecovery = new LogRecovery(options)
   return {
-    ...{ appended, settled, asked },
+    appended,
+    settled,
+    asked,
     /** Asks everybody `times` times. */
     ask(times: number) {
       for (let tick = 0; tick < 10 * times; tick++) logRecovery.tick()
@@ -57,8 +70,14 @@ function doubting(voters = [self, b, c]) {
     async hear(from: string, answer: Partial<RecoveryAnswer>, terms?: readonly number[]) {
       const entries = terms?.map((term, at) => entry(2 + at, term))
       const header: RecoveryAnswer = {
-        ...{ type: 'doubtAnswer', group: group0, nonce: 0, leads: false, inDoubt: false },
-        ...{ currentTerm: 3, lastIndex: 3, lastTerm: 3 },
+        type: 'doubtAnswer',
+        group: group0,
+        nonce: 0,
+        leads: false,
+        inDoubt: false,
+        currentTerm: 3,
+        lastIndex: 3,
+        lastTerm: 3,
         confState: toStoredConfState(confStateOf(voters)),
         ...(entries === undefined ? {} : { log: { fromIndex: 2, previousTerm: 1, entries } }),
         ...answer,
@@ -74,7 +93,7 @@ function doubting(voters = [self, b, c]) {
 }
 
 describe('LogRecovery', () => {
-  it('takes over the log of a leader, and settles above every vote once all others have answered', async () => {
+  it('adopts the log of a leader, and recovers to a term above every vote once all others have answered', async () => {
     const replica = doubting()
     await replica.hear(b, { leads: true }, [1, 3])
     // Equal entries stay.
@@ -85,13 +104,13 @@ describe('LogRecovery', () => {
     expect(replica.settled).toEqual([{ hardState, through: { index: 3, term: 3 } }])
   })
 
-  it('keeps nothing behind the end of the leader’s log', async () => {
+  it('keeps no entries beyond the end of the log of the leader', async () => {
     const replica = doubting()
     await replica.hear(b, { leads: true, lastIndex: 2, lastTerm: 1 }, [1])
     expect(replica.appended).toMatchObject([{ truncateFrom: 3, entries: [] }])
   })
 
-  it('waits for the last of the others: it may hold a vote of a term that a majority has not seen', async () => {
+  it('waits for every other replica, because the last may hold a vote in a term that a majority has not seen', async () => {
     const replica = doubting(peers)
     await replica.hear(b, { leads: true }, [1, 3])
     for (const peer of [c, d]) await replica.hear(peer, {})
@@ -100,7 +119,7 @@ describe('LogRecovery', () => {
     expect(replica.settled).toMatchObject([{ hardState: { term: 4 } }])
   })
 
-  it('waits while those in doubt are a majority, or everybody', async () => {
+  it('waits while a majority or all of the replicas are recovering', async () => {
     const replica = doubting()
     await replica.hear(c, { inDoubt: true })
     await replica.hear(b, { leads: true }, [1, 3])
@@ -112,7 +131,7 @@ describe('LogRecovery', () => {
     expect(replica.settled).toHaveLength(1)
   })
 
-  it('asks for the best log there is if nobody leads, and only if all others are certain of theirs', async () => {
+  it('fetches the most complete log if there is no leader, but only if no other replica is recovering', async () => {
     const replica = doubting()
     const askedForAny = () => replica.asked.filter(([, { anyLog }]) => anyLog === true).map(([to]) => to)
     await replica.hear(b, { lastIndex: 9, lastTerm: 2 })
@@ -127,7 +146,7 @@ describe('LogRecovery', () => {
     expect(replica.settled).toMatchObject([{ through: { index: 3, term: 3 } }])
   })
 
-  it('believes no log with a gap', async () => {
+  it('rejects a log with a gap', async () => {
     const replica = doubting()
     const log = { fromIndex: 2, previousTerm: 1, entries: [entry(2, 1), entry(4, 3)] }
     const code = await replica.hear(b, { leads: true, log }).catch(errorCode)

@@ -34,7 +34,7 @@ function leaderOf(
 }
 
 describe('LostEntries', () => {
-  it('gives an entry up once those who may have it are no majority', () => {
+  it('abandons an entry once the replicas that may have it are not a majority', () => {
     const { abandoned, lacking } = leaderOf(['self', 'b', 'c', 'd', 'e'])
     lacking('b')
     lacking('b')
@@ -44,7 +44,7 @@ describe('LostEntries', () => {
     expect(abandoned).toEqual([5])
   })
 
-  it('counts only what was said in its own term, of that entry, to a leader', () => {
+  it('counts only answers about that entry, given to a leader in the current term', () => {
     const { abandoned, lacking } = leaderOf(['self', 'b'])
     lacking('b', 2)
     lacking('b', 4)
@@ -59,7 +59,7 @@ describe('LostEntries', () => {
     expect(abandoned).toEqual([5])
   })
 
-  it('needs only one of two joint configurations to lack it: a commit takes both', () => {
+  it('abandons an entry that either half of a joint configuration lacks, because a commit needs both', () => {
     const { abandoned, lacking } = leaderOf(['self', 'b', 'c'], { votersOutgoing: ['self', 'd'] })
     lacking('b')
     expect(abandoned).toEqual([])

@@ -52,7 +52,7 @@ function setUp(count: number, peers: readonly string[] = ['a', 'b'], bytes = 100
 }
 
 describe('PayloadRepair', () => {
-  it('asks for no entry twice while an answer is out, and for no more than a few hundred at once', () => {
+  it('does not request an entry again while a request is pending, and requests at most a few hundred at once', () => {
     const { repair, requests } = setUp(5_000)
     for (let tick = 0; tick < 4; tick++) repair.tick()
     const indexes = requests.flatMap(({ entries }) => entries.map(({ index }) => index))
@@ -69,7 +69,7 @@ describe('PayloadRepair', () => {
     expect(writes.map((written) => written.length)).toEqual([...Array<number>(11).fill(256), 184])
   })
 
-  it('asks another peer for what one did not answer, or answered wrong', async () => {
+  it('asks another peer for entries that one peer did not send, or sent incorrectly', async () => {
     const { repair, requests, faults, answer } = setUp(3)
     repair.tick()
     expect(requests).toHaveLength(1)
@@ -81,7 +81,7 @@ describe('PayloadRepair', () => {
     expect(faults).toEqual([])
   })
 
-  it('asks first for what somebody waits for, and wakes them once it is here', async () => {
+  it('requests awaited entries first, and wakes the waiters when they arrive', async () => {
     const { repair, requests, answer } = setUp(1_000, ['a'], 3 * 1024 * 1024)
     let isFilled = false
     const filled = repair.filled(700).then(() => (isFilled = true))

@@ -15,7 +15,7 @@ const add = (name: string): MembershipChange => ({
   addresses: [{ peerId: toHex(idOf(name)), api: `https://${name}.example`, peers: `${name}.example:4100` }],
 })
 
-describe('an answer to a replica in doubt', () => {
+describe('an answer to a recovering replica', () => {
   let raft: RaftCluster
   afterEach(() => raft.stop())
 
@@ -31,7 +31,7 @@ describe('an answer to a replica in doubt', () => {
     }
   }
 
-  it('names the voters before and after a change of membership that may be committed, then those after it', async () => {
+  it('names the old and new voters while a membership change may be committed, and later only the new ones', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const leader = await raft.elect()
     await run()
@@ -59,7 +59,7 @@ describe('an answer to a replica in doubt', () => {
     expect(after?.log?.entries).toHaveLength(follower.replicator.status().lastIndex)
   })
 
-  it('is not given while the asker may have decided alone: it may have lost what nobody else ever had', async () => {
+  it('is withheld while the asker may have committed alone, because it may have lost the only copy', async () => {
     raft = await RaftCluster.start(['r1', 'r2'])
     const leader = await raft.elect()
     await run()

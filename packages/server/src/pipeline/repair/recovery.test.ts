@@ -76,7 +76,7 @@ const compacted = answer({ compacted: 5 })
 const lacking = answer({ lacking: [{ index: 5, term: 2, digest }], currentTerm: 3 })
 
 describe('a committed entry that is damaged', () => {
-  it('is replaced by what the others have, once none of them has it any more', async () => {
+  it('is replaced by the state of the other replicas once none of them has the entry any more', async () => {
     const { recovery, calls, asked } = replicaWith({})
     recovery.receive('b', compacted, emptyBytes)
     expect(calls).toEqual([])
@@ -88,13 +88,13 @@ describe('a committed entry that is damaged', () => {
     })
   })
 
-  it('costs the group no vote that it needs', () => {
+  it('does not cost the group a vote that it needs', () => {
     const { recovery, calls } = replicaWith({ connected: ['b'] })
     recovery.receive('b', compacted, emptyBytes)
     expect(calls).toEqual([])
   })
 
-  it('costs the group no leader, and is left alone while there is none to ask', () => {
+  it('does not cost the group its leader, and is not repaired while there is no leader to ask', () => {
     for (const leaderId of ['self', undefined]) {
       const { recovery, calls } = replicaWith({ leader: { leaderId } })
       for (const peer of ['b', 'c']) recovery.receive(peer, compacted, emptyBytes)
@@ -110,7 +110,7 @@ describe('a committed entry that is damaged', () => {
 })
 
 describe('a damaged change of membership that was never committed', () => {
-  it('is not waited for, once all others say that they have not got it', async () => {
+  it('is no longer awaited once all other replicas report that they lack it', async () => {
     const { recovery, calls, asked } = replicaWith({ kind: entryKinds.membership, isRecovering: true })
     recovery.start()
     await eventually(() => {

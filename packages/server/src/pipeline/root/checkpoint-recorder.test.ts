@@ -35,12 +35,10 @@ class Leader {
   /** How often the name of the cluster was read, which each check of signatures does. */
   checks = 0
   readonly entry = {
-    ...{
-      group,
-      number: 0,
-      generation: 0,
-      members: { members: [1, 2, 3].map(memberOf), quorum: 2 },
-    },
+    group,
+    number: 0,
+    generation: 0,
+    members: { members: [1, 2, 3].map(memberOf), quorum: 2 },
     order: undefined as { number: number } | undefined,
   }
   readonly group: { answeredOrder?: { order: number; leaf: number } } = {}
@@ -64,7 +62,8 @@ class Leader {
     }
     const root = {
       ledger: {
-        ...{ group: group0, registry: { cluster: new Uint8Array(32), genesis } },
+        group: group0,
+        registry: { cluster: new Uint8Array(32), genesis },
         directory: { entries: [this.entry], present: () => this.entry },
       },
       replicator: {
@@ -106,7 +105,7 @@ class Leader {
   }
 }
 
-test('a group that has exchanged a node is recorded at once, with the leaf that says so', async () => {
+test('a group that has replaced a node is recorded at once, with the leaf of the replacement', async () => {
   const leader = new Leader()
   await leader.tick()
   await leader.tick()
@@ -144,7 +143,7 @@ test('an answer is not recorded before the root log knows the order', async () =
   expect(leader.recorded).toMatchObject([{ group, answer: { leafRecord: records[size - 2] } }])
 })
 
-test('members of a group that does not run here are asked in turn: each once a minute, and on while it has an order', async () => {
+test('members of a remote group are polled in turn, each once a minute, and continuously while it has an order', async () => {
   const leader = new Leader()
   leader.hasReplica = false
   const question = { type: 'checkpointQuestion', group, treeSize: 0 }
@@ -205,7 +204,7 @@ test('an answer without the signatures of the members is not recorded', async ()
   expect(leader.recorded).toEqual([])
 })
 
-test('a faulty peer cannot have any number of signatures checked, and those of others are still checked', async () => {
+test('signature checks for a faulty peer are limited, and signatures of other peers are still checked', async () => {
   const leader = new Leader()
   leader.hasReplica = false
   await leader.tick()
@@ -218,7 +217,9 @@ test('a faulty peer cannot have any number of signatures checked, and those of o
   leader.now += 1
   leader.checks = 0
   const text = formatCheckpoint({
-    ...{ size, rootHash, origin: origin({ name: 'log', cluster: new Uint8Array(32), group, generation: 0 }) },
+    size,
+    rootHash,
+    origin: origin({ name: 'log', cluster: new Uint8Array(32), group, generation: 0 }),
   })
   const signed = assembleNote(text, [
     signCheckpoint(text, { name: text.slice(0, text.indexOf('\n')), secretKey: secretOf(1) }),
@@ -236,7 +237,7 @@ test('a faulty peer cannot have any number of signatures checked, and those of o
   expect(leader.recorded).toMatchObject([{ checkpoint: signed }])
 })
 
-test('a checkpoint for which somebody waits goes to the leader, at most once a second', async () => {
+test('an awaited checkpoint is sent to the leader at most once a second', async () => {
   const follower = new Leader()
   follower.leads = 3
   for (const laterMs of [0, 100, 1000]) {

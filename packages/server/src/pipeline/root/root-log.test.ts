@@ -73,7 +73,8 @@ it('a recorded note is searched for in the newest leaves, however long the log i
   const leaf = 1_000_000
   let searches = 0
   const trail = {
-    ...{ size: leaf + 300, trailFrom: 0 },
+    size: leaf + 300,
+    trailFrom: 0,
     searchSigned(pack: number, wanted: Uint8Array) {
       searches++
       return Promise.resolve(pack === Math.floor(leaf / 256) && equalBytes(wanted, utf8(text)) ? [leaf] : [])

@@ -155,7 +155,10 @@ it('a group leaves the joint configuration of its last move before it hands over
   const asked: string[] = []
   const ledger = {
     locks,
-    ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
+    logTime: 1,
+    hasEnded: false,
+    group: new Uint8Array(16),
+    registry: { head: { number: 1 } },
     signers: { sets: [{ set: { members: [] } }] },
     role: { attestedAt: 1, openOrder: { number: 2, change: { type: 'split', at: new Uint8Array(1) } } },
   }
@@ -180,7 +183,7 @@ it('a group leaves the joint configuration of its last move before it hands over
 })
 
 it.each([true, false])(
-  'a group whose attestation is refused after a backup has the root log grow if it is moving: %s',
+  'a group whose attestation is refused after a backup makes the root log grow if the group is moving: %s',
   async (isMoving) => {
     const group = new Uint8Array(16)
     const signers = { sets: [{ set: { members: [] } }] }
@@ -211,7 +214,10 @@ describe('a bundle that names a newer key event than its group has synced', () =
   function leader(clock = systemClock) {
     const ledger = {
       locks,
-      ...{ logTime: 1, hasEnded: false, group: new Uint8Array(16), registry: { head: { number: 1 } } },
+      logTime: 1,
+      hasEnded: false,
+      group: new Uint8Array(16),
+      registry: { head: { number: 1 } },
       role: { attestedAt: 1 },
       signers: { sets: [{ set: { members: [] } }] },
     }
@@ -263,7 +269,9 @@ it('the right group of a merge serves until the left one has copied the values o
     const proposed: Proposal[] = []
     const ledger = {
       locks,
-      ...{ logTime: 1, registry: { head: { number: 1 } }, group: right },
+      logTime: 1,
+      registry: { head: { number: 1 } },
+      group: right,
       signers: { sets: [{ set: { members: [] } }] },
       role: { attestedAt: Infinity, openOrder: { number: 7, change: { type: 'merge', with: right } } },
     }

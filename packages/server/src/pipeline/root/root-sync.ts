@@ -134,7 +134,7 @@ export class RootSync {
       if (clock.monotonic() > deadline) {
         throw new RefusedError(
           'ERR_BUSY',
-          'The group takes no locks until a key event or its hand-over is done; try again.',
+          'The group accepts no new locks until a key event or its hand-over is complete; try again.',
         )
       }
       this.tick()

@@ -137,7 +137,7 @@ describe('SnapshotFetcher', () => {
     expect([problems, faults]).toEqual([[], []])
   })
 
-  it('takes nothing on the claim of one voter of three, and asks it for a new snapshot', async () => {
+  it('does not trust one voter of three, and asks that voter for a new snapshot', async () => {
     const made = await peers({ a: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(false)
     expect(asked.filter(([, { type }]) => type !== 'snapshotQuery')).toEqual([['a', { type: 'snapshotWish', group }]])
@@ -159,7 +159,7 @@ describe('SnapshotFetcher', () => {
       return ticks
     }
 
-    it('does not wait for its own answer: one of two gets it from the other, one of four from two others', async () => {
+    it('does not count itself: one of two replicas needs the other, and one of four needs two others', async () => {
       const made = await peers({ a: 0, b: 0 })
       expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a'), 'a'))).toBeLessThan(50)
       await store.remove(made.get('a')!.digest)
@@ -185,7 +185,7 @@ describe('SnapshotFetcher', () => {
       expect(store.list()).toMatchObject([{ digest }])
     })
 
-    it('takes after a while what too few can confirm and nobody contradicts', async () => {
+    it('accepts, after a delay, a snapshot that too few replicas confirm and none contradicts', async () => {
       const made = await peers({ a: 0 })
       expect(await ticksUntil(fetcher.fetch(offer(made.get('a')!, 'a', 'b', 'c', 'd'), 'a'))).toBeGreaterThanOrEqual(
         100,
@@ -213,7 +213,7 @@ describe('SnapshotFetcher', () => {
     expect(store.list()).toEqual([])
   })
 
-  it('leaves the one that is offered for the one that a majority has, and says so', async () => {
+  it('prefers the snapshot of a majority to the offered one, and reports that', async () => {
     const made = await peers({ a: 7, b: 0, c: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(true)
     expect(store.list().map(({ digest }) => digest)).toEqual([made.get('b')!.digest])
@@ -235,7 +235,7 @@ describe('SnapshotFetcher', () => {
     await store.verify(made.get('a')!.digest)
   })
 
-  it('takes no manifest but that of the digest', async () => {
+  it('accepts only the manifest that matches the digest', async () => {
     const made = await peers({ a: 0, b: 0 })
     spoil = (from, reply, body) =>
       from === 'a' && reply.type === 'chunk' && reply.chunk === undefined ? body.with(5, body[5]! ^ 1) : body
@@ -251,7 +251,7 @@ describe('SnapshotFetcher', () => {
     expect(count).toBeGreaterThan(5)
   })
 
-  it('discards one whose content is wrong, and keeps one that cannot be used yet', async () => {
+  it('discards a snapshot with invalid content, and keeps one that cannot be used yet', async () => {
     const made = await peers({ a: 0, b: 0 })
     check = () => Promise.reject(new VerificationError('ERR_SNAPSHOT_STATE', 'It has another cell root.'))
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(false)

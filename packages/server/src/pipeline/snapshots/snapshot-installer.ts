@@ -157,7 +157,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
     const prepared = this.#prepared
     // A majority may have confirmed another digest than the offered one.
     if (prepared?.snapshot.manifest.index !== index) {
-      throw new InvariantViolation('A snapshot is installed that was not checked.', { index, digest: toHex(digest) })
+      throw new InvariantViolation('The snapshot to install has not been checked.', { index, digest: toHex(digest) })
     }
     const { snapshot, replacement, ledger } = prepared
     this.#prepared = undefined

@@ -35,7 +35,7 @@ it('of the snapshots that fall due while one is written, the newest is written t
   expect(started).toEqual([1, 4, 5])
 })
 
-it('what waits is forgotten at the end, and a failure is told', async () => {
+it('queued snapshots are dropped on stop, and a failure is reported', async () => {
   const { turns, started, errors, finish, finishNext } = turnsOf()
   turns.add(1)
   turns.add(2)

@@ -16,7 +16,7 @@ test('terms keep their values while their version stays, because stored tables h
   expect([termsVersion, ...terms].join()).toMatchInlineSnapshot(`"1,1471399143,1394973420,3738297177,1938772063"`)
 })
 
-test('a search finds the same leaves as a look at every command, with all, some or no tables', async () => {
+test('a search finds the same leaves as a full scan, with all, some or no tables', async () => {
   const envelopeOf = (number: number) => new Uint8Array(32).fill(number)
   const leaves = Array.from({ length: 4096 + 256 + 37 }, (_, leaf) =>
     Array.from({ length: leaf % 97 === 0 ? 256 : leaf % 3 }, (_, command) => ({

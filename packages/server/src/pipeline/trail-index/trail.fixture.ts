@@ -51,7 +51,14 @@ export async function fill(trail: TrailStore, leaves: readonly (readonly Put[])[
 
 function bundleOf(puts: readonly Put[]): Uint8Array {
   const heads = puts.map(({ namespace, key, envelope, value }) => ({
-    ...{ namespace, op: 'put', keyset: id, keyEpoch: 1, suite: 1, commandId: id, key: utf8(key), envelope },
+    namespace,
+    op: 'put',
+    keyset: id,
+    keyEpoch: 1,
+    suite: 1,
+    commandId: id,
+    key: utf8(key),
+    envelope,
     ciphertext: value && { sha256: sha256(value), bytes: value.length },
   }))
   const session = { cluster: new Uint8Array(32), group: id, generation: 0, registry: 0, client: id, session: 1 }

@@ -6,7 +6,7 @@ import { expect, test, vi } from 'vitest'
 import { Unlocker, type UnlockerOptions } from './unlocker.ts'
 import { lockDuring } from './unlocker.fixture.ts'
 
-test('a leaf brings no record from beyond a backup that the group has yet to sync', async () => {
+test('a leaf includes no record from after a backup that the group has not synced yet', async () => {
   const { root, known, leaf } = await lockDuring(
     ({ cluster }) => [{ type: 'backup' }, cluster.addClient('zoe', [])],
     async (known, decisions) => {
@@ -19,7 +19,7 @@ test('a leaf brings no record from beyond a backup that the group has yet to syn
   expect(leaf.policyChain).toBeUndefined()
 })
 
-test('a leader looks once a tick at a root log whose replica has stopped', async () => {
+test('a leader polls a stopped root log replica once per tick', async () => {
   const grown = vi.fn(() => Promise.resolve(false))
   const ledger = { locks: { size: 1, all: [] } }
   const unlocker = new Unlocker({

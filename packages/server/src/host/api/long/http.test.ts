@@ -10,7 +10,7 @@ import { closeAll, service, start } from '../http.fixture.ts'
 afterEach(closeAll)
 
 describe('API server', () => {
-  it('keeps nothing of the fields that it does not know', async () => {
+  it('discards unknown fields', async () => {
     const { http, node } = await start()
     // Each field that is kept has its bytes. They are counted, since others may free memory meanwhile.
     const arrays = () => queryObjects(Uint8Array, { format: 'count' })

@@ -19,7 +19,7 @@ async function withTwoLeaders({ isAnnounced }: { isAnnounced: boolean }) {
   return { cluster, writer, node, ledger: node.group!.ledger }
 }
 
-test('a group writes without the root log a minute after an announcement that no backup follows', async () => {
+test('a group resumes writing without the root log a minute after an announced backup fails to follow', async () => {
   const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
   const announcedAt = node.groups.root.ledger.logTime
   for (const each of cluster.nodes) each.laterMs += backupAnnouncedMsMax + 1
