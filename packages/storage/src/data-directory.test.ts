@@ -20,7 +20,7 @@ beforeEach(async () => {
 afterEach(() => rm(root, { recursive: true }))
 
 describe('openDataDirectory()', () => {
-  it('is new once, and opens again for the same replica', async () => {
+  it('is created once, and reopens for the same replica', async () => {
     const first = await openDataDirectory(directory, identity)
     expect(first).toMatchObject({ isNew: true, wal: path.join(directory, 'wal'), trail: path.join(directory, 'trail') })
     await first.close()
@@ -29,7 +29,7 @@ describe('openDataDirectory()', () => {
     await second.close()
   })
 
-  it('refuses a second opener in this process, until the first lets go', async () => {
+  it('refuses a second open in this process until the first is closed', async () => {
     const first = await openDataDirectory(directory, identity)
     expect(await codeOf(openDataDirectory(directory, identity))).toBe('ERR_DATA_DIR_LOCKED')
     await first.close()
@@ -78,7 +78,7 @@ describe('openDataDirectory()', () => {
     await (await openDataDirectory(directory, identity)).close()
   })
 
-  it('refuses data without an owner, and an identity in any other spelling', async () => {
+  it('refuses data without an identity, and an identity that is not canonical', async () => {
     await (await openDataDirectory(directory, identity)).close()
     const file = path.join(directory, 'identity.json')
     const good = await readFile(file, 'utf8')
@@ -91,7 +91,7 @@ describe('openDataDirectory()', () => {
     expect(await codeOf(openDataDirectory(directory, identity))).toBe('ERR_DATA_DIR_FORMAT')
   })
 
-  it('has the folder of a group as a whole or not at all', async () => {
+  it('creates the folder of a group atomically', async () => {
     const [first, second] = ['0a'.repeat(16), 'ff'.repeat(16)] as [string, string]
     const data = await openDataDirectory(directory, identity)
     const fill = (text: string) => (folder: string) => writeFile(path.join(folder, text), text)

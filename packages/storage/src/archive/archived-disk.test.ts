@@ -43,7 +43,7 @@ async function expectWhole(trail: TrailStore): Promise<void> {
 }
 
 describe('old files of a trail in an archive', () => {
-  it('are read like those that are here, also after a restart', async () => {
+  it('are read like local files, also after a restart', async () => {
     const disk = await filled()
     const folder = createMemoryDisk()
     const archive = folderArchive(folder, 'the folder')
@@ -63,7 +63,7 @@ describe('old files of a trail in an archive', () => {
     await again.trail.close()
   })
 
-  it('stay here while the archive does not answer, gives other bytes back, or is another one', async () => {
+  it('stay local while the archive is silent, returns different bytes, or is the wrong archive', async () => {
     const disk = await filled()
     const good = folderArchive(createMemoryDisk(), 'the folder')
     const away = (): Promise<never> => Promise.reject(new Error('away'))
@@ -87,7 +87,7 @@ describe('old files of a trail in an archive', () => {
     await expectWhole(mended.trail)
   })
 
-  it('come back to be erased in part, and their copies go', async () => {
+  it('are fetched back for a partial erasure, and their archived copies are deleted', async () => {
     const disk = await filled()
     const folder = createMemoryDisk()
     const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
@@ -106,7 +106,7 @@ describe('old files of a trail in an archive', () => {
     expect(await trail.readBody(leaf + 5)).toEqual(leaves[leaf + 5]!.body)
   })
 
-  it('stay there when the trail is filled again after a snapshot, but for those with a body that was erased meanwhile', async () => {
+  it('stay archived when the trail is backfilled after a snapshot, unless one of their bodies was erased meanwhile', async () => {
     const disk = await filled()
     const folder = createMemoryDisk()
     const archive = folderArchive(folder, 'the folder')
@@ -201,7 +201,7 @@ describe('old files of a trail in an archive', () => {
     expect(await trail.readBody(15)).toEqual(leaves[15]!.body)
   })
 
-  it('move once nobody writes to them', async () => {
+  it('move to the archive once they are no longer written', async () => {
     const disk = await filled()
     const { moving } = await opened(disk, folderArchive(createMemoryDisk(), 'the folder'))
     const file = await moving.open(bodyPath(0))

@@ -390,7 +390,7 @@ function parseMarker(bytes: Uint8Array): ArchiveMarker {
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
   }
-  throw new TrailDamagedError(archiveMarkerPath, 'does not say where old files are')
+  throw new TrailDamagedError(archiveMarkerPath, 'does not contain a valid archive location')
 }
 
 const unavailable = (message: string): CipherlogError => new CipherlogError('ERR_UNAVAILABLE', message)

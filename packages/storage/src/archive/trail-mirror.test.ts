@@ -43,8 +43,18 @@ async function update(mirror: TrailMirror, size: number): Promise<void> {
 
 const listed = (): unknown => JSON.parse(utf8ToString(objects.get('logs.json')!))
 const filesOf600 = [
-  ...['tile/0/000', 'tile/entries/000', 'tile/bundle/000', 'tile/0/001', 'tile/entries/001', 'tile/bundle/001'],
-  ...['tile/bundle/002', 'tile/0/002.p/88', 'tile/entries/002.p/88', 'tile/1/000.p/2', 'policy-chain', 'checkpoint'],
+  'tile/0/000',
+  'tile/entries/000',
+  'tile/bundle/000',
+  'tile/0/001',
+  'tile/entries/001',
+  'tile/bundle/001',
+  'tile/bundle/002',
+  'tile/0/002.p/88',
+  'tile/entries/002.p/88',
+  'tile/1/000.p/2',
+  'policy-chain',
+  'checkpoint',
 ]
 
 async function expectWhole(): Promise<void> {

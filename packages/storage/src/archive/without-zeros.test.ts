@@ -57,7 +57,7 @@ test('any part of any file comes back as it was written', async () => {
   await fc.assert(property, { numRuns: 60 })
 })
 
-test('bodies that are gone take no space, and the form from before does not stay', async () => {
+test('erased bodies take no space, and the earlier object is removed', async () => {
   const { objects, archive, write } = setUp()
   const bytes = new Uint8Array(400_000).fill(9)
   await write(bytes)

@@ -121,7 +121,7 @@ describe('createMemoryDisk() at a crash', () => {
     for (const text of found) expect(text).toMatch(/^old[n\0]*$/)
   })
 
-  it('loses a name whose directory was not synced, and keeps a rename whole', async () => {
+  it('loses a name whose directory was not synced, and keeps a rename atomic', async () => {
     const created = await outcomes(
       (disk) => write(disk, 'f', 'x'),
       (disk) => read(disk, 'f'),
@@ -155,7 +155,7 @@ describe('createMemoryDisk() at a crash', () => {
     }
   })
 
-  it('never makes durable what a failed sync was to write, though it stays visible', async () => {
+  it('never persists the data of a failed sync, although it stays visible', async () => {
     const disk = createMemoryDisk()
     await write(disk, 'f', 'old')
     await disk.syncDirectory('')

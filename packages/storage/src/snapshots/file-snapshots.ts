@@ -238,7 +238,7 @@ class FileSnapshots implements SnapshotStore {
   }
 
   prune(keep: number = snapshotsKept): Promise<void> {
-    if (keep < 1) throw new RangeError('at least one snapshot is kept')
+    if (keep < 1) throw new RangeError('at least one snapshot must be kept')
     return this.#serially(async () => {
       for (const { digest } of this.list().slice(keep)) await this.#remove(toHex(digest))
     })

@@ -30,7 +30,7 @@ async function fill(store: StateStore, contents: Contents): Promise<void> {
 
 const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
-it(`a joined state is that of a simple twin, while it is changed, copied and opened again (seed ${seed})`, async () => {
+it(`a joined state matches a reference model while it is changed, copied and reopened (seed ${seed})`, async () => {
   const random = seededRandom(seed)
   const below = (max: number): number => Math.floor(random() * max)
   const directory = await mkdtemp(path.join(tmpdir(), 'joined-'))
@@ -104,7 +104,7 @@ it(`a joined state is that of a simple twin, while it is changed, copied and ope
   await rm(directory, { recursive: true })
 })
 
-it('states that still read from others are copied and joined again', async () => {
+it('states that still read from other states can be copied and joined again', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'joined-'))
   const at = (name: string): string => path.join(directory, name)
   const contents = (letters: string, value: string): Contents =>
@@ -151,7 +151,7 @@ it('states that still read from others are copied and joined again', async () =>
   await rm(directory, { recursive: true })
 })
 
-it('a snapshot takes the place of a joined state, and nothing is left of the other one', async () => {
+it('a snapshot replaces a joined state, and leaves nothing of the other state', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'joined-'))
   const at = path.join(directory, 'state')
   const other = await createLevelStateStore(path.join(directory, 'right'))

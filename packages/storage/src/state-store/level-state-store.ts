@@ -55,7 +55,7 @@ async function joinedBackend(own: StateBackend, disk: Disk, directory: string): 
   return new JoinedBackend(own, other, {
     remove: () => removeFolder(disk, joinedPath),
     async copyTo(location) {
-      if (typeof location !== 'string') throw new TypeError('a state on disk is copied into a folder')
+      if (typeof location !== 'string') throw new TypeError('a state on disk can only be copied into a folder')
       await createDirectory(location)
       const names = (await createFileDisk(location).list('')).map(({ name }) => name)
       if (names.some((name) => name !== joinedPath)) return false
@@ -176,7 +176,7 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       }
     },
     async copyTo(location) {
-      if (typeof location !== 'string') throw new TypeError('a state on disk is copied into a folder')
+      if (typeof location !== 'string') throw new TypeError('a state on disk can only be copied into a folder')
       await createDirectory(location)
       const target = createFileDisk(location)
       // Like a replacement: after a crash the old contents are active, or none, and the next start removes the rest.

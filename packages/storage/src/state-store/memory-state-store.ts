@@ -55,7 +55,8 @@ function memoryBackend(holder: { memory: StateMemory }, write: Write): StateBack
       }
     },
     async copyTo(copy) {
-      if (typeof copy === 'string') throw new TypeError('a state in memory is copied into a map, not into a folder')
+      if (typeof copy === 'string')
+        throw new TypeError('a state in memory can only be copied into a map, not into a folder')
       const pairs = [...holder.memory]
       await write(() => {
         copy.clear()

@@ -157,7 +157,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(await list([0xff, 0xff])).toEqual(['ffff'])
     })
 
-    it('begins behind any key, in all layers', async () => {
+    it('starts iterating after any given key, in all layers', async () => {
       for (const text of ['a/1', 'a/3', 'a/5', 'b/0']) put(store, text, 'old')
       await store.persist(store.checkpoint())
       put(store, 'a/2', 'new')
@@ -203,7 +203,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(() => store.iterate(none)).toThrow(/closed/)
     })
 
-    it('gives way to a whole new state at once, which continues from there', async () => {
+    it('is replaced atomically by a new state, and continues from that state', async () => {
       for (const text of ['a', 'b', 'c']) put(store, text, 'old')
       await store.persist(store.checkpoint())
       put(store, 'd', 'frozen')
@@ -245,7 +245,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(await dump(store)).toEqual(['a=old', 'b=still'])
     })
 
-    it('copies what was persisted last; then both states change by themselves', async () => {
+    it('copies the last persisted state, after which both states change independently', async () => {
       put(store, 'a', 'persisted')
       put(store, 'b', 'persisted')
       await store.persist(store.checkpoint())
@@ -482,7 +482,7 @@ describe('createLevelStateStore()', () => {
     await rm(directory, { recursive: true })
   })
 
-  it('purge() rewrites the only table of a new store, and says no while a listing can still read the old value', async () => {
+  it('purge() rewrites the only table of a new store, and reports failure while a listing can still read the old value', async () => {
     const at = path.join(await makeDirectory(), 'state')
     const store = await createLevelStateStore(at)
     const write = (name: string, value: string): Promise<void> => {

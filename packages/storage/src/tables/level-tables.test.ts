@@ -19,7 +19,7 @@ let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-level-tables-'))))
 afterEach(() => rm(folder, { recursive: true, force: true }))
 
-test('tables answer as states in memory do, before and after they have moved to disk', async () => {
+test('tables behave like in-memory states, before and after they spill to disk', async () => {
   const bytes = (minLength: number) =>
     fc.array(fc.constantFrom(0, 1, 255), { minLength, maxLength: 3 }).map((each) => Uint8Array.from(each))
   const step = fc.record({

@@ -45,7 +45,7 @@ const holds = async (disk: MemoryDisk, bytes: Uint8Array): Promise<boolean> =>
   )
 
 describe('TrailStore.erase()', () => {
-  it('leaves no byte of a body in any file, in full packs, the growing one and the buffer, and everything else', async () => {
+  it('removes every byte of a body from full packs, the open pack and the buffer, and keeps everything else', async () => {
     const disk = createMemoryDisk()
     const trail = await written(disk)
     const erased = [5, 10, 255, 265, 695]
@@ -141,14 +141,14 @@ describe('on a real disk', () => {
   }
   const roomIn = async (folder: string): Promise<number> => (await stat(path.join(folder, bodyPath(0)))).blocks
 
-  it('gives it back too if the bodies go one by one', async () => {
+  it('also frees the space if bodies are erased one by one', async () => {
     const { folder, trail, bodies, full } = await largeTrail('one by one')
     for (const body of bodies) await trail.erase([body])
     expect(await roomIn(folder)).toBeLessThan(full / 10)
     await trail.close()
   })
 
-  it('takes no space for them in a trail that is fetched, in an archive, or in a copy', async () => {
+  it('uses no space for erased bodies in a fetched trail, an archive or a copy', async () => {
     const { folder, trail, bodies, tree, full } = await largeTrail('original')
     await trail.erase(bodies)
     const [fetched, archive, copy] = ['fetched', 'archive', 'copy'].map((name) => path.join(root, name)) as [

@@ -33,7 +33,7 @@ async function filesOn(disk: MemoryDisk): Promise<(readonly [string, Uint8Array]
 const treeOf = (treeSize: number) => ({ treeSize, rootHash: rootAt(treeSize) })
 
 describe('fetchTrail()', () => {
-  it.each([2, 256, 257, 700])('brings a trail of %i leaves, with the bytes that the source has', async (size) => {
+  it.each([2, 256, 257, 700])('fetches a trail of %i leaves, byte for byte', async (size) => {
     const original = await publishedTrail(size)
     const disk = createMemoryDisk()
     const trail = await fetchTrail(disk, treeOf(size), diskSource(original))
@@ -42,7 +42,7 @@ describe('fetchTrail()', () => {
     expect(await filesOn(disk)).toEqual(await filesOn(original))
   })
 
-  it('continues where it was cut off, and has no checkpoint before it is whole', async () => {
+  it('resumes after an interruption, and has no checkpoint until it is complete', async () => {
     const original = diskSource(await publishedTrail(700))
     const asked: string[] = []
     const failing: TrailSource = {
@@ -74,7 +74,7 @@ describe('fetchTrail()', () => {
     expect(await filesOn(disk)).toEqual(await filesOn(original))
   })
 
-  it('takes nothing of another tree, whatever its checkpoint says', async () => {
+  it('accepts no file from a different tree, whatever its checkpoint says', async () => {
     const other = await publishedTrail(600)
     expect(await codeOf(fetchTrail(createMemoryDisk(), treeOf(700), diskSource(other)))).toBe('ERR_TRAIL_BACKFILL')
     const [forged, leaf] = [await publishedTrail(300), leaves[298]!.entry]
@@ -90,7 +90,7 @@ describe('fetchTrail()', () => {
 })
 
 describe('beginTrail()', () => {
-  it('has the last leaves and the checkpoint at once, and the others when they are wanted', async () => {
+  it('has the last leaves and the checkpoint at once, and fetches the others on demand', async () => {
     const original = diskSource(await publishedTrail(700))
     const disk = createMemoryDisk()
     const trail = await beginTrail(disk, treeOf(700), original)

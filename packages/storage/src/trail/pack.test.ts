@@ -14,7 +14,7 @@ function packOf(parts: readonly Uint8Array[]) {
 }
 
 describe('searchPack()', () => {
-  it('finds a key where it begins, ends or repeats, and not across two leaves', async () => {
+  it('finds a key at the beginning, at the end and repeated, but not across two leaves', async () => {
     const parts = ['key', 'xxkey', 'keyxx', '', 'ke', 'yke', 'key key', 'xke', 'y', 'kkey', 'KEY'].map(utf8)
     expect(await searchPack(packOf(parts), utf8('key'))).toEqual([0, 1, 2, 6, 9])
   })

@@ -29,7 +29,8 @@ export function hashRow(level: number): TileRowFormat {
     path: (index, width) => tilePath(level, index, width),
     format: (items) => concatBytes(...items),
     parse(bytes) {
-      if (bytes.length % hashBytes !== 0) throw new RangeError(`a tile of ${bytes.length} bytes`)
+      if (bytes.length % hashBytes !== 0)
+        throw new RangeError(`a tile of ${bytes.length} bytes is not a whole number of hashes`)
       return Array.from({ length: bytes.length / hashBytes }, (_, at) =>
         bytes.subarray(at * hashBytes, (at + 1) * hashBytes),
       )

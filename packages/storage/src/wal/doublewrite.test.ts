@@ -83,7 +83,7 @@ describe('a power loss while segment and doublewrite file are both being written
   it.each([
     ['this version', false],
     ['an older version, which ignores the doublewrite file,', true],
-  ])('%s finds everything acknowledged, and takes nothing torn for damage', async (_, isOlder) => {
+  ])('%s finds everything acknowledged, and does not mistake a torn write for damage', async (_, isOlder) => {
     const found = { more: 0, equal: 0 }
     for (let at = 1; ; at++) {
       let acknowledged = 0
@@ -186,7 +186,7 @@ describe('the headers of short flushes', () => {
 })
 
 describe('the doublewrite file', () => {
-  it('adds nothing to a log that went on without it', async () => {
+  it('adds nothing to a log that has continued without it', async () => {
     const disk = createMemoryDisk()
     const wal = createMemoryWal({ identity }, disk)
     await wal.open()
@@ -212,7 +212,7 @@ describe('the doublewrite file', () => {
     ])
   })
 
-  it('takes short flushes only, and an append never resolves before an earlier one', async () => {
+  it('is used only for short flushes, and an append never resolves before an earlier one', async () => {
     const disk = createMemoryDisk()
     const { refs } = segmentNames(0)
     let letGo = () => {}

@@ -105,7 +105,7 @@ describe('a power loss at any write or sync', () => {
     expect(steps).toBeGreaterThan(2)
   })
 
-  it('of learning again and settling leaves the replica in doubt, or settled with all of it', async () => {
+  it('of relearning and completing recovery leaves the replica either recovering or fully recovered', async () => {
     const hardState = { term: 5, votedFor: undefined, commit: 2 }
     const lose = async () => {
       const disk = await written()
@@ -171,7 +171,7 @@ describe('a full disk', () => {
 })
 
 describe('a disk that cannot read single sectors', () => {
-  it('costs what is in them, and nothing else', async () => {
+  it('loses only the data in those sectors', async () => {
     const disk = await written()
     const [from, to] = [512 + 127 + 107 + 100, 512 + 127 + 107 + 103]
     const fails = (position: number, length: number) => position < to && position + length > from

@@ -36,7 +36,7 @@ function setUp(recordBytes: number) {
 }
 
 describe('createScrubber()', () => {
-  it('rereads as much as the time allows, and pays for large records afterwards', async () => {
+  it('rereads as much as its time budget allows, and pauses longer after large records', async () => {
     const { asked, after } = setUp(1_500)
     await after(0)
     await after(100)
@@ -56,7 +56,7 @@ describe('createScrubber()', () => {
     expect(asked.length).toBe(1)
   })
 
-  it('counts passes, and tells only of steps that found something', async () => {
+  it('counts passes, and reports only steps that found damage', async () => {
     const { found, scrubber, after, answer } = setUp(100)
     const damaged = scrubbed(100, { repaired: 1 })
     answer(damaged)

@@ -217,7 +217,7 @@ class SegmentedWal implements Wal {
   async read(groupId: Uint8Array, from: number, to: number, bytesMax: number): Promise<WalEntry[]> {
     if (this.#state !== 'open') throw new StorageClosedError('write-ahead log')
     const { log } = this.#groups.get(groupId)
-    if (to < from) throw new RangeError(`no entries from ${from} to ${to}`)
+    if (to < from) throw new RangeError(`${from} to ${to} is not a valid range of entries`)
     log.slot(to)
     const slots: Slot[] = []
     let bytes = 0

@@ -38,8 +38,10 @@ export async function startMinio(): Promise<Minio> {
     store = spawn('minio', ['server', '--address', `127.0.0.1:${port}`, folder], {
       env: {
         ...process.env,
-        ...{ MINIO_ROOT_USER: minioSecrets.accessKeyId, MINIO_ROOT_PASSWORD: minioSecrets.secretAccessKey },
-        ...{ MINIO_BROWSER: 'off', MINIO_UPDATE: 'off' },
+        MINIO_ROOT_USER: minioSecrets.accessKeyId,
+        MINIO_ROOT_PASSWORD: minioSecrets.secretAccessKey,
+        MINIO_BROWSER: 'off',
+        MINIO_UPDATE: 'off',
       },
       stdio: 'ignore',
     })

@@ -68,7 +68,7 @@ test('many reads of a pack take one request for each megabyte, and a change is s
   expect(await plain.size('tile/body/000')).toBeUndefined()
 })
 
-test('errors that usually pass are tried again', async () => {
+test('transient errors are retried', async () => {
   const { archive } = await bucket([status(500), ({ socket }) => socket.destroy(), status(429), serve])
   expect(await archive.size('a')).toBe(content.length)
 })
@@ -88,7 +88,7 @@ test.each<[string, Answer, string, number]>([
   expect(requests).toHaveLength(count)
 })
 
-test('silence ends with the time limit, or with the signal', async () => {
+test('a request without a response ends on timeout or abort', async () => {
   await expect((await bucket([() => {}], { answerMsMax: 20 })).archive.size('a')).rejects.toThrow('no answer came')
   const closing = new AbortController()
   const { archive } = await bucket([() => closing.abort()], { signal: closing.signal, answerMsMax: 3_600_000 })
@@ -98,8 +98,16 @@ test('silence ends with the time limit, or with the signal', async () => {
 test('remove() deletes each version and delete marker by its id, also the one from before versioning', async () => {
   const marker = (id: string) => ({ 'x-amz-delete-marker': 'true', 'x-amz-version-id': id })
   const { archive, requests } = await bucket([
-    ...[status(404, marker('c')), status(204), status(200, { 'x-amz-version-id': 'b+/' }), status(204)],
-    ...[status(200), status(204, marker('d')), status(204), status(404, marker('d')), status(204), status(404)],
+    status(404, marker('c')),
+    status(204),
+    status(200, { 'x-amz-version-id': 'b+/' }),
+    status(204),
+    status(200),
+    status(204, marker('d')),
+    status(204),
+    status(404, marker('d')),
+    status(204),
+    status(404),
   ])
   await archive.remove('a')
   const deleted = requests.filter(({ method }) => method === 'DELETE').map(({ url }) => url!.replace('/bucket/a', ''))

@@ -30,9 +30,13 @@ export function signedHeaders(
   const signed: Record<string, string> = { ...headers, host: url.host }
   const names = Object.keys(signed).sort()
   const canonical = [
-    ...[method, url.pathname, url.search.slice(1)],
+    method,
+    url.pathname,
+    url.search.slice(1),
     ...names.map((name) => `${name}:${signed[name]}`),
-    ...['', names.join(';'), headers['x-amz-content-sha256']],
+    '',
+    names.join(';'),
+    headers['x-amz-content-sha256'],
   ].join('\n')
   const scope = [time.slice(0, 8), region, 's3', 'aws4_request']
   const text = ['AWS4-HMAC-SHA256', time, scope.join('/'), hash('sha256', canonical)].join('\n')
