@@ -85,7 +85,7 @@ describe('a batch', () => {
     expect(closed.tailRoot).toEqual(batchRoot(closed.tail))
   })
 
-  test('has a leaf record for each kind that says who, which sequences, epochs and verdicts', async () => {
+  test('has a leaf record for each kind of entry, with client, sequences, epochs and verdicts', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     const opening = alice.open({ number: 3 })
@@ -126,7 +126,7 @@ describe('a batch', () => {
     })
   })
 
-  test('is not closed by a mark without new leaves, but the mark’s stamp is recorded', async () => {
+  test('is not closed by a mark without new leaves, but the timestamp of the mark is recorded', async () => {
     const driver = await LedgerDriver.start(cluster)
     const { treeSize } = driver.ledger
     driver.now += 1000
@@ -135,7 +135,7 @@ describe('a batch', () => {
     expect(driver.ledger).toMatchObject({ treeSize, appliedIndex: driver.entries.length, logTime: driver.now })
   })
 
-  test('closes by rule at its 255th leaf, in the step of that entry, and a full tile is handed out once', async () => {
+  test('closes automatically at its 255th leaf, in the same step, and emits a full tile once', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     await driver.apply(alice.open({ number: 1 }))
@@ -225,8 +225,8 @@ describe('the ledger stops rather than', () => {
   })
 })
 
-describe('a ledger opened again', () => {
-  test('is where its last batch record left it, and knows that batch for cosigning', async () => {
+describe('a reopened ledger', () => {
+  test('resumes at its last batch record, and can cosign that batch', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     await driver.apply(alice.open())
@@ -241,7 +241,7 @@ describe('a ledger opened again', () => {
     expect(again.leaf).toMatchObject({ record: leaf.record, leafIndex: leaf.leafIndex, kind: leaf.kind })
   })
 
-  test('is undefined without a state, and refuses one that newer software wrote', async () => {
+  test('is undefined without a stored state, and refuses a state written by newer software', async () => {
     expect(await Ledger.open(createMemoryState(), ledgerOptions)).toBeUndefined()
     const { state } = await LedgerDriver.start(cluster)
     const stored = decode(storedLedger, state.get(stateKeys.ledger)!)
@@ -270,7 +270,7 @@ describe('a ledger opened again', () => {
     expect(() => driver.ledger.newestBatch(genesisRecord!.leaf.record)).toThrow(/different states/)
   })
 
-  test('also where the tree ends with a full tile, so that no leaf hash says which record it was', async () => {
+  test('detects a foreign batch record even when the tree ends with a full tile, which leaves no leaf hash to compare', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     await driver.apply(alice.open())
@@ -295,7 +295,7 @@ describe('a ledger opened again', () => {
   })
 })
 
-test('a genesis with a circuit that this software lacks is not started, and two machines of one name neither', async () => {
+test('a ledger does not start with an unknown circuit in its genesis, or with two machines of the same name', async () => {
   const { genesis } = cluster
   const secrets = ['olga', 'otto', 'ole', 'r1 answer', 'r2 answer', 'r3 answer'].map(seedOf)
   const signed = signGenesis({ ...genesis, circuits: [{ ...genesis.circuits[0]!, id: 'sealed-vote' }] }, secrets)

@@ -67,7 +67,7 @@ describe('the state is a function of the log:', () => {
     }
   })
 
-  test('two ledgers fed the same entries agree byte for byte, and an auditor who has only the leaves with both', async () => {
+  test('two ledgers with the same entries agree byte for byte, and so does an auditor with only the leaves', async () => {
     const cluster = await FixtureCluster.build()
     const first = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
@@ -97,7 +97,7 @@ describe('the state is a function of the log:', () => {
     expect(firstDifference(await replayLeaves(first.leaves), records)).toBeUndefined()
   })
 
-  test('what an entry’s bytes were part of does not matter: a ledger keeps no view into them', async () => {
+  test('a ledger keeps no view into the buffer that an entry came from', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)

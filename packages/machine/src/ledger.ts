@@ -104,7 +104,11 @@ const stopsBefore: ReadonlySet<string> = new Set(['ERR_RULES_UNKNOWN', 'ERR_MACH
 
 /** Entries that cannot be quarantined, because later entries build on them. */
 const groupEntryKinds: ReadonlySet<number> = new Set([
-  ...[entryKinds.handOver, entryKinds.checkpoints, entryKinds.order, entryKinds.members, entryKinds.registry],
+  entryKinds.handOver,
+  entryKinds.checkpoints,
+  entryKinds.order,
+  entryKinds.members,
+  entryKinds.registry,
   entryKinds.decisions,
 ])
 

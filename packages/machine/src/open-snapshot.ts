@@ -86,7 +86,7 @@ function checkAgainst(ledger: Ledger, state: State, { manifest, record }: Opened
     ['cosigner transition', !registry.transitionPending],
   ]
   const wrong = facts.find(([, holds]) => !holds)
-  if (wrong !== undefined) throw refused(`has another ${wrong[0]} than its manifest`)
+  if (wrong !== undefined) throw refused(`has a different ${wrong[0]} than its manifest`)
 }
 
 function refused(reason: string, cause?: unknown): VerificationError {

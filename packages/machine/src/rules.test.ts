@@ -146,7 +146,7 @@ describe('rules have a number', () => {
     expect(driver.ledger.registry.rulesVersion).toBe(2)
   })
 
-  test('let a namespace name an application machine from 2 on, by version and code', async () => {
+  test('allow application machines from rules 2 on, named by version and code', async () => {
     const { cluster, driver, codeOf } = await started()
     expect(await codeOf(bids())).toBe('ERR_REGISTRY_NAMESPACE')
     await driver.apply(keyEvent(cluster.event(raise(2))))
@@ -170,7 +170,7 @@ describe('rules have a number', () => {
     expect((await Ledger.open(driver.state, withAuctions))!.treeSize).toBe(driver.ledger.treeSize)
   })
 
-  test('that this software does not know stop it before the event; a leader refuses the event', async () => {
+  test('that this software does not know stop a replica before the event, and a leader refuses the event', async () => {
     const { cluster, driver } = await started(2)
     const unknown: [KeyOperation, string][] = [
       [raise(99), 'ERR_RULES_UNKNOWN'],
@@ -191,7 +191,7 @@ describe('rules have a number', () => {
     }
   })
 
-  test('take more circuits under the same number, each once', async () => {
+  test('accept additional circuits under the same version, each once', async () => {
     const { cluster, driver, codeOf } = await started()
     const circuit = { id: 'sealed-amount-16', r1cs: opaque('r', 32), verificationKey: opaque('vk 16', 288) }
     await driver.apply(keyEvent(cluster.event(raise(1, [circuit]))))

@@ -182,7 +182,7 @@ describe('a snapshot', () => {
     expect(restored.registry.cosignerSets).toEqual(driver.ledger.registry.cosignerSets)
   })
 
-  test('answers a retry of what was applied before it, and refuses what came earlier', async () => {
+  test('answers a retry of the last bundle applied before it, and refuses earlier ones', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
@@ -201,7 +201,7 @@ describe('a snapshot', () => {
   })
 })
 
-describe('a snapshot that somebody made wrong', () => {
+describe('a malformed snapshot', () => {
   let snapshot: OpenedSnapshotManifest
   let pairs: SnapshotPair[]
   let other: OpenedSnapshotManifest
@@ -249,7 +249,7 @@ describe('a snapshot that somebody made wrong', () => {
   const replaced = (which: SnapshotPair, value: Uint8Array): SnapshotPair[] =>
     pairs.map((pair) => (pair === which ? [pair[0], value] : pair))
 
-  test('is taken as it is, has every kind of record, and fits no other manifest', async () => {
+  test('is accepted when unmodified, has every kind of record, and matches no other manifest', async () => {
     expect([...new Set(pairs.map(letter))].join('')).toBe('GLcehiknqrstuv')
     expect(await codeOf(pairs)).toBeUndefined()
     expect(await codeOf(pairs, other)).toBe('ERR_SNAPSHOT_STATE')
@@ -346,7 +346,7 @@ describe('a snapshot that somebody made wrong', () => {
     expect(refused).toBeGreaterThan(85)
   })
 
-  test('of newer rules says that newer software is needed, not that it is wrong', async () => {
+  test('of newer rules is reported as needing newer software, not as invalid', async () => {
     const ledger = pairs.find((pair) => letter(pair) === 'L')!
     const newer = encode(storedLedger, { ...decode(storedLedger, ledger[1]), rulesVersion: 99 })
     expect(await codeOf(replaced(ledger, newer))).toBe('ERR_RULES_UNKNOWN')

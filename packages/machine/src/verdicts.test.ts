@@ -46,7 +46,7 @@ describe('a command is applied', () => {
     expect(await driver.apply(alice.bundle(commands))).toEqual([0, 0, 0, 0, 0])
   })
 
-  test('and what a kv namespace says of a key is the newest value, until it is deleted', async () => {
+  test('and a kv namespace returns the newest value of a key until it is deleted', async () => {
     const { driver, alice, envelope } = await started()
     const key = opaque('key a', 33)
     await driver.apply(alice.bundle([alice.put('a', envelope)]))
@@ -94,7 +94,7 @@ test('revoked: effective at the leaf after the event, for bundles and openings',
 })
 
 describe('grant', () => {
-  test('an unknown namespace is one that nobody may use', async () => {
+  test('no client may use an unknown namespace', async () => {
     const { driver, alice, envelope } = await started()
     expect(await driver.apply(alice.bundle([alice.put('a', envelope, { namespace: 'nowhere' })]))).toEqual([
       verdicts.grant,
@@ -157,7 +157,7 @@ describe('epoch', () => {
     ).toEqual([verdicts.epoch, verdicts.applied])
   })
 
-  test('compromised has no grace, and an epoch that does not exist yet is none', async () => {
+  test('a compromised version has no grace period, and a future epoch is rejected', async () => {
     const { cluster, driver, alice, envelope } = await started(await ownCluster())
     const event = cluster.event({
       type: 'compromiseKeyVersion',
@@ -176,7 +176,7 @@ describe('epoch', () => {
 })
 
 describe('envelope', () => {
-  test('an unknown one, a foreign one, one of another keyset and one of another epoch cannot be named', async () => {
+  test('a command cannot name an unknown or foreign envelope, or one of another keyset or epoch', async () => {
     const { cluster, driver, alice, bobsEnvelope, envelope } = await started(await ownCluster())
     const other = alice.envelope({ namespace: 'elsewhere', keyset: 'others' })
     const version = cluster.xwingVersion('records', 2)
@@ -200,7 +200,7 @@ describe('envelope', () => {
     ])
   })
 
-  test('one may be named by later commands of its own bundle, not by earlier ones, in every namespace of its keyset', async () => {
+  test('an envelope can be named by later but not earlier commands of its bundle, in every namespace of its keyset', async () => {
     const { driver, alice } = await started()
     const made = alice.envelope({ subject: 'customer 7' })
     const commands = [alice.put('a', made.id), made, alice.put('b', made.id), alice.append(made.id)]
@@ -208,14 +208,14 @@ describe('envelope', () => {
     expect(driver.ledger.reads.envelope(made.id)?.wraps).toEqual(made.bodies.wraps)
   })
 
-  test('a second one with the same id is rejected, so wraps cannot be replaced', async () => {
+  test('a second envelope with the same id is rejected, so wraps cannot be replaced', async () => {
     const { driver, alice, envelope } = await started()
     const before = driver.ledger.reads.envelope(envelope)
     expect(await driver.apply(alice.bundle([alice.envelope({ count: 2 })]))).toEqual([verdicts.envelope])
     expect(driver.ledger.reads.envelope(envelope)).toEqual(before)
   })
 
-  test('one for another client or key epoch than its head says is no command', async () => {
+  test('an envelope for another client or key epoch than its head names is an invalid command', async () => {
     const { driver, alice } = await started()
     const foreign = alice.envelope({ of: 'bob', subject: 'one' })
     const made = alice.envelope({ subject: 'one' })
@@ -236,7 +236,7 @@ test('seen: an opening that names a checkpoint of another log is rejected and us
 })
 
 describe('proof', () => {
-  test('the first bad one rejects its command, and every later proven command of the bundle is not verified', async () => {
+  test('the first invalid proof rejects its command, and later proofs in the bundle are not verified', async () => {
     const { driver, alice, envelope } = await started()
     const commands = [
       alice.add('total'),
@@ -258,14 +258,14 @@ describe('proof', () => {
     expect(driver.ledger.reads.cell('revenue', opaque('key total', 33))!.cell.slices[0]!.count).toBe(1)
   })
 
-  test('what is not asked for is not checked: a command rejected before its proof needs none', async () => {
+  test('a command that is rejected before its proof is checked needs no proof result', async () => {
     const { driver, alice } = await started()
     const proposal = alice.bundle([alice.add('total', undefined, bad, { keyEpoch: 2 }), alice.add('total')])
     expect(driver.ledger.plan(proposal)).toMatchObject({ proofs: [{ command: 1 }] })
     expect(await driver.apply(proposal)).toEqual([verdicts.epoch, verdicts.applied])
   })
 
-  test('answers after the first bad one are not looked at, and none may be missing', async () => {
+  test('results after the first invalid proof are ignored, and no earlier result may be missing', async () => {
     const { driver, alice } = await started()
     const three = [1, 2, 3].map(() => alice.add('total'))
     expect(await driver.apply(alice.bundle(three), () => [true, false, true])).toEqual([
@@ -278,7 +278,7 @@ describe('proof', () => {
 })
 
 describe('gate', () => {
-  test('a ciphertext that is no pair of points, and one whose c1 is the identity, are rejected', async () => {
+  test('a ciphertext is rejected if it is not a pair of points, or if its c1 is the identity', async () => {
     const { cluster, driver, alice } = await started()
     const identity = new Uint8Array(64)
     identity[63] = 1
@@ -327,7 +327,7 @@ describe('limit', () => {
     expect(await driver.apply(bob.bundle([bob.add('total')]))).toEqual([verdicts.limit])
   })
 
-  test('a cell takes contributions under slicesPerCellMax key epochs, and is not changed by one more', async () => {
+  test('a cell accepts contributions under slicesPerCellMax key epochs, and is unchanged by a further epoch', async () => {
     const { cluster, driver, alice } = await started(await ownCluster())
     for (const keyEpoch of [1, 2, 3]) {
       if (keyEpoch > 1) {

@@ -32,7 +32,7 @@ const keyOf = (cell: string) => toHex(opaque(`key ${cell}`, 33))
 const nameOf = (text: string) => encode(sealedCellName, sealed(text))
 
 describe('the name of a cell', () => {
-  test('comes with any contribution, and stays after a restart, for auditors and in the next generation', async () => {
+  test('can be sent with any contribution, and survives a restart, an audit and a new generation', async () => {
     const { cluster, driver, carol, add, names } = await started()
     const commands = [add('a'), add('b', named('b')), add('b'), add('a', named('a'))]
     expect(await driver.apply(carol.bundle(commands))).toEqual([0, 0, 0, 0])
@@ -84,7 +84,7 @@ describe('the name of a cell', () => {
   })
 })
 
-test('keys() gives pages in order of stored key, whatever the order in which cells came', async () => {
+test('keys() returns pages in stored-key order, whatever order the cells were created in', async () => {
   const { driver, carol, add } = await started()
   const cells = Array.from({ length: 70 }, (_, i) => `${i}`)
   await driver.apply(carol.bundle(cells.slice(0, 30).map((cell) => add(cell))))

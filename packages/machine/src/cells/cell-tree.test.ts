@@ -31,7 +31,7 @@ test('a tree of 1 to 70 digests, each changed in turn, has the root and the path
   }
 })
 
-test('a leaf is set in order of its number, never with a gap', () => {
+test('leaves must be set in order, without gaps', () => {
   const tree = new CellTree()
   expect(() => tree.set(1, opaque('digest', 32))).toThrow(/out of order/)
 })

@@ -107,7 +107,7 @@ const rootOfProof = ({ cell, cellCount, path }: CellProof): Uint8Array =>
   })
 
 describe('the state root', () => {
-  test('is absent while there are no cells, and then that of a naive twin that reads the trail', async () => {
+  test('is absent while there are no cells, and otherwise matches a reference computed from the trail', async () => {
     const { driver, alice } = await started()
     await driver.mark()
     expect(driver.batchRecord.stateRoot).toBeUndefined()
@@ -184,7 +184,7 @@ describe('a cell', () => {
     expect(driver.batchRecord.stateRoot).toEqual([1, (await cellsOfTrail(driver.leaves)).root])
   })
 
-  test('may sum up to the identity, and continues from there', async () => {
+  test('may sum to the identity, and accepts further additions', async () => {
     const { driver, alice } = await started()
     const ciphertext = amount(cluster, 5n)
     // The negative of a point (x, y) of Baby Jubjub is (−x, y).
@@ -200,7 +200,7 @@ describe('a cell', () => {
     expect(driver.ledger.reads.cell('revenue', opaque('key x', 33))!.cell.slices[0]!.sum).toEqual(ciphertext)
   })
 
-  test('is proven against the state root, and no field of it or of its proof can be another', async () => {
+  test('is proven against the state root, and changing any field of the cell or its proof fails', async () => {
     const { driver, alice } = await started()
     for (const name of ['a', 'b', 'c', 'd', 'e']) await driver.apply(alice.bundle([alice.add(name)]))
     await driver.mark()
@@ -238,7 +238,7 @@ describe('a cell', () => {
     expect(driver.ledger.reads.cell('votes', opaque('key a', 33))).toBeUndefined()
   })
 
-  test('is read as of the newest batch record, whatever is open, and what was read never changes', async () => {
+  test('is read as of the newest batch record, and the open batch never changes the result', async () => {
     const { driver, alice } = await started()
     const key = opaque('key x', 33)
     await driver.apply(alice.bundle([alice.add('x')]))
@@ -267,7 +267,7 @@ describe('Cells', () => {
     keyEpoch,
   })
 
-  test('forget a rolled back bundle whole: cells it created between others, slices, counts and sums', async () => {
+  test('undo a rolled-back bundle completely: new cells, slices, counts and sums', async () => {
     const cells = new Cells(joining)
     const add = (key: number, value: number, keyEpoch = 1) =>
       cells.contribute(context, head(key, keyEpoch), Uint8Array.of(value), { bound: 1 })
@@ -314,7 +314,7 @@ describe('Cells', () => {
     expect([opened.root(), opened.cellCount]).toEqual([cells.root(), 2])
   })
 
-  test('keep two keys apart whose names would read alike', () => {
+  test('distinguish two keys whose names look alike', () => {
     const cells = new Cells(joining)
     const contribute = (name: string, key: readonly number[]) =>
       cells.contribute(
@@ -331,7 +331,7 @@ describe('Cells', () => {
     expect(cells.cellCount).toBe(3)
   })
 
-  test('are read as they were while sums are being computed', async () => {
+  test('return their previous values while sums are being computed', async () => {
     let finish: (sum: Uint8Array) => void = () => {}
     const cells = new Cells({ add: () => new Promise((resolve) => (finish = resolve)) })
     cells.contribute(context, head(1), Uint8Array.of(1), { bound: 1 })

@@ -72,7 +72,7 @@ test('there is no backup while a group is about to end, and none in a cluster wi
   expect(await single.commit(keyEvent(one.event(backup)))).toMatchObject(refused('ERR_REGISTRY_RULES'))
 })
 
-test('a backup needs the groups that the root log named at its backup point, and those that had ended as they ended', async () => {
+test('a backup needs the groups that the root log named at its backup point, and the final state of ended groups', async () => {
   const { root, group, halves } = await backedUp()
   const needed = [
     { group: group.ledger.group, endedSize: group.ledger.treeSize },

@@ -10,13 +10,17 @@ import { createMemoryState } from '../state/state.ts'
 const cluster = opaque('cluster', 32)
 const middle = routingKeyOf('orders', Uint8Array.of(0x80))
 const entryOf = (number: number, changes: Partial<GroupEntry> = {}): GroupEntry => ({
-  ...{ number, group: successorId(cluster, number, 0), generation: number, height: number, from: new Uint8Array(0) },
+  number,
+  group: successorId(cluster, number, 0),
+  generation: number,
+  height: number,
+  from: new Uint8Array(0),
   members: cosignerSetOf(['r1']),
   ...changes,
 })
 const hashOf = (entry: GroupEntry) => leafHash(encode(groupEntry, entry))
 
-test('a directory proves its entries as of the newest batch record, and opens again as it was', async () => {
+test('a directory proves its entries as of the newest batch record, and is unchanged after reopening', async () => {
   const state = createMemoryState()
   expect(await Directory.open(state)).toBeUndefined()
   const entries = [

@@ -72,7 +72,7 @@ describe('Ledger.startGeneration()', () => {
     expect(registry.answerPossession(before!.members[0]!.answerKey)).toBeUndefined()
   })
 
-  test('ends sessions, keeps their highest number, values, sums and key events, and forgets who saw what', async () => {
+  test('ends sessions, keeps their highest number, values, sums and key events, and forgets the seen checkpoints', async () => {
     const driver = await old.restored(signed)
     const { ledger } = driver
     expect(old.ledger.reads.sessions(alice.id)).toMatchObject({ highWaterMark: 5, open: [{}, {}, {}] })
@@ -119,7 +119,7 @@ describe('Ledger.startGeneration()', () => {
     })
   })
 
-  test('opens again as it was, and can be followed by another generation', async () => {
+  test('is unchanged after reopening, and can be followed by another generation', async () => {
     const driver = await old.restored(signed)
     await driver.apply(
       keyEvent(
@@ -145,7 +145,7 @@ describe('Ledger.startGeneration()', () => {
     await expect(driver.restored(next)).rejects.toMatchObject({ code: 'ERR_VERIFY_POLICY_CHAIN' })
   })
 
-  test('gives equal states and leaves wherever it is done', async () => {
+  test('gives the same state and leaves on every replica', async () => {
     const [one, two] = [await old.restored(signed), await old.restored(signed)]
     expect(await contentsOf(one.state)).toBe(await contentsOf(two.state))
     expect(

@@ -28,7 +28,9 @@ describe('a group', () => {
     expect(decode(leafRecord, leaves[0]!.record)).toEqual({
       kind: leafKinds.groupStart,
       group: decode(successorStart, start).group,
-      ...{ logIndex: 1, logTime: root.now, digest: sha256(leaves[0]!.signed) },
+      logIndex: 1,
+      logTime: root.now,
+      digest: sha256(leaves[0]!.signed),
     })
     expect(decode(batchRecord, leaves[1]!.record)).toMatchObject({
       firstLeaf: 0,
@@ -39,7 +41,7 @@ describe('a group', () => {
     expect(ledger.registry.groups).toBeDefined()
   })
 
-  test('takes bundles of its own sessions, and answers for those of the log before it', async () => {
+  test('accepts bundles of its own sessions, and answers for the bundles of its predecessor', async () => {
     const { cluster, root, alice, group, writer, envelope, last } = await firstGroup()
     expect(await group.commit(last)).toMatchObject(refused('ERR_OTHER_GROUP'))
     expect(group.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 0, open: [] })

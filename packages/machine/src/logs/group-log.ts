@@ -220,10 +220,14 @@ export class GroupLog implements LogRole {
     const ends = [{ origin: this.origin, end: { treeSize: size, rootHash } }]
     if (right !== undefined) ends.push({ origin: originOfGroup(this.#registry, right), end: right.recorded! })
     const starts = successorsOf(cluster, { ...this.#start, order }, right).map((parts): SuccessorStart => ({
-      ...{ version: 2, cluster, ...parts, order: order!.number },
+      version: 2,
+      cluster,
+      ...parts,
+      order: order!.number,
       predecessors: ends,
       // The attestation that showed the end of the right group is newer than any that the right group knew.
-      ...{ registryHead, startedAt: Math.max(logTime, right?.endedAt ?? 0) },
+      registryHead,
+      startedAt: Math.max(logTime, right?.endedAt ?? 0),
     }))
     const { set: members } = this.signers.sets.at(-1)!
     this.#successors = writeSuccessors(this.#state, starts, { members, cellCount })

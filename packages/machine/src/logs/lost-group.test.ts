@@ -10,7 +10,7 @@ import { endOf } from '../fixtures/restored.fixture.ts'
 
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
 
-describe('a group that has lost its majority for ever', () => {
+describe('a group that has permanently lost its majority', () => {
   let parts: Awaited<ReturnType<typeof firstGroup>>
   let start: SuccessorStart
   const event = (changes: Partial<SuccessorStart> = {}, peers = ['r1']): Uint8Array => {
@@ -29,14 +29,20 @@ describe('a group that has lost its majority for ever', () => {
     await group.mark()
     const { origin, logTime } = group.ledger
     start = {
-      ...{ version: 2, cluster: cluster.id, group: idOf('the group behind it') },
-      ...{ generation: root.ledger.directory!.nextGeneration, height: 2, from: new Uint8Array(0), order: 0 },
+      version: 2,
+      cluster: cluster.id,
+      group: idOf('the group behind it'),
+      generation: root.ledger.directory!.nextGeneration,
+      height: 2,
+      from: new Uint8Array(0),
+      order: 0,
       predecessors: [{ origin, end: endOf(group) }],
-      ...{ registryHead: root.ledger.registry.head, startedAt: logTime },
+      registryHead: root.ledger.registry.head,
+      startedAt: logTime,
     }
   })
 
-  test('continues with its data, on a node that was left, and serves no more where it was', async () => {
+  test('continues with its data on a surviving node, and the old group stops serving', async () => {
     const { cluster, root, group, envelope } = parts
     const signed = event()
     await root.apply(keyEvent(signed))
@@ -76,7 +82,7 @@ describe('a group that has lost its majority for ever', () => {
     ['with another key event', () => event({ registryHead: { ...start.registryHead, digest: new Uint8Array(32) } })],
     ['on an unknown node', () => event({}, ['r9'])],
     ['on one node twice', () => event({}, ['r1', 'r1'])],
-  ])('does not begin anew %s', async (_, signed) => {
+  ])('is not restored %s', async (_, signed) => {
     expect(await parts.root.commit(keyEvent(signed()))).toMatchObject(refused('ERR_GROUP_ORDER'))
   })
 })

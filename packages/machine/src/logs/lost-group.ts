@@ -51,7 +51,12 @@ export function afterRestore(
     ...together.filter((entry) => entry.number !== lost.number).map((entry) => ({ ...entry, order: undefined })),
     { ...lost, recorded: predecessors[0]!.end, order: undefined, successors: [group], endedAt: logTime },
     {
-      ...{ number: directory.presentSize, group, generation, height, from, ...(to === undefined ? {} : { to }) },
+      number: directory.presentSize,
+      group,
+      generation,
+      height,
+      from,
+      ...(to === undefined ? {} : { to }),
       members,
     },
   ]
@@ -70,7 +75,11 @@ export function successorBy(
   const { group } = decode(successorStart, start)
   const all = [...listed, erasures ?? []].flat()
   return {
-    ...{ group, start, members: membersOf(peers, registry), addresses: [], cellCount: 0 },
+    group,
+    start,
+    members: membersOf(peers, registry),
+    addresses: [],
+    cellCount: 0,
     erasures: { names: all.flatMap(({ names }) => names), subjects: all.flatMap(({ subjects }) => subjects) },
   }
 }

@@ -94,7 +94,7 @@ describe('a merge', () => {
     expect(await merged.apply(alice.bundle([alice.put(names[1], envelope)]))).toEqual([0])
   })
 
-  test('lets the keys of both groups hold, the one that both used by its later use', async () => {
+  test('keeps the idempotency keys of both groups, and the later use of a key that both used', async () => {
     const { cluster, root, left, right, names, envelope } = await halves()
     const use = async (half: LedgerDriver, name: string, keys: readonly string[]) => {
       const writer = new Writer(cluster, 'bob', half.ledger)
@@ -154,7 +154,7 @@ describe('a merge', () => {
     await expect(left.successor(0, left)).rejects.toThrow('another log')
   })
 
-  test('does not happen if the right group says no: both continue, and can get other orders', async () => {
+  test('does not happen if the right group declines: both groups continue, and can get other orders', async () => {
     const { cluster, root, left, right, ordered } = await halves()
     await root.apply(ordered())
     await root.mark()
@@ -228,7 +228,7 @@ async function stillCounting(contents: ReadonlyMap<string, string>, logTime: num
   return kept
 }
 
-test(`a merged group has what a slow twin finds, and continues as a replica from a snapshot does (seed ${seed})`, async () => {
+test(`a merged group matches a reference model, and continues like a replica restored from a snapshot (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)

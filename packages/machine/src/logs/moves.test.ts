@@ -88,7 +88,7 @@ test('a group moves twice and is then split among its newest members', async () 
   expect(root.ledger.directory!.entries.slice(1).map(({ members }) => members)).toEqual([last, last, last])
 })
 
-test('a group that says no keeps its members', async () => {
+test('a group that declines a move keeps its members', async () => {
   const { root, group, move, record, entry } = await orderedMove()
   await group.apply(membersProposal({ ...yes, accepted: false }))
   await group.mark()

@@ -19,7 +19,7 @@ describe('a restored cluster with groups', () => {
   let revenue: LedgerDriver
   beforeAll(async () => void ({ before: parts, root, lower: orders, upper: revenue } = await restored()))
 
-  test('has a directory in which each group continues in another one, on the new replicas', () => {
+  test('has a directory in which each group has a successor on the new replicas', () => {
     const { entries } = root.ledger.directory!
     const [first, second] = root.ledger.successors
     const { directory, successors } = parts.root.ledger
@@ -53,7 +53,7 @@ describe('a restored cluster with groups', () => {
     )
   })
 
-  test('refuses the bundles of the groups before, and syncs with the restored root log', async () => {
+  test('rejects bundles for the groups from before the restore, and syncs with the restored root log', async () => {
     const { cluster, halves, envelope } = parts
     const before = new Writer(cluster, 'alice', halves[0].ledger)
     expect(
@@ -73,7 +73,7 @@ describe('a restored cluster with groups', () => {
     expect(await orders.commit(registryProposal(wordOf(parts.root), []))).toMatchObject({ outcome: 'refused' })
   })
 
-  test('gives no order the number of one that may have been lost', async () => {
+  test('never reuses the number of an order that may have been lost', async () => {
     const { group: id } = root.ledger.directory!.entries.at(-1)!
     const order = (number: number) =>
       orderProposal({ version: 1, number, group: id, change: { type: 'split', at: routingKeyOf('r') } })
@@ -82,7 +82,7 @@ describe('a restored cluster with groups', () => {
     expect(root.ledger.role.lastOrder).toBeGreaterThan(2 ** 32)
   })
 
-  test('opens again as it was, also from a snapshot', async () => {
+  test('is unchanged after reopening, also from a snapshot', async () => {
     for (const driver of [root, orders, revenue]) {
       const alice = new Writer(parts.cluster, 'alice', driver.ledger)
       if (driver !== root) await driver.apply(opening(alice, driver, 20))

@@ -46,7 +46,7 @@ export function checkRestoredGroups(
   if (serving.length === groups.length && serving.every(({ group }, i) => equalBytes(group, groups[i]!.group))) return
   throw new VerificationError(
     'ERR_VERIFY_GROUP_START',
-    `The group start names ${groups.length} groups, and not the ${serving.length} that served data; sign one for all groups of the backup.`,
+    `The group start names ${groups.length} groups, which do not match the ${serving.length} that served data; sign a group start for all groups of the backup.`,
   )
 }
 
@@ -73,7 +73,10 @@ export function restoreGroups(
     const { from, to, height } = entry
     const order = firstOrder + i
     const parts = {
-      ...{ group: successorId(log.cluster, order, 0), generation: nextGeneration + i, height: height + 1, from },
+      group: successorId(log.cluster, order, 0),
+      generation: nextGeneration + i,
+      height: height + 1,
+      from,
       ...(to === undefined ? {} : { to }),
     }
     put({ ...entry, recorded: end, order: undefined, successors: [parts.group], endedAt: startedAt })

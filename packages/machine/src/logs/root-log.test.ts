@@ -12,7 +12,7 @@ import { openSnapshot } from '../open-snapshot.ts'
 import { createMemoryState } from '../state/state.ts'
 
 describe('the root log hands its data over', () => {
-  test('from the leaf of the key event on: it takes key events only, and reads nothing', async () => {
+  test('from the leaf of the key event on, it accepts only key events and serves no reads', async () => {
     const { cluster, root: driver, alice, last } = await handedOver()
     const { ledger } = driver
     expect(ledger.range).toBeUndefined()
@@ -34,7 +34,7 @@ describe('the root log hands its data over', () => {
     expect(await driver.apply(keyEvent(cluster.event(cluster.addClient('zoe', []))))).toEqual([])
   })
 
-  test('and its next batch record names the directory: itself with its successor, and that', async () => {
+  test('and its next batch record commits to a directory with the root log and its successor', async () => {
     const { cluster, root: driver } = await handedOver()
     expect(driver.ledger.successors).toEqual([])
     expect(driver.ledger.directory).toBeUndefined()
@@ -51,14 +51,20 @@ describe('the root log hands its data over', () => {
     ])
     expect(ledger.successors).toMatchObject([{ group, members, addresses: [] }])
     expect(decode(successorStart, ledger.successors[0]!.start)).toEqual({
-      ...{ version: 2, cluster: cluster.id, group, generation: 1, height: 1, from, order: 0 },
+      version: 2,
+      cluster: cluster.id,
+      group,
+      generation: 1,
+      height: 1,
+      from,
+      order: 0,
       predecessors: [{ origin: ledger.origin, end: { treeSize: size, rootHash } }],
       registryHead: ledger.registry.head,
       startedAt: driver.now,
     })
   })
 
-  test('for ever: later events, a restart, a snapshot and an auditor come to the same', async () => {
+  test('permanently: later events, a restart, a snapshot and an auditor all agree', async () => {
     const { cluster, root: driver } = await handedOver()
     await driver.mark()
     const { successors } = driver.ledger
@@ -100,7 +106,7 @@ describe('the root log hands its data over', () => {
       expect(ledger.signers.setsFor(closed.size)).toHaveLength(2)
     }
   })
-  test('and may delete them at any time, after which it holds what its snapshots hold', async () => {
+  test('and may delete the data at any time, after which its state equals its snapshots', async () => {
     const { cluster, root: driver } = await handedOver()
     await driver.mark()
     const before = driver.ledger.newestBatch(driver.closed.at(-1)!.leaf.record).rootHash

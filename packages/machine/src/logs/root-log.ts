@@ -126,7 +126,11 @@ export class RootLog implements LogRole {
     const start = {
       version: 2 as const,
       cluster: this.#registry.cluster,
-      ...{ group, generation, height, from, order: 0 },
+      group,
+      generation,
+      height,
+      from,
+      order: 0,
       predecessors: [{ origin: this.origin, end: { treeSize: size, rootHash } }],
       registryHead: this.#registry.head,
       startedAt: logTime,

@@ -41,7 +41,7 @@ test('the split point has about as many values and cells before it as after it, 
   }
 })
 
-test('it lies in the range, and cuts ordered names anywhere but no partition', async () => {
+test('the split point lies within the range, and may divide ordered names but never a partition', async () => {
   const partition = opaque('partition', 16)
   expect(await findSplitPoint(stateOf([]), everything, registry)).toBeUndefined()
   expect(await findSplitPoint(stateOf(hidden(1)), everything, registry)).toBeUndefined()

@@ -62,7 +62,7 @@ describe('a ballot', () => {
     expect(await send(driver, stranger, [poll.vote(stranger, [0, 1])])).toEqual([verdicts.grant])
   })
 
-  test('is rejected if it is empty, double, of 1,000 or copied, and its voter may then vote', async () => {
+  test('is rejected if it is empty, double, worth 1,000 votes or copied, and its voter may vote again', async () => {
     const { driver, di, ed, cast } = await running()
     const [, copied] = await cast(di)
     for (const ballot of [

@@ -44,7 +44,7 @@ test('a failed atomic bundle leaves no part of an adjustment', async () => {
   expect(await open()).toEqual({ count: 1, bound: 0, value: 9n })
 })
 
-test('older rules know no adjustments, and nobody takes a vote back from a tally', async () => {
+test('older rules reject adjustments, and an adjustment cannot remove a vote from a tally', async () => {
   const older = await started(2)
   expect(await older.verdictsOf([older.adjust(1n)])).toEqual([verdicts.command])
   const newest = await started(rulesVersionMax)

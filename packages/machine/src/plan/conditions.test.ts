@@ -42,7 +42,7 @@ describe('a condition', () => {
     expect(driver.ledger.reads.value('orders', keyOf('a'))).toEqual(value)
   })
 
-  test('is not looked at again for a bundle that is sent twice: it gets its first answer', async () => {
+  test('is not evaluated again for a resent bundle, which gets its first answer', async () => {
     const { driver, alice, put } = await started()
     const bundle = alice.bundle([put('a', absent), put('a', absent)])
     expect(await driver.apply(bundle)).toEqual([applied, changed])
@@ -52,7 +52,7 @@ describe('a condition', () => {
     })
   })
 
-  test('holds for the very command and generation, not for its neighbours', async () => {
+  test('matches only the exact command and generation, not neighbouring ones', async () => {
     const { driver, alice, put } = await started()
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([put('x'), put('a'), put('y')]))
@@ -72,7 +72,7 @@ describe('a condition', () => {
     expect(await driver.apply(alice.bundle([put('a', at(leaf)), put('a', absent)]))).toEqual([changed, applied])
   })
 
-  test('counts the newest value of both keys of a name', async () => {
+  test('considers the newest value under both keys of a name', async () => {
     const { driver, alice, put } = await started()
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([put('older spelling')]))
@@ -124,7 +124,7 @@ describe('a condition', () => {
     expect(await driver.apply(alice.bundle(concatenated, { atomic: true }))).toEqual([applied, applied, applied])
   })
 
-  test('comes after the idempotency key: a job that runs again is a repetition, whatever it has read', async () => {
+  test('is checked after the idempotency key, so a rerun job is a repetition whatever it has read', async () => {
     const { driver, alice, put } = await started()
     const idempotencyKey = { key: opaque('key', 32), content: opaque('content', 32) }
     const run = (condition: Condition) => driver.apply(alice.bundle([put('a', condition, { idempotencyKey })]))
@@ -133,7 +133,7 @@ describe('a condition', () => {
     expect(await run(absent)).toEqual([repeated])
   })
 
-  test('holds after a restore for values from before it', async () => {
+  test('holds after a restore for values written before the restore', async () => {
     const { cluster, driver, alice, put } = await started()
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([put('a'), put('b')]))
@@ -160,7 +160,7 @@ describe('a condition', () => {
   })
 })
 
-test(`conditions at random give what a plain map gives, on replicas that restart and to auditors (seed ${seed})`, async () => {
+test(`random conditions match a plain map, on restarting replicas and for auditors (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const { driver, alice, put, remove } = await started()
   let twin = new Map<string, string>()

@@ -25,7 +25,7 @@ describe('a key event', () => {
     expect(driver.batchRecord.registryHead.number).toBe(cluster.setup.length + 1)
   })
 
-  test('is a duplicate if its bytes without signatures are on the log, regardless of who signed them, however long ago', async () => {
+  test('is a duplicate if its unsigned bytes are in the log, whoever signed them and however long ago', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const operation = cluster.addClient('zoe', [])
@@ -67,7 +67,7 @@ describe('a key event', () => {
     expect(driver.ledger.registry.client(idOf('zac'))).toBeUndefined()
   })
 
-  test('is kept: a ledger opened again has the same registry, with times and leaves', async () => {
+  test('is persisted: a reopened ledger has the same registry, with times and leaves', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const version = cluster.xwingVersion('records', 2)
@@ -95,7 +95,7 @@ describe('a key event', () => {
 })
 
 describe('new operators', () => {
-  test('end the batch of their event, and its record shows that the log has them, after a restart too', async () => {
+  test('end the batch of their event, whose record shows the change, also after a restart', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     await driver.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 3 })))
@@ -118,7 +118,7 @@ describe('new operators', () => {
 })
 
 describe('a cosigner set', () => {
-  test('governs from its event on; the first batch record after it is the transition, of old and new set', async () => {
+  test('takes effect at its event, and the next batch record is the transition between the old and the new set', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const [old, next] = [cosignerSetOf(['r1', 'r2', 'r3']), cosignerSetOf(['r1', 'r2', 'r4'])]
@@ -136,7 +136,7 @@ describe('a cosigner set', () => {
     expect((await driver.mark())!.transition).toBe(false)
   })
 
-  test('is refused while the last one waits for its batch record, and that is log state: a restart knows it', async () => {
+  test('is refused while the previous change waits for its batch record, also after a restart', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     await driver.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r2', 'r4']))))

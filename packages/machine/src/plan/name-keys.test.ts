@@ -54,7 +54,7 @@ async function started() {
 }
 
 describe('once the name key is replaced', () => {
-  test('what an earlier one hides can be read and erased, and nothing else', async () => {
+  test('names blinded by an earlier key can only be read and erased', async () => {
     const { alice, apply, put, remove, erase, replaceKey, state } = await started()
     const [old, next] = [hidden('a', 1), hidden('a', 2)]
     const sum = (version: number) => alice.add('x', undefined, undefined, { key: hidden('x', version) })
@@ -111,7 +111,7 @@ describe('once the name key is replaced', () => {
     expect(outdated()).toEqual([0, 1, 2])
   })
 
-  test('a write can depend on a value under an earlier key: nothing was written since, and it has not expired', async () => {
+  test('a write can be conditional on a value under an earlier key that is neither replaced nor expired', async () => {
     const { driver, apply, put, remove, replaceKey } = await started()
     const [a, b] = [hidden('a', 2), hidden('b', 2)]
     await replaceKey()
@@ -126,7 +126,7 @@ describe('once the name key is replaced', () => {
     expect(await apply(put(hidden('c', 2), until(end)))).toEqual([changed])
   })
 
-  test('a log that never replaced it takes names under every version, and forgets what is deleted', async () => {
+  test('a log that never replaced its name key accepts names under every version, and keeps no record of deletions', async () => {
     const { driver, apply, put, remove } = await started()
     const before = await contentsOf(driver.state)
     await apply(put(hidden('a', 7)))
@@ -135,7 +135,7 @@ describe('once the name key is replaced', () => {
     expect(values(await contentsOf(driver.state))).toEqual(values(before))
   })
 
-  test('a namespace with clear names, and one that begins with the new key, forget what is deleted', async () => {
+  test('a namespace with clear names, or one created under the new key, keeps no record of deletions', async () => {
     const { cluster, driver, apply, put, remove, replaceKey, state } = await started()
     await replaceKey()
     for (const [name, ordered] of [

@@ -66,7 +66,7 @@ export function bodiesOf(
     const { command, part } = wrong
     throw new RefusedError(
       'ERR_BODY_DIGEST',
-      `The ${part} of command ${command} has another digest than its head says; send the body that was signed.`,
+      `The ${part} of command ${command} does not match the digest in its head; send the body that was signed.`,
       { details: { command, part } },
     )
   }

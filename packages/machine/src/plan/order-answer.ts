@@ -32,7 +32,11 @@ function answerProposal(kind: number, answer: OrderAnswer): Proposal {
 export function planAnswer(context: PlanContext, proposal: Proposal): Planned {
   const { log, group } = context
   checkNoBody(proposal)
-  if (log.kind !== 'group') throw new RefusedError('ERR_OTHER_GROUP', 'The root log gets no orders.')
+  if (log.kind !== 'group')
+    throw new RefusedError(
+      'ERR_OTHER_GROUP',
+      'The root log cannot answer an order; send the answer to the group that has the order.',
+    )
   const { kind, signed } = proposal
   const answer = decode(orderAnswer, decode(unsignedLeaf, signed)[0])
   const { openOrder } = log
@@ -50,7 +54,7 @@ export function planAnswer(context: PlanContext, proposal: Proposal): Planned {
   ) {
     throw new RefusedError(
       'ERR_GROUP_ORDER',
-      `Order ${answer.order} merges this group with its right neighbour, which answers first; hand over once the root log has recorded the end of that one.`,
+      `Order ${answer.order} merges this group with its right neighbour, which must answer first; hand over once the root log has recorded the end of that neighbour.`,
       { details: { order: answer.order } },
     )
   }

@@ -67,7 +67,7 @@ describe('an order', () => {
     expect(group.ledger.successors.map((each) => each.group)).toEqual(ids)
   })
 
-  test('is answered once, and the group continues after it has said no', async () => {
+  test('is answered once, and the group continues after declining it', async () => {
     const { root, group, writer } = await firstGroup()
     const { group: id } = group.ledger
     const order = (number: number, at = middle) =>
@@ -132,7 +132,7 @@ function filtered(pairs: ReadonlyMap<string, string>, range: KeyRange): Map<stri
   )
 }
 
-test(`both successors of a split have what a slow twin finds, and replicas from a snapshot continue alike (seed ${seed})`, async () => {
+test(`both successors of a split match a reference model, and so do replicas restored from a snapshot (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const cluster = await FixtureCluster.build({ rulesVersion: 3 })
   const root = await LedgerDriver.start(cluster)

@@ -18,7 +18,10 @@ export function planQuarantine(
   const { signed } = proposal
   const entry = quarantinedByEarlierOperators(signed, context) ?? entryNamedBy(signed, context)
   if (stamp !== undefined && entry.index >= stamp.logIndex) {
-    throw new RefusedError('ERR_QUARANTINE_ENTRY', `Entry ${entry.index} does not come before its quarantine.`)
+    throw new RefusedError(
+      'ERR_QUARANTINE_ENTRY',
+      `A quarantine must come after the entry that it names, and entry ${entry.index} is not earlier.`,
+    )
   }
   // A restart applies the entries after the last batch record again, so they can still be quarantined.
   const answer = quarantines.reached(entry, stamp !== undefined || entry.index <= closedIndex)

@@ -193,7 +193,7 @@ describe('a refused proposal leaves no leaf and no state, also when it was commi
     expect(await driver.apply(alice.bundle([alice.put('b', context.envelope)]))).toEqual([0])
   })
 
-  test('one above the limits of the genesis, at the limit and one past', async () => {
+  test('a proposal one past the limits of the genesis, but not one at the limit', async () => {
     const small = await FixtureCluster.build({ limits: { bodiesBytesMax: 1024, bundleBytesMax: 1024 } })
     const driver = await LedgerDriver.start(small)
     const writer = new Writer(small)
@@ -217,7 +217,7 @@ describe('a refused proposal leaves no leaf and no state, also when it was commi
     expect(await codeOf(bundleOf([100, 100, 100], { key: new Uint8Array(keyBytes) }))).toBe('ERR_TOO_LARGE')
   })
 
-  test('also one whose wraps put it above the limit, in a replay that has no wraps', async () => {
+  test('a proposal whose wraps exceed the limit, even in a replay without wraps', async () => {
     const small = await FixtureCluster.build({ limits: { bodiesBytesMax: 2048 } })
     const driver = await LedgerDriver.start(small)
     const writer = new Writer(small)
@@ -231,7 +231,7 @@ describe('a refused proposal leaves no leaf and no state, also when it was commi
   })
 })
 
-test('all reasons for refusal come before the first verdict: a rejected command does not excuse a bad one beside it', async () => {
+test('refusals are checked before verdicts, so a rejected command does not mask an invalid one in the same bundle', async () => {
   const { driver, alice, envelope } = await started()
   const bundle = alice.bundle([alice.put('a', envelope, { namespace: 'unknown' }), alice.put('b', envelope)])
   const outcome = await driver.commit({ ...bundle, body: flipped(bundle.body, bundle.body.length - 1) })
@@ -250,7 +250,7 @@ test('a plan changes nothing, however often it is made', async () => {
   expect(await driver.apply(proposal)).toEqual([0, 0])
 })
 
-test('damage to the replica’s own records stops it instead of refusing what other replicas apply', async () => {
+test('a replica with damaged records stops instead of refusing what other replicas apply', async () => {
   const { driver, alice, envelope } = await started()
   const damaged = driver.state
   const get = damaged.get.bind(damaged)

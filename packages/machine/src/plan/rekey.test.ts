@@ -55,8 +55,13 @@ async function rotated({ rulesVersion = 3 } = {}) {
   ) => {
     const sums = names.map((name) => slices(name).find(({ keyEpoch }) => keyEpoch === from)?.sum ?? elgamalIdentity)
     const head = {
-      ...{ namespace: 'revenue', op: 'rekey', key: keyOfCell(names[0]!), keyset: idOf('amounts') },
-      ...{ suite: suites.elgamalBjj, keyEpoch: to, ...change },
+      namespace: 'revenue',
+      op: 'rekey',
+      key: keyOfCell(names[0]!),
+      keyset: idOf('amounts'),
+      suite: suites.elgamalBjj,
+      keyEpoch: to,
+      ...change,
     }
     const made = ria.command(head, {})
     const context = labelledHash(labels.context, contextBytes(cluster.id, ria.id, made.head))
@@ -103,7 +108,7 @@ describe('a rekey', () => {
     expect(shape('x')).toEqual(['2: 2'])
   })
 
-  test('leaves a slice alone to which somebody has added since, and moves the others', async () => {
+  test('skips a slice that has been added to in the meantime, and moves the others', async () => {
     const { cluster, driver, alice, ria, rotate, shape, rekey, open } = await rotated()
     await driver.apply(alice.bundle(['x', 'y', 'z'].map((name) => alice.add(name, amount(cluster, 5n)))))
     await rotate(2)

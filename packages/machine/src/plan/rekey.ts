@@ -104,7 +104,7 @@ function checkAttested(
   if (maker![0] !== second![0] && hasSigned(maker!, ofMaker) && hasSigned(second!, ofSecond)) return
   throw new VerificationError(
     'ERR_REKEY_ATTESTED',
-    'The sums were not compared by another reader than the one who made the key-switching key; have a second reader move them.',
+    'The sums must be compared by a reader who did not make the key-switching key; have a second reader move them.',
   )
 }
 

@@ -112,7 +112,7 @@ describe('a rewrap', () => {
     expect(await driver.apply(alice.bundle([command(id, alice)]))).toEqual([verdict])
   })
 
-  test('that a command has named as its envelope gives the same verdict on every replica once it is replaced', async () => {
+  test('that a command has named as its envelope gives the same verdict on every replica after its replacement', async () => {
     const { driver, alice, id } = await rotated(3, 3_600_000)
     const [first, second] = ['first', 'second'].map((text) => made(alice, id, { wraps: newWraps(text) }))
     await driver.apply(alice.bundle([first!]))
@@ -130,7 +130,7 @@ describe('a rewrap', () => {
     expect(await driver.apply(alice.bundle([made(alice, id, { wraps: newWraps('a') })]))).toEqual([notTaken])
   })
 
-  test('is confirmed by another reader than made it, if there is one', async () => {
+  test('must be confirmed by a reader other than its author, if there is one', async () => {
     const { driver, alice, id } = await rotated()
     const offered = made(alice, id, { wraps: newWraps('a') })
     await driver.apply(alice.bundle([offered]))
@@ -144,7 +144,7 @@ describe('a rewrap', () => {
     expect([confirm('ada'), confirm('bob')]).toEqual([notUsable, applied])
   })
 
-  test('goes with its subject, and does not come back when two states become one', async () => {
+  test('is erased with its subject, and does not reappear when two states are merged', async () => {
     const { cluster, driver, alice, id } = await rotated()
     const wrapped = made(alice, id, { wraps: newWraps('a') })
     await driver.apply(alice.bundle([wrapped, made(alice, id, { confirmed: wrapped.id })]))

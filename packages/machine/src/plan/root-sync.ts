@@ -36,7 +36,7 @@ export function planRegistry(context: PlanContext, proposal: Proposal, { logTime
   if (!synced.entries.every((entry) => entry === own || isNeighbour(own, entry))) {
     throw new RefusedError(
       'ERR_GROUP_WORD',
-      'The root log attestation has the entry of another group; send the entry of this group.',
+      'The root log attestation contains the directory entry of another group; send the entry of this group.',
     )
   }
   const lastBackup = synced.events.findLast(({ event }) => event.operation.type === 'backup')

@@ -28,7 +28,10 @@ export function planOpening(context: PlanContext, proposal: Proposal, { logTime,
     throw new RefusedError('ERR_OTHER_CLUSTER', 'The session is for another cluster; connect to the one it names.')
   }
   if (!equalBytes(opening.group, group) || opening.generation !== generation) {
-    throw new RefusedError('ERR_OTHER_GROUP', 'The session is for another group or generation; open one for this.')
+    throw new RefusedError(
+      'ERR_OTHER_GROUP',
+      'The session is for another group or generation; open a session for the current one.',
+    )
   }
   const client = registry.client(opening.client)
   if (client === undefined) {
@@ -66,8 +69,15 @@ export function planOpening(context: PlanContext, proposal: Proposal, { logTime,
       )
       if (evicted !== undefined) endedSessions.add(opening.client, evicted)
       return leafWithoutBody(proposal.signed, {
-        ...{ kind: leafKinds.sessionOpening, group, ...stamp, digest },
-        ...{ client: opening.client, session: number, firstSequence: 0, sequenceCount: 1, verdicts: [verdict] },
+        kind: leafKinds.sessionOpening,
+        group,
+        ...stamp,
+        digest,
+        client: opening.client,
+        session: number,
+        firstSequence: 0,
+        sequenceCount: 1,
+        verdicts: [verdict],
       })
     },
   }

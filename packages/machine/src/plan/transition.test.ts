@@ -48,8 +48,12 @@ describe('a namespace with a rule', () => {
         transition: { commitment: commitmentOf(to), previous: from ? commitmentOf(from) : undefined },
       })
     const others = [
-      ...[{ args: argsOf('v1', 'v3') }, { args: argsOf('v0', 'v2') }, { args: argsOf(undefined, 'v2') }],
-      ...[{ key: keyOf('b') }, { namespace: 'stock-2' }, { commandId: new Uint8Array(16) }],
+      { args: argsOf('v1', 'v3') },
+      { args: argsOf('v0', 'v2') },
+      { args: argsOf(undefined, 'v2') },
+      { key: keyOf('b') },
+      { namespace: 'stock-2' },
+      { commandId: new Uint8Array(16) },
     ]
     for (const other of others) expect(await apply({ head: { ...head, ...other }, bodies })).toEqual([badProof])
 
@@ -64,7 +68,7 @@ describe('a namespace with a rule', () => {
     expect(await verified(driver, alice, put('a', undefined, 'v1'), { head, bodies })).toEqual([applied, applied])
   })
 
-  test('rejects every other form as a command, and asks the verifier nothing', async () => {
+  test('rejects a command of any other form without calling the verifier', async () => {
     const { driver, alice, envelope, put } = await started()
     const [order, commitment] = [bigintToBytes(bn254ScalarOrder, 32), commitmentOf('v1')]
     const { head, bodies } = put('a', undefined, 'v1')
@@ -94,7 +98,7 @@ describe('a namespace with a rule', () => {
     }
   })
 
-  test('keeps the commitment of an erased value, and begins a name anew only after a deletion', async () => {
+  test('keeps the commitment of an erased value, and restarts a name only after a deletion', async () => {
     const { driver, alice, apply, put, remove, erase } = await started()
     const ofAda = alice.envelope({ subject: 'ada' })
     await apply(ofAda, put('a', undefined, 'a1'), put('b', undefined, 'b1', { head: { envelope: ofAda.id } }))
@@ -170,7 +174,7 @@ describe('registration', () => {
     expect(await refusal(4, register({ verificationKey }))).toMatch(new RegExp(`^ERR_REGISTRY_CIRCUIT: .*${says}`))
   })
 
-  test('has a reason for that: with gamma as delta, the key alone gives a proof of anything', () => {
+  test('because with gamma equal to delta, the key alone is enough to forge any proof', () => {
     const key = changedKey(delta, pointAt(gamma))
     const { alpha, beta: b, ic } = decodeVerificationKey(key)
     const sum = ic.map((point) => bn254.G1.Point.fromAffine(point)).reduce((all, point) => all.add(point))

@@ -62,7 +62,7 @@ const eraseSubject = (writer: Writer, subject: string, namespace = 'orders') =>
   writer.command({ ...head, namespace, args: encode(commandArguments, { subject: utf8(subject) }) }, {})
 
 describe('an erased key', () => {
-  test('has no value, and all values that it ever had are erased, but none that comes later', async () => {
+  test('has no value, and all its earlier values are erased, but not later ones', async () => {
     const { driver, alice, dpo, envelope, write, erasedOf } = await started()
     const first = await write([alice.put('a', envelope), alice.put('b', envelope), alice.put('a', envelope)])
     const second = await write([alice.put('a', envelope, { op: 'delete' }), alice.append(envelope)])
@@ -77,7 +77,7 @@ describe('an erased key', () => {
     expect(driver.ledger.reads.value('orders', keyOf('a'))).toBeDefined()
   })
 
-  test('counts from its position within a bundle too', async () => {
+  test('takes effect at its position within a bundle', async () => {
     const { driver, cluster, envelope } = await started()
     await driver.apply(
       keyEvent(
@@ -180,8 +180,14 @@ describe('an erased subject', () => {
     await driver.apply(shop.open())
     const [ofEve, ofFay, ofGil] = ['eve', 'fay', 'gil'].map((subject) => shop.envelope({ subject }))
     const commands = [
-      ...[ofEve!, shop.put('a', ofEve!.id), eraseSubject(shop, 'eve'), eraseSubject(shop, 'fay')],
-      ...[shop.put('b', ofEve!.id), ofFay!, ofGil!, shop.put('c', ofGil!.id)],
+      ofEve!,
+      shop.put('a', ofEve!.id),
+      eraseSubject(shop, 'eve'),
+      eraseSubject(shop, 'fay'),
+      shop.put('b', ofEve!.id),
+      ofFay!,
+      ofGil!,
+      shop.put('c', ofGil!.id),
     ]
     const decided = await driver.apply(shop.bundle(commands))
     expect(decided).toEqual([applied, applied, applied, applied, notUsable, notUsable, applied, applied])
@@ -241,7 +247,7 @@ test('a replay needs no body of what was erased, and the body of everything else
   expect(ledger.treeSize).toBe(driver.ledger.treeSize)
 })
 
-test('erasures go along when a group is split, and when two are merged', async () => {
+test('erasures are carried over when a group is split or two groups are merged', async () => {
   const { cluster, root, group, envelope, writer } = await firstGroup()
   const add = cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }]))
   await root.apply(keyEvent(add))

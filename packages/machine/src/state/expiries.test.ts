@@ -56,7 +56,7 @@ describe('a value that expires', () => {
     expect(['a', 'b', 'c'].map(isThere)).toEqual([true, false, true])
   })
 
-  test('is absent for a reader whose clock is ahead of a log that nobody writes to', async () => {
+  test('is absent for a reader whose clock is ahead of an idle log', async () => {
     const { driver, alice, put } = await started()
     await driver.apply(alice.bundle([put('a', after(1000))]))
     const valueAt = (now: number) => driver.ledger.reads.value('orders', keyOf('a'), now)
@@ -64,7 +64,7 @@ describe('a value that expires', () => {
     expect(valueAt(driver.now + 1000)).toBeUndefined()
   })
 
-  test('lasts as the newest write says', async () => {
+  test('expires as the newest write specifies', async () => {
     const { driver, alice, put, isThere } = await started()
     const writes = [
       put('longer', after(10)),
@@ -96,7 +96,7 @@ describe('a value that expires', () => {
     expect(await valuesIn(driver)).toBe(before + 3)
   })
 
-  test('is in a snapshot until it expires, on replicas that have deleted others and on those that have not', async () => {
+  test('stays in snapshots until it expires, whether or not a replica has deleted other expired values', async () => {
     const { driver, alice, put } = await started()
     const names = ['a', 'b', 'c']
     await driver.apply(alice.bundle(names.map((name, i) => put(name, after(10 * (i + 1))))))
@@ -145,7 +145,7 @@ describe('a value that expires', () => {
   })
 })
 
-test(`values that expire at random are those of a plain map, on replicas that restart and to auditors (seed ${seed})`, async () => {
+test(`randomly expiring values match a plain map, on restarting replicas and for auditors (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const { driver, alice, envelope, put, isThere } = await started()
   const twin = new Map<string, number>()

@@ -37,7 +37,7 @@ async function recordsOf(driver: LedgerDriver): Promise<number> {
 }
 
 describe('an idempotency key', () => {
-  test('applies one command: the next one under it is rejected and changes nothing, whatever it says', async () => {
+  test('applies one command, and rejects any later command with the same key without changing anything', async () => {
     const { driver, alice, put } = await started()
     expect(await driver.apply(alice.bundle([put('invoice-1', 'import 7')]))).toEqual([applied])
     const [key, before] = [opaque('key invoice-1', 33), await contentsOf(driver.state)]
@@ -66,7 +66,7 @@ describe('an idempotency key', () => {
     ])
   })
 
-  test('belongs to one client in one namespace: nobody can use up a key of others', async () => {
+  test('belongs to one client in one namespace, so no client can use up the keys of another', async () => {
     const { cluster, driver, alice, put, append } = await started()
     const bob = new Writer(cluster, 'bob')
     await driver.apply(bob.open())
@@ -113,7 +113,7 @@ describe('an idempotency key', () => {
     expect(next.ledger.reads.firstUse(alice.id, 'events', key)).toMatchObject({ generation: 1, command: 1 })
   })
 
-  test('holds for eight days of log time, to the millisecond, however late it is forgotten', async () => {
+  test('is valid for exactly eight days of log time, however late it is deleted', async () => {
     const { driver, alice, put } = await started()
     expect(idempotencyKeyMs).toBe(8 * dayMs)
     await driver.apply(alice.bundle([put('a', 'k')]))
@@ -124,7 +124,7 @@ describe('an idempotency key', () => {
     expect(await driver.apply(alice.bundle([put('a', 'k')]))).toEqual([repeated])
   })
 
-  test('can be deleted from the state once it holds no longer, and only then', async () => {
+  test('can be deleted from the state only after it has expired', async () => {
     const { driver, alice, put, append } = await started()
     for (let i = 0; i < 9; i++) await driver.apply(alice.bundle([put('a', `k${i}`), append(`k${i}`)]))
     driver.now += idempotencyKeyMs - 1
@@ -136,7 +136,7 @@ describe('an idempotency key', () => {
     expect(await driver.apply(alice.bundle([append('young'), put('a', 'k1')]))).toEqual([repeated, applied])
   })
 
-  test('means nothing under older rules, to envelopes, and if it is not encoded as it must be', async () => {
+  test('has no effect under older rules, on envelopes, or if it is malformed', async () => {
     for (const rules of [1, 2]) {
       const { driver, alice, put, append } = await started(rules)
       expect(await driver.apply(alice.bundle([put('a', 'k'), append('k'), append()]))).toEqual([notTaken, notTaken, 0])
@@ -151,7 +151,7 @@ describe('an idempotency key', () => {
     expect(await driver.apply(alice.bundle([command]))).toEqual([notTaken])
   })
 
-  test('begins to count with the rules that know it', async () => {
+  test('takes effect with the rules version that introduces it', async () => {
     const { cluster, driver, alice, append } = await started(2)
     expect(await driver.apply(alice.bundle([append('k')]))).toEqual([notTaken])
     await driver.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 3 })))
@@ -159,7 +159,7 @@ describe('an idempotency key', () => {
   })
 })
 
-test(`keys used at random give what a plain map gives, on replicas that restart and to auditors (seed ${seed})`, async () => {
+test(`randomly used keys match a plain map, on restarting replicas and for auditors (seed ${seed})`, async () => {
   const random = new Prng(seed)
   const { driver, alice, append } = await started()
   const twin = new Map<string, number>()

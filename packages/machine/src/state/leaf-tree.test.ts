@@ -20,7 +20,7 @@ function grow(tree: LeafTree, batches: number, bytes: number, rules = 3): number
   return due
 }
 
-test('a snapshot is due after many bytes in few leaves, where the last tile has just begun', () => {
+test('a snapshot is due after many bytes in few leaves, even at the start of a tile', () => {
   expect(grow(new LeafTree(), 600, 20_000)).toEqual([1_000])
   // Above the limit after 206 leaves, and 206 leaves after each snapshot.
   expect(grow(new LeafTree(), 450, 100_000)).toEqual([258, 514, 770])
@@ -29,14 +29,14 @@ test('a snapshot is due after many bytes in few leaves, where the last tile has 
   expect(grow(new LeafTree(), 140, 2_000_000)).toEqual([258])
 })
 
-test('before rules 3 leaves alone count, and bytes from when rules 3 came on', () => {
+test('only leaves count before rules 3, and bytes count from the switch to rules 3', () => {
   expect(grow(new LeafTree(), 520, 100_000, 2)).toEqual([1_000])
   const tree = new LeafTree()
   expect(grow(tree, 100, 100_000, 2)).toEqual([])
   expect(grow(tree, 200, 100_000)).toEqual([514])
 })
 
-test('a tree that was stored continues as one that was not, and knows whether a snapshot was due', () => {
+test('a reloaded tree continues like the original, and remembers whether a snapshot was due', () => {
   for (const rules of [2, 3]) {
     for (const stop of [1, 128, 129, 130, 256]) {
       const steady = new LeafTree()

@@ -38,7 +38,7 @@ async function written(rulesVersion = 3) {
 }
 
 describe('a log that is restored from a backup', () => {
-  test('has nothing of what its group start lists, and all the rest', async () => {
+  test('omits the erasures that its group start lists, and keeps everything else', async () => {
     const { cluster, old, envelope, ofAda, leaf } = await written()
     const erasures = listed(['a', 'never written'], ['ada', 'nobody'])
     const next = await old.restored(cluster.groupStart(old.ledger, endOf(old), newReplicas, { erasures }))
@@ -73,14 +73,14 @@ describe('a log that is restored from a backup', () => {
     expect(erasedIn(next, next, leaf)).toEqual([])
   })
 
-  test('takes no list under rules that know no erasures', async () => {
+  test('rejects a list under rules without erasures', async () => {
     const { cluster, old } = await written(2)
     const start = cluster.groupStart(old.ledger, endOf(old), newReplicas, { erasures: listed(['a']) })
     await expect(old.restored(start)).rejects.toMatchObject({ code: 'ERR_VERIFY_GROUP_START' })
   })
 })
 
-test('each group of a restored cluster has nothing of what the group start lists in its range', async () => {
+test('each group of a restored cluster omits the listed erasures in its range', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   const ofAda = writer.envelope({ subject: 'ada' })
@@ -113,16 +113,22 @@ test('each group of a restored cluster has nothing of what the group start lists
   }
 })
 
-test('a group that operators restore has nothing of what their event lists', async () => {
+test('a group that operators restore omits the erasures that their event lists', async () => {
   const { cluster, root, group, writer, envelope } = await firstGroup()
   await group.apply(opening(writer, group))
   await group.apply(writer.bundle([writer.put('a', envelope), writer.put('b', envelope)]))
   await group.mark()
   const start = encode(successorStart, {
-    ...{ version: 2, cluster: cluster.id, group: idOf('behind it') },
-    ...{ generation: root.ledger.directory!.nextGeneration, height: 2, from: new Uint8Array(0), order: 0 },
+    version: 2,
+    cluster: cluster.id,
+    group: idOf('behind it'),
+    generation: root.ledger.directory!.nextGeneration,
+    height: 2,
+    from: new Uint8Array(0),
+    order: 0,
     predecessors: [{ origin: group.ledger.origin, end: endOf(group) }],
-    ...{ registryHead: root.ledger.registry.head, startedAt: group.ledger.logTime },
+    registryHead: root.ledger.registry.head,
+    startedAt: group.ledger.logTime,
   })
   const erasures = listed(['a'])
   await root.apply(keyEvent(cluster.event({ type: 'restoreGroup', start, members: [idOf('r1')], erasures })))

@@ -53,7 +53,7 @@ describe('an entry that operators have quarantined', () => {
     expect(await driver.apply(alice.bundle([alice.put('b', envelope)]))).toEqual([verdicts.applied])
   })
 
-  test('can be a session opening, which opens nothing, or a key event, for which another is signed', async () => {
+  test('can be a session opening, which then opens no session, or a key event, which operators then sign anew', async () => {
     const opening = alice.open()
     setAside(opening)
     expect(await driver.apply(opening)).toEqual([verdicts.quarantined])
@@ -183,7 +183,7 @@ describe('an entry that operators have quarantined', () => {
     },
   )
 
-  test('stops a ledger that had applied it as usual, whenever that learns of it', async () => {
+  test('stops a ledger that had already applied it, whenever the ledger learns of the quarantine', async () => {
     const bundle = alice.bundle([alice.put('a', envelope)])
     const index = driver.nextIndex
     await driver.apply(bundle)
@@ -199,7 +199,7 @@ describe('an entry that operators have quarantined', () => {
     await expect(driver.commit(quarantine)).rejects.toMatchObject({ code: 'ERR_QUARANTINE_APPLIED' })
   })
 
-  test('was named by k operators of this log, exactly, and from behind', async () => {
+  test('must be named exactly, by k operators of this log, in a later entry', async () => {
     const bundle = alice.bundle([alice.put('a', envelope)])
     const entry = nameOf(bundle)
     const at = driver.nextIndex + 1
@@ -310,7 +310,7 @@ describe.each(['order', 'registry', 'handOver'] as const)('a quarantine of an en
   })
 })
 
-test('a group finds a quarantine of operators whom it learns of later, by an attestation', async () => {
+test('a group honours a quarantine whose operators it learns of later through an attestation', async () => {
   const { root, group, cluster } = await firstGroup()
   const { group: id, generation } = group.ledger
   const operators = { ...root.ledger.registry.operators, threshold: 1 }

@@ -23,7 +23,7 @@ class SlowTwin {
   }
 }
 
-test('knows the last 4,096 checkpoints, and not one more that is no hour’s first', () => {
+test('keeps the last 4,096 checkpoints, and of older ones only the first of each hour', () => {
   const [table, state] = [new SeenTable(), createMemoryState()]
   for (let size = 1; size <= seenRecentMax + 3; size++) table.add(state, size, rootOf(size), createdAt)
   const knows = (size: number) => table.knows({ treeSize: size, rootHash: rootOf(size) })
@@ -33,7 +33,7 @@ test('knows the last 4,096 checkpoints, and not one more that is no hour’s fir
   expect(table.knows({ treeSize: 4, rootHash: rootOf(5) })).toBe(false)
 })
 
-test('agrees with a slow twin over months, and a table that was opened again at any time agrees with it', async () => {
+test('matches a reference model over months, also when reopened at any time', async () => {
   const [table, state, twin] = [new SeenTable(), createMemoryState(), new SlowTwin()]
   let logTime = createdAt
   // Bursts and pauses: hours with many checkpoints, and days with one; over two months, past the recent ones.
@@ -53,7 +53,7 @@ test('agrees with a slow twin over months, and a table that was opened again at 
   expect(logTime - createdAt).toBeGreaterThan(45 * 24 * hourMs)
 })
 
-test('a restart never makes an hourly checkpoint of one that was none', async () => {
+test('a restart never turns an ordinary checkpoint into an hourly one', async () => {
   // An idle cluster: the recent checkpoints reach further back than 30 days, so an hour's first row expires while
   // its second one is still recent.
   const kept = { table: new SeenTable(), state: createMemoryState() }

@@ -68,7 +68,7 @@ describe('a session', () => {
     expect(await driver.apply(alice.bundle([alice.add('total')], { firstSequence: 3 }))).toEqual([0])
   })
 
-  test('refuses a gap, a conflict and what lies before its last bundle, also in the middle of one', async () => {
+  test('refuses a gap, a conflict, and sequences before or inside its last bundle', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open())
     await driver.apply(alice.bundle([alice.add('x')]))
@@ -93,7 +93,7 @@ describe('a session', () => {
     expect(codeOf(await driver.commit(first))).toBe('ERR_SEQUENCE_PAST')
   })
 
-  test('is one of a client: another client’s bundle cannot continue it', async () => {
+  test('belongs to one client, so the bundle of another client cannot continue it', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open())
     const bob = new Writer(cluster, 'bob')
@@ -112,7 +112,7 @@ describe('an opening', () => {
     expect(driver.ledger.reads.sessions(alice.id).highWaterMark).toBe(1001)
   })
 
-  test('of a number that other bytes have opened is used up, and the first opening itself once a bundle has followed', async () => {
+  test('is refused if other bytes have used its number, or if it is resent after a bundle has followed', async () => {
     const { driver, alice } = await started()
     const opening = alice.open()
     await driver.apply(opening)
@@ -124,7 +124,7 @@ describe('an opening', () => {
     expect(await driver.commit(opening)).toMatchObject(used)
   })
 
-  test('that was rejected opened nothing: sent again it has expired, and its session takes no bundle', async () => {
+  test('that was rejected opens no session: a resend has expired, and bundles for it are refused', async () => {
     const { driver, alice } = await started()
     const rejected = alice.open({ seen: { treeSize: 2, rootHash: opaque('another', 32) } })
     expect(await driver.apply(rejected)).toEqual([6])
@@ -132,7 +132,7 @@ describe('an opening', () => {
     expect(codeOf(await driver.commit(alice.bundle([alice.add('x')])))).toBe('ERR_SESSION_EXPIRED')
   })
 
-  test('one over sessionsPerClientMax evicts the session whose last bundle is oldest, not the one opened first', async () => {
+  test('exceeding sessionsPerClientMax evicts the least recently used session, not the first one opened', async () => {
     const { driver, alice } = await started()
     const openings = [1, 2, 3].map((number) => alice.open({ number }))
     for (const opening of openings) await driver.apply(opening)

@@ -82,7 +82,7 @@ test('a version ends by its use, for replicas that restart or begin late and for
   ).toBeUndefined()
 })
 
-test('auditors count what they take on trust, and a restored log keeps counting', async () => {
+test('auditors count the commands that they cannot verify, and a restored log keeps counting', async () => {
   const { cluster, driver, alice, put, write } = await started()
   await write(1)
   // The contents were erased since, so that the verdicts cannot be checked again.
@@ -94,7 +94,7 @@ test('auditors count what they take on trust, and a restored log keeps counting'
   expect(useIn(await driver.restored(start))).toEqual(used(3))
 })
 
-test('a replica that has stopped, and closed its state, still says what it has counted', async () => {
+test('a stopped replica with a closed state still reports its counts', async () => {
   const { driver, write } = await started()
   await write(2)
   await driver.mark()
@@ -105,7 +105,7 @@ test('a replica that has stopped, and closed its state, still says what it has c
   expect(useIn(driver)).toEqual(used(2))
 })
 
-test('a version ends by bytes, and the next one begins at nothing', async () => {
+test('a version ends at its byte limit, and the next version starts at zero', async () => {
   const { cluster, driver, alice, write, change } = await started()
   await change(rulesOf({ rotateAfterBytes: valueBytes, endAfterBytes: 1 }))
   expect([await write(1), await write(1), await write(1)]).toEqual([[applied], [applied], [epoch]])
@@ -119,7 +119,7 @@ test('a version ends by bytes, and the next one begins at nothing', async () => 
   expect(useIn(driver)).toEqual(used(1))
 })
 
-test('rules that come late leave as much as if the version were due when they came', async () => {
+test('rules that are set late leave the same allowance as if the version became due at that moment', async () => {
   const { driver, write, change } = await started()
   await write(9)
   await change(rulesOf({ rotateAfterEntries: 3, endAfterEntries: 2 }))

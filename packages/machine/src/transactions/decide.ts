@@ -124,7 +124,9 @@ function checkClient(
 /** Outside this span a request gets no verdict, because a verdict would prove an abort that might not be final. */
 function checkTime({ descriptor: { deadline } }: Requested, { logTime, admission }: PlanMode): void {
   if (logTime > deadline + decisionKeptMs) {
-    throw refused('The root log has forgotten whether it decided this transaction; read its keys to learn the outcome')
+    throw refused(
+      'The root log no longer records whether it decided this transaction; read the keys of the transaction to learn the outcome',
+    )
   }
   // A group searches only this span for a commit. At admission the log time is that of the last entry, which may be old.
   if (admission || logTime >= deadline - transactionMsMax) return

@@ -48,7 +48,7 @@ test("a lock ends when the root log's time is past the deadline, whatever the gr
   expect(locks()).toEqual([])
 })
 
-test('a newer key event ends a lock, but the leaf neither brings the event nor renews the attestation', async () => {
+test('a newer key event ends a lock, but the leaf neither syncs the event nor renews the attestation', async () => {
   const { cluster, root, group, descriptor, learn, locks } = await withLock()
   const { attestedAt } = group.ledger.role
   group.now = root.now += 2_000
@@ -82,7 +82,7 @@ test('several leaves cover the chain if each continues the last', async () => {
   expect(locks()).toEqual([])
 })
 
-test('links from before the span of a transaction may be left out', async () => {
+test('links from before the time span of a transaction may be omitted', async () => {
   const { root, group, alice, begin, decide, rootBatchAt, learn } = await transacting()
   await decide(begin())
   const descriptor = begin({ deadline: root.now + 10_001 })

@@ -62,7 +62,7 @@ export function planDecisions(context: PlanContext, proposal: Proposal): Planned
   if (changed.length + ended.length === 0) {
     throw new RefusedError(
       'ERR_GROUP_WORD',
-      'The decisions of the root log say nothing new about the locks of this group.',
+      'The decisions of the root log contain nothing new about the locks of this group.',
     )
   }
   return acceptUnsigned(context, proposal, () => {

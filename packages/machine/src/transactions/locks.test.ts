@@ -48,7 +48,7 @@ test('a key that a part checks and writes has a write lock, and a condition lock
   expect(await alice.write(alice.check('a'), alice.put('c'))).toEqual([locked, locked])
 })
 
-test('a rejected write keeps new check locks off its key for a second, or until it passes', async () => {
+test('a rejected write blocks new check locks on its key for a second, or until the write succeeds', async () => {
   const { group, alice, begin, decide, learn } = await transacting()
   const holder = begin()
   await alice.prepare([alice.check('a'), alice.check('b')], holder)

@@ -72,7 +72,7 @@ test('a part has only puts, deletions and checks, without idempotency keys', asy
   expect(await alice.prepare(others)).toEqual(others.map(() => command))
 })
 
-test('locking takes the grant transact, which allows no write', async () => {
+test('locking requires the grant transact, which does not allow writes', async () => {
   const { client } = await transacting({
     clients: {
       writer: { namespaces: '*', operations: ['envelope', 'put'] },
