@@ -82,7 +82,7 @@ describe('a registry that was proven before', () => {
   for (const operation of [addClient('zoe'), ...orders]) grown.apply(operation)
   grown.closeBatch()
 
-  test('is continued with the new events alone, to the result of a whole fold, and stays as it was', () => {
+  test('is extended with only the new events, matches a full fold, and is not modified', () => {
     const whole = verifyRegistryProof(proofOf(grown))
     const checked = vi.spyOn(Registry.prototype, 'checkLogged')
     const { registry } = verifyRegistryProof(proofOf(grown, { folded }))
@@ -110,7 +110,7 @@ describe('a registry that was proven before', () => {
 })
 
 describe('verifyRegistryProof()', () => {
-  test('folds the registry up to the head and says what to remember', () => {
+  test('folds the registry up to the head, and returns the state to remember', () => {
     const proven = verifyRegistryProof(good)
     expect(proven.registry.head).toEqual(example.registry.head)
     expect(proven.registry.activeEpoch(idOf('orders'))).toBe(1)
@@ -124,7 +124,7 @@ describe('verifyRegistryProof()', () => {
     expect(reasonOf({ ...good, remembered: proven.remember })).toBeUndefined()
   })
 
-  test('takes what was folded before for the very same head only', () => {
+  test('reuses an earlier fold only for the same head', () => {
     const { registry: folded } = verifyRegistryProof(good)
     expect(verifyRegistryProof({ ...good, folded }).registry).toBe(folded)
     const longer = after(addClient('wanda'), ...orders, addClient('walter'))
@@ -138,7 +138,7 @@ describe('verifyRegistryProof()', () => {
     expect(verifyRegistryProof(proofOf(new ExampleCluster())).registry.head.number).toBe(0)
   })
 
-  test('events that came after the head can only stop: revoked clients and compromised versions are told, not applied', () => {
+  test('events after the head can only restrict: revoked clients and compromised versions are reported, not applied', () => {
     const ahead = after(addClient('wanda'), ...orders)
     const proof = proofOf(ahead)
     ahead.apply({ type: 'revokeClient', client: idOf('wanda'), reason: 'left' })
@@ -158,7 +158,7 @@ describe('verifyRegistryProof()', () => {
     expect(proven.registry.client(idOf('walter'))).toBeUndefined()
   })
 
-  test('a later event that operators did not sign, or that skips one, is no event', () => {
+  test('a later event is not accepted if operators did not sign it or it skips a number', () => {
     const unsigned = signedEvent(example.registry, addClient('walter'), { operators: [0] })
     expect(reasonOf({ ...good, events: [...good.events, unsigned] })).toBe('events')
     const ahead = after(addClient('wanda'), ...orders, addClient('walter'), addClient('willa'))
@@ -206,20 +206,25 @@ describe('age', () => {
     ['replica-clock', [3600, 0], /one of them is 60 minutes ahead/],
     ['no-quorum', [-3600, -3601], /the last one did 60 minutes ago/],
     ['no-quorum', [0, -7200], /the last one did 2 hours ago/],
-  ] as const)('what is stale says why: %s for cosignatures at %j seconds', (because, offsets, message) => {
-    const notes = offsets.map((offset, i) =>
-      example.note(example.leaves.length, {
-        replicas: [replicas[i]!],
-        logs: ['r1'],
-        timeSeconds: seconds + offset,
-      }),
-    )
-    const lines = notes.map((note) => note.trimEnd().split('\n'))
-    const checkpoint = [...lines[0]!, ...lines.slice(1).map((note) => note.at(-1)!), ''].join('\n')
-    const verify = () => verifyRegistryProof({ ...good, now: seconds * 1000, checkpoint })
-    expect(verify).toThrow(message)
-    expect(verify).toThrow(expect.objectContaining({ details: expect.objectContaining({ reason: 'stale', because }) }))
-  })
+  ] as const)(
+    'a stale checkpoint reports the reason: %s for cosignatures at %j seconds',
+    (because, offsets, message) => {
+      const notes = offsets.map((offset, i) =>
+        example.note(example.leaves.length, {
+          replicas: [replicas[i]!],
+          logs: ['r1'],
+          timeSeconds: seconds + offset,
+        }),
+      )
+      const lines = notes.map((note) => note.trimEnd().split('\n'))
+      const checkpoint = [...lines[0]!, ...lines.slice(1).map((note) => note.at(-1)!), ''].join('\n')
+      const verify = () => verifyRegistryProof({ ...good, now: seconds * 1000, checkpoint })
+      expect(verify).toThrow(message)
+      expect(verify).toThrow(
+        expect.objectContaining({ details: expect.objectContaining({ reason: 'stale', because }) }),
+      )
+    },
+  )
 })
 
 describe('attacks', () => {
@@ -239,7 +244,7 @@ describe('attacks', () => {
     expect(reasonOf(proofOf(later))).toBeUndefined()
   })
 
-  test('old registry: not below what was remembered', () => {
+  test('old registry: a state older than the remembered one is refused', () => {
     const later = after(addClient('wanda'), ...orders, compromise)
     const { remember } = verifyRegistryProof(proofOf(later))
     expect(reasonOf({ ...good, remembered: remember })).toBe('went-back')
@@ -257,7 +262,7 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, events: [] })).toBe('shortened')
   })
 
-  test('another genesis, or none, before the events', () => {
+  test('a wrong or missing genesis before the events', () => {
     const other = signGenesis(genesisOf({ createdAt: 1 }), genesisSecrets())
     expect(reasonOf({ ...good, events: good.events.with(0, other) })).toBe('events')
     expect(reasonOf({ ...good, events: good.events.with(0, new Uint8Array(0)) })).toBe('events')

@@ -334,7 +334,7 @@ function checkRemembered(
     if (!equalBytes(registry.eventDigest(remembered.number)!, remembered.digest)) {
       throw new VerificationError(
         'ERR_VERIFY_SPLIT_VIEW',
-        `Event ${remembered.number} is another than the one proven before; keep both: they show a fork.`,
+        `Event ${remembered.number} differs from the one proven before; keep both: they show a fork.`,
         {
           details: {
             number: remembered.number,

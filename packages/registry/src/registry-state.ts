@@ -264,14 +264,14 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       return
     }
     case 'cosignerSet': {
-      if (stamp.leafIndex === undefined) throw new TypeError('a cosigner set takes effect at a leaf; say which')
+      if (stamp.leafIndex === undefined) throw new TypeError('a cosigner set event needs stamp.leafIndex')
       const { generation } = state.cosignerSets.at(-1)!
       const { number: eventNumber, leafIndex: eventLeaf } = stamp
       state.cosignerSets.push({ set: operation.set, generation, first: false, eventNumber, eventLeaf })
       return claimKeys(state, usesOfCosignerSet(operation.set))
     }
     case 'setOperators': {
-      if (stamp.leafIndex === undefined) throw new TypeError('operators change at a leaf; say which')
+      if (stamp.leafIndex === undefined) throw new TypeError('an event that sets operators needs stamp.leafIndex')
       claimKeys(state, addedKeys(operation, state.operators))
       state.operators = operatorsAfter(state.operators, { number: stamp.number, operation })
       // The cosigners sign this change like a change of cosigners, so that a verifier can trust it.

@@ -80,7 +80,7 @@ describe('check() and apply()', () => {
     expect(registry.event(2)).toBeUndefined()
   })
 
-  test('a chain can be signed in one sitting', () => {
+  test('a chain of events can be signed in advance', () => {
     const registry = fresh()
     const first = buildKeyEvent({ after: registry, operation, seen: seen(), notAfter: at.logTime })
     const second = buildKeyEvent({
@@ -113,7 +113,7 @@ describe('check() and apply()', () => {
     }
   })
 
-  test('a checked event is applied at the head it was checked at, and nowhere else', () => {
+  test('a checked event can be applied only at the head at which it was checked', () => {
     const registry = fresh()
     const racing = ['wanda', 'walter'].map((client) => registry.check(signedEvent(registry, addClient(client)), at))
     if (racing[0]!.kind === 'duplicate' || racing[1]!.kind === 'duplicate') throw new Error('both are new')
@@ -267,13 +267,13 @@ describe('a client that folds without stamps', () => {
     expect(registry.event(3)).toBeUndefined()
   })
 
-  test('counts grace as over, since it ends at a log time that it does not know', () => {
+  test('treats a grace period as over, because it does not know the log time', () => {
     const registry = fold()
     expect(registry.keyState(idOf('orders'), 1, createdAt)).toBe('decrypt-only')
     expect(clusterWithEvents(events).keyState(idOf('orders'), 1, createdAt + 20)).toBe('grace')
   })
 
-  test('knows who is revoked, not at which leaf', () => {
+  test('knows which clients are revoked, but not at which leaf', () => {
     expect(fold().client(idOf('wanda'))?.revoked).toEqual({ number: 6, leafIndex: undefined, reason: 'left' })
     expect(clusterWithEvents(events).client(idOf('wanda'))?.revoked).toEqual({
       number: 6,

@@ -50,7 +50,10 @@ export function checkSetGrants(state: RegistryState, operation: Operation<'setGr
   if (reader !== undefined) {
     requireReadersChange(state)
     if (known.reader !== undefined) {
-      refuse('ERR_REGISTRY_KEY_USED', `The client ${toHex(client)} has its reader keys, and keeps them for ever.`)
+      refuse(
+        'ERR_REGISTRY_KEY_USED',
+        `The client ${toHex(client)} already has reader keys, and they cannot be changed.`,
+      )
     }
     checkReaders(state, [reader])
   }

@@ -92,7 +92,7 @@ describe('cosignerSet', () => {
     expect(refusal(cosignerSetEvent(['r1', 'r2', 'r4']), example, true)).toBe('ERR_REGISTRY_TRANSITION')
   })
 
-  test('a key of a replica that left is never anything else, yet the replica may come back', () => {
+  test('the key of a removed replica cannot be reused for anything else, but the replica may return', () => {
     const example = new ExampleCluster()
     example.apply(four)
     example.closeBatch()
@@ -123,7 +123,7 @@ describe('setsFor()', () => {
     expect(example.registry.setsFor(size + 1)).toEqual([young])
   })
 
-  test('noteTransition() takes one size, within a batch of the event', () => {
+  test('noteTransition() accepts one size, within one batch of the event', () => {
     const { registry } = new ExampleCluster()
     expect(codeOf(() => registry.noteTransition(4))).toBe('ERR_INVARIANT')
     const example = new ExampleCluster()

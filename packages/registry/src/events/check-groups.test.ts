@@ -19,7 +19,7 @@ const refusal = (operation: KeyOperation, { registry, logTime }: ExampleCluster)
   codeOf(() => registry.check(signedEvent(registry, operation), { logTime, knowsSeen: () => true }))
 
 describe('nodes', () => {
-  test('are listed with their zones, moved to another, and retire for ever', () => {
+  test('are listed with their zones, can move to another zone, and retire permanently', () => {
     const example = after(rules3, nodesEvent({ r4: 'north', r1: 'south' }), nodesEvent({ r4: 'east' }, ['r1']))
     expect(example.registry.nodes().map(({ zone, retired }) => [zone, retired])).toEqual([
       ['east', false],
@@ -77,7 +77,7 @@ describe('groups', () => {
     expect(refusal(groups(3, 2), after(rules3, nodesEvent({ r1: 'south' })))).toBeUndefined()
   })
 
-  test('take settings later that the first group does not meet', () => {
+  test('accept later settings that the first group does not satisfy', () => {
     expect(refusal(groups(5), after(rules3, groups()))).toBeUndefined()
   })
 })

@@ -243,7 +243,7 @@ describe('addKeyVersion', () => {
     expect(refusal(addKeyVersion('orders', 3, third, [1, 'bob']), activated)).toBe('ERR_REGISTRY_ENDORSEMENT')
   })
 
-  test('shares are no part of what is endorsed: each member checks its own', () => {
+  test('shares are not covered by the endorsement, because each member checks its own', () => {
     const sums = createKeyset('sums', suites.elgamalBjj, { ...elgamalVersion('sums', 1), shares: [0, 1].map(shareFor) })
     const next = elgamalVersion('sums', 2, 2)
     const endorsed = addKeyVersion('sums', 2, next)
@@ -301,7 +301,7 @@ describe('from rules 3 on, a version', () => {
     expect(refusal(operation, after(rules3, ...begun))).toBe('ERR_REGISTRY_ENDORSEMENT')
   })
 
-  test('that names readers is refused before, and in a new keyset', () => {
+  test('that names readers is refused under older rules, and in a new keyset', () => {
     expect(refusal(addKeyVersion('orders', 2, joined), after(...begun))).toBe('ERR_REGISTRY_RULES')
     const { members: _, ...withoutMembers } = joined
     expect(refusal(addKeyVersion('orders', 2, withoutMembers), after(...begun))).toBe('ERR_REGISTRY_KEY_VERSION')

@@ -35,10 +35,13 @@ export function checkCreateKeyset(state: RegistryState, operation: Operation<'cr
     return checkKeysAreNew(state, version)
   }
   if (version.members !== undefined) {
-    refuse('ERR_REGISTRY_KEY_VERSION', 'The keyset names its first members itself; leave them out of the version.')
+    refuse('ERR_REGISTRY_KEY_VERSION', 'A new keyset already lists its members; leave them out of its first version.')
   }
   if (readyMin > members.length) {
-    refuse('ERR_REGISTRY_READY', `${readyMin} of ${members.length} members can never be ready; lower readyMin.`)
+    refuse(
+      'ERR_REGISTRY_READY',
+      `readyMin is ${readyMin}, but there are only ${members.length} members; lower readyMin.`,
+    )
   }
   checkVersion(state, { id, suite, members, readyMin }, 1, version)
   if (readersOf(suite, version).length !== members.length) {
@@ -55,7 +58,10 @@ export function checkAddKeyVersion(state: RegistryState, operation: Operation<'a
   }
   const next = keyset.versions.size + 1
   if (keyEpoch !== next) {
-    refuse('ERR_REGISTRY_EPOCH', `The next epoch of the keyset is ${next}, not ${keyEpoch}; number the version so.`)
+    refuse(
+      'ERR_REGISTRY_EPOCH',
+      `The next epoch of the keyset is ${next}, not ${keyEpoch}; give the version that epoch.`,
+    )
   }
   if (version.members === undefined) checkVersion(state, keyset, keyEpoch, version)
   else checkNewMembers(state, { ...keyset, members: version.members }, keyEpoch, version)
@@ -201,7 +207,10 @@ function checkSharedKey(
     refuse('ERR_REGISTRY_KEY_VERSION', 'Only an ElGamal key takes a proof of possession; leave it out.')
   }
   if (shares.length === 0 && members.length > 1) {
-    refuse('ERR_REGISTRY_KEY_VERSION', 'The secret of the version reaches nobody; seal a share to each reader.')
+    refuse(
+      'ERR_REGISTRY_KEY_VERSION',
+      'No reader has a share of the secret of this version; seal a share to each reader.',
+    )
   }
   checkMembers(shares, members.length)
 }

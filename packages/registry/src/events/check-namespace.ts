@@ -120,7 +120,7 @@ function checkRetention(state: RegistryState, { retention, machine, application 
   if (machine === 'log' && retention.keepMs === 0) {
     refuse(
       'ERR_REGISTRY_NAMESPACE',
-      'Records of a log have no names, so none is the newest value of one; keep them for a time.',
+      'Records of a log have no names, so keeping only the newest value is not possible; set a retention period.',
     )
   }
 }

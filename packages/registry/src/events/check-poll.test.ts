@@ -112,7 +112,7 @@ describe('a poll', () => {
   test.each<[string, object]>([
     ['key of trustees', { keyset: idOf('amounts') }],
     ['its options', { poll: undefined }],
-    ['serves nothing else', { machine: 'counter', circuit: 'sealed-amount-32', poll: undefined }],
+    ['only polls can use such a key', { machine: 'counter', circuit: 'sealed-amount-32', poll: undefined }],
     ['is public', { readPolicy: readPolicies.granted }],
     ['takes no `circuit`', { circuit: 'sealed-amount-32' }],
     ['takes no `retention`', { retention: { keepMs: 1000 } }],
@@ -126,7 +126,7 @@ describe('a poll', () => {
     expect(() => after(withKey, { ...createPoll, ...changes })).toThrow(refused('ERR_REGISTRY_NAMESPACE', text))
   })
 
-  test("needs rules 4, and leaves its name to an application's own machine", () => {
+  test('needs rules 4, and an application can still name its own machine poll', () => {
     const named = namespace('lunch', 'poll', suites.elgamalBjj, 'amounts')
     expect(() => after(old, named)).toThrow(refused('ERR_REGISTRY_NAMESPACE', 'cluster rules 4'))
     const own = { ...named, circuit: 'sealed-amount-32', application: { version: 1, code: opaque('code', 32) } }

@@ -53,7 +53,7 @@ export function checkTrusteesKey(
   if (suite !== suites.elgamalBjj || publicKey === undefined || hasOthers || dealers.length !== members.length) {
     refuse(
       'ERR_REGISTRY_KEY_VERSION',
-      'A key of trustees is an elgamal-bjj key with one dealer for each member, and no more.',
+      'A key of trustees must be an elgamal-bjj key with exactly one dealer for each member, and no other parts.',
     )
   }
   const problem = problemOfThreshold(commitments.length + 1, members.length)
@@ -100,7 +100,7 @@ export function checkPoll(state: RegistryState, definition: NamespaceDefinition,
   if (poll === undefined || machine !== 'poll' || keyset.current.version.trustees === undefined) {
     refuse(
       'ERR_REGISTRY_NAMESPACE',
-      'A poll needs the machine poll, its options and a key of trustees, and such a key serves nothing else; see `cipherlog polls create`.',
+      'A poll needs the machine poll, its options and a key of trustees, and only polls can use such a key; see `cipherlog polls create`.',
     )
   }
   if (readPolicy !== readPolicies.public) {

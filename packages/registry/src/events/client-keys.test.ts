@@ -75,7 +75,7 @@ test('a client signs no other event', () => {
   }
 })
 
-test('operators alone cannot name a key that they hold, nor anybody a key that was used', () => {
+test('operators alone cannot name a key that they hold, and nobody can name a used key', () => {
   const example = exampleOf({ threshold: 2 })
   const refusal = (operation: KeyOperation) => codeFor(example, signedEvent(example.registry, operation))
   expect(refusal(changeKey('wanda', 'eve', 'eve'))).toBe('ERR_REGISTRY_SIGNATURES')
@@ -90,7 +90,7 @@ test('operators alone cannot name a key that they hold, nor anybody a key that w
   expect(refusal(changeKey('wanda', 'wanda 3', 'wanda 2'))).toBe('ERR_REGISTRY_REVOKED')
 })
 
-test('a thief of one key holds up operators once an hour at most', () => {
+test('a stolen client key can delay operators at most once an hour', () => {
   const example = exampleOf()
   example.apply(changeKey('wanda', 'wanda 2'))
   const next = changeKey('wanda', 'wanda 3', 'wanda 2')

@@ -143,7 +143,10 @@ export function checkFollows({ event }: OpenedKeyEvent, { cluster, operatorSetVe
     )
   }
   if (!equalBytes(event.previous, head.digest)) {
-    refuse('ERR_REGISTRY_PREVIOUS', `The key event follows another event ${head.number}; fetch it and sign again.`)
+    refuse(
+      'ERR_REGISTRY_PREVIOUS',
+      `The key event follows a different version of event ${head.number}; fetch that event and sign again.`,
+    )
   }
   checkOperatorSet(event, operatorSetVersion)
 }

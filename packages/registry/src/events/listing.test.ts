@@ -17,13 +17,13 @@ const { registry } = new ExampleCluster()
 const { operators } = genesis
 
 describe('openListing()', () => {
-  test('gives whom operators listed, from the event alone', () => {
+  test('returns the replicas that operators listed, from the event alone', () => {
     const listing = signedEvent(registry, cosignerSetEvent(['r1', 'r2', 'r4']))
     const set = cosignerSetOf(['r1', 'r2', 'r4'])
     expect(openListing(listing, { cluster, operators })).toEqual({ eventNumber: 1, set })
   })
 
-  test('refuses what is not signed by enough of them, for another cluster, or about something else', () => {
+  test('refuses an event with too few signatures, for another cluster, or of another kind', () => {
     const open = (listing: Uint8Array, of = cluster) => codeOf(() => openListing(listing, { cluster: of, operators }))
     const four = cosignerSetEvent(['r1', 'r2', 'r3', 'r4'])
     expect(open(signedEvent(registry, four, { operators: [0] }))).toBe('ERR_REGISTRY_SIGNATURES')
@@ -41,7 +41,7 @@ describe('openListing()', () => {
   })
 })
 
-test('a registry has the listing of whom an event listed last, and none of those whom everybody knows', () => {
+test('a registry has listings for the replicas that an event listed last, but not for those that all nodes know', () => {
   const example = new ExampleCluster()
   const first = example.apply(cosignerSetEvent(['r1', 'r2', 'r4']))
   example.closeBatch()

@@ -28,7 +28,7 @@ function exampleOf(rulesVersion = 3) {
   return { example, registry, create, refusal }
 }
 
-test('a namespace has the name keys from its creation on, and one from before also the key that no event names', () => {
+test('a namespace has the name keys since its creation, and an older namespace also has the initial key', () => {
   const { example, registry, create } = exampleOf()
   create('old')
   expect([registry.nameKeys, registry.nameKeysOf('old')]).toEqual([[], undefined])
@@ -48,7 +48,7 @@ test('a namespace has the name keys from its creation on, and one from before al
   ])
 })
 
-test('versions leave none out, and the first event may name any', () => {
+test('versions must be consecutive, and the first event may name any version', () => {
   const { example, refusal } = exampleOf()
   expect([refusal(nameKey(7)), refusal(nameKey(7, 6))]).toEqual([undefined, 'ERR_REGISTRY_KEY_STATE'])
   example.apply(nameKey(4))

@@ -98,11 +98,11 @@ describe('operators', () => {
     expect(codeOf(() => withRules3().apply(operation))).toBe(code)
   })
 
-  test('stay for ever under rules 1 and 2', () => {
+  test('cannot be replaced under rules 1 and 2', () => {
     expect(codeOf(() => new ExampleCluster().apply(successors))).toBe('ERR_REGISTRY_RULES')
   })
 
-  test('who left never come back', () => {
+  test('who were removed cannot be added again', () => {
     const example = withRules3()
     example.apply(successors)
     example.closeBatch()
@@ -137,14 +137,14 @@ describe('the recovery set', () => {
   test.each<[string, (example: ExampleCluster) => void, NewOperators]>([
     ['whom the operators have refused', (example) => example.apply({ type: 'refuseOperators', reason: 'no' }), lost],
     ['other than the announced ones', () => undefined, operatorsOf(['nora', 'nick'], ['nora', 'nick'])],
-  ])('does not make operators of people %s', (_what, meanwhile, wanted) => {
+  ])('does not appoint operators %s', (_what, meanwhile, wanted) => {
     const example = announced()
     meanwhile(example)
     example.logTime += 2 * dayMs
     expect(codeOf(() => example.apply({ type: 'setOperators', ...wanted }, byRecovery))).toBe('ERR_REGISTRY_RECOVERY')
   })
 
-  test('decides nothing else, and the operators cannot announce for it', () => {
+  test('can authorize nothing else, and operators cannot announce on its behalf', () => {
     expect(codeOf(() => withRules3().apply(addClient('wanda'), byRecovery))).toBe('ERR_REGISTRY_SIGNATURES')
     expect(codeOf(() => withRules3().apply({ type: 'announceOperators', ...lost }))).toBe('ERR_REGISTRY_SIGNATURES')
     expect(codeOf(() => withRules3().apply({ type: 'refuseOperators', reason: 'no' }))).toBe('ERR_REGISTRY_RECOVERY')
@@ -183,7 +183,7 @@ describe('the policy chain', () => {
     expect(codeWith({})).toBeUndefined()
   })
 
-  test('does not believe a recovery that the log does not have', () => {
+  test('rejects a recovery that is not in the log', () => {
     const forged = withRules3()
     const lost = { type: 'setOperators', ...operatorsOf(['nora', 'nils'], ['nora', 'nils']) } as const
     const event = signedBy(['rita'], roles.recovery)(forged.registry, lost)

@@ -149,7 +149,8 @@ export function checkRecovery(
 
 /** @throws {@link RefusedError} `ERR_REGISTRY_RECOVERY`. */
 export function checkRefusal({ announced }: OperatorSet): void {
-  if (announced === undefined) refuse('ERR_REGISTRY_RECOVERY', 'The recovery set has announced nothing to refuse.')
+  if (announced === undefined)
+    refuse('ERR_REGISTRY_RECOVERY', 'The recovery set has no pending announcement to refuse.')
 }
 
 /** Whether two events would make the same operators. */

@@ -82,7 +82,10 @@ export function openQuarantine(signed: Uint8Array, context: QuarantineContext): 
     throw new RefusedError('ERR_OTHER_CLUSTER', 'The quarantine is for another cluster; send it there.')
   }
   if (!equalBytes(quarantine.group, context.group) || quarantine.generation !== context.generation) {
-    throw new RefusedError('ERR_OTHER_GROUP', 'The quarantine is for another group or generation; sign one for this.')
+    throw new RefusedError(
+      'ERR_OTHER_GROUP',
+      'The quarantine is for another group or generation; sign a quarantine for this one.',
+    )
   }
   if (quarantine.operatorSetVersion !== context.operatorSetVersion) {
     refuse(

@@ -24,7 +24,7 @@ const byNode = ({ registry }: ExampleCluster, operation: KeyOperation, signer: s
 const codeFor = ({ registry, logTime }: ExampleCluster, signed: Uint8Array, later = 0) =>
   codeOf(() => registry.check(signed, { logTime: logTime + later, knowsSeen: () => true }))
 
-test('a node alone marks the moment of a backup where one operator may sign alone', () => {
+test('a node can sign a backup event alone if one operator may sign alone', () => {
   const example = exampleOf()
   expect(codeFor(example, byNode(example, backupBy('r1'), 'r1'))).toBeUndefined()
   expect(codeFor(example, byNode(example, backupBy('r1'), 'r2')), 'signed by another').toBe('ERR_REGISTRY_SIGNATURES')
@@ -63,7 +63,7 @@ test('a node announces a backup under rules 4, once in ten minutes, and may then
   expect(codeFor(example, announcement())).toBe('ERR_REGISTRY_BACKUP')
 })
 
-test('a thief of a node key holds up operators once in ten minutes at most', () => {
+test('a stolen node key can delay operators at most once in ten minutes', () => {
   const example = exampleOf()
   example.apply({ type: 'backup' })
   const again = byNode(example, backupBy('r1'), 'r1')

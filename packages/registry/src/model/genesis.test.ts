@@ -90,7 +90,7 @@ describe('openGenesis()', () => {
     expect(codeOf(() => openGenesis(assembleGenesis(genesis, all.toReversed())))).toBeUndefined()
   })
 
-  test('refuses possessions made for another genesis', () => {
+  test('refuses proofs of possession made for another genesis', () => {
     const other = genesisOf({ createdAt: genesis.createdAt + 1 })
     expect(codeOf(() => openGenesis(assembleGenesis(other, possessions())))).toBe('ERR_VERIFY_GENESIS_POSSESSION')
   })

@@ -57,7 +57,7 @@ function exampleOf(rulesVersion = 3) {
   return { example, registry, states, refusal, rotate }
 }
 
-test('a version that is not replaced in time takes no more commands, to the millisecond of log time', () => {
+test('a version that is not replaced in time stops accepting commands, at the exact log time', () => {
   const { example, registry, states, rotate } = exampleOf()
   const begun = example.logTime
   example.apply(rules({ rotate: 90, end: 10 }))
@@ -89,7 +89,7 @@ test('a version that is only due continues', () => {
   expect(refusal({ ...rules({ rotate: 1 }), keyset: idOf('none') } as KeyOperation)).toBe('ERR_REGISTRY_UNKNOWN')
 })
 
-test('an old version is retired, taken back, retired again and destroyed for ever', () => {
+test('an old version can be retired, reinstated, retired again and permanently destroyed', () => {
   const { example, states, refusal, rotate } = exampleOf()
   expect(refusal(end(1, 'retired')), 'the one in use').toBe('ERR_REGISTRY_KEY_STATE')
   rotate(2, day)
@@ -150,7 +150,7 @@ test('a version is due, and ends, by entries and by bytes too', () => {
   }
 })
 
-test('rules 1 and 2 have neither', () => {
+test('rules 1 and 2 support neither key rules nor retirement', () => {
   const { refusal } = exampleOf(2)
   expect([refusal(rules({ rotate: 1 })), refusal(end(1, 'retired'))]).toEqual([
     'ERR_REGISTRY_RULES',

@@ -22,7 +22,10 @@ export function checkSetKeyRules(state: RegistryState, operation: Operation<'set
     [endAfterBytes, rotateAfterBytes],
   ]
   if (pairs.some(([end, due]) => end !== undefined && due === undefined)) {
-    refuse('ERR_REGISTRY_KEY_STATE', 'A version ends some time after it is due to be replaced; say when that is.')
+    refuse(
+      'ERR_REGISTRY_KEY_STATE',
+      'A limit at which a version ends needs an earlier limit at which it is due for rotation; set that limit too.',
+    )
   }
 }
 

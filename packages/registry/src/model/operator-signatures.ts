@@ -80,7 +80,10 @@ export function checkSignedBy(
   for (const [claimed, index, signature] of signatures) {
     const key = keys[index]
     if (claimed !== role || key === undefined) {
-      refuse('ERR_REGISTRY_SIGNATURES', `Signer ${index} of role ${claimed} is no ${holder}; leave the signature out.`)
+      refuse(
+        'ERR_REGISTRY_SIGNATURES',
+        `Signer ${index} of role ${claimed} is not a known ${holder}; leave the signature out.`,
+      )
     }
     if (signed.has(index)) {
       refuse('ERR_REGISTRY_SIGNATURES', `The ${holder} ${index} has signed twice; keep one of the signatures.`)

@@ -18,7 +18,9 @@ const [di, ed, flo, stranger] = ['di', 'ed', 'flo', 'stranger'].map((name) => ne
 ]
 const registry = Registry.fromGenesis(cluster.signedGenesis)
 const operations: KeyOperation[] = [
-  ...[poll.createKeyset, poll.activate, poll.createPoll],
+  poll.createKeyset,
+  poll.activate,
+  poll.createPoll,
   ...[di, ed, flo].map(({ name }) => cluster.addClient(name, [{ namespaces: 'lunch', operations: ['vote'] }])),
   cluster.addClient('stranger', [{ namespaces: 'dinner', operations: ['vote'] }]),
   { type: 'setGrants', client: ed.id, grants: [] },
@@ -53,7 +55,7 @@ test('a replay counts the ballots of voters who have lost their grant or were re
   })
 })
 
-test('one trustee too few opens nothing, however often it gives its shares', () => {
+test('one trustee fewer than the threshold cannot open the tally, even with repeated shares', () => {
   expect(replayed(...ballots, opened(1), opened(1))).toMatchObject({ openedBy: [1], counts: undefined })
 })
 

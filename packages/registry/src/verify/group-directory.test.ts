@@ -31,19 +31,32 @@ const members = ['r2', 'r3', 'r4']
 /** The trail of the group: its leaf 5 is the one that the receipt is about. */
 const leaves = Array.from({ length: 9 }, (_, i) =>
   encode(leafRecordCodec, {
-    ...{ kind: 3, group, logIndex: i, logTime: 1_000, digest: new Uint8Array(32).fill(i) },
+    kind: 3,
+    group,
+    logIndex: i,
+    logTime: 1_000,
+    digest: new Uint8Array(32).fill(i),
     verdicts: [0, 3],
   }),
 )
 const rootHash = rootOf(leaves)
 
 const ended: GroupEntry = {
-  ...{ number: 0, group: group0, generation: 0, height: 0, from: new Uint8Array(0) },
+  number: 0,
+  group: group0,
+  generation: 0,
+  height: 0,
+  from: new Uint8Array(0),
   members: cosignerSetOf(['r1', 'r2', 'r3']),
   successors: [group],
 }
 const entryOf = (changes: Partial<GroupEntry> = {}): GroupEntry => ({
-  ...{ number: 1, group, generation: 0, height: 1, from: new Uint8Array(0), members: cosignerSetOf(members) },
+  number: 1,
+  group,
+  generation: 0,
+  height: 1,
+  from: new Uint8Array(0),
+  members: cosignerSetOf(members),
   ...changes,
 })
 
@@ -70,7 +83,8 @@ function receiptOf(
       index: 5,
       proof: auditPath(leaves, 5),
       checkpoint: root.note(9, {
-        ...{ replicas: options.signers ?? ['r3', 'r4'], origin: groupOrigin },
+        replicas: options.signers ?? ['r3', 'r4'],
+        origin: groupOrigin,
         rootHash: options.rootHash ?? rootHash,
       }),
     }),
@@ -91,7 +105,9 @@ const refusal = (receipt: Uint8Array, trustPolicy: TrustPolicy = trustPolicyOf()
 describe('the receipt of a group', () => {
   test('is trusted on the attestation of the root log alone', () => {
     const { position, verdict, checkpoint } = verifyReceipt({
-      ...{ receipt: receiptOf(), trustPolicy: trustPolicyOf(), command: 1 },
+      receipt: receiptOf(),
+      trustPolicy: trustPolicyOf(),
+      command: 1,
     })
     expect(position).toBe(`${groupOrigin}#5.1`)
     expect(verdict).toBe(3)

@@ -31,11 +31,20 @@ const signed = encode(unsignedLeaf, [encode(orderAnswer, { version: 1, order: 3,
 /** The trail of the group: its last leaf but one is an answer, as are leaf 2 and, to a move, leaf 6. */
 const leaves = Array.from({ length: 9 }, (_, i) =>
   encode(leafRecord, {
-    ...{ kind: i === 7 || i === 2 ? 7 : i === 6 ? 13 : 3, group, logIndex: i, logTime: 1_000, digest: sha256(signed) },
+    kind: i === 7 || i === 2 ? 7 : i === 6 ? 13 : 3,
+    group,
+    logIndex: i,
+    logTime: 1_000,
+    digest: sha256(signed),
   }),
 )
 const entry: GroupEntry = {
-  ...{ number: 1, group, generation: 1, height: 1, from: routingKeyOf('m'), to: routingKeyOf('t') },
+  number: 1,
+  group,
+  generation: 1,
+  height: 1,
+  from: routingKeyOf('m'),
+  to: routingKeyOf('t'),
   members: cosignerSetOf(['r1', 'r2', 'r3']),
   recorded: { treeSize: 5, rootHash: rootOf(leaves.slice(0, 5)) },
   order: { number: 3, change: { type: 'split', at: routingKeyOf('p') } },
@@ -49,7 +58,8 @@ describe('a checkpoint of a group', () => {
   ) => ({
     group,
     checkpoint: root.note(size, {
-      ...{ replicas: ['r2', 'r3'], rootHash },
+      replicas: ['r2', 'r3'],
+      rootHash,
       origin: originOf({ name, cluster, group, generation: 1 }),
     }),
     consistency: consistencyPath(leaves.slice(0, size), 5),
@@ -101,7 +111,7 @@ describe('a split', () => {
     problemOfOrder({ ...idle, ...changes }, { version: 1, number: 1, group, change: split(at) }, root.registry)
   const open = { number: 1, change: split(routingKeyOf('p')), generation: 4 }
 
-  test('is for a group that has the split key inside its range, cuts no partition, and has no other order', () => {
+  test('needs a split key inside the range of the group and outside any partition, and no other open order', () => {
     expect(problem(routingKeyOf('p'))).toBeUndefined()
     expect(problem(routingKeyOf('p', new Uint8Array(16)))).toBeUndefined()
     expect(problem(routingKeyOf('p', new Uint8Array(17)))).toMatch(/cut a partition/)
@@ -125,7 +135,7 @@ describe('a merge', () => {
   const problem = (changes: Partial<GroupEntry>) =>
     problemOfOrder(idle, { version: 1, number: 1, group, change: merge }, root.registry, { ...right, ...changes })
 
-  test('is for two neighbours with the same members, of which none has another order', () => {
+  test('needs two neighbours with the same members and no other open order', () => {
     expect(problem({})).toBeUndefined()
     expect(problem({ members: cosignerSetOf(['r3', 'r1', 'r2']) })).toBeUndefined()
     expect(problem({ members: cosignerSetOf(['r1', 'r2', 'r4']) })).toMatch(/other members/)
@@ -139,7 +149,7 @@ describe('a merge', () => {
     expect(problemOfOrder(last, order, root.registry, right)).toMatch(/does not begin where/)
   })
 
-  test('gives one group with both ranges, above both', () => {
+  test('gives one group with both ranges and a greater height than either', () => {
     const order = { number: 1, change: merge, generation: 7 }
     expect(successorsOf(cluster, { ...idle, order }, right)).toEqual([
       { group: successorId(cluster, 1, 0), generation: 7, height: 5, from: idle.from, to: right.to },
@@ -159,7 +169,9 @@ describe('a move', () => {
   }
   const registry = after(settings, nodesEvent({}, ['r6']))
   const order = (comes?: string, goes?: string) => ({
-    ...{ version: 1 as const, number: 4, group },
+    version: 1 as const,
+    number: 4,
+    group,
     change: {
       type: 'move' as const,
       ...(comes === undefined ? {} : { comes: idOf(comes) }),
@@ -199,7 +211,7 @@ describe('a move', () => {
     expect(openedOrder(order('r2', 'r8'), example.registry).member).toEqual(first!.set.members[1])
   })
 
-  test('keeps a quorum as far above a majority as it was', () => {
+  test('keeps the margin by which the quorum exceeds a majority', () => {
     expect(movedTo(['r1', 'r2', 'r3'], 2, 'r5', 'r2')).toEqual(cosignerSetOf(['r1', 'r3', 'r5'], 2))
     expect(movedTo(['r1', 'r2', 'r3'], 2, 'r5')).toEqual(cosignerSetOf(['r1', 'r2', 'r3', 'r5'], 3))
     expect(movedTo(['r1', 'r2', 'r3'], 3, 'r5')).toEqual(cosignerSetOf(['r1', 'r2', 'r3', 'r5'], 4))
@@ -213,7 +225,8 @@ describe('a move', () => {
     const checkpointBy = (...replicas: string[]) => ({
       group,
       checkpoint: root.note(9, {
-        ...{ replicas, rootHash: rootOf(leaves) },
+        replicas,
+        rootHash: rootOf(leaves),
         origin: originOf({ name, cluster, group, generation: 1 }),
       }),
       consistency: consistencyPath(leaves, 5),

@@ -192,7 +192,7 @@ export function afterAnswer(
   const isRight = isRightOf(order, entry.group)
   const both = neighbour === undefined ? [entry] : [entry, neighbour]
   if (order.change.type === 'merge' && !isRight && (!accepted || neighbour?.endedAt === undefined)) {
-    throw refused('In a merge the right group answers first, and only it may say no')
+    throw refused('In a merge the right group must answer first, and only that group may decline')
   }
   if (!accepted) return { changed: both.map((each) => ({ ...each, order: undefined })), begun: [] }
   if (order.change.type === 'move') {
@@ -243,7 +243,7 @@ export function checkGroupCheckpoint(
   const { kind, digest, logTime: answeredAt } = decode(leafRecord, leaf)
   const isLast = leafIndex === size - 2
   if (kind !== answerKind(order!) || !equalBytes(digest, sha256(signed)) || !(isLast || kind === leafKinds.members)) {
-    throw refused(`Leaf ${leafIndex} is no such answer`)
+    throw refused(`Leaf ${leafIndex} is not the expected answer to the order`)
   }
   return { recorded, answer: given, answeredAt }
 }

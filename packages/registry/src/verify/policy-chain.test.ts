@@ -58,7 +58,7 @@ describe('openPolicyChain()', () => {
     for (let size = 2; size <= sizeAfter; size++) expect(view.setsFor(size)).toEqual(example.registry.setsFor(size))
   })
 
-  test('a set is left out of the chain until there is its transition checkpoint', () => {
+  test('a set is omitted from the chain until its transition checkpoint exists', () => {
     const pending = new ExampleCluster()
     pending.apply(cosignerSetEvent(young))
     expect(decode(policyChainCodec, pending.policyChain())[1]).toEqual([])
@@ -72,7 +72,7 @@ describe('openPolicyChain()', () => {
     expect(chainRefusal(chain, { cluster: new Uint8Array(32) })).toBe('ERR_POLICY_GENESIS')
   })
 
-  test('refuses groups and generations that nothing leads to', () => {
+  test('refuses groups and generations that the chain does not lead to', () => {
     expect(chainRefusal(chain, { group: new Uint8Array(16).fill(1) })).toBe('ERR_POLICY_ORIGIN')
     expect(chainRefusal(chain, { generation: 1 })).toBe('ERR_POLICY_GENERATION')
   })
@@ -137,7 +137,7 @@ describe('openPolicyChain()', () => {
     expect(at(2 + 257)).toBe('ERR_VERIFY_POLICY_CHAIN')
   })
 
-  test('refuses what is no policy chain', () => {
+  test('refuses bytes that are not a policy chain', () => {
     expect(chainRefusal(new Uint8Array(0))).toMatch(/^ERR_DECODE_/)
     expect(chainRefusal(chain.slice(0, -1))).toMatch(/^ERR_DECODE_/)
   })
@@ -270,7 +270,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     expect(noteRefusal(example.note(sizeBefore, { replicas: old, origin: noteOrigin }))).toBe(code)
   })
 
-  test('as many outside witnesses as the policy asks for', () => {
+  test('requires as many outside witnesses as the policy specifies', () => {
     const policy = { witnesses: [witnessVkey('wendy'), witnessVkey('will')], witnessesRequired: 1 }
     const by = (...witnesses: string[]) => example.note(sizeBefore, { replicas: old, witnesses })
     const [one, two] = [open(chain, policy), open(chain, { ...policy, witnessesRequired: 2 })]
@@ -285,7 +285,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     )
   })
 
-  test('another root than that of the start or of a transition note is a split view', () => {
+  test('a root that differs from that of the start or of a transition note is a split view', () => {
     const rootHash = new Uint8Array(32).fill(1)
     const forked = example.note(sizeBefore, { replicas: old, rootHash })
     expect(noteRefusal(forked)).toBeUndefined()
@@ -305,7 +305,7 @@ describe('attack: the cosigner event left out of the chain', () => {
     expect(noteRefusal(note, open(shortened))).toBe('ERR_POLICY_QUORUM')
   })
 
-  test('a fork by a corrupted old set passes the shortened chain alone: a chain cannot show that nothing follows', () => {
+  test('a fork by a corrupted old set passes a shortened chain, because a chain cannot prove that it is complete', () => {
     const fork = example.note(sizeAfter, { replicas: old, logs: ['r3'], rootHash: new Uint8Array(32) })
     expect(noteRefusal(fork, open(shortened))).toBeUndefined()
     // With the event it fails; an audit, or the registry a client has stored, shows the event.

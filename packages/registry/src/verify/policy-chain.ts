@@ -77,7 +77,7 @@ export function openPolicyChain(bytes: Uint8Array, trustPolicy: TrustPolicy): Po
   if (!equalBytes(cluster, trustPolicy.cluster)) {
     throw new PolicyError(
       'ERR_POLICY_GENESIS',
-      `The policy chain is of cluster ${toHex(cluster)}, trusted is ${toHex(trustPolicy.cluster)}; ask the right cluster.`,
+      `The policy chain belongs to cluster ${toHex(cluster)}, but the trust policy names ${toHex(trustPolicy.cluster)}; ask the right cluster.`,
     )
   }
   if (!equalBytes(trustPolicy.group, group0)) {
@@ -265,7 +265,7 @@ export class PolicyView {
 export function splitView(note: string, checkpoint: VerifiedCheckpoint, knownRoot: Uint8Array): VerificationError {
   return new VerificationError(
     'ERR_VERIFY_SPLIT_VIEW',
-    `The checkpoint of size ${checkpoint.size} has another root than the one known; keep both: they show a fork.`,
+    `The checkpoint of size ${checkpoint.size} has a different root than the known one; keep both: they show a fork.`,
     { details: { size: checkpoint.size, rootHash: toHex(checkpoint.rootHash), knownRootHash: toHex(knownRoot), note } },
   )
 }

@@ -131,7 +131,7 @@ describe('verifyReceipt()', () => {
     expect(refusal(changes)).toBe(code)
   })
 
-  test('refuses what is no receipt, and takes a Buffer', () => {
+  test('refuses bytes that are not a receipt, and accepts a Buffer', () => {
     expect(codeOf(() => verifyReceipt({ receipt: receipt.slice(1), trustPolicy }))).toMatch(/^ERR_DECODE_/)
     expect(codeOf(() => verifyReceipt({ receipt: new Uint8Array(5_000_000), trustPolicy }))).toBe('ERR_DECODE_LIMIT')
     expect(verifyReceipt({ receipt: Buffer.from(receipt), trustPolicy, bundle: Buffer.from(bundle) }).leafIndex).toBe(

@@ -177,7 +177,10 @@ function openLeaf(parts: {
   verifyInclusion({ leafIndex, treeSize, rootHash, leafHash: leafHash(parts.leafRecord), proof })
   const leafRecord = decode(leafRecordCodec, parts.leafRecord)
   if (!equalBytes(leafRecord.group, group)) {
-    throw new VerificationError('ERR_VERIFY_LEAF', 'The leaf names another group than its trail; keep the receipt.')
+    throw new VerificationError(
+      'ERR_VERIFY_LEAF',
+      'The leaf names a different group than its trail; keep the receipt as evidence.',
+    )
   }
   const heads = bundle === undefined ? undefined : headsOf(leafRecord, bundle)
   const verified = {
@@ -211,7 +214,10 @@ function headsOf(leaf: LeafRecord, signed: Uint8Array): readonly CommandHead[] |
   const [bundleBytes] = decode(signedCommandBundle, ownCopy(signed, signedBundleBytesMax, 'signed bundle'))
   const { heads } = decode(commandBundle, bundleBytes)
   if (leaf.verdicts?.length !== heads.length) {
-    throw new VerificationError('ERR_VERIFY_LEAF', 'The leaf has not one verdict for each command; keep the receipt.')
+    throw new VerificationError(
+      'ERR_VERIFY_LEAF',
+      'The leaf does not have exactly one verdict for each command; keep the receipt as evidence.',
+    )
   }
   return heads
 }

@@ -26,7 +26,7 @@ function after(...operations: readonly KeyOperation[]) {
 }
 
 describe('a group syncs with the root log', () => {
-  test('by its events and their head, and changes nothing before it takes them over', () => {
+  test('by its events and their head, and changes nothing until it adopts them', () => {
     const { root, events, group, logTime } = after(addClient('alice'), addClient('bob'))
     const followed = syncRegistry(group, leafOf(root), events, logTime)
     expect(followed.events.map(({ event }) => event.number)).toEqual([1, 2])
@@ -38,7 +38,7 @@ describe('a group syncs with the root log', () => {
     expect(group.client(idOf('bob'))).toEqual(root.registry.client(idOf('bob')))
   })
 
-  test('in steps, if it was away for long; each step then counts as attested at its own time', () => {
+  test('in steps after a long absence, and each step counts as attested at its own time', () => {
     const { root, events, group, logTime } = after(addClient('alice'))
     const [size, time] = [root.leaves.length, root.logTime]
     root.logTime += 90_000
@@ -49,7 +49,9 @@ describe('a group syncs with the root log', () => {
     root.closeBatch()
     const checkpoint = root.note(root.leaves.length, { replicas: ['r2', 'r4'] })
     const wordAt = (end: number): RegistryLeaf => ({
-      ...{ version: 1, rootBatchRecord: root.leaves[end - 1]!, policyChain: root.policyChain() },
+      version: 1,
+      rootBatchRecord: root.leaves[end - 1]!,
+      policyChain: root.policyChain(),
       tlogProof: formatTlogProof({ index: end - 1, proof: root.inclusionProof(end - 1), checkpoint }),
     })
     const first = syncRegistry(group, wordAt(size), events, logTime)
@@ -61,7 +63,7 @@ describe('a group syncs with the root log', () => {
     expect(group.head).toEqual(root.registry.head)
   })
 
-  test('without events too, which shows how fresh it is', () => {
+  test('even without new events, to show that it is up to date', () => {
     const { root, group, logTime } = after()
     expect(syncRegistry(group, leafOf(root), [], logTime).registry).toBe(group)
   })
@@ -121,7 +123,7 @@ describe('a group syncs with the root log', () => {
   })
 })
 
-test('a registry takes over only a copy that extends it', () => {
+test('a registry adopts only a copy that extends it', () => {
   const { root, events, group, logTime } = after(addClient('alice'))
   const copy = group.copy()
   group.takeOver(syncRegistry(group, leafOf(root), events, logTime).registry)

@@ -35,7 +35,7 @@ test('evidence accuses only keys that have signed both checkpoints', () => {
   expect(code).toBe('ERR_VERIFY_EVIDENCE')
 })
 
-test('a log that signs each checkpoint with another key is found by those who know both', () => {
+test('a log that signs each checkpoint with a different key is detected by verifiers that know both keys', () => {
   const file = formatSplitView({ views: [view(1, log), view(2, forger)] })
   expect(verifySplitView(file, { logKeys: [log.key, forger.key] }).origin).toBe(origin)
 })

@@ -26,7 +26,7 @@ describe('trust policies', () => {
     )
   })
 
-  test('are refused as a DecodeError if they are none', () => {
+  test('are refused with a DecodeError if they are malformed', () => {
     const bytes = encodeTrustPolicy(trustPolicyOf())
     expect(codeOf(() => decodeTrustPolicy(bytes.slice(1)))).toMatch(/^ERR_DECODE_/)
     expect(codeOf(() => decodeTrustPolicy(new Uint8Array(100_000)))).toBe('ERR_DECODE_LIMIT')
