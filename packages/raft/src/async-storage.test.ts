@@ -17,7 +17,7 @@ describe('a message waits for the disk', () => {
     expect(node.sent('voteResp')).toMatchObject([{ to: b, granted: true, term: 2 }])
   })
 
-  it('heldBy() shows what waits for a write, until it leaves', () => {
+  it('heldBy() lists the messages that wait for a write, until they are sent', () => {
     const node = new TestNode({ term: 1 })
     const [write] = node.receive({ type: 'vote', from: b, term: 2, lastLogIndex: 0, lastLogTerm: 0 })
     const { ioId } = write as { ioId: number }
@@ -55,7 +55,11 @@ describe('a message waits for the disk', () => {
     // Else: it asks, loses the entry in a crash, campaigns in the same term again, and the old grant elects it.
     const node = new TestNode({ log: [1] })
     node.receive({
-      ...{ type: 'append', from: b, prevLogIndex: 1, prevLogTerm: 1, leaderCommit: 0 },
+      type: 'append',
+      from: b,
+      prevLogIndex: 1,
+      prevLogTerm: 1,
+      leaderCommit: 0,
       entries: refsOf([1], 2),
     })
     node.step({ type: 'campaign' })
@@ -80,13 +84,13 @@ describe('a message waits for the disk', () => {
     expect(node.sent('appendResp').map(({ index }) => index)).toEqual([1, 2, 2])
   })
 
-  it('a refusal vouches for nothing and leaves at once', () => {
+  it('a rejection is sent at once, because it depends on no write', () => {
     const node = new TestNode({ term: 1 })
     node.receive({ type: 'append', from: b, prevLogIndex: 5, prevLogTerm: 1, entries: [], leaderCommit: 0 })
     expect(node.sent('appendResp')).toMatchObject([{ accepted: false }])
   })
 
-  it('a promise of an earlier term is not released any more', () => {
+  it('a held response from an earlier term is never released', () => {
     const node = new TestNode({ term: 1 })
     node.receive({ type: 'append', from: b, prevLogIndex: 0, prevLogTerm: 0, entries: refsOf([1]), leaderCommit: 0 })
     node.receive({ type: 'heartbeat', from: c, term: 2, leaderCommit: 0, readContext: 0 })
@@ -94,7 +98,7 @@ describe('a message waits for the disk', () => {
     expect(node.sent('appendResp')).toEqual([])
   })
 
-  it('one acknowledgement covers all writes before it; old ones are ignored, unknown ones stop the node', () => {
+  it('an acknowledgement covers all earlier writes; stale ones are ignored, and unknown ones stop the node', () => {
     const node = new TestNode({ config: solo })
     node.lead()
     node.propose(1)
@@ -142,7 +146,7 @@ describe('a leader and its own disk', () => {
     expect(node.status.commit).toBe(2)
   })
 
-  it('a quorum of others commits without it, but nothing is applied before its own disk has it', () => {
+  it('a quorum of followers commits without the leader, which applies nothing before its own write is durable', () => {
     const node = new TestNode()
     node.lead()
     node.propose(1)
@@ -184,7 +188,7 @@ describe('a leader and its own disk', () => {
 })
 
 describe('ABA: overwritten entries', () => {
-  it('an acknowledgement of what was overwritten says nothing about what is there now', () => {
+  it('an acknowledgement of overwritten entries does not count for their replacements', () => {
     const node = new TestNode({ term: 1 })
     node.receive({ type: 'append', from: b, prevLogIndex: 0, prevLogTerm: 0, entries: refsOf([1, 1]), leaderCommit: 0 })
     node.receive({
@@ -225,7 +229,7 @@ describe('ABA: overwritten entries', () => {
 })
 
 describe('hard state and restart', () => {
-  it('goes along with a write, its commit index never ahead of the disk', () => {
+  it('is saved with a write, and its commit index is never ahead of the disk', () => {
     const node = new TestNode({ term: 1 })
     node.receive({ type: 'append', from: b, prevLogIndex: 0, prevLogTerm: 0, entries: refsOf([1]), leaderCommit: 1 })
     expect(node.all('append').at(-1)!.hardState).toBeUndefined()
@@ -250,7 +254,7 @@ describe('hard state and restart', () => {
     expect(node.status.applied).toBe(2)
   })
 
-  it('what the machine holds durably counts as committed and is not announced again', () => {
+  it('entries that the state machine holds durably count as committed, and are not announced again', () => {
     const node = new TestNode({ term: 4, commit: 1, applied: 3, log: [1, 2, 4] })
     expect(node.status).toMatchObject({ commit: 3, applied: 3 })
     node.tick()

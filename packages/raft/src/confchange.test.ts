@@ -41,7 +41,7 @@ describe('a simple change', () => {
     })
   })
 
-  it('repeated, or about somebody unknown, changes nothing', () => {
+  it('changes nothing when it is repeated or names an unknown peer', () => {
     for (const single of [add(a), remove(d)]) expect(apply(abc, { transition: 'auto', changes: [single] })).toEqual(abc)
   })
 
@@ -77,7 +77,7 @@ describe('a joint change', () => {
     expect(apply(abc, { transition: 'jointImplicit', changes: [add(d)] }).autoLeave).toBe(true)
   })
 
-  it('cannot be entered twice, nor without voters, nor left when there is none, nor leave no voter', () => {
+  it('cannot be entered twice or without voters, left when not joint, or left with no voter', () => {
     const joint = apply(abc, { transition: 'jointExplicit', changes: [add(d)] })
     expect(changeConf(joint, { transition: 'jointImplicit', changes: [add(e)] })).toHaveProperty('invalid')
     expect(changeConf(joint, { transition: 'auto', changes: [add(e)] })).toHaveProperty('invalid')
@@ -92,7 +92,7 @@ describe('a joint change', () => {
   })
 })
 
-it('any run of changes keeps the invariants, and neighbours share a voter in any two quorums', () => {
+it('any sequence of changes keeps the invariants, and quorums of consecutive configurations overlap', () => {
   const prng = new Prng(1)
   const ids = [a, b, c, d, e]
   const subsets = Array.from({ length: 32 }, (_, bits) => new Set(ids.filter((_, at) => (bits >> at) & 1)))

@@ -7,7 +7,7 @@ import { Raft } from './raft.ts'
 describe('pre-vote (Raft §9.6)', () => {
   const config = { preVote: true }
 
-  it('asks before it raises the term, so an isolated node keeps its own', () => {
+  it('polls the voters before it raises the term, so an isolated node keeps its term', () => {
     const node = new TestNode({ config, term: 3 })
     node.tick(100)
     expect(node.status).toMatchObject({ role: 'preCandidate', term: 3, votedFor: undefined })
@@ -77,7 +77,7 @@ describe('check-quorum', () => {
     expect(node.take()).toContainEqual({ type: 'roleChanged', role: 'follower', term: 1 })
   })
 
-  it('contact to a quorum keeps it, contact to fewer does not', () => {
+  it('a leader stays while it has contact with a quorum, and steps down with fewer', () => {
     const node = new TestNode({ config: { checkQuorum: true, voters: [a, b, c, d, e] } })
     node.step({ type: 'campaign' })
     node.persist()
@@ -93,7 +93,7 @@ describe('check-quorum', () => {
     expect(node.status.role).toBe('follower')
   })
 
-  it('does not make a peer that answers look lost, and one that is silent does for two checks at most', () => {
+  it('never marks a responsive peer as lost, and detects a silent peer within two checks', () => {
     const node = new TestNode({ config: { checkQuorum: true } })
     node.lead()
     node.beat(b)
@@ -121,18 +121,21 @@ describe('check-quorum', () => {
     expect(node.status.role).toBe('leader')
   })
 
-  it.each(['vote', 'preVote'] as const)('a %s request is ignored while the leader is alive, answered after', (type) => {
-    const node = new TestNode({ term: 3, config: { checkQuorum: true, random: () => 0.9 } })
-    node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
-    node.take()
-    node.tick(9)
-    expect(node.receive({ type, from: c, term: 4, lastLogIndex: 0, lastLogTerm: 0 })).toEqual([])
-    expect(node.status).toMatchObject({ term: 3, leaderId: b })
-    node.tick()
-    node.receive({ type, from: c, term: 4, lastLogIndex: 0, lastLogTerm: 0 })
-    node.persist()
-    expect(node.sent(`${type}Resp`)).toMatchObject([{ to: c, granted: true }])
-  })
+  it.each(['vote', 'preVote'] as const)(
+    'a %s request is ignored while the leader is alive, and answered afterwards',
+    (type) => {
+      const node = new TestNode({ term: 3, config: { checkQuorum: true, random: () => 0.9 } })
+      node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
+      node.take()
+      node.tick(9)
+      expect(node.receive({ type, from: c, term: 4, lastLogIndex: 0, lastLogTerm: 0 })).toEqual([])
+      expect(node.status).toMatchObject({ term: 3, leaderId: b })
+      node.tick()
+      node.receive({ type, from: c, term: 4, lastLogIndex: 0, lastLogTerm: 0 })
+      node.persist()
+      expect(node.sent(`${type}Resp`)).toMatchObject([{ to: c, granted: true }])
+    },
+  )
 
   it('a leader ignores candidates too', () => {
     const node = new TestNode({ config: { checkQuorum: true } })
@@ -148,7 +151,7 @@ describe('check-quorum', () => {
     expect(node.status).toMatchObject({ term: 4, votedFor: c })
   })
 
-  it('a node stuck in a higher term makes the leader come to it', () => {
+  it('a node stuck in a higher term forces the leader to adopt that term', () => {
     const stuck = new TestNode({ term: 7, config: { checkQuorum: true, preVote: true } })
     stuck.receive({ type: 'heartbeat', from: b, term: 3, leaderCommit: 0, readContext: 0 })
     const [answer] = stuck.sent('appendResp')
@@ -159,8 +162,8 @@ describe('check-quorum', () => {
   })
 })
 
-describe('what the shell hears', () => {
-  it('role and leader changes, once each, the leader again in a new term', () => {
+describe('notifications to the host', () => {
+  it('each change of role or leader is reported once, and the leader again in a new term', () => {
     const node = new TestNode()
     node.receive({ type: 'heartbeat', from: b, term: 1, leaderCommit: 0, readContext: 0 })
     node.receive({ type: 'heartbeat', from: b, term: 1, leaderCommit: 0, readContext: 0 })

@@ -26,13 +26,13 @@ const lease = (context: number, monotonicMs: number) =>
   ({ type: 'readIndex', context, lease: true, monotonicMs }) as const
 
 describe('a lease read', () => {
-  it('is answered alone while a quorum has answered a heartbeat that left within leaseMs', () => {
+  it('is answered locally while a quorum has answered a heartbeat sent within leaseMs', () => {
     const { node, sent } = leader()
     node.beat(b, sent)
     expect(node.step(lease(1, 179))).toEqual([{ type: 'readReady', context: 1, index: 1 }])
   })
 
-  it('after that, by a round of heartbeats', () => {
+  it('needs a round of heartbeats after the lease has expired', () => {
     const { node, sent } = leader()
     node.beat(b, sent)
     node.take()
@@ -43,7 +43,7 @@ describe('a lease read', () => {
     expect(node.all('readReady')).toEqual([{ type: 'readReady', context: 1, index: 1 }])
   })
 
-  it('the lease runs from when the heartbeat left, not from its answer: a pause ends it (etcd#20418)', () => {
+  it('the lease starts when the heartbeat is sent, not when it is answered, so a pause ends it (etcd#20418)', () => {
     const { node, sent } = leader()
     // The process was paused for an hour, and the answer arrived meanwhile.
     node.beat(b, sent)
@@ -59,7 +59,7 @@ describe('a lease read', () => {
     expect(node.all('readReady')).toEqual([])
   })
 
-  it('needs a quorum of voters: learners promise nothing', () => {
+  it('needs a quorum of voters, and learners do not count', () => {
     const node = new TestNode({ config, confState: { ...confStateOf([a, b, c]), learners: [d] } })
     for (let at = 0; at < 10; at++) tick(node, 50)
     node.lead()
@@ -71,7 +71,7 @@ describe('a lease read', () => {
     expect(node.all('readReady')).toEqual([])
   })
 
-  it('is not given after anyone was told to campaign, in that term', () => {
+  it('is not served by lease in a term in which a replica was told to campaign', () => {
     const { node, sent } = leader()
     node.beat(b, sent)
     node.step({ type: 'transferLeadership', to: c })
@@ -88,7 +88,7 @@ describe('a lease read', () => {
     expect(node.all('readReady')).toHaveLength(before)
   })
 
-  it('without leaseMs, without the time, or before the first commit of the term is no lease read', () => {
+  it('does not use the lease without leaseMs, without a clock, or before the first commit of the term', () => {
     const { node: off, sent } = leader({ leaseMs: 0 })
     off.beat(b, sent)
     off.step(lease(1, 110))
@@ -110,10 +110,10 @@ describe('a lease read', () => {
   })
 })
 
-describe('what a lease rests on', () => {
+describe('the assumptions of a lease', () => {
   const request = { type: 'vote', from: c, term: 2, lastLogIndex: 9, lastLogTerm: 1 } as const
 
-  it('a replica that just started refuses votes for an election timeout: it may have promised to', () => {
+  it('a freshly started replica refuses votes for an election timeout, because it may have granted a lease', () => {
     const node = new TestNode({ config, term: 1 })
     expect(node.receive(request)).toEqual([])
     const later = new TestNode({ config, term: 1 })
@@ -156,7 +156,7 @@ describe('a read at a follower', () => {
     }
   })
 
-  it('the leader answers after a round that began when the question came', () => {
+  it('the leader answers after a heartbeat round that began after the request arrived', () => {
     const node = new TestNode()
     node.lead()
     node.replicate(b)
@@ -167,14 +167,14 @@ describe('a read at a follower', () => {
     expect(node.sent('readIndexResp')).toMatchObject([{ to: c, context: 9, index: 1 }])
   })
 
-  it('a question of another term changes no term', () => {
+  it('a request from another term does not change the term', () => {
     const node = new TestNode()
     node.lead()
     node.receive({ type: 'readIndex', from: c, context: 9, term: 8 })
     expect(node.status).toMatchObject({ role: 'leader', term: 1 })
   })
 
-  it('asked again, only the newest question is answered (etcd-io/raft#397)', () => {
+  it('when the request is repeated, only the newest one is answered (etcd-io/raft#397)', () => {
     const node = follower()
     node.step({ type: 'readIndex', context: 1 })
     node.step({ type: 'readIndex', context: 1 })
@@ -187,7 +187,7 @@ describe('a read at a follower', () => {
     expect(node.all('readReady')).toEqual([{ type: 'readReady', context: 1, index: 2 }])
   })
 
-  it('an answer to a question from before a restart serves no read after it', () => {
+  it('a response to a request from before a restart serves no later read', () => {
     const before = follower({ random: () => 0.25 })
     before.step({ type: 'readIndex', context: 1 })
     const after = follower({ random: () => 0.5 })
@@ -209,7 +209,7 @@ describe('a read at a follower', () => {
     ])
   })
 
-  it('a candidate answers for what it asked as follower: it failed', () => {
+  it('a read requested as follower fails when the node becomes a candidate', () => {
     const node = follower()
     node.step({ type: 'readIndex', context: 1 })
     node.step({ type: 'campaign' })
@@ -218,7 +218,7 @@ describe('a read at a follower', () => {
 })
 
 describe('a proposal at a follower, forwarded', () => {
-  it('goes to the leader as it is; the follower hears no more of it', () => {
+  it('is sent to the leader unchanged, and the follower gets no response', () => {
     const node = new TestNode({ config: { forwardProposals: true }, term: 1 })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     expect(node.propose(5)).toMatchObject([
@@ -227,7 +227,7 @@ describe('a proposal at a follower, forwarded', () => {
     ])
   })
 
-  it('is taken by the leader like its own, all of a message or nothing', () => {
+  it('is accepted by the leader like a local proposal, and each message is all or nothing', () => {
     const node = new TestNode({ config: { maxUncommittedBytes: 100 } })
     node.lead()
     node.replicate(b)
@@ -238,7 +238,7 @@ describe('a proposal at a follower, forwarded', () => {
     expect(node.status.lastIndex).toBe(2)
   })
 
-  it('of membership without its change, or with nothing in it, is malformed', () => {
+  it('is malformed if it is empty, or is a membership entry without its change', () => {
     const node = new TestNode()
     node.lead()
     const entry = { kind: 34, bytes: 60, digest: new Uint8Array(32) }

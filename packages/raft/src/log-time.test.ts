@@ -37,7 +37,7 @@ describe('PeerClocks.stamp()', () => {
     expect(stamp(10_000, { [b]: 10_000 }, 42)).toBe(42)
   })
 
-  it('clocks of strangers do not count', () => {
+  it('clocks of unknown peers do not count', () => {
     expect(stamp(10_000, { [b]: 10_000, ['9'.repeat(32)]: 10_000 }, 42)).toBe(42)
   })
 

@@ -31,7 +31,7 @@ describe('an idle leader', () => {
     expect(node.sent('heartbeat')).toHaveLength(2 * 2)
   })
 
-  it('says so once and sends nothing any more', () => {
+  it('announces quiescence once and then sends nothing', () => {
     const node = sleeper()
     expect(node.sent('quiesce')).toMatchObject([
       { to: b, index: 1 },
@@ -44,7 +44,7 @@ describe('an idle leader', () => {
     expect(node.status.role).toBe('leader')
   })
 
-  it('does not while somebody lags, or a read waits, or it is switched off', () => {
+  it('does not quiesce while a member lags, a read waits, or quiescence is switched off', () => {
     const lags = new TestNode({ config: { quiesceTicks: 5 } })
     lags.lead()
     lags.replicate(b)
@@ -57,7 +57,7 @@ describe('an idle leader', () => {
     expect(off.sent('quiesce')).toEqual([])
   })
 
-  it('wakes for a proposal, and everybody with it', () => {
+  it('wakes for a proposal, and wakes all followers', () => {
     const node = sleeper()
     node.take()
     node.propose(1)
@@ -69,7 +69,7 @@ describe('an idle leader', () => {
     expect(node.status.role).toBe('leader')
   })
 
-  it('late answers to its last heartbeats do not wake it; a follower that was woken does', () => {
+  it('late heartbeat responses do not wake it, but a follower that was woken does', () => {
     const node = sleeper()
     node.take()
     node.beat(b)
@@ -87,14 +87,14 @@ describe('a follower', () => {
     return node
   }
 
-  it('that agrees with its leader sleeps: no campaign however long', () => {
+  it('that agrees with its leader sleeps, and never campaigns', () => {
     const node = follower()
     node.receive({ type: 'quiesce', from: b, index: 1 })
     node.tick(1000)
     expect(node.status).toMatchObject({ quiesced: true, role: 'follower', leaderId: b })
   })
 
-  it('that is elsewhere stays awake', () => {
+  it('that disagrees with its leader stays awake', () => {
     const node = follower()
     node.receive({ type: 'quiesce', from: b, index: 2 })
     expect(node.status.quiesced).toBe(false)
@@ -105,7 +105,7 @@ describe('a follower', () => {
     expect(node.status.role).toBe('preCandidate')
   })
 
-  it('wakes for what its host says, and wakes its leader', () => {
+  it('wakes when its host asks, and wakes its leader', () => {
     const node = follower()
     node.receive({ type: 'quiesce', from: b, index: 1 })
     node.step({ type: 'unreachable', peer: b })
@@ -121,7 +121,7 @@ describe('a follower', () => {
     expect(node.status.quiesced).toBe(false)
   })
 
-  it('asleep or not, a quiesce of an earlier term is nothing', () => {
+  it('ignores a quiesce message from an earlier term, asleep or not', () => {
     const node = new TestNode({ config, log: [2], commit: 1 })
     node.receive({ type: 'quiesce', from: b, term: 1, index: 1 })
     expect(node.status).toMatchObject({ quiesced: false, leaderId: undefined })

@@ -77,7 +77,7 @@ describe('Raft §3.4 leader election', () => {
     ])
   })
 
-  it('heartbeats and appends put the election off', () => {
+  it('heartbeats and appends reset the election timer', () => {
     const node = new TestNode({ term: 2 })
     for (let i = 0; i < 5; i++) {
       node.tick(9)
@@ -172,7 +172,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.status.votedFor).toBe(b)
   })
 
-  it('granting a vote puts the own campaign off', () => {
+  it('granting a vote resets the election timer', () => {
     const node = new TestNode({ term: 2 })
     node.tick(9)
     node.receive({ type: 'vote', from: b, term: 2, lastLogIndex: 0, lastLogTerm: 0 })
@@ -182,7 +182,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.status.role).toBe('candidate')
   })
 
-  it('stepping down within a term does not give the vote back (CCF#5891)', () => {
+  it('stepping down within a term does not reset the vote (CCF#5891)', () => {
     const node = new TestNode({ config: five })
     node.step({ type: 'campaign' })
     node.persist()
@@ -193,7 +193,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.sent('voteResp')).toMatchObject([{ to: e, granted: false }])
   })
 
-  it('a restart does not give the vote back', () => {
+  it('a restart does not reset the vote', () => {
     const first = new TestNode({ term: 1 })
     first.receive({ type: 'vote', from: b, term: 2, lastLogIndex: 0, lastLogTerm: 0 })
     const { hardState } = first.all('append').at(-1)!

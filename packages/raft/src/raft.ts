@@ -189,7 +189,7 @@ export class Raft {
         break
       case 'propose':
         if (input.proposals.some(({ kind }) => kind === membershipKind)) {
-          throw new RangeError('Changes of membership go by proposeConf')
+          throw new RangeError('Use proposeConf for membership changes')
         }
         core.proposals.propose(input.proposals)
         break
@@ -203,7 +203,8 @@ export class Raft {
         this.#applied(input.index)
         break
       case 'applyConfChange':
-        if (!core.config.confChangeOnApply) throw new RangeError('Without confChangeOnApply the core applies changes')
+        if (!core.config.confChangeOnApply)
+          throw new RangeError('The host can apply changes only with confChangeOnApply')
         if (input.change !== undefined) core.reconfiguration.apply(input.change)
         break
       case 'readIndex':

@@ -17,7 +17,7 @@ const answer = (node: TestNode, from: string, readContext: number) =>
 const ready = (node: TestNode) => node.all('readReady').map(({ context, index }) => [context, index])
 
 describe('ReadIndex', () => {
-  it('waits for an entry of the own term to commit, then for a round of heartbeats', () => {
+  it('waits for an entry of the current term to commit, then for a round of heartbeats', () => {
     const node = leader()
     node.take()
     node.step({ type: 'readIndex', context: 1 })
@@ -92,7 +92,7 @@ describe('ReadIndex', () => {
     expect(ready(node)).toEqual([[1, 1]])
   })
 
-  it('a lost heartbeat is made good by the next periodic one', () => {
+  it('the next periodic heartbeat replaces a lost one', () => {
     const node = leader()
     node.accept(b, 1)
     node.step({ type: 'readIndex', context: 1 })
@@ -109,7 +109,7 @@ describe('ReadIndex', () => {
     expect(ready(node)).toEqual([[1, 1]])
   })
 
-  it('fails on a follower, with a hint, and for all that wait when leadership ends', () => {
+  it('fails on a follower with a leader hint, and fails all waiting reads when leadership ends', () => {
     const node = leader()
     node.accept(b, 1)
     for (const context of [1, 2]) node.step({ type: 'readIndex', context })
@@ -125,7 +125,7 @@ describe('ReadIndex', () => {
     expect(ready(node)).toEqual([])
   })
 
-  it('an answer to an earlier leadership does not serve a read of this one', () => {
+  it('a response from an earlier term of leadership does not serve a read in the current one', () => {
     const node = leader()
     node.accept(b, 1)
     node.step({ type: 'readIndex', context: 1 })

@@ -36,7 +36,7 @@ describe('a change takes effect (Raft §4.1, at commit as in etcd)', () => {
     expect(node.all('confChanged')).toEqual([{ type: 'confChanged', index: 2, confState: node.status.confState }])
   })
 
-  it('and is told at once, unlike other news: without it the others count with a leader that has removed itself', () => {
+  it('and is announced at once, so that followers do not rely on a leader that has removed itself', () => {
     const node = leader()
     const news = () => node.take().flatMap((effect) => (effect.type === 'send' ? [effect.news === true] : []))
     node.propose(1)
@@ -75,7 +75,7 @@ describe('a change takes effect (Raft §4.1, at commit as in etcd)', () => {
     expect(later.status.confState.voters).toEqual([a, c, d])
   })
 
-  it('is known to be committed when another follows it in the log, though the commit index on disk is older', () => {
+  it('is known to be committed if another change follows it in the log, even with an older commit index on disk', () => {
     const refs = [refOf(1, 1), changeRef(1, 2, one('addVoter', d)), changeRef(1, 3, one('remove', b))]
     expect(new TestNode({ refs, commit: 0 }).status).toMatchObject({ commit: 2, confState: { voters: [a, b, c, d] } })
   })
@@ -113,7 +113,7 @@ describe('a host that checks changes itself (confChangeValidation off)', () => {
     expect(node.status.lastIndex).toBe(3)
   })
 
-  it('is told nothing about commits by changes that follow each other in its log', () => {
+  it('infers no commit from consecutive changes in its log', () => {
     const refs = [refOf(1, 1), changeRef(1, 2, one('addVoter', d)), changeRef(1, 3, one('remove', b))]
     expect(new TestNode({ refs, commit: 0, config }).status.commit).toBe(0)
   })
@@ -160,7 +160,7 @@ describe('a leader refuses a change', () => {
     expect(node.proposeConf(2, one('remove', b))).not.toMatchObject([{ type: 'dropped' }])
   })
 
-  it('with a voter that nobody has heard of', () => {
+  it('with a voter that it has never heard from', () => {
     const node = new TestNode({ config: { voters: [a] } })
     node.lead()
     expect(node.proposeConf(1, one('addVoter', b))).toMatchObject([{ reason: 'would-lose-quorum' }])
@@ -184,7 +184,7 @@ describe('a leader refuses a change', () => {
     expect(node.proposeConf(6, one('addVoter', d))).not.toMatchObject([{ type: 'dropped' }])
   })
 
-  it('none of the last three with the guard off, as in etcd', () => {
+  it('but accepts unsafe voters and lagging learners with the guard off, as in etcd', () => {
     const node = new TestNode({ config: { voters: [a], confChangeGuard: false } })
     node.lead()
     node.proposeConf(1, one('addVoter', b))
@@ -230,7 +230,7 @@ describe('joint consensus (Raft §4.3)', () => {
     expect(node.status.commit).toBe(1)
   })
 
-  it('a new leader leaves what its predecessor entered', () => {
+  it('a new leader leaves the joint configuration that its predecessor entered', () => {
     const node = new TestNode({ refs: [refOf(1, 1), changeRef(1, 2, replaceCByD)], commit: 2 })
     expect(node.status.confState.autoLeave).toBe(true)
     node.lead()
@@ -254,7 +254,7 @@ describe('joint consensus (Raft §4.3)', () => {
     expect(node.status.confState).toEqual(confStateOf([a, b, d]))
   })
 
-  it('waits with leaving while leadership is handed over', () => {
+  it('does not leave the joint configuration during a leadership transfer', () => {
     const node = leader({ confChangeGuard: false })
     node.proposeConf(1, replaceCByD)
     node.step({ type: 'transferLeadership', to: b })
@@ -286,7 +286,7 @@ describe('a removed leader', () => {
     expect(node.take()).toEqual([])
   })
 
-  it('continues without counting itself where that is asked for, and takes no proposals', () => {
+  it('continues without counting itself if so configured, and accepts no proposals', () => {
     const node = leader({ stepDownOnRemoval: false })
     node.proposeConf(1, one('remove', a))
     node.replicate(b)
@@ -294,7 +294,7 @@ describe('a removed leader', () => {
     expect(node.propose(2)).toMatchObject([{ type: 'dropped', reason: 'not-leader' }])
   })
 
-  it('tells those who ask for its vote what they do not know: that it is removed (raft-rs)', () => {
+  it('tells candidates that ask for its vote that its removal is committed (raft-rs)', () => {
     const refs = [refOf(1, 1), changeRef(1, 2, one('remove', c)), refOf(1, 3)]
     const removed = new TestNode({ config: { id: c }, refs, commit: 2 })
     removed.receive({ type: 'vote', from: a, term: 2, lastLogIndex: 2, lastLogTerm: 1 })
@@ -307,7 +307,7 @@ describe('a removed leader', () => {
     expect(node.status).toMatchObject({ commit: 2, role: 'follower', confState: { voters: [a, b] } })
   })
 
-  it('a refusal that names an entry which is not in the log teaches nothing', () => {
+  it('a rejection that names an entry missing from the log changes nothing', () => {
     const node = new TestNode({ log: [1, 1] })
     node.step({ type: 'campaign' })
     node.receive({ type: 'voteResp', from: b, granted: false, commit: 2, commitTerm: 2 })
@@ -328,7 +328,7 @@ describe('a learner', () => {
     expect(node.status.commit).toBe(1)
   })
 
-  it('does not keep a leader alive that lost its voters', () => {
+  it('does not keep a leader in office that has lost its voters', () => {
     const node = new TestNode({ confState, config: { checkQuorum: true } })
     node.lead()
     node.beat(b)
@@ -357,7 +357,7 @@ describe('a learner', () => {
 })
 
 describe('members that come and go', () => {
-  it('a new one is probed at once, and counts as active until it had time to answer', () => {
+  it('a new member is probed at once, and counts as active until it has had time to answer', () => {
     const node = leader({ checkQuorum: true })
     node.proposeConf(1, one('addLearner', d))
     node.replicate(b)
@@ -365,7 +365,7 @@ describe('members that come and go', () => {
     expect(node.status.peers[d]).toMatchObject({ match: 0, next: 2, recentActive: true })
   })
 
-  it('messages of one that left, or of another incarnation, reach no progress', () => {
+  it('messages from a removed member or another incarnation do not update progress', () => {
     const node = leader()
     node.proposeConf(1, one('remove', c))
     node.replicate(b)
@@ -405,8 +405,8 @@ describe('members that come and go', () => {
   })
 })
 
-describe('who may decide, as far as a log tells', () => {
-  it('is the configuration in effect, or what a later change makes of it', () => {
+describe('the possible voters according to a log', () => {
+  it('are those of the current configuration, or of a later change in the log', () => {
     const node = new TestNode({ term: 1 })
     const changes = [changeRef(1, 2, one('addVoter', d)), refOf(1, 3), changeRef(1, 4, one('remove', b))]
     const entries = [refOf(1, 1), ...changes, refOf(1, 5)]

@@ -174,7 +174,7 @@ describe('a leader', () => {
     expect(node.status.peers[b]).toMatchObject({ match: 2, next: 3, state: 'replicate' })
   })
 
-  it('a gap in the pipeline falls back behind the last match', () => {
+  it('a gap in the pipeline resumes replication after the last match', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -202,7 +202,7 @@ describe('a leader', () => {
     ])
   })
 
-  it('keeps at most maxInflightBytes under way, one message above at most', () => {
+  it('keeps at most maxInflightBytes in flight, exceeded by at most one message', () => {
     const node = new TestNode({ config: { maxInflightBytes: 1000 } })
     node.lead()
     node.accept(b, 1)
@@ -211,7 +211,7 @@ describe('a leader', () => {
     expect(node.sent('append')).toHaveLength(2)
   })
 
-  it('keeps an append within maxAppendBytes, a single larger entry alone', () => {
+  it('keeps an append within maxAppendBytes, and sends a larger entry alone', () => {
     const node = new TestNode({ term: 1, log: [1, 1, 1, 1], config: { maxAppendBytes: 200 } })
     node.lead()
     node.propose(1, 5000)
@@ -304,7 +304,7 @@ describe('proposals', () => {
     expect(node.propose(2, 5)).not.toMatchObject([{ type: 'dropped' }])
   })
 
-  it('are lost when another leader overwrites them, not when leadership is', () => {
+  it('are lost when another leader overwrites them, not when leadership is lost', () => {
     const node = new TestNode()
     node.lead()
     node.propose(11)
@@ -333,7 +333,7 @@ describe('proposals', () => {
     expect(node.all('append').at(-1)!.entries[0]!.ref.digest[0]).toBe(1)
   })
 
-  it('that come together share one write and one message to each peer; one that is dropped holds up no other', () => {
+  it('that arrive together share one write and one message per peer, and a dropped one does not block the others', () => {
     const node = new TestNode({ config: { maxUncommittedBytes: 100 } })
     node.lead()
     node.accept(b, 1)
@@ -386,7 +386,7 @@ describe('proposals', () => {
 })
 
 describe('a leader with an entry that nobody can send', () => {
-  it('steps down, drops it and all after it, and tells who proposed them', () => {
+  it('steps down, drops that entry and all later ones, and notifies their proposers', () => {
     const node = new TestNode({ term: 2, log: [1, 2] })
     node.lead()
     node.accept(b, 1)

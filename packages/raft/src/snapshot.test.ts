@@ -27,7 +27,7 @@ function needy(config = {}): TestNode {
 }
 
 describe('compaction', () => {
-  it('forgets entries and keeps what the log needs of the last of them', () => {
+  it('discards entries and keeps the metadata of the last discarded one', () => {
     const node = new TestNode({ log: [1, 1, 2, 2], commit: 4, applied: 4 })
     node.step({ type: 'compact', index: 3 })
     expect(node.status).toMatchObject({ firstIndex: 4, lastIndex: 4 })
@@ -44,7 +44,7 @@ describe('compaction', () => {
     expect(() => node.step({ type: 'compact', index: 3 })).toThrow('not applied and durable')
   })
 
-  it('of the whole log lets it continue', () => {
+  it('of the whole log still allows further appends', () => {
     const node = new TestNode({ config: { voters: [a] }, log: [1, 1], commit: 2, applied: 2 })
     node.step({ type: 'compact', index: 2 })
     node.lead()
@@ -53,7 +53,7 @@ describe('compaction', () => {
     expect(node.status).toMatchObject({ firstIndex: 3, lastIndex: 4, commit: 4 })
   })
 
-  it('goes by whole chunks of memory, and what is left reads as before', () => {
+  it('frees whole chunks of memory, and the remaining entries are unchanged', () => {
     const node = new TestNode({ config: { voters: [a] } })
     node.lead()
     for (let i = 0; i < 10_000; i++) node.propose(i)
@@ -74,7 +74,7 @@ describe('compaction', () => {
   })
 })
 
-describe('a leader whose log does not reach back', () => {
+describe('a leader whose log is compacted past a follower', () => {
   it('offers its newest snapshot, once, and sends nothing else meanwhile', () => {
     const node = needy()
     expect(node.sent('snapshot')).toMatchObject([{ to: c, term: 2, meta: snapshotAt5 }])
@@ -85,7 +85,7 @@ describe('a leader whose log does not reach back', () => {
     expect([...node.sent('append'), ...node.sent('snapshot')].filter(({ to }) => to === c)).toEqual([])
   })
 
-  it('but none from which its log does not continue', () => {
+  it('offers no snapshot that its log does not continue from', () => {
     const node = leader({}, null)
     node.receive(refusal(c, 6, 0, 0))
     node.step({ type: 'snapshotAvailable', meta: snapshotOf(4, 1, abc) })
@@ -96,7 +96,7 @@ describe('a leader whose log does not reach back', () => {
     expect(node.sent('snapshot')).toHaveLength(1)
   })
 
-  it('and not to a peer that is silent', () => {
+  it('offers no snapshot to a silent peer', () => {
     const node = leader({ checkQuorum: true }, null)
     node.receive(refusal(c, 6, 0, 0))
     for (const count of [10, 10]) {
@@ -136,7 +136,7 @@ describe('a leader whose log does not reach back', () => {
     expect(stays.status.peers[c]).toMatchObject({ state: 'snapshot', match: 3 })
   })
 
-  it('a transfer that worked is followed by a probe behind it, one that failed by another offer (etcd#10308)', () => {
+  it('a successful transfer is followed by a probe, and a failed one by another offer (etcd#10308)', () => {
     const worked = needy()
     worked.step({ type: 'snapshotStatus', peer: c, ok: true })
     expect(worked.status.peers[c]).toMatchObject({ state: 'probe', next: 6, paused: true })
@@ -151,7 +151,7 @@ describe('a leader whose log does not reach back', () => {
     expect(failed.sent('snapshot')).toHaveLength(1)
   })
 
-  it('a lost acknowledgement, or a lost offer, is found out without anybody reporting (NuRaft#121)', () => {
+  it('a lost acknowledgement or offer is detected without a report from the host (NuRaft#121)', () => {
     const node = needy({ snapshotRetryTicks: 5 })
     node.take()
     node.tick(4)
@@ -229,11 +229,16 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.all('confChanged')).toEqual([{ type: 'confChanged', index: 9, confState: meta.confState }])
   })
 
-  it('continues with what follows it, before and after it is durable', () => {
+  it('accepts the entries that follow the snapshot, before and after it is durable', () => {
     const node = new TestNode({ log: [1, 1] })
     node.receive(offer)
     node.receive({
-      ...{ type: 'append', from: b, term: 2, prevLogIndex: 9, prevLogTerm: 2, leaderCommit: 10 },
+      type: 'append',
+      from: b,
+      term: 2,
+      prevLogIndex: 9,
+      prevLogTerm: 2,
+      leaderCommit: 10,
       entries: refsOf([2], 10),
     })
     expect(node.all('committed')).toEqual([])
@@ -242,7 +247,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.sent('appendResp').map(({ index }) => index)).toEqual([9, 10])
   })
 
-  it('only moves its commit index if its log holds the last entry of it', () => {
+  it('only advances its commit index if its log already holds the last entry of the snapshot', () => {
     const node = new TestNode({ log: [1, 1, 1, 1, 1, 1, 1, 1, 2, 2], commit: 1 })
     node.receive(offer)
     expect(node.status).toMatchObject({ commit: 9, lastIndex: 10, firstIndex: 1 })
@@ -251,7 +256,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.status.confState).toEqual(abc)
   })
 
-  it('ignores an old one and says how far it is', () => {
+  it('ignores an old snapshot and reports its own position', () => {
     const node = new TestNode({ term: 2, base: { index: 12, term: 2, time: initialTimeMs } })
     node.receive(offer)
     expect(node.status.lastIndex).toBe(12)
@@ -291,7 +296,7 @@ describe('a follower that is sent a snapshot', () => {
     ])
   })
 
-  it('an acknowledgement of the log before says nothing about the log after (ABA)', () => {
+  it('an acknowledgement for the replaced log does not count for the new log (ABA)', () => {
     const node = new TestNode({ term: 1, log: [1] })
     node.receive({
       type: 'append',
@@ -309,7 +314,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.status.durableIndex).toBe(9)
   })
 
-  it('loses track of its proposals, and says so', () => {
+  it('reports that the outcome of its proposals is unknown', () => {
     const node = new TestNode()
     node.lead()
     node.propose(7)
@@ -317,7 +322,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.all('lost')).toEqual([{ type: 'lost', proposalId: 7 }])
   })
 
-  it('tells its configuration to a replica that had none', () => {
+  it('gives a replica without a configuration the one in the snapshot', () => {
     const node = new TestNode({ config: { id: d, voters: [] } })
     node.tick(100)
     expect(node.status.role).toBe('follower')

@@ -63,7 +63,7 @@ describe('a transfer', () => {
     expect(node.propose(1)).not.toMatchObject([{ type: 'dropped' }])
   })
 
-  it('to another replaces it, to the same changes nothing', () => {
+  it('to another target replaces the current transfer, and to the same target changes nothing', () => {
     const node = leader()
     node.step(transfer(b))
     node.take()
@@ -73,7 +73,7 @@ describe('a transfer', () => {
     expect(node.sent('timeoutNow')).toMatchObject([{ to: c }])
   })
 
-  it('to a learner, a stranger, oneself, or by a follower is refused', () => {
+  it('to a learner, an unknown peer or the leader itself is refused, and so is one requested of a follower', () => {
     const node = new TestNode({ confState: { ...confStateOf([a, b]), learners: [c] } })
     expect(node.step(transfer(b))).toEqual([{ type: 'transferFailed', to: b, reason: 'not-leader' }])
     node.lead()
@@ -103,7 +103,7 @@ describe('the target', () => {
     ])
   })
 
-  it('of an earlier term does not', () => {
+  it('ignores a request from an earlier term', () => {
     const node = new TestNode({ term: 3 })
     node.receive({ type: 'timeoutNow', from: b, term: 2 })
     expect(node.status.role).toBe('follower')
@@ -121,14 +121,14 @@ describe('the target', () => {
 })
 
 describe('stepping down and forgetting', () => {
-  it('a leader told to step down follows, in its term', () => {
+  it('a leader that is told to step down becomes a follower in the same term', () => {
     const node = leader()
     node.step({ type: 'stepDown' })
     expect(node.status).toMatchObject({ role: 'follower', term: 1, leaderId: undefined, votedFor: a })
     expect(node.step({ type: 'stepDown' })).toEqual([])
   })
 
-  it('who forgets its leader votes at once; a leader forgets nothing', () => {
+  it('a follower that forgets its leader votes at once, and a leader ignores the call', () => {
     const node = new TestNode({ config: { checkQuorum: true }, log: [1] })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     node.step({ type: 'forgetLeader' })
@@ -140,7 +140,7 @@ describe('stepping down and forgetting', () => {
     expect(leads.status.leaderId).toBe(a)
   })
 
-  it('where the leader reads by lease nobody forgets it (etcd)', () => {
+  it('with lease reads, no follower forgets its leader (etcd)', () => {
     const node = new TestNode({ config: { checkQuorum: true, leaseMs: 50 }, log: [1] })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     node.step({ type: 'forgetLeader' })
@@ -172,7 +172,7 @@ describe('priority in elections (raft-rs)', () => {
   })
 })
 
-it('no term reaches 2^32: the last one ends without a campaign', () => {
+it('terms never reach 2^32: a node in the last term does not campaign', () => {
   const node = new TestNode({ term: 2 ** 32 - 2 })
   node.step({ type: 'campaign' })
   expect(node.status.term).toBe(2 ** 32 - 1)
