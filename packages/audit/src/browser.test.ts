@@ -65,6 +65,6 @@ test('sealing reaches no module of Node either, nor the binary for it', () => {
   expect(ofNode(modules)).toEqual([])
 })
 
-test('the walk would have noticed: the entry for Node reaches them', () => {
+test('the import check finds Node modules in the entry for Node', () => {
   expect(ofNode(reach(join(packages, 'audit/src/node.ts')).modules)).toContain('node:fs/promises')
 })

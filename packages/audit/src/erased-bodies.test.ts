@@ -14,7 +14,12 @@ import { Remarks } from './report.ts'
 
 const id = new Uint8Array(16)
 const put = (key: number | undefined): CommandHead => ({
-  ...{ namespace: 'orders', op: 'put', keyset: id, keyEpoch: 1, suite: suites.hpkeXwing, commandId: id },
+  namespace: 'orders',
+  op: 'put',
+  keyset: id,
+  keyEpoch: 1,
+  suite: suites.hpkeXwing,
+  commandId: id,
   ...(key === undefined ? {} : { key: Uint8Array.of(key) }),
 })
 const bundleOf = (...heads: CommandHead[]): CommandBundle => ({ generation: 0, heads }) as CommandBundle
@@ -34,7 +39,7 @@ function audited(hasRetention: boolean, other: CommandHead, verdict: number, las
   )
 }
 
-test('a value that was replaced may be missing from a namespace that does not keep everything, and the newest may not', () => {
+test('a replaced value may be missing from a namespace with retention, but the newest value may not', () => {
   expect(audited(true, put(2), applied, put(2))).toEqual(['erased 2'])
   expect(audited(true, put(2), applied, put(3))).toEqual(['ERR_AUDIT_BODY command 1', 'erased 1'])
   expect(audited(true, put(2), applied, { ...put(2), op: 'check' })).toEqual(['ERR_AUDIT_BODY command 1', 'erased 1'])
@@ -45,7 +50,7 @@ test('a value that was replaced may be missing from a namespace that does not ke
   expect(audited(false, put(2), applied, put(2))).toEqual(['ERR_AUDIT_BODY command 0', 'ERR_AUDIT_BODY command 1'])
 })
 
-test('a group may have erased what is in a log before it, and no earlier log can have done that', () => {
+test('an erasure explains missing bodies in earlier logs, but not in later ones', () => {
   const erase = { ...put(1), op: 'erase' }
   const problemsWith = (generation: number): string[] => {
     const bodies = new ErasedBodies()
@@ -58,7 +63,7 @@ test('a group may have erased what is in a log before it, and no earlier log can
   expect([problemsWith(5), problemsWith(1)]).toEqual([[], ['ERR_AUDIT_BODY']])
 })
 
-test('a restore that lists an erasure explains what is missing from the logs before it, and from no later one', () => {
+test('an erasure listed by a restore explains missing bodies in earlier logs, but not in later ones', () => {
   const envelope = new Uint8Array(32).fill(7)
   const bodies = new ErasedBodies()
   bodies.see(1, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
@@ -106,7 +111,7 @@ test.each([
   expect([bodies.finish(remarks, false), remarks.problemCount]).toEqual(isErased ? [1, 0] : [0, 1])
 })
 
-test('a value may be missing that was replaced after a restore, although the newer trail is read first', () => {
+test('a value that was replaced after a restore may be missing, although the newer trail is read first', () => {
   const bodies = new ErasedBodies()
   bodies.isBeforeOlderTrails = true
   bodies.see(2, { ...bundleOf(put(1)), generation: 1 }, [applied], [], 0)

@@ -110,7 +110,11 @@ export class ErasedBodies {
       const isValue = key !== undefined && op !== 'delete' && decided[command] === verdicts.applied
       const expiry = args && argumentsIn(args)?.expiry
       const missing = {
-        ...{ generation, leaf, command, namespace, writtenAt: logTime },
+        generation,
+        leaf,
+        command,
+        namespace,
+        writtenAt: logTime,
         endedAt: !isValue ? logTime : expiry === undefined ? never : expiryTime(expiry, logTime),
         key: key && keyName(namespace, key),
         envelope: envelope && toHex(envelope),

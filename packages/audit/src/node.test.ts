@@ -33,7 +33,7 @@ describe('trailDirectory()', () => {
     expect(await trailDirectory(directory).read('checkpoint', 6, 0)).toHaveLength(0)
   })
 
-  test('follows no link, out of the trail or in circles, and names it instead', async () => {
+  test('reports symbolic links instead of following them, whether they leave the trail or form a cycle', async () => {
     await symlink('/dev/zero', join(directory, 'policy-chain'))
     await symlink(directory, join(directory, 'tile/again'))
     await symlink('nowhere', join(directory, 'tile/0/001'))
@@ -47,7 +47,7 @@ describe('trailDirectory()', () => {
     await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(unreadable(/ELOOP/))
   })
 
-  test('a pipe in a file’s place is named, and reading it does not hang', async () => {
+  test('reports a named pipe in place of a file, without hanging', async () => {
     execFileSync('mkfifo', [join(directory, 'policy-chain')])
     expect(await listed()).toContainEqual({ path: 'policy-chain', bytes: undefined })
     await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(
@@ -55,7 +55,7 @@ describe('trailDirectory()', () => {
     )
   })
 
-  test('a folder named like a tile is not a file; what is in it is listed', async () => {
+  test('treats a folder with the name of a tile as a folder, and lists its contents', async () => {
     await mkdir(join(directory, 'tile/0/001'))
     await writeFile(join(directory, 'tile/0/001/000'), 'x')
     expect((await listed()).map(({ path }) => path)).toEqual(['checkpoint', 'tile/0/000', 'tile/0/001/000'])
@@ -64,7 +64,7 @@ describe('trailDirectory()', () => {
     )
   })
 
-  test('what vanished or shrank since it was listed is a typed error that names it', async () => {
+  test('a file that vanished or shrank after it was listed gives a typed error with its name', async () => {
     await truncate(join(directory, 'checkpoint'), 3)
     await expect(trailDirectory(directory).read('checkpoint', 0, 6)).rejects.toThrow(
       unreadable(/checkpoint became shorter/),
@@ -74,7 +74,7 @@ describe('trailDirectory()', () => {
     )
   })
 
-  test('a folder that is not there, or is none, is not a trail', async () => {
+  test('rejects a path that is missing or is not a folder', async () => {
     await expect(trailDirectory(join(directory, 'none')).list()).rejects.toThrow(unreadable(/none .*ENOENT/))
     await expect(trailDirectory(join(directory, 'checkpoint')).list()).rejects.toThrow(unreadable(/ENOTDIR/))
   })

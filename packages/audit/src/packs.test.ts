@@ -29,14 +29,14 @@ const refuses = (action: () => unknown, says: RegExp) =>
   )
 
 describe('parsePackTable()', () => {
-  test('tells where each leaf’s data begins and where the last one’s ends; empty slots take no room', () => {
+  test('reports where the data of each leaf begins and where the last ends; empty slots take no space', () => {
     const { offsets, usedBeyond } = parse([5, 0, 7], 3)
     expect(offsets).toEqual([2048, 2053, 2053, 2060])
     expect(usedBeyond).toBe(false)
     expect(parse([], 256).offsets).toEqual(Array.from({ length: 257 }, () => 2048))
   })
 
-  test('data behind the leaves of the checkpoint is told apart, in the table or not yet', () => {
+  test('distinguishes data beyond the checkpoint, whether or not the table lists it yet', () => {
     expect(parse([5, 0, 7], 2)).toEqual({ offsets: [2048, 2053, 2053], usedBeyond: true })
     expect(parse([5, 0, 7], 3, { fileBytes: 2061 }).usedBeyond).toBe(true)
   })
@@ -89,7 +89,7 @@ describe('runsOf()', () => {
   })
 })
 
-test('tables are big-endian, and a slot says offset before length', () => {
+test('tables are big-endian, and a slot stores the offset before the length', () => {
   const { table } = tableOf([4])
   expect(table.subarray(0, 8)).toEqual(concatBytes(Uint8Array.of(0, 0, 8, 0), Uint8Array.of(0, 0, 0, 4)))
 })

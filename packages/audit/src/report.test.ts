@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { Remarks, remarksMax } from './report.ts'
 
 describe('Remarks', () => {
-  test('lists so many of each sort and counts the rest', () => {
+  test('lists a limited number of each kind and counts the rest', () => {
     const remarks = new Remarks()
     for (let i = 0; i <= remarksMax + 1; i++) remarks.problem('ERR_AUDIT_LEAF', `leaf ${i}`, 'changed')
     for (let i = 0; i < remarksMax; i++) remarks.finding('unknown file', `file ${i}`, 'not looked at')
@@ -24,7 +24,7 @@ describe('Remarks', () => {
     expect(remarks.problemCount).toBe(2)
   })
 
-  test('spells out what a terminal would obey and cuts what is long', () => {
+  test('escapes terminal control characters and truncates long text', () => {
     const remarks = new Remarks()
     remarks.finding('unknown file', 'a\u001b]0;x\u0007\u0085\u2028\u202e\u{e0041}b', 'ä'.repeat(2000))
     const { where, message } = remarks.findings[0]!
@@ -32,7 +32,7 @@ describe('Remarks', () => {
     expect(message).toBe(`${'ä'.repeat(1000)}…`)
   })
 
-  test('attempt() turns typed errors into problems and lets ours through', () => {
+  test('attempt() turns typed errors into problems and rethrows internal errors', () => {
     const remarks = new Remarks()
     expect(remarks.attempt('checkpoint', () => 7)).toBe(7)
     const refused = remarks.attempt('checkpoint', () => {

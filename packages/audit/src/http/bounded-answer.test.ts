@@ -14,7 +14,7 @@ function endless(chunkBytes: number) {
   return { read, answer: new Response(body) }
 }
 
-test('an answer without an end is not read to its end', async () => {
+test('an endless response is not read to its end', async () => {
   const { read, answer } = endless(1000)
   await expect(boundedAnswer(answer, 10_000).arrayBuffer()).rejects.toThrow('more than 10000 bytes')
   expect(read.isCancelled).toBe(true)

@@ -260,7 +260,10 @@ function pathsAhead(path: string): string[] {
   const tile = path.startsWith('tile/') ? parseTilePath(path) : undefined
   if (tile?.kind !== 'entries') return []
   return Array.from({ length: tilesAhead }, (_, i) => tile.index + i + 1).flatMap((index) => [
-    ...[entriesPath(index), tilePath(0, index), bundlePath(index), bodyPath(index)],
+    entriesPath(index),
+    tilePath(0, index),
+    bundlePath(index),
+    bodyPath(index),
   ])
 }
 

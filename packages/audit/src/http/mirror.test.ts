@@ -34,7 +34,7 @@ test('a mirror is read with the checkpoints of its index, and is not asked for b
   expect(asked).not.toContain(`${folder}/checkpoint`)
 })
 
-test('a host without an index is no mirror', async () => {
+test('a host without an index is not treated as a mirror', async () => {
   expect([await open({}), await open({ 'logs.json': '<html>' })]).toEqual([undefined, undefined])
 })
 
