@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BoundedCache } from './bounded-cache.ts'
 
-test('BoundedCache forgets the entry not used for longest', () => {
+test('BoundedCache evicts the least recently used entry', () => {
   const cache = new BoundedCache<string, number>(2)
   cache.set('a', 1)
   cache.set('b', 2)
@@ -16,7 +16,7 @@ test('BoundedCache forgets the entry not used for longest', () => {
   expect(cache.get('c')).toBe(3)
 })
 
-test('BoundedCache forgets what a list in order of use would, in any order of calls', () => {
+test('BoundedCache evicts the same entries as a reference LRU list, for any sequence of calls', () => {
   fc.assert(
     fc.property(fc.array(fc.record({ key: fc.nat(7), write: fc.boolean() }), { maxLength: 200 }), (calls) => {
       const cache = new BoundedCache<number, number>(4)

@@ -32,7 +32,7 @@ function codeOf(run: () => unknown): string | undefined {
 const allBytes = Uint8Array.from({ length: 256 }, (_, i) => i)
 
 describe('comparison and concatenation', () => {
-  it('equalBytes() tells content and length apart', () => {
+  it('equalBytes() detects differences in content and in length', () => {
     expect(equalBytes(Uint8Array.of(1, 2), Uint8Array.of(1, 2))).toBe(true)
     expect(equalBytes(Uint8Array.of(1, 2), Uint8Array.of(1, 3))).toBe(false)
     expect(equalBytes(Uint8Array.of(1, 2), Uint8Array.of(1, 2, 0))).toBe(false)

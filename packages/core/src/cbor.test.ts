@@ -85,7 +85,7 @@ describe('unsigned integers (RFC 8949 §3, appendix A)', () => {
     }
   })
 
-  it('every integer is refused when cut anywhere', () => {
+  it('rejects an integer that is truncated at any byte', () => {
     for (const [, hex] of integers) {
       for (let length = 0; length < hex.length; length += 2) {
         expect(refusal(hex.slice(0, length), uint)).toBe('ERR_DECODE_TRUNCATED')
@@ -147,7 +147,7 @@ describe('strings, arrays, booleans', () => {
     expect(() => new CborWriter().text('a\ud800')).toThrow(TypeError)
   })
 
-  it('booleans are f4 and f5 and nothing else is one', () => {
+  it('only f4 and f5 decode as booleans', () => {
     expect(written((writer) => writer.boolean(false))).toBe('f4')
     expect(written((writer) => writer.boolean(true))).toBe('f5')
     expect(new CborReader(fromHex('f5')).boolean()).toBe(true)

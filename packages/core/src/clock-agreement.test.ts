@@ -4,7 +4,7 @@ import { formatOffset, judgeClocks } from './clock-agreement.ts'
 const clocks = (...offsets: number[]) => offsets.map((offsetMs, i) => ({ id: 'abcdefg'[i]!, offsetMs }))
 
 describe('judgeClocks()', () => {
-  test('names the clock that is far from the others, and by how much, whoever measured', () => {
+  test('names the outlying clock and its offset, whichever node measured it', () => {
     expect(judgeClocks(clocks(0, 300, 3_600_000), 10_000)).toEqual({
       kind: 'wrong',
       clocks: [{ id: 'c', offsetMs: 3_599_700 }],
@@ -19,13 +19,13 @@ describe('judgeClocks()', () => {
     })
   })
 
-  test('does not decide between two, nor between halves', () => {
+  test('blames no clock when two clocks or two equal halves disagree', () => {
     expect(judgeClocks(clocks(0, 3_600_000), 10_000).kind).toBe('undecided')
     expect(judgeClocks(clocks(0, 1, 3_600_000, 3_600_001), 10_000).kind).toBe('undecided')
     expect(judgeClocks(clocks(0, 60_000, 120_000), 10_000).kind).toBe('undecided')
   })
 
-  test('finds nothing wrong up to the tolerance, and with one clock or none', () => {
+  test('reports nothing within the tolerance, or with fewer than two clocks', () => {
     expect(judgeClocks(clocks(0, 10_000), 10_000)).toEqual({ kind: 'agree' })
     expect(judgeClocks(clocks(0, 10_001), 10_000).kind).toBe('undecided')
     expect(judgeClocks(clocks(0), 10_000)).toEqual({ kind: 'agree' })

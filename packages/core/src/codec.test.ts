@@ -54,7 +54,7 @@ test('withEncoding() shows the bytes that encode() gives, also within another en
   expect(withEncoding(point, inner, toHex)).toBe(expected)
 })
 
-test('text() reads what is like the text before it, but not the same, as if nothing had been before', () => {
+test('text() decodes a string correctly after a similar but different one', () => {
   const name = text(4, /^[a-zé]*$/)
   for (const value of ['ab', 'ab', 'abc', 'a', '', 'é', 'aé', 'ab']) {
     expect(decode(name, encode(name, value))).toBe(value)
@@ -79,7 +79,7 @@ describe('records', () => {
     expect(encode(point, { ...minimal, hidden: undefined })).toEqual(encode(point, minimal))
   })
 
-  it('have the type that their declaration says', () => {
+  it('have the type that they declare', () => {
     expectTypeOf<TypeOf<typeof point>>().toEqualTypeOf<{
       version: 1
       x: number
@@ -114,7 +114,7 @@ describe('records', () => {
     expect(refusal(point, hex)).toBe(code)
   })
 
-  it('refuse a valid encoding cut anywhere', () => {
+  it('refuse a valid encoding that is truncated at any byte', () => {
     const hex = toHex(encode(point, full))
     for (let length = 0; length < hex.length; length += 2) {
       expect(refusal(point, hex.slice(0, length))).toBe('ERR_DECODE_TRUNCATED')
@@ -195,7 +195,7 @@ describe('other codecs', () => {
     expect(() => encode(colour, 2 as 1)).toThrow(RangeError)
   })
 
-  it('a refinement holds in both directions, and refinements add up', () => {
+  it('a refinement applies to encoding and decoding, and refinements combine', () => {
     const even = refine(uint(), (value) => (value % 2 === 0 ? undefined : 'odd'))
     const small = refine(even, (value) => (value < 10 ? undefined : 'large'))
     expect(decode(small, encode(small, 8))).toBe(8)
@@ -235,12 +235,12 @@ describe('encode() and decode()', () => {
     expect(refusal(point, 'a30081'.padEnd(2_000, '81'))).toBe('ERR_DECODE_TYPE')
   })
 
-  it('an announced length costs nothing: 2^32 items in five bytes end at the first missing one', () => {
+  it('an announced length allocates nothing: 2^32 items in five bytes fail at the first missing item', () => {
     const list = array(uint(), Number.MAX_SAFE_INTEGER)
     expect(refusal(list, '9affffffff')).toBe('ERR_DECODE_TRUNCATED')
   })
 
-  it('encode() is clean again after a value it refused', () => {
+  it('encode() works normally after it has rejected a value', () => {
     expect(() => encode(tuple(uint(), uint(9)), [1, 10])).toThrow(RangeError)
     expect(toHex(encode(uint(), 1))).toBe('01')
   })

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { concatBytes } from './bytes.ts'
 import { inPieces, systemClock, type Random } from './environment.ts'
 
-test('inPieces() gives out every byte of a piece once, in turn, and draws large requests by themselves', () => {
+test('inPieces() returns each byte of a piece once, in order, and draws large requests separately', () => {
   const draws: Uint8Array[] = []
   const counting: Random = {
     bytes(length) {

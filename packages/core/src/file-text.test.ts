@@ -13,12 +13,12 @@ test.each([
   ['UTF-8 with a mark', utf8(`\ufeff${text}`), 'utf-8', true],
   ['UTF-16, little-endian', utf16(`\ufeff${text}`, true), 'utf-16le', true],
   ['UTF-16, big-endian', utf16(`\ufeff${text}`, false), 'utf-16be', true],
-] as const)('decodeFileText() reads %s, and the mark is no part of the text', (_name, bytes, encoding, marked) => {
+] as const)('decodeFileText() reads %s, and strips the byte order mark', (_name, bytes, encoding, marked) => {
   expect(decodeFileText(bytes)).toEqual({ text, encoding, marked })
   expect(decodeFileText(Buffer.from(bytes)).text).toBe(text)
 })
 
-test('decodeFileText() takes off one mark, not the text behind it', () => {
+test('decodeFileText() strips only the first byte order mark', () => {
   expect(decodeFileText(utf8('\ufeff\ufeffa')).text).toBe('\ufeffa')
   expect(decodeFileText(new Uint8Array()).text).toBe('')
 })
@@ -28,7 +28,7 @@ test.each([
   ['a character that is cut off', utf8('🦊🦊').subarray(0, 6), 'UTF-8', 1, 2],
   ['half a unit of UTF-16', utf16('\ufeffab', true).subarray(0, 5), 'UTF-16', 1, 2],
   ['half a pair of UTF-16', utf16('\ufeffa\n\ud83ex', false), 'UTF-16', 2, 1],
-])('decodeFileText() refuses %s with its place', (_name, bytes, encoding, line, column) => {
+])('decodeFileText() rejects %s and reports the position', (_name, bytes, encoding, line, column) => {
   expect(() => decodeFileText(bytes)).toThrow(
     expect.objectContaining({
       code: 'ERR_DECODE_VALUE',
