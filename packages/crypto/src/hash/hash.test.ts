@@ -26,7 +26,7 @@ describe('SHA-256 and HMAC', () => {
     }
   })
 
-  test('parts are hashed as one, below and above the 4 KB that are put together in place', () => {
+  test('several parts hash like their concatenation, below and above the 4 KB buffer', () => {
     const key = utf8('key')
     for (const length of [0, 1, 63, 4031, 4032, 4033, 4096, 4097, 10_000]) {
       const bytes = Uint8Array.from({ length }, (_, i) => (i * 13 + length) & 255)
@@ -36,7 +36,7 @@ describe('SHA-256 and HMAC', () => {
     }
   })
 
-  test('the twins for Node and browsers agree on every length around the block size', () => {
+  test('the Node and browser implementations agree on every length around the block size', () => {
     for (let length = 0; length <= 130; length++) {
       const bytes = Uint8Array.from({ length }, (_, i) => (i * 7 + length) & 255)
       expect(nodeTwin.sha256(bytes)).toEqual(nobleTwin.sha256(bytes))

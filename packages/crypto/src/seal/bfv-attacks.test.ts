@@ -112,11 +112,11 @@ describe('a contribution Enc(0) + (0, Δ)', () => {
     expect(readWith(s, encrypt(values))).toEqual(polynomialOf(slots))
   })
 
-  test('fails the check on opening: hardly a slot is within any bound that a namespace may declare', () => {
+  test('fails the check on opening, because almost every slot exceeds any bound that a namespace may declare', () => {
     expect(opened.filter(within).length).toBeLessThan(n / 50)
   })
 
-  test('aimed at one slot of an honest sum, changes no other, and shows s there unless the bound is far below t', async () => {
+  test('changes only the targeted slot of an honest sum, and reveals s there unless the bound is far below t', async () => {
     const at = 7
     const evaluator = await loadBfvEvaluator(suite)
     const target = polynomialOf(BigInt64Array.from({ length: n }, (_, i) => (i === at ? 1n : 0n)))
@@ -188,7 +188,7 @@ describe('a key-switching key, which is on the log', () => {
   const next = client.generateKey()
   const [modulus] = dataModuli as [bigint, bigint]
 
-  test('gives readers of the newer key the older one, so that this is not destroyed before', () => {
+  test('reveals the older key to readers of the newer key, so the older key cannot be destroyed first', () => {
     const part = keySwitchParts(suite, client.makeKeySwitch({ from: secretKey, to: next.secretKey }))[0]!
     // c0 + c1·s′ = P·s + e under the first prime, with a small e. The other prime is not needed.
     const [c0, c1] = [wordsIn(part, 0, 0, 2), wordsIn(part, 1, 0, 2)]

@@ -11,7 +11,7 @@ import { loadBfvClient } from './index.ts'
 const valuesOf = (slots: BigInt64Array, count: number) => [...slots.subarray(0, count)].map(Number)
 
 describe.each<BfvSuiteNumber>([4, 5])('suite %i', (suite) => {
-  test('sums open under the new key to what they were, and continue there', async () => {
+  test('rekeyed sums keep their values under the new key, and accept further additions', async () => {
     const [client, evaluator] = [await loadBfvClient(suite), await loadBfvEvaluator(suite)]
     const [before, after] = [client.generateKey(), client.generateKey()]
     const keySwitch = client.makeKeySwitch({ from: before.secretKey, to: after.secretKey })
@@ -33,7 +33,7 @@ describe.each<BfvSuiteNumber>([4, 5])('suite %i', (suite) => {
   })
 })
 
-test('no two key-switching keys have a template in common, whose difference would show the keys', async () => {
+test('no two key-switching keys share a template, because their difference would reveal the keys', async () => {
   const client = await loadBfvClient(4)
   const [from, to] = [client.generateKey().secretKey, client.generateKey().secretKey]
   const uniform = () => keySwitchParts(4, client.makeKeySwitch({ from, to })).map((part) => part.subarray(-8 * 4096))

@@ -30,7 +30,7 @@ test.each([
   ['n'.repeat(64), 64],
   ['ü'.repeat(33), 128],
   ['n'.repeat(1024), 1024],
-])('a name opens for the reader, and its sealed length shows a range only (%#)', (name, padded) => {
+])('a reader can open a name, and its sealed length reveals only a range (%#)', (name, padded) => {
   const sealed = sealCellName(writer, key, name)
   expect(sealed).toHaveLength(padded + 16)
   expect(openCellName(reader, key, sealed)).toBe(name)

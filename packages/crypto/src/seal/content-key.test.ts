@@ -47,7 +47,7 @@ describe('blindName()', () => {
     expect(blindName(input)).toEqual(concatBytes(Uint8Array.of(2), mac))
   })
 
-  test('in a partition comes after 16 bytes that all its names share, and no two partitions or namespaces', () => {
+  test('in a partition, starts with a 16-byte prefix that is unique to the partition and namespace', () => {
     const mac = (label: string, cbor: Uint8Array) =>
       hmacSha256(nameKey, concatBytes(utf8(`cipherlog/v1/${label}`), fromHex('00'), cbor))
     const [name, partition] = ['order-42', 'bank-1']

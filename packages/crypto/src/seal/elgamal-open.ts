@@ -35,8 +35,8 @@ export async function openElgamal(input: {
   readonly onProgress?: (fraction: number) => void
 }): Promise<bigint> {
   const { from = 0n, max, near = from } = input
-  if (max < from || max - from > rangeMax) throw new RangeError('search up to a maximum at most 2^64 above the start')
-  if (near < from || near > max) throw new RangeError('the sum is probably near an amount between the bounds')
+  if (max < from || max - from > rangeMax) throw new RangeError('max must be at least from, and at most 2^64 above it')
+  if (near < from || near > max) throw new RangeError('near must be between from and max')
   const sk = elgamalSecretScalar(input.secretKey)
   const { c1, c2 } = decodeElgamalCiphertext(input.ciphertext, { allowIdentity: true })
   const message = Point.fromAffine(c2).subtract(secretMultiple(Point.fromAffine(c1), sk))

@@ -38,7 +38,7 @@ function changed(places: readonly number[], change: (point: typeof Point.ZERO) =
   return out
 }
 
-test('sums open under the new key to what they were, and no longer under the old one', async () => {
+test('rekeyed sums open to the same values under the new key, and no longer under the old key', async () => {
   expect(verifyElgamalRekey({ keys, context, shifts }, proof)).toBe(true)
   for (const [i, amount] of amounts.entries()) {
     const ciphertext = shiftElgamal(sums[i]!, shiftOf(shifts, i))
@@ -52,7 +52,10 @@ test('sums open under the new key to what they were, and no longer under the old
 
 test('a cell that has become the identity is moved too', () => {
   const moved = rekeyElgamal({
-    ...{ from: before.secretKey, to: after.secretKey, context, random: systemRandom },
+    from: before.secretKey,
+    to: after.secretKey,
+    context,
+    random: systemRandom,
     sums: [elgamalIdentity, sums[0]!],
   })
   expect(verifyElgamalRekey({ keys, context, shifts: moved.shifts }, moved.proof)).toBe(true)
@@ -108,11 +111,14 @@ test('points of order 2 in two shifts, which cancel in the proof, do not reach t
   await expect(openElgamal({ secretKey: after.secretKey, ciphertext: lost, max: 1000n })).rejects.toThrow(/No amount/)
 })
 
-test('who knows the old key and gets the shift of a c1 can open what it encrypts: so a c1 needs a proof', async () => {
+test('the old key and the shift of a c1 reveal its plaintext, which is why a c1 needs a proof', async () => {
   const victim = encryptElgamal({ publicKey: after.publicKey, amount: 4242n, random: systemRandom }).ciphertext
   // The victim's c1 as a contribution under the old key, by somebody who does not know its r.
   const stolen = rekeyElgamal({
-    ...{ from: before.secretKey, to: after.secretKey, context, random: systemRandom },
+    from: before.secretKey,
+    to: after.secretKey,
+    context,
+    random: systemRandom,
     sums: [concatBytes(victim.subarray(0, 64), elgamalIdentity.subarray(64))],
   })
   const oldMultiple = Point.fromAffine(decodeElgamalPoint(victim)).multiply(elgamalSecretScalar(before.secretKey))

@@ -87,8 +87,19 @@ describe('openElgamal()', () => {
 
   // The table has 8,194 points for this range, steps are 16,389 apart, and a window has 4,097 steps.
   test.each([
-    ...[0n, 1n, 8193n, 8194n, 8195n, 16_388n, 16_389n, 2048n * 16_389n, 2048n * 16_389n + 8194n],
-    ...[4097n * 16_389n - 1n, 4097n * 16_389n, 4097n * 16_389n + 8194n, 2n ** 27n - 1n],
+    0n,
+    1n,
+    8193n,
+    8194n,
+    8195n,
+    16_388n,
+    16_389n,
+    2048n * 16_389n,
+    2048n * 16_389n + 8194n,
+    4097n * 16_389n - 1n,
+    4097n * 16_389n,
+    4097n * 16_389n + 8194n,
+    2n ** 27n - 1n,
   ])('finds a sum %i above its lower bound, wherever it lies in a window', async (above) => {
     for (const from of [0n, -1_000_000_007n]) {
       const ciphertext = encryptSum(from + above)
@@ -118,7 +129,7 @@ describe('openElgamal()', () => {
     ['find-sum', babySteps, []],
     ['sum-walks', walks, ['jubjub-field.h']],
     ['point-sums', pointSums, ['jubjub-field.h']],
-  ])('the program %s was built from the source that is there', (name, source, headers) => {
+  ])('the program %s was built from the current source', (name, source, headers) => {
     const read = (file: string) => readFileSync(new URL(`../../native/${file}`, import.meta.url))
     const file = Buffer.concat([`${name}.c`, ...headers].map(read))
     // On failure: npm run native.
@@ -131,7 +142,7 @@ describe('openElgamal()', () => {
     expect(await codeOf(opening)).toBe('ERR_OPEN_OUT_OF_RANGE')
   })
 
-  test('tells progress up to 1 and lets the event loop turn', async () => {
+  test('reports progress up to 1 and yields to the event loop', async () => {
     const fractions: number[] = []
     let turns = 0
     const timer = setInterval(() => turns++, 1)
@@ -148,7 +159,7 @@ describe('openElgamal()', () => {
     expect(turns).toBeGreaterThan(0)
   })
 
-  test('refuses bounds and keys that make no sense', async () => {
+  test('rejects invalid bounds and keys', async () => {
     const ciphertext = encrypt(1n)
     await expect(openElgamal({ secretKey, ciphertext, from: 5n, max: 4n })).rejects.toThrow(RangeError)
     await expect(openElgamal({ secretKey, ciphertext, max: 2n ** 64n + 1n })).rejects.toThrow(RangeError)

@@ -62,7 +62,7 @@ function sealedBy(seal: Seal, all: readonly Value[], entropy: Uint8Array) {
   return { body, digests, keys, places }
 }
 
-test('there is a binary for Linux on x64, built from the source as it is', () => {
+test('the binary for Linux on x64 was built from the current source', () => {
   const source = readFileSync(new URL('../../native/seal-values.c', import.meta.url))
   // On failure: npm run native.
   if (process.platform === 'linux' && process.arch === 'x64') expect(native).toBeDefined()
@@ -133,7 +133,7 @@ testUnless(needs('the native addon', native !== undefined))(
   },
 )
 
-test('sealValues() draws new randomness for each value, and seals as its two twins do', () => {
+test('sealValues() draws new randomness for each value, and matches both reference implementations', () => {
   const { keys, contexts, places, body } = laidOut([
     { key: 1, context: new Uint8Array(40), content: new Uint8Array(9), before: 0 },
     { key: 1, context: new Uint8Array(40), content: new Uint8Array(9), before: 0 },
@@ -176,7 +176,7 @@ testUnless(needs('the native addon', native !== undefined))(
   },
 )
 
-test('openValue() returns contents of their own, whether they fit its shared array or not', () => {
+test('openValue() returns independent copies, whether or not they fit its shared array', () => {
   const [contentKey, context] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)]
   const contents = [0, 5, 16_380, 16_381, 7].map((length) => new Uint8Array(length).fill(length % 251))
   const opened = contents.map((content) =>

@@ -41,7 +41,7 @@ describe('sealWithPassphrase()', () => {
     }
   })
 
-  test('bytes that are no such record are a DecodeError', async () => {
+  test('malformed bytes throw a DecodeError', async () => {
     for (const bad of [utf8('{}'), sealed.subarray(1), concatBytes(sealed, Uint8Array.of(0)), new Uint8Array(0)])
       await expect(openWithPassphrase({ passphrase: 'correct horse', sealed: bad })).rejects.toThrow(DecodeError)
   })

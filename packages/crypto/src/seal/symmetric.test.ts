@@ -23,14 +23,14 @@ describe('AES-256-GCM and scrypt', () => {
     expect(place).toEqual(nodeTwin.aesGcmSeal(zeros(32), zeros(12), zeros(3), text))
   })
 
-  test('aesGcmOpen() is undefined for a tag that does not fit or is missing', () => {
+  test('aesGcmOpen() returns undefined for a wrong or missing tag', () => {
     const sealed = nodeTwin.aesGcmSeal(zeros(32), zeros(12), none, zeros(5))
     expect(nodeTwin.aesGcmOpen(zeros(32), zeros(12), none, sealed)).toEqual(zeros(5))
     expect(nodeTwin.aesGcmOpen(zeros(32), zeros(12), zeros(1), sealed)).toBeUndefined()
     expect(nodeTwin.aesGcmOpen(zeros(32), zeros(12), none, zeros(15))).toBeUndefined()
   })
 
-  test('the twin for browsers makes the same bytes, also in place, and opens the same ciphertexts', () => {
+  test('the browser implementation produces the same bytes, also in place, and opens the same ciphertexts', () => {
     const bytes = (minLength: number, maxLength = minLength) => fc.uint8Array({ minLength, maxLength, size: 'max' })
     fc.assert(
       fc.property(bytes(32), bytes(12), bytes(0, 70), bytes(0, 600), fc.nat(), (key, nonce, aad, text, at) => {
@@ -49,7 +49,7 @@ describe('AES-256-GCM and scrypt', () => {
     )
   })
 
-  test('the twin for browsers derives the same key from a passphrase', async () => {
+  test('the browser implementation derives the same key from a passphrase', async () => {
     const input = [Uint8Array.of(1, 2, 3), zeros(16), 8, 8, 1] as const
     expect(await nobleTwin.scrypt(...input)).toEqual(await nodeTwin.scrypt(...input))
   })

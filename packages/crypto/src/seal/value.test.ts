@@ -60,7 +60,7 @@ describe('sealValue() and openValue()', () => {
     expect(sealValue({ contentKey, context, content: utf8('a'), random: stuck })).toEqual(a)
   })
 
-  test('any flipped bit, cut or added byte, other context or other key is one error without detail', () => {
+  test('a flipped bit, truncation, added byte, wrong context or wrong key all give the same error without detail', () => {
     const failures: Uint8Array[] = [emptyBytes, sealed.subarray(0, 31), sealed.subarray(0, 40), sealed.subarray(1)]
     for (let i = 0; i < sealed.length; i++) {
       const bad = sealed.slice()

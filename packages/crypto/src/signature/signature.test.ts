@@ -119,7 +119,7 @@ describe('verify()', () => {
   })
 })
 
-test('a signature that has verified is remembered for its key, its message and itself only', () => {
+test('a successful verification is cached only for the same key, message and signature', () => {
   const signature = sign(keys.secretKey, message)
   expect([1, 2].map(() => verify(keys.publicKey, message, signature))).toEqual([true, true])
   const changed = (bytes: Uint8Array, at: number): Uint8Array => bytes.map((byte, i) => (i === at ? byte ^ 1 : byte))

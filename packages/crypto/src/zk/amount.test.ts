@@ -73,7 +73,7 @@ describe('proveAmount()', () => {
     expect(() => proveAmount(group, { ...statement, bits: 16 }, 2 ** 16, random)).toThrow(RangeError)
   })
 
-  test('gives the same bytes on noble, and the same as ever', () => {
+  test('gives the same bytes on noble, and matches the recorded bytes', () => {
     const [fast, slow] = [group, babyJubjubOnNoble].map((on) => proveAmount(on, statement, 1999, seededRandom('twins')))
     expect(fast).toEqual(slow)
     expect(holds(fast!, statement, babyJubjubOnNoble)).toBe(true)
@@ -190,12 +190,12 @@ describe('the transcript', () => {
     expect(transcript.challenge('y')).toBe(expected % group.Fn.ORDER)
   })
 
-  test('of the verifier has the kind and the statement: a prover that omits one fails', () => {
+  test('of the verifier includes the kind and the statement, so a prover that omits either fails', () => {
     const mutants = [transcriptOf(group, '', ...parts), ...parts.map((part) => transcriptOf(group, 'range-32', part))]
     for (const transcript of mutants) expect(holds(cheat({ transcript }))).toBe(false)
   })
 
-  test('of the verifier has every size and message: a prover that omits one fails', () => {
+  test('of the verifier includes every size and message, so a prover that omits any fails', () => {
     const omitting = (omitted: number, names: string[] = []): Transcript => {
       const real = amountTranscript(group, statement)
       return {

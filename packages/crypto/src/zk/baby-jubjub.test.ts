@@ -59,7 +59,7 @@ function agreesFor(count: number): void {
 
 test('sums are right for each width of the buckets', () => [7, 17, 41, 97, 225, 513].forEach(agreesFor))
 
-test('a secret sum has a bound, at which it is still right', () => {
+test('a secret sum is correct at its maximum number of terms', () => {
   const ones = (count: number) => Array.from({ length: count }, (): SecretTerm => [secrets.of(1n), G])
   expect(fast.secretSum(ones(160)).equals(G.multiplyUnsafe(160n))).toBe(true)
   expect(() => fast.secretSum(ones(161))).toThrow(RangeError)

@@ -32,7 +32,7 @@ function provenHere(values: readonly bigint[]): Uint8Array {
   return concatBytes(context, out.bytes())
 }
 
-test("a range proof of Solana's holds here, but not for other commitments", () => {
+test('accepts a range proof made by Solana, but not for other commitments', () => {
   const openings = amounts.map(() => new PedersenOpening())
   const commitments = amounts.map((amount, i) => PedersenCommitment.from(amount, openings[i]!))
   const theirs = new BatchedRangeProofU64Data(
@@ -46,7 +46,7 @@ test("a range proof of Solana's holds here, but not for other commitments", () =
   expect(holdsHere(bytes.slice().copyWithin(0, 32, 64))).toBe(false)
 })
 
-test('a range proof from here holds for Solana, but not for an amount of 33 bits', () => {
+test('Solana accepts our range proof, but not for an amount of 33 bits', () => {
   const verifyThere = (values: readonly bigint[]) => BatchedRangeProofU64Data.fromBytes(provenHere(values)).verify()
   expect(() => verifyThere(amounts)).not.toThrow()
   expect(() => verifyThere([1n, 2n ** 32n])).toThrow()

@@ -138,5 +138,8 @@ export class ProofReader<P = Point> {
 /** @throws DecodeError `ERR_PROOF_FORM`, for which a verifier answers that the proof does not hold. */
 export function demand(condition: boolean): asserts condition {
   if (condition) return
-  throw new DecodeError('ERR_PROOF_FORM', 'The proof does not have the form that its statement needs; prove it again.')
+  throw new DecodeError(
+    'ERR_PROOF_FORM',
+    'The proof does not have the form that its statement requires; create a new proof.',
+  )
 }

@@ -202,7 +202,7 @@ describe('inspectBfvCiphertext()', () => {
     }
   })
 
-  test('inspectBfvSum() takes a transparent sum and nothing else that the gate refuses', () => {
+  test('inspectBfvSum() accepts a transparent sum, but nothing else that the gate refuses', () => {
     const transparent = withC1(good, new Uint8Array(half))
     expect(codeOf(() => inspectBfvSum(4, transparent))).toBeUndefined()
     expect(codeOf(() => inspectBfvSum(4, withByte(transparent, 48, 1)))).toBe('ERR_GATE_HEADER')
@@ -250,7 +250,7 @@ describe('BfvEvaluator', () => {
     expect(open(sum!)).toEqual(expected)
   })
 
-  test('many at once give the bytes that one after the other does, with a sum before them or without', async () => {
+  test('adding in one batch gives the same bytes as adding one by one, with or without an initial sum', async () => {
     const evaluator = await loadBfvEvaluator(4)
     const ciphertexts = [1, 2, 3, 4, 5].map((value) => of(4).encrypt([value]))
     let sum: Uint8Array | undefined
@@ -326,7 +326,7 @@ describe('BfvEvaluator', () => {
     expect(add).toThrow('install node-seal 7.0.0')
   })
 
-  test('its sources name no class of SEAL that holds or makes keys', () => {
+  test('the sources use no SEAL class that holds or generates keys', () => {
     const sources = readdirSync(import.meta.dirname).filter((file) => !file.endsWith('.test.ts'))
     expect(sources.length).toBeGreaterThan(3)
     for (const file of sources) {

@@ -150,7 +150,7 @@ export function inspectKeySwitch(suite: BfvSuiteNumber, bytes: Uint8Array): void
   }
   const wrongAt = keySwitchHeader(suite).findIndex((byte, at) => bytes[at] !== byte)
   if (wrongAt !== -1) {
-    throw new VerificationError('ERR_GATE_HEADER', `Byte ${wrongAt} is not that of a ${what}.`, {
+    throw new VerificationError('ERR_GATE_HEADER', `Byte ${wrongAt} is not valid in a ${what}.`, {
       details: { at: wrongAt },
     })
   }
@@ -178,7 +178,7 @@ function inspect(layout: Layout, bytes: Uint8Array): { c1IsZero: boolean } {
   if (wrongAt !== -1) {
     throw new VerificationError(
       'ERR_GATE_HEADER',
-      `Byte ${wrongAt} is not that of a ${layout.what}; save a fresh, uncompressed one of two components with SEAL 4.1.`,
+      `Byte ${wrongAt} is not valid in a ${layout.what}; save a fresh, uncompressed one of two components with SEAL 4.1.`,
       { details: { at: wrongAt } },
     )
   }

@@ -119,7 +119,7 @@ describe('addElgamal()', () => {
     expect(addElgamal(a, a)).toEqual(encrypt(2n, 14n))
   })
 
-  test('passes through the identity: r and then L − r, and on from there', () => {
+  test('keeps adding correctly after r and L − r have summed to the identity', () => {
     const there = encrypt(4n, 77n)
     const back = encrypt(babyJubjubOrder - 4n, babyJubjubOrder - 77n)
     const cell = addElgamal(there, back)

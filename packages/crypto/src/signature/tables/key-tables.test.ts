@@ -61,7 +61,7 @@ function tablesFor(keys: number) {
 describe('a table', () => {
   afterEach(() => useTables(undefined))
 
-  test('is earned by good signatures, but not by bad or repeated ones', () => {
+  test('is built after valid signatures, but not after invalid or repeated ones', () => {
     const { tables, seen } = tablesFor(4)
     useTables(tables)
     const secretKey = new Uint8Array(32).fill(41)
@@ -75,7 +75,7 @@ describe('a table', () => {
     expect(seen.builds).toBe(1)
   })
 
-  test('never answers for another key with the same tag, which takes it over only when it is idle', () => {
+  test('is never used for another key with the same tag, which replaces it only when it is idle', () => {
     const { signs, hasTable, seen } = tablesFor(4)
     const [first, second] = [keyOf(7), keyOf(7, 1)]
     signs(first, signaturesToEarn)
@@ -112,7 +112,7 @@ describe('a table', () => {
     expect(seen.builds).toBe(builds)
   })
 
-  test('is built at a bounded rate for keys that earn one and then leave', () => {
+  test('is built at a bounded rate for keys that qualify and then disappear', () => {
     const { signs, seen, bytes } = tablesFor(100)
     const keys = 8000
     for (let i = 0; i < keys; i++) signs(keyOf(i), 2 * signaturesToEarn)
@@ -133,7 +133,7 @@ describe('OpenSSL', () => {
     expect(seen.byOpenSsl).toBe(105)
   })
 
-  test('finds the first wrong refusal, which is reported with its evidence and is no verdict', () => {
+  test('detects the first false rejection, and reports it with evidence instead of returning it as a verdict', () => {
     const { tables, verifier, signs, seen } = tablesFor(1)
     signs(key, signaturesToEarn)
     verifier.accepts = () => false
@@ -152,7 +152,7 @@ describe('OpenSSL', () => {
     }).toThrow('accepted a signature that OpenSSL refuses')
   })
 
-  test('finds a table that refuses the signature that earned it', () => {
+  test('detects a table that rejects the signature that triggered its construction', () => {
     const { verifier, signs, hasTable } = tablesFor(1)
     verifier.accepts = () => false
     expect(() => signs(key, signaturesToEarn)).toThrow(InvariantViolation)

@@ -55,7 +55,7 @@ function edgeCases(secret: bigint, publicKey: Uint8Array, message: Uint8Array): 
   ]
 }
 
-test('there is a binary for Linux on x64, built from the sources as they are', () => {
+test('the binary for Linux on x64 was built from the current sources', () => {
   const hash = createHash('sha256')
   for (const name of ['verify-tables.c', 'ed25519-tables.h', 'ed25519-field.h']) {
     hash.update(readFileSync(new URL(`../../../native/${name}`, import.meta.url)))

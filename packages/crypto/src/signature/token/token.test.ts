@@ -23,7 +23,7 @@ const vault = 'pkcs11:token=vault?module-path=/memory.so'
 const message = utf8('a message')
 
 describe('a key in a token', () => {
-  it('signs wherever a seed does, also after a restart, and never leaves', () => {
+  it('signs wherever a seed does, also after a restart, and never leaves the token', () => {
     const key = open(vault).newSigningKey()
     const publicKey = publicKeyOf(key)
     expect(verify(publicKey, message, sign(key, message))).toBe(true)
@@ -34,7 +34,7 @@ describe('a key in a token', () => {
     expect(() => seedOf(key, 'TLS')).toThrow('TLS needs a key that is in a file')
   })
 
-  it('is never taken for a seed if its token is closed', () => {
+  it('is never mistaken for a seed when its token is closed', () => {
     const key = open(vault).newSigningKey()
     const unknown = new Uint8Array(key)
     unknown[31]! ^= 1
@@ -43,7 +43,7 @@ describe('a key in a token', () => {
     }
   })
 
-  it('seals names of cells with a secret that nobody has without the token', () => {
+  it('seals cell names with a secret that is available only with the token', () => {
     const [key, other] = [open(vault).newSigningKey(), open(vault).newSigningKey()]
     const readers = generateElgamalKey(systemRandom).publicKey
     const agreement = agreeWithReaders(readers, key)
@@ -118,7 +118,7 @@ describe('a token that fails', () => {
     expect(signs()).toBe(true)
   })
 
-  it('is left alone for a while after a failure that blocked the process', () => {
+  it('is not called for a while after a failure that blocked the process', () => {
     const { answers, clock, signs } = failing()
     answers.C_SignInit = () => {
       clock.ms += 1000
@@ -147,7 +147,7 @@ describe('a file that is sealed to a token', () => {
   })
 })
 
-describe('the line for a token', () => {
+describe('the configuration line for a token', () => {
   it.each([
     ['/usr/lib/softhsm/libsofthsm2.so', 'is not a PKCS #11 URI'],
     ['pkcs11:token=vault', 'lacks module-path'],
@@ -166,7 +166,7 @@ describe('the line for a token', () => {
     )
   })
 
-  it('may be as p11tool prints it', () => {
+  it('accepts the form that p11tool prints', () => {
     const printed = 'pkcs11:model=In%20memory;manufacturer=Cipherlog;serial=0;token=vault?module-path=/memory.so'
     expect(open(printed).hasEd25519).toBe(true)
     expect(() => open(printed.replace('In%20memory', 'Other'))).toThrow('is not there')
