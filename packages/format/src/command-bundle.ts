@@ -216,8 +216,15 @@ export function zeroedCommands(heads: readonly CommandHead[], bodies: readonly C
 
 /** The verdicts that a command can get only after its proof was checked. */
 const afterProof: readonly number[] = [
-  ...[verdicts.applied, verdicts.proof, verdicts.notVerified, verdicts.repeated],
-  ...[verdicts.envelope, verdicts.changed, verdicts.atomic, verdicts.locked, verdicts.prepared],
+  verdicts.applied,
+  verdicts.proof,
+  verdicts.notVerified,
+  verdicts.repeated,
+  verdicts.envelope,
+  verdicts.changed,
+  verdicts.atomic,
+  verdicts.locked,
+  verdicts.prepared,
 ]
 
 /**

@@ -31,7 +31,7 @@ function codeOf(run: () => unknown): string | undefined {
 }
 
 describe('a membership change', () => {
-  it('comes back as it was proposed, with and without addresses', () => {
+  it('round-trips with and without addresses', () => {
     expect(decodeMembershipChange(encodeMembershipChange(replace))).toEqual({ change: replace, addresses: [] })
     expect(decodeMembershipChange(encodeMembershipChange(replace, [address]))).toEqual({
       change: replace,
@@ -67,16 +67,19 @@ describe('a membership change', () => {
   })
 })
 
-it('a configuration has as many learners as a large cluster has nodes, and no more', () => {
+it('a configuration allows as many learners as a large cluster has nodes, and no more', () => {
   const conf = (count: number): ConfState => ({
-    ...{ voters: [id(1)], votersOutgoing: [], learnersNext: [], autoLeave: false },
+    voters: [id(1)],
+    votersOutgoing: [],
+    learnersNext: [],
+    autoLeave: false,
     learners: Array.from({ length: count }, (_, n) => id(n + 2)),
   })
   expect(decode(confState, encode(confState, toStoredConfState(conf(256)))).learners).toHaveLength(256)
   expect(() => encode(confState, toStoredConfState(conf(257)))).toThrow(RangeError)
 })
 
-it('a configuration comes back as it was stored', () => {
+it('a configuration round-trips', () => {
   const conf: ConfState = {
     voters: [id(1), id(2)],
     learners: [id(5)],

@@ -176,14 +176,14 @@ describe('peer frames', () => {
     expect(listing).toBe(toHex(frameOf(...examples[7]!)))
   })
 
-  it('are in memory of their own, so that a chunk can be reused', () => {
+  it('are copied, so that the input chunk can be reused', () => {
     const bytes = frameOf(...examples[7]!)
     const [frame] = read(bytes)
     bytes.fill(0)
     expect(frame!.bodies).toEqual(utf8('ab'))
   })
 
-  it('leave nothing of their bodies in memory with a digest that is kept', () => {
+  it('do not keep their bodies in memory through a retained digest', () => {
     const place = { term: 7, prevLogIndex: 4, prevLogTerm: 6, leaderCommit: 4 }
     const [frame] = read(frameOf({ type: 'append', group, ...place, entries: [ref(5, 4096)] }, new Uint8Array(4096)))
     const { entries } = frame!.header as PeerHeader & { type: 'append' }
@@ -196,7 +196,7 @@ describe('peer frames', () => {
     expect(frames).toEqual([{ header: { type: 'unknown', tag: 123 }, bodies: utf8('later') }])
   })
 
-  it('are refused from their length alone, before anything is kept', () => {
+  it('are rejected by their length alone, before anything is buffered', () => {
     const announce = (length: number) => {
       const bytes = new Uint8Array(4)
       writeU32(bytes, 0, length)

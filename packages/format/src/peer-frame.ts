@@ -456,9 +456,11 @@ export interface PeerFrame {
 
 /** A frame without its bodies, which follow unchanged in `bodiesBytes` bytes. @throws RangeError */
 export function encodePeerFrameHead(header: PeerHeader, bodiesBytes: number): Uint8Array {
-  if (bodiesBytes > peerBodiesBytesMax) throw new RangeError(`${bodiesBytes} bytes of bodies`)
+  if (bodiesBytes > peerBodiesBytesMax)
+    throw new RangeError(`the bodies have ${bodiesBytes} bytes, above the limit of a frame`)
   const encoded = encode(peerHeader, header)
-  if (encoded.length > peerHeaderBytesMax) throw new RangeError(`${encoded.length} bytes of header`)
+  if (encoded.length > peerHeaderBytesMax)
+    throw new RangeError(`the header has ${encoded.length} bytes, above the limit of a frame`)
   const lengths = new Uint8Array(8)
   writeU32(lengths, 0, 4 + encoded.length + bodiesBytes)
   writeU32(lengths, 4, encoded.length)
@@ -519,7 +521,7 @@ export class PeerFrameReader {
         if (length < 5 || length > this.frameBytesMax) {
           throw new DecodeError(
             'ERR_DECODE_LIMIT',
-            `A frame of ${length} bytes; allowed are 5 to ${this.frameBytesMax}.`,
+            `The frame has ${length} bytes, but must have 5 to ${this.frameBytesMax}.`,
           )
         }
         this.#length = length
@@ -554,13 +556,19 @@ export class PeerFrameReader {
 function decodePeerFrame(frame: Uint8Array): PeerFrame {
   const headerBytes = readU32(frame, 0)
   if (headerBytes < 1 || headerBytes > frame.length - 4 || headerBytes > peerHeaderBytesMax) {
-    throw new DecodeError('ERR_DECODE_LIMIT', `A header of ${headerBytes} bytes in a frame of ${frame.length}.`)
+    throw new DecodeError(
+      'ERR_DECODE_LIMIT',
+      `A header of ${headerBytes} bytes is not valid in a frame of ${frame.length} bytes.`,
+    )
   }
   // The header gets a copy of its own: a log keeps the digest of each entry long after its payload has left memory.
   const encoded = frame.slice(4, 4 + headerBytes)
   const bodies = frame.subarray(4 + headerBytes)
   if (bodies.length > peerBodiesBytesMax) {
-    throw new DecodeError('ERR_DECODE_LIMIT', `${bodies.length} bytes of bodies; at most ${peerBodiesBytesMax}.`)
+    throw new DecodeError(
+      'ERR_DECODE_LIMIT',
+      `The frame has ${bodies.length} bytes of bodies, above the limit ${peerBodiesBytesMax}.`,
+    )
   }
   const reader = new CborReader(encoded)
   reader.path.push('peer-header')

@@ -63,7 +63,7 @@ const manifest: SnapshotManifest = {
 }
 
 describe('a snapshot manifest', () => {
-  it('comes back with its batch record and its digest', () => {
+  it('round-trips with its batch record and its digest', () => {
     const bytes = encodeSnapshotManifest(manifest)
     const opened = decodeSnapshotManifest(bytes)
     expect(opened.manifest).toEqual(manifest)
@@ -88,7 +88,7 @@ describe('a snapshot manifest', () => {
     expect(codeOf(() => decodeSnapshotManifest(encode(snapshotManifest, wrong)))).toBe('ERR_DECODE_VALUE')
   })
 
-  it('has its configuration in one order, however the core lists it', () => {
+  it('encodes its configuration in canonical order, however the core lists it', () => {
     const { voters, ...rest } = manifest.confState
     expect(sortedConfState({ ...rest, voters: [...voters].reverse() })).toEqual(manifest.confState)
   })
