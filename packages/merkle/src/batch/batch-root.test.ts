@@ -17,7 +17,7 @@ describe('batch roots', () => {
     }
   })
 
-  test('of no leaves are SHA-256 of nothing, not merkletreejs’s empty answer', () => {
+  test('of no leaves are the SHA-256 of empty input, not the empty result of merkletreejs', () => {
     expect(batchRoot([])).toEqual(emptyRoot)
     expect(batchRoot([])).not.toBe(emptyRoot)
   })
@@ -64,7 +64,7 @@ describe('batch roots', () => {
     expect(() => crossCheckTile(leaves.slice(0, 255))).toThrow(RangeError)
   })
 
-  test('of an unaligned batch are no node of the log’s tree', () => {
+  test('of an unaligned batch are not nodes of the tree of the log', () => {
     const nodes = new Set<string>()
     const range = new CompactRange()
     for (const leaf of leaves.slice(0, 300)) range.append(leaf, (_level, _index, hash) => nodes.add(toHex(hash)))
@@ -79,7 +79,7 @@ describe('batch roots', () => {
     }
   })
 
-  test('that differ from their twin stop the replica, with both as evidence', () => {
+  test('that differ from the second computation stop the replica, with both as evidence', () => {
     const batch = leaves.slice(0, 9)
     assertBatchRoot(batch, recursiveRoot(batch))
     const other = recursiveRoot(leaves.slice(0, 10))

@@ -8,7 +8,7 @@ import { CompactRange } from './compact-range.ts'
 const leaves = leafHashes(1000)
 
 describe('CompactRange', () => {
-  test('has the recursive twin’s root at every size from 0 to 300', () => {
+  test('matches the root of the recursive reference at every size from 0 to 300', () => {
     const range = new CompactRange()
     for (let size = 0; size <= 300; size++) {
       expect(range.size).toBe(size)
@@ -46,7 +46,7 @@ describe('CompactRange', () => {
     }
   })
 
-  test('survives bytes at every size, and continues from there', () => {
+  test('round-trips through bytes at every size, and continues from there', () => {
     const range = new CompactRange()
     for (let size = 0; size < 70; size++) {
       const copy = CompactRange.fromBytes(range.toBytes())
@@ -105,7 +105,7 @@ describe('CompactRange', () => {
     expect(range.toBytes()).toEqual(before)
   })
 
-  test('hands out copies: nobody can reach into it', () => {
+  test('returns copies, so callers cannot change its state', () => {
     const range = new CompactRange()
     const leaf = leaves[0]!.slice()
     range.append(leaf)

@@ -26,7 +26,7 @@ export class CompactRange {
    * @throws RangeError if their number is not the one that `size` demands.
    */
   static fromPeaks(size: number, peaks: readonly Uint8Array[]): CompactRange {
-    if (!Number.isSafeInteger(size) || size < 0) throw new RangeError(`no tree has ${size} leaves`)
+    if (!Number.isSafeInteger(size) || size < 0) throw new RangeError(`${size} is not a valid tree size`)
     if (peaks.length !== onesOf(size) || peaks.some((peak) => peak.length !== hashBytes)) {
       throw new RangeError(`a tree of ${size} leaves has ${onesOf(size)} peaks of ${hashBytes} bytes`)
     }

@@ -40,7 +40,7 @@ describe('signing checkpoints', () => {
     expect(() => signCheckpoint(text, { ...logKey, secretKey: new Uint8Array(31) })).toThrow(RangeError)
   })
 
-  test('assembles no note from a line that is not one', () => {
+  test('refuses to assemble a note from a malformed line', () => {
     const line = signCheckpoint(text, logKey)
     for (const bad of ['', 'x\n', line.slice(0, -1), line + line, `\n${line}`]) {
       expect(() => assembleNote(text, [line, bad])).toThrow(expect.objectContaining({ code: 'ERR_DECODE_NOTE' }))

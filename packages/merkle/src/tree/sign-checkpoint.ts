@@ -26,7 +26,7 @@ export interface SigningKey {
  */
 export function signCheckpoint(checkpointText: string, { name, secretKey }: SigningKey): string {
   const { origin } = parseCheckpoint(checkpointText)
-  if (name !== origin) throw new RangeError(`a log key is named like the origin ${origin}, not ${name}`)
+  if (name !== origin) throw new RangeError(`a log key must be named after the origin ${origin}, not ${name}`)
   const key: VerifierKey = { name, type: ed25519KeyType, publicKey: publicKeyOf(secretKey) }
   return formatSignatureLine({ name, keyId: keyId(key), signature: sign(secretKey, utf8(checkpointText)) })
 }

@@ -11,7 +11,7 @@ const log = buildLog(700)
 const { leaves, roots, readTile } = log
 
 describe('proofs from tiles', () => {
-  test('equal the recursive twin’s inclusion proofs, sizes 1 to 300', async () => {
+  test('equal the inclusion proofs of the recursive reference, sizes 1 to 300', async () => {
     for (let size = 1; size <= 300; size += size < 20 ? 1 : 23) {
       for (let leafIndex = 0; leafIndex < size; leafIndex += size < 20 ? 1 : 37) {
         const proof = await inclusionProof(leafIndex, size, readTile)
@@ -30,7 +30,7 @@ describe('proofs from tiles', () => {
     }
   })
 
-  test('equal the recursive twin’s consistency proofs', async () => {
+  test('equal the consistency proofs of the recursive reference', async () => {
     for (let size2 = 1; size2 <= 300; size2 += size2 < 20 ? 1 : 29) {
       for (let size1 = 1; size1 <= size2; size1 += size2 < 20 ? 1 : 31) {
         const proof = await consistencyProof(size1, size2, readTile)
@@ -46,7 +46,7 @@ describe('proofs from tiles', () => {
     }
   })
 
-  test('roots of every older size', async () => {
+  test('give the root of every older size', async () => {
     for (let size = 0; size <= 700; size += 1) {
       expect(toHex(await rootFromTiles(size, readTile))).toBe(toHex(roots[size]!))
     }
@@ -141,7 +141,7 @@ describe('InclusionProofs', () => {
     expect(reads).toEqual(['0/0 256', '0/1 44', '1/0 1', '0/1 45', '1/0 2', '0/2 88', '0/1 256', '0/2 188'])
   })
 
-  test('keep no more tiles than they may', async () => {
+  test('cache no more tiles than their limit', async () => {
     const { reads, read } = counting()
     const proofs = new InclusionProofs(read, 1)
     for (const leaf of [0, 1, 300, 0]) await proofs.of(leaf, 512)

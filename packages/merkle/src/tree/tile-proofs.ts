@@ -94,7 +94,7 @@ export async function consistencyProof(size1: number, size2: number, readTile: R
 
 /** The root of the tree's first `treeSize` leaves. @throws {@link DecodeError} `ERR_DECODE_TILE`. */
 export async function rootFromTiles(treeSize: number, readTile: ReadTile): Promise<Uint8Array> {
-  if (!Number.isSafeInteger(treeSize) || treeSize < 0) throw new RangeError(`no tree has ${treeSize} leaves`)
+  if (!Number.isSafeInteger(treeSize) || treeSize < 0) throw new RangeError(`${treeSize} is not a valid tree size`)
   if (treeSize === 0) return emptyRoot.slice()
   return (await rootsOf([{ begin: 0, end: treeSize }], treeSize, new FoldedTiles(readTile)))[0]!
 }

@@ -63,7 +63,7 @@ describe('a request to a witness (c2sp.org/tlog-witness)', () => {
     expect(codeOf(new Uint8Array(addCheckpointBytesMax + 1))).toBe('ERR_DECODE_LIMIT')
   })
 
-  test('cannot be made of what no witness would read', () => {
+  test('cannot be built from values that a witness would reject', () => {
     expect(() => formatAddCheckpoint({ oldSize: -1, proof: [], checkpoint: note })).toThrow(RangeError)
     expect(() => formatAddCheckpoint({ oldSize: 1, proof: [new Uint8Array(31)], checkpoint: note })).toThrow(RangeError)
     const proof = Array.from({ length: 64 }, () => hash(0))

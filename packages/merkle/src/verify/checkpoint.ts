@@ -44,11 +44,12 @@ export function parseCheckpoint(text: string): Checkpoint {
 /** The text of a checkpoint. @throws RangeError on fields that {@link parseCheckpoint} would refuse. */
 export function formatCheckpoint({ origin, size, rootHash, extensions = [] }: Checkpoint): string {
   if (rootHash.length !== hashBytes) throw new RangeError(`a root hash is 32 bytes, not ${rootHash.length}`)
-  if (size === 0 && !equalBytes(rootHash, emptyRoot)) throw new RangeError('size 0 has the root of the empty tree')
+  if (size === 0 && !equalBytes(rootHash, emptyRoot))
+    throw new RangeError('a checkpoint of size 0 must have the root of the empty tree')
   const lines = [origin, formatDecimal(size), toBase64(rootHash), ...extensions]
   const text = lines.join('\n') + '\n'
   if (lines.some((line) => line === '' || line.includes('\n')) || !isNoteText(text)) {
-    throw new RangeError('origin and extension lines are not empty and have no control characters')
+    throw new RangeError('origin and extension lines must not be empty or contain control characters')
   }
   return text
 }

@@ -22,7 +22,7 @@ function codeOf(claim: ConsistencyProof): string | undefined {
 }
 
 describe('verifyConsistency()', () => {
-  test('accepts every proof of the recursive twin, sizes 1 to 48, and of sampled pairs up to 299', () => {
+  test('accepts every proof of the recursive reference, sizes 1 to 48, and of sampled pairs up to 299', () => {
     for (let size2 = 1; size2 < 300; size2 += size2 < 48 ? 1 : 41) {
       for (let size1 = 1; size1 <= size2; size1 += size2 < 48 ? 1 : 17) verifyConsistency(claimOf(size1, size2))
     }

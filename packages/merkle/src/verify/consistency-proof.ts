@@ -33,10 +33,10 @@ export function verifyConsistency(claim: ConsistencyProof): void {
     throw refused(claim, 'A root or a hash of the proof is not 32 bytes')
   }
   if ((size1 === 0 && !equalBytes(root1, emptyRoot)) || (size2 === 0 && !equalBytes(root2, emptyRoot))) {
-    throw refused(claim, 'A tree without leaves has another root')
+    throw refused(claim, 'The root given for size 0 is not the root of the empty tree')
   }
   if (size1 === size2 || size1 === 0) {
-    if (proof.length !== 0) throw refused(claim, 'These sizes take an empty proof')
+    if (proof.length !== 0) throw refused(claim, 'The proof must be empty for these sizes')
     if (size1 === size2 && !equalBytes(root1, root2)) throw refused(claim, 'Two roots are given for one size')
     return
   }

@@ -28,7 +28,7 @@ describe('cosignature/v1', () => {
     expect(verifyCosignature(text, key, signature)).toBe(time)
   })
 
-  test('takes no time that is not a safe non-negative integer', () => {
+  test('rejects a time that is not a safe non-negative integer', () => {
     for (const time of [-1, 0.5, NaN, 2 ** 53]) expect(() => cosignatureMessage(text, time)).toThrow(RangeError)
   })
 

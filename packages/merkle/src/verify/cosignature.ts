@@ -33,7 +33,7 @@ export function formatTimedSignature(timeSeconds: number, signature: Uint8Array)
  * signature that is not by this key over this text and time.
  */
 export function verifyCosignature(checkpointText: string, key: VerifierKey, timedSignature: Uint8Array): number {
-  if (key.type !== cosignatureKeyType) throw new RangeError('a cosigner key is of type 04')
+  if (key.type !== cosignatureKeyType) throw new RangeError('a cosigner key must be of type 04')
   if (timedSignature.length !== timeBytes + 64) throw badSignature(key, `has ${timedSignature.length} bytes, not 72`)
   // Times below 2^53 have eleven zero bits in front. No clock gets beyond that, and numbers stay exact.
   if (timedSignature[0] !== 0 || timedSignature[1]! > 0x1f) throw badSignature(key, 'has a time above 2^53-1')

@@ -75,7 +75,7 @@ function formatNoteOf(text: string): string {
 }
 
 describe('fuzzed', () => {
-  test.each(texts)('%s() reads one spelling or throws a typed error', (_name, valid, roundTrip) => {
+  test.each(texts)('%s() accepts only the canonical encoding, or throws a typed error', (_name, valid, roundTrip) => {
     expect(roundTrip(valid)).toBe(valid)
     fc.assert(
       fc.property(edited(valid), (text) => roundTrips(text, roundTrip)),
@@ -87,7 +87,7 @@ describe('fuzzed', () => {
     )
   })
 
-  test('parseEntryBundle() and CompactRange.fromBytes() too', () => {
+  test('parseEntryBundle() and CompactRange.fromBytes() accept only the canonical encoding, or throw a typed error', () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 80 }),
       fc.array(fc.constantFrom(0, 1, 2), { maxLength: 80 }).map((a) => Uint8Array.from(a)),

@@ -28,7 +28,7 @@ function codeOf(claim: Claim): string | undefined {
 const flipped = (bytes: Uint8Array) => bytes.map((byte, i) => (i === 31 ? byte ^ 1 : byte))
 
 describe('verifyInclusion()', () => {
-  test('accepts every proof of the recursive twin, sizes 1 to 64, and of sampled leaves up to 300', () => {
+  test('accepts every proof of the recursive reference, sizes 1 to 64, and of sampled leaves up to 300', () => {
     const leaves = leafHashes(300)
     for (let size = 1; size <= 300; size += size < 64 ? 1 : 59) {
       const tree = leaves.slice(0, size)
@@ -88,7 +88,7 @@ describe('verifyInclusion()', () => {
     expect(codeOf({ ...claim, leafHash: node, proof: claim.proof.slice(1) })).toBe('ERR_VERIFY_INCLUSION')
   })
 
-  test('cannot tell a size from the next one: so size and root must come from one checkpoint', () => {
+  test('cannot distinguish adjacent sizes, so size and root must come from one checkpoint', () => {
     const leaves = leafHashes(99)
     const rootHash = recursiveRoot(leaves)
     const alsoPass = leaves.filter((_, leafIndex) => {
@@ -117,7 +117,7 @@ describe('verifyInclusion()', () => {
     expect(() => rootFromInclusionProof({ ...largest, treeSize: 2 ** 53, proof: leafHashes(53) })).toThrow()
   })
 
-  test('returns bytes of its own, even for a tree of one leaf', () => {
+  test('returns a copy, even for a tree of one leaf', () => {
     const [leaf] = leafHashes(1)
     const root = rootFromInclusionProof({ leafIndex: 0, treeSize: 1, leafHash: leaf!, proof: [] })
     root[0]! ^= 1

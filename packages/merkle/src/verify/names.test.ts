@@ -33,7 +33,7 @@ describe('names', () => {
     }
   })
 
-  test('ids of the wrong length and generations below 0 make no origin', () => {
+  test('an origin cannot be built from ids of the wrong length or a negative generation', () => {
     expect(() => origin({ ...log, cluster: log.cluster.subarray(1) })).toThrow(RangeError)
     expect(() => origin({ ...log, group: new Uint8Array(15) })).toThrow(RangeError)
     expect(() => origin({ ...log, generation: -1 })).toThrow(RangeError)

@@ -88,7 +88,7 @@ export function formatSignatureLine({ name, keyId, signature }: NoteSignature): 
  * @throws RangeError on a text, number of signatures or size that {@link parseNote} would refuse.
  */
 export function formatNote(text: string, signatures: readonly NoteSignature[]): string {
-  if (!isNoteText(text)) throw new RangeError('a note text ends in a newline and has no other control characters')
+  if (!isNoteText(text)) throw new RangeError('a note text must end in a newline and have no other control characters')
   if (signatures.length < 1 || signatures.length > noteSignaturesMax) {
     throw new RangeError(`a note takes 1 to ${noteSignaturesMax} signatures, not ${signatures.length}`)
   }

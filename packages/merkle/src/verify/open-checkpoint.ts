@@ -62,8 +62,9 @@ export function openCheckpoint(note: string | Uint8Array, keys: CheckpointKeys):
 }
 
 function checkKeys({ log, cosigners }: CheckpointKeys): void {
-  if (log.some(({ type }) => type !== ed25519KeyType)) throw new RangeError('a log key is of type 01')
-  if (cosigners.some(({ type }) => type !== cosignatureKeyType)) throw new RangeError('a cosigner key is of type 04')
+  if (log.some(({ type }) => type !== ed25519KeyType)) throw new RangeError('a log key must be of type 01')
+  if (cosigners.some(({ type }) => type !== cosignatureKeyType))
+    throw new RangeError('a cosigner key must be of type 04')
   // A cosignature does not name its signer, so one key under two names could sign for both.
   const nameOf = new Map<string, string>()
   for (const { name, publicKey } of cosigners) {

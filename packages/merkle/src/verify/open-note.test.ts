@@ -44,7 +44,7 @@ describe('openNote()', () => {
     expect(() => openNote(note.replace('answer', 'Answer'), [peter])).toThrow('does not verify')
   })
 
-  test('tells verified lines, with their times, from unknown ones', () => {
+  test('distinguishes verified lines, with their times, from unknown ones', () => {
     const opened = openNote(formatNote(text, [foreignLine, cosignatureLine, logLine]), known)
     expect(opened.text).toBe(text)
     expect(opened.signatures).toEqual([{ key: cosigners[0]!.key, timeSeconds }, { key: logKey.key }])
@@ -63,7 +63,7 @@ describe('openNote()', () => {
     expect(outcomeOf([damaged(logLine), logLine])).toBe('ERR_VERIFY_NOTE_SIGNATURE')
   })
 
-  test('counts only the first of several lines by one key, so one cosigner is never two', () => {
+  test('counts only the first of several lines by one key, so no cosigner counts twice', () => {
     const later = parseSignatureLine(cosignCheckpoint(text, { ...cosigners[0]!, timeSeconds: timeSeconds + 5 }))
     const opened = openNote(formatNote(text, [cosignatureLine, later, cosignatureLine]), known)
     expect(opened.signatures).toEqual([{ key: cosigners[0]!.key, timeSeconds }])
@@ -112,7 +112,7 @@ describe('openNote()', () => {
     expect(() => openNote(formatNote(text, [relabelled]), [asCosigner.key])).toThrow('not 72')
   })
 
-  test('takes a key listed twice for one, and refuses two keys that share name and id', () => {
+  test('counts a key that is listed twice once, and refuses two keys that share name and id', () => {
     const note = signedNote(log.checkpointAt(7))
     expect(openNote(note, [...known, ...known]).signatures).toHaveLength(4)
     const { first, second } = collidingKeys()
@@ -121,14 +121,14 @@ describe('openNote()', () => {
     )
   })
 
-  test('says the same of a single line, as a replica asks before it adds a peer’s', () => {
+  test('gives the same result for a single line, which a replica checks before adding the line of a peer', () => {
     expect(verifyNoteSignature(text, cosignatureLine, cosigners[0]!.key).timeSeconds).toBe(timeSeconds)
     expect(() => verifyNoteSignature(text, cosignatureLine, cosigners[1]!.key)).toThrow('is by')
     expect(() => verifyNoteSignature(text, { ...logLine, keyId: '00000000' }, logKey.key)).toThrow('is by')
     expect(() => verifyNoteSignature(text, damaged(logLine), logKey.key)).toThrow('does not verify')
   })
 
-  test('parses what it opened no further than the note: text and lines are verbatim', () => {
+  test('returns the text and lines of the note verbatim', () => {
     const note = signedNote(log.checkpointAt(7))
     const parsed = parseNote(note)
     expect(text + '\n' + parsed.signatures.map(formatSignatureLine).join('')).toBe(note)

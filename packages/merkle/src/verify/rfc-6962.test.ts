@@ -88,7 +88,7 @@ const consistencyProofs = [
 describe('RFC 6962 §2.1', () => {
   const leaves = data.map(leafHash)
 
-  test('roots of the first 0 to 8 leaves, by compact range and by the recursive twin', () => {
+  test('roots of the first 0 to 8 leaves, by compact range and by the recursive reference', () => {
     const range = new CompactRange()
     expect(toHex(emptyRoot)).toBe(toHex(roots[0]!))
     for (let size = 0; size <= 8; size++) {

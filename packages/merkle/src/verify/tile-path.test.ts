@@ -13,7 +13,7 @@ describe('tile paths', () => {
     expect(bodyPath(0)).toBe('tile/body/000')
   })
 
-  test('parse to what they were made of', () => {
+  test('parse back to their components', () => {
     for (const index of [0, 1, 999, 1000, 1_000_000, 1_234_067, Number.MAX_SAFE_INTEGER]) {
       for (const width of [1, 255, 256]) {
         expect(parseTilePath(tilePath(6, index, width))).toEqual({ kind: 'hashes', level: 6, index, width })
@@ -62,7 +62,7 @@ describe('tile paths', () => {
     expect(code).toBe('ERR_DECODE_TILE_PATH')
   })
 
-  test('are not made of levels, indexes and widths that do not exist', () => {
+  test('cannot be built from invalid levels, indexes or widths', () => {
     for (const level of [-1, 64, 0.5]) expect(() => tilePath(level, 0)).toThrow(RangeError)
     for (const index of [-1, 0.5, 2 ** 53]) expect(() => bundlePath(index)).toThrow(RangeError)
     for (const width of [0, 257, 1.5]) expect(() => entriesPath(0, width)).toThrow(RangeError)

@@ -19,7 +19,8 @@ export type TilePath =
 
 /** `tile/<L>/<N>[.p/<W>]`: the hashes of a tile. @throws RangeError on a level, index or width out of range. */
 export function tilePath(level: number, index: number, width: number = tileWidthMax): string {
-  if (!Number.isInteger(level) || level < 0 || level > tileLevelMax) throw new RangeError(`no tile level ${level}`)
+  if (!Number.isInteger(level) || level < 0 || level > tileLevelMax)
+    throw new RangeError(`${level} is not a valid tile level`)
   return `tile/${level}/${indexPath(index)}${widthPath(width)}`
 }
 
@@ -65,7 +66,7 @@ export function parseTilePath(path: string): TilePath {
 
 /** Groups of three digits, all but the last prefixed by x. */
 function indexPath(index: number): string {
-  if (!Number.isSafeInteger(index) || index < 0) throw new RangeError(`no tile index ${index}`)
+  if (!Number.isSafeInteger(index) || index < 0) throw new RangeError(`${index} is not a valid tile index`)
   let path = String(index % 1000).padStart(3, '0')
   for (let rest = Math.floor(index / 1000); rest > 0; rest = Math.floor(rest / 1000)) {
     path = `x${String(rest % 1000).padStart(3, '0')}/${path}`
@@ -74,7 +75,8 @@ function indexPath(index: number): string {
 }
 
 function widthPath(width: number): string {
-  if (!Number.isInteger(width) || width < 1 || width > tileWidthMax) throw new RangeError(`no tile has width ${width}`)
+  if (!Number.isInteger(width) || width < 1 || width > tileWidthMax)
+    throw new RangeError(`${width} is not a valid tile width`)
   return width === tileWidthMax ? '' : `.p/${width}`
 }
 

@@ -103,7 +103,7 @@ describe('verifyTlogProof()', () => {
     }
   })
 
-  test('says nothing about a leaf before the checkpoint’s signatures hold', () => {
+  test('proves nothing about a leaf until the signatures of the checkpoint are verified', () => {
     const forged = checkpoint.replace('\n13\n', '\n14\n')
     expect(codeOf(() => verifyTlogProof({ ...proof, checkpoint: forged }, log.leaves[5]!, keys))).toBe(
       'ERR_VERIFY_NOTE_SIGNATURE',
