@@ -56,7 +56,7 @@ describe.each(choices)('%s', (name, choice) => {
     )
   })
 
-  test('no zone has two more than another that has nodes left', () => {
+  test('no zone gets two more nodes than another zone that still has unused nodes', () => {
     fc.assert(
       fc.property(someNodes, fc.string(), fc.integer({ min: 1, max: 8 }), (nodes, key, count) => {
         const chosen = chooser(nodes, choice)(key, count)
@@ -81,7 +81,7 @@ describe.each(choices)('%s', (name, choice) => {
     expect(counts.size).toBe(10)
   })
 
-  test('a new node takes its share, and nothing moves between the others; it goes the same way', () => {
+  test('adding or removing a node moves only its own share of the keys', () => {
     const [few, more] = [chooser(nodesOf(10), choice), chooser(nodesOf(11), choice)]
     const moved = keys.filter((key) => few(key)[0]!.id !== more(key)[0]!.id)
     expect(moved.every((key) => more(key)[0]!.id === 'node-10')).toBe(true)
@@ -91,7 +91,7 @@ describe.each(choices)('%s', (name, choice) => {
 })
 
 describe.each(choices.filter(([name]) => name !== 'jump hash'))('%s', (_, choice) => {
-  test('a key exchanges one node at most when any node comes or goes, zones or not', () => {
+  test('a key changes at most one node when a node joins or leaves, with or without zones', () => {
     fc.assert(
       fc.property(someNodes, fc.nat(), fc.string(), fc.integer({ min: 1, max: 7 }), (nodes, at, key, count) => {
         const goes = nodes[at % nodes.length]!
@@ -111,7 +111,7 @@ describe.each(choices.filter(([name]) => name !== 'jump hash'))('%s', (_, choice
   })
 })
 
-test('a function of your own can leave nodes out, and zones still count', () => {
+test('a custom function can exclude nodes, and zones still apply', () => {
   const nodes = ['a', 'b', 'c', 'd'].map((id) => ({ id, zone: id < 'c' ? 'left' : 'right' }))
   const withoutC: Choice = (all) => () => all.filter(({ id }) => id !== 'c')
   expect(idsOf(chooser(nodes, withoutC)('key', 2))).toEqual(['a', 'd'])

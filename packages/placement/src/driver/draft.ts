@@ -71,7 +71,11 @@ export class Draft {
       const settled = view.nowMs - sinceMs >= settings.settleMs
       const leads = !settled && leader !== undefined && group.members.includes(leader) ? leader : group.leader
       return {
-        ...{ view: group, sinceMs, settled, order: group.order, movedMs },
+        view: group,
+        sinceMs,
+        settled,
+        order: group.order,
+        movedMs,
         members: group.members.map(nodeOf),
         leader: leads === undefined ? undefined : nodeOf(leads),
       }

@@ -43,7 +43,7 @@ const view = fc
     return { nowMs, nodes: nodes as NodeView[], groups: all, ...(isSettled ? { memory } : {}) }
   })
 
-test('whatever nodes report, a plan has one order a group, for members that are there, and numbers that people can read', () => {
+test('for any reports, a plan has one order per group, names only existing members, and has readable numbers', () => {
   fc.assert(
     fc.property(view, (view) => {
       const { orders, transfers, reasons } = plan(view)

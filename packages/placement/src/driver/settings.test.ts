@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { placementDefaults, settingsFrom, type PlacementSettings } from './settings.ts'
 
-test('settings are taken with the defaults of the others', () => {
+test('omitted settings get their defaults', () => {
   expect(settingsFrom({ membersMin: 5, coldMs: Infinity })).toEqual({
     ...placementDefaults,
     membersMin: 5,
@@ -15,6 +15,6 @@ test.each<[string, Partial<PlacementSettings>]>([
   ['paused', { paused: 'no' as unknown as boolean }],
   ['2 members cannot cover 3 zones', { membersMin: 2, zonesMin: 3 }],
   ['cannot end at 0.4', { spreadEnd: 0.4 }],
-])('a setting that makes no sense is refused: %s', (says, settings) => {
+])('an invalid setting is refused: %s', (says, settings) => {
   expect(() => settingsFrom(settings)).toThrow(new RegExp(`${says}`))
 })

@@ -162,7 +162,11 @@ export class Simulator {
 
   view(): ClusterView {
     const nodes = [...this.nodes.values()].map(({ id, zone, weight, retired, seenMs }): NodeView => ({
-      ...{ id, zone, weight, retired, seenMs },
+      id,
+      zone,
+      weight,
+      retired,
+      seenMs,
       freeBytes: 500 * gibibyte,
     }))
     const groups = [...this.groups.values()].map((group): GroupView => {
@@ -170,8 +174,15 @@ export class Simulator {
       const [from, to, splitAt] = places
       const leaderLoad = measured * (1 + this.noise * (this.random.float() - 0.5))
       return {
-        ...{ id, members, leaderLoad, stateBytes, from, to, splitAt },
-        ...{ followerLoad: leaderLoad * followerShare, diskBytes: 2 * stateBytes },
+        id,
+        members,
+        leaderLoad,
+        stateBytes,
+        from,
+        to,
+        splitAt,
+        followerLoad: leaderLoad * followerShare,
+        diskBytes: 2 * stateBytes,
         ...(leader === undefined ? {} : { leader }),
         ...(order === undefined ? {} : { order }),
       }
