@@ -15,7 +15,7 @@ import { verifierVersion, type ProofCheck, type ProofVerifier } from './verifier
  */
 export function cachedVerifier(verifier: ProofVerifier, entriesMax: number): ProofVerifier {
   if (!Number.isSafeInteger(entriesMax) || entriesMax < 1)
-    throw new RangeError(`not a number of entries: ${entriesMax}`)
+    throw new RangeError(`entriesMax must be a positive integer, not ${entriesMax}`)
   const answers = new BoundedCache<string, boolean>(entriesMax)
 
   return {

@@ -58,7 +58,7 @@ test.each([
   }
 })
 
-test('a fault of the WebAssembly program stops the verifier, and is no verdict', async () => {
+test('a fault of the WebAssembly program stops the verifier instead of giving a verdict', async () => {
   const group = babyJubjub()
   const faulty = verifierOn({ groth16: nobleEngine, group: () => ({ ...group, sum: () => group.G }) })
   await expect(faulty.verify([first])).rejects.toMatchObject({ code: 'ERR_INVARIANT' })

@@ -52,7 +52,7 @@ describe.each(kinds)('a verifier: %s', (_, create) => {
     expect(await verifier.verify([views])).toEqual([true])
   })
 
-  it('a malformed key or statement, which the caller made, is an error and no answer', async () => {
+  it('a malformed key or statement from the caller throws instead of giving an answer', async () => {
     const shortKey = { ...good[0]!, verificationKey: good[0]!.verificationKey.slice(1) }
     await expect(verifier.verify([good[0]!, shortKey])).rejects.toMatchObject({ code: 'ERR_PROOF_LENGTH' })
     const large = { ...good[0]!, statement: new Uint8Array(32).fill(0xff) }
@@ -118,7 +118,7 @@ describe('cachedVerifier()', () => {
     expect(seen).toEqual([[good[0]!, bad]])
   })
 
-  it('a good proof of a statement does not make garbage for the same statement good', async () => {
+  it('a cached valid proof does not validate garbage for the same statement', async () => {
     const cached = cachedVerifier(createInlineVerifier(), 10)
     expect(await cached.verify([good[0]!])).toEqual([true])
     const garbage = good[0]!.proof.map((byte) => byte ^ 0xa5)
@@ -128,7 +128,7 @@ describe('cachedVerifier()', () => {
     expect(await cached.verify([good[0]!])).toEqual([true])
   })
 
-  it('forgets the least recently used answer beyond its bound', async () => {
+  it('evicts the least recently used answer when it is full', async () => {
     const { verifier, seen } = counted()
     const cached = cachedVerifier(verifier, 2)
     for (const i of [0, 1, 0, 2]) await cached.verify([good[i]!])
@@ -150,7 +150,7 @@ describe('cachedVerifier()', () => {
     expect(seen.length).toBe(3)
   })
 
-  it('remembers no failure of the machine', async () => {
+  it('does not cache a failure of the verifier itself', async () => {
     const { verifier } = counted()
     const cached = cachedVerifier(verifier, 2)
     const large = { ...good[0]!, statement: new Uint8Array(32).fill(0xff) }

@@ -47,7 +47,7 @@ describe('the compressed form of gnark-crypto', () => {
     expect(key.verificationKey.length).toBe(288)
   })
 
-  it('whatever bytes decode, encode to themselves', () => {
+  it('any bytes that decode are encoded back to the same bytes', () => {
     let decodedCount = 0
     fc.assert(
       fc.property(
@@ -132,12 +132,12 @@ describe('the JSON of snarkjs', () => {
     expect(refusal(() => proofFromSnarkjs(value))).toBe('ERR_PROOF_JSON')
   })
 
-  it('is refused if the number of IC points is not that of the public signals and one', () => {
+  it('is refused unless it has one more IC point than public signals', () => {
     expect(refusal(() => verificationKeyFromSnarkjs({ ...keyJson, nPublic: 2 }))).toBe('ERR_PROOF_JSON')
     expect(refusal(() => verificationKeyFromSnarkjs({ ...keyJson, IC: [] }))).toBe('ERR_PROOF_JSON')
   })
 
-  it('arbitrary JSON is refused, never anything but a DecodeError', () => {
+  it('arbitrary JSON is always refused with a DecodeError', () => {
     fc.assert(
       fc.property(fc.jsonValue(), fc.constantFrom('pi_a', 'pi_b', 'pi_c'), (value, field) => {
         expect(refusal(() => proofFromSnarkjs(value))).toMatch(/^ERR_PROOF_/)

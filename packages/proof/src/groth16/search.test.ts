@@ -118,7 +118,7 @@ describe('the weights of a batch', () => {
     expect(() => batchWeights(digest, new Array(257).fill(items[0]))).toThrow(RangeError)
   })
 
-  it('an engine that calls a good proof bad is stopped by the second opinion', () => {
+  it('an engine that rejects a valid proof is stopped by the second engine', () => {
     const lying = { ...nobleEngine, holds: () => false }
     const check = () =>
       checkEach(lying, key.verificationKey, items.slice(0, 1), {
