@@ -30,6 +30,6 @@ test('searchBytes() finds nothing in other bytes', () => {
   expect(searchBytes(Buffer.alloc(4096, 7), 'file', [canary])).toEqual([])
 })
 
-test('searchBytes() refuses a canary that chance would find', () => {
+test('searchBytes() refuses a canary that could match by chance', () => {
   expect(() => searchBytes(Buffer.alloc(1), 'file', [textCanary('short', '42')])).toThrow(RangeError)
 })

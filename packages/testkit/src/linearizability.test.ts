@@ -77,7 +77,7 @@ describe('a register', () => {
     expect(checkRegister(history)).toMatchObject({ linearizable: false })
   })
 
-  it('says what it got stuck at', () => {
+  it('reports the operation at which the search got stuck', () => {
     const history = register(['put a', 0, 1], ['put b', 2, 3], ['get a', 4, 5], ['get b', 6, 7])
     const verdict = checkRegister(history)
     expect(verdict).toEqual({ linearizable: false, order: history.slice(0, 2), stuck: [history[2]] })
@@ -183,7 +183,7 @@ describe('small histories at random', () => {
     })
   }
 
-  it('of registers are judged as by trying every order', () => {
+  it('of registers get the same result as a brute-force search', () => {
     const random = new Prng(1)
     const verdicts = { good: 0, bad: 0 }
     for (let round = 0; round < 5000; round++) {
@@ -201,7 +201,7 @@ describe('small histories at random', () => {
     expect(Math.min(verdicts.good, verdicts.bad)).toBeGreaterThan(1000)
   })
 
-  it('of logs are judged as by trying every order', () => {
+  it('of logs get the same result as a brute-force search', () => {
     const random = new Prng(2)
     const verdicts = { good: 0, bad: 0 }
     for (let round = 0; round < 5000; round++) {

@@ -26,7 +26,7 @@ describe('InteractionEnvironment', () => {
     expect(nodes.map(({ history }) => text(history.at(-1)!.data))).toEqual(['begin-end', 'begin-end', 'begin-end'])
   })
 
-  test('a replica that got a snapshot goes on from its state, and can give it to others', () => {
+  test('a replica that received a snapshot continues from its state, and can send it to others', () => {
     const environment = after('add-nodes 1 voters=(1) index=3 content=begin', 'campaign 1', 'stabilize', 'add-nodes 1')
     for (const directive of parseScenario('propose-conf-change 1\nv2\n----\n\nstabilize\n----\n')) {
       environment.handle(directive)
@@ -54,13 +54,13 @@ describe('InteractionEnvironment', () => {
     ['propose-conf-change 1 transition=soon', 'unknown transition soon'],
     ['propose-conf-change 1 v1=true', 'v1 conf change can only have one operation'],
     ['set-randomized-election-timeout 1', 'nothing is no number'],
-  ])('%s is answered by what is wrong', (command, message) => {
+  ])('%s is answered with an error message', (command, message) => {
     const environment = after('add-nodes 1 voters=(1) index=2')
     const [directive] = parseScenario(`${command}\n----\n`)
     expect(environment.handle(directive!)).toContain(message)
   })
 
-  test('a broken promise ends the scenario instead of becoming a part of it', () => {
+  test('an invariant violation aborts the scenario instead of appearing in its output', () => {
     const environment = after('add-nodes 3 voters=(1,2,3) index=2', 'campaign 1', 'stabilize')
     environment.messages.push(messageOf({ type: 'MsgHeartbeat', from: 2, to: 1, term: 1 }))
     const [directive] = parseScenario('deliver-msgs 1\n----\n')

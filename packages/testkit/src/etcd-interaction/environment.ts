@@ -281,7 +281,11 @@ export class InteractionEnvironment {
       const storage = new MachineStorage(history)
       if (snapshot.metadata.index > 0) storage.applySnapshot(snapshot)
       const config: Config = {
-        ...{ id, storage, electionTick: 3, heartbeatTick: 1, maxInflightMsgs: 2 ** 31 - 1 },
+        id,
+        storage,
+        electionTick: 3,
+        heartbeatTick: 1,
+        maxInflightMsgs: 2 ** 31 - 1,
         // The longest timeouts, unless a scenario sets others.
         random: () => 0.999,
         ...template,

@@ -17,7 +17,7 @@ describe('replayScenario()', () => {
     }
   })
 
-  test('answers what it does not know as etcd does', () => {
+  test('answers unknown commands as etcd does', () => {
     expect(replayScenario('fly-away\n----\n')).toMatchObject([{ actual: 'unknown command\n' }])
   })
 })

@@ -64,7 +64,7 @@ describe('unmarshalConfChange()', () => {
 })
 
 describe('toCoreChange()', () => {
-  test('keeps steps without effect as steps, since they decide whether the change is joint', () => {
+  test('keeps steps without effect, because they decide whether the change is joint', () => {
     const change = asV2({ version: 1, type: 'ConfChangeUpdateNode', nodeId: 4 })
     const core = toCoreChange(change)
     expect(core.changes).toEqual([{ type: 'remove', peer: 'f'.repeat(32) }])

@@ -31,7 +31,7 @@ describe('MemoryStorage', () => {
     expect([storage.firstIndex(), storage.lastIndex()]).toEqual([6, 6])
   })
 
-  test('compact() keeps the term of what it forgets last, and nothing before', () => {
+  test('compact() keeps the term of the last compacted entry, and nothing earlier', () => {
     const storage = new MemoryStorage()
     storage.append([entry(1, 1), entry(2, 3), entry(3, 3)])
     storage.compact(2)
@@ -59,7 +59,7 @@ describe('MemoryStorage', () => {
     }
   })
 
-  test('applySnapshot() replaces the log, but not by an older state', () => {
+  test('applySnapshot() replaces the log, but not with an older state', () => {
     const storage = new MemoryStorage()
     storage.append([entry(1, 1)])
     storage.applySnapshot(snapshot(7, 4))

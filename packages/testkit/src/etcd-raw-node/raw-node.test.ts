@@ -81,7 +81,7 @@ describe('RawNode', () => {
     expect(() => all[0]!.raw.propose(data('x'))).toThrow(dropped)
   })
 
-  test('a proposal belongs to its caller no more once it is made', () => {
+  test('a proposal is copied, so its caller can reuse the buffer', () => {
     const all = led(1)
     const mine = data('abc')
     all[0]!.raw.propose(mine)
@@ -140,7 +140,7 @@ describe('RawNode', () => {
     expect(second!.raw.status().config.voters).toEqual([1, 2, 3])
   })
 
-  test('what others must not send is refused', () => {
+  test('messages that peers must not send are refused', () => {
     const all = led(2)
     const step = (type: MessageType, from: number) => () => {
       all[0]!.raw.step(messageOf({ type, from, to: 1, term: 1 }))
@@ -212,7 +212,7 @@ describe('RawNode', () => {
     expect(again.ready().committedEntries.map(text)).toEqual(['kept'])
   })
 
-  test('status() tells progress to a leader only', () => {
+  test('status() reports progress only on a leader', () => {
     const all = led(3)
     expect([...all[0]!.raw.status().progress.keys()]).toEqual([1, 2, 3])
     expect(all[0]!.raw.status().progress.get(2)).toMatchObject({ state: 'StateReplicate', match: 3, next: 4 })

@@ -16,7 +16,7 @@ describe('Raft fig. 16: time without a leader', () => {
     expect(spread).toBeLessThan(400)
   })
 
-  it('a little randomness is enough: every step of it shortens the longest trial', () => {
+  it('a little randomness is enough, and each increase shortens the longest trial', () => {
     const longest = [150, 155, 200].map((maxMs) => times({ minMs: 150, maxMs }).at(-1)!)
     expect(longest).toEqual(longest.toSorted((a, b) => b - a))
     expect(longest[2]! * 1.5).toBeLessThan(longest[0]!)
@@ -35,7 +35,7 @@ describe('Raft fig. 16: time without a leader', () => {
     expect(additions.at(-1)!).toBeLessThan(plain.at(-1)!)
   })
 
-  it('a leader is never found before the shortest timeout less the heartbeat interval', () => {
+  it('no leader is elected sooner than the shortest timeout minus the heartbeat interval', () => {
     expect(times({ minMs: 150, maxMs: 299 })[0]).toBeGreaterThan(75)
   })
 })

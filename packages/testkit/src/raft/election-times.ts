@@ -62,7 +62,11 @@ export function timeWithoutLeader(seed: number, timeouts: ElectionTimeouts, limi
     // The leader and one follower hold all entries. Each further server lacks one more.
     const entries = logEntries - Math.max(0, at - 1)
     const refs = Array.from({ length: entries }, (_, i) => ({
-      ...{ term: 1, index: i + 1, kind: 3, time: config.initialTimeMs, bytes: 10 },
+      term: 1,
+      index: i + 1,
+      kind: 3,
+      time: config.initialTimeMs,
+      bytes: 10,
       digest: new Uint8Array(32).fill(i + 1),
     }))
     const hardState = { term: 1, votedFor: undefined, commit: 0 }

@@ -43,7 +43,7 @@ describe.each(variants)('a cluster %s', (_, config) => {
     for (let seed = 1; seed <= 20; seed++) runRaftSeed(seed, 'short', { config })
   })
 
-  it('goes on in the same way when the twins of dumps take the place of its cores', () => {
+  it('continues identically when its cores are replaced by copies restored from dumps', () => {
     const trace = (twins: () => boolean): string[] => {
       const lines: string[] = []
       runRaftSeed(9, 'short', { config, twins, trace: (line) => lines.push(line) })

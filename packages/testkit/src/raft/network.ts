@@ -383,7 +383,11 @@ export class RaftNetwork {
       () => `${node.at} starts as ${node.id.slice(24)}, log ${base.index + 1}…${lastIndexOf(disk)}, applied ${applied}`,
     )
     node.raft = new Raft(this.#configOf(node), {
-      ...{ hardState, refs, applied, confState, confIndex: applied },
+      hardState,
+      refs,
+      applied,
+      confState,
+      confIndex: applied,
       ...(base.index === 0 ? {} : { base }),
       ...(snapshot === undefined ? {} : { snapshot }),
     })

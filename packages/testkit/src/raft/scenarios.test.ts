@@ -119,7 +119,7 @@ describe('a partition', () => {
     network.expectConvergence()
   })
 
-  it('a leader on the small side steps down by check-quorum; a node that was away disturbs nobody by pre-vote', () => {
+  it('a leader in a minority steps down by check-quorum, and pre-vote keeps a returning node from disrupting', () => {
     const network = new RaftNetwork({ seed: 2, nodes: 3 })
     network.campaign(0)
     const { term } = network.raft(0).status
@@ -136,7 +136,7 @@ describe('a partition', () => {
     expect(network.leaders).toHaveLength(1)
   })
 
-  it('without pre-vote and check-quorum the same return deposes the leader', () => {
+  it('without pre-vote and check-quorum, a returning node deposes the leader', () => {
     const network = new RaftNetwork({ seed: 2, nodes: 3, config: plain })
     network.campaign(0)
     const { term } = network.raft(0).status
@@ -150,7 +150,7 @@ describe('a partition', () => {
 })
 
 describe('a hung disk', () => {
-  it('a leader whose disk hangs makes room, and the cluster goes on without it (HR#503, etcd#15247)', () => {
+  it('a leader whose disk hangs steps down, and the cluster continues without it (HR#503, etcd#15247)', () => {
     const network = new RaftNetwork({ seed: 3, nodes: 3 })
     network.campaign(0)
     network.hangDisk(0)
@@ -163,7 +163,7 @@ describe('a hung disk', () => {
     network.expectConvergence()
   })
 
-  it('switched off, its heartbeats hold the cluster for as long as the disk hangs', () => {
+  it('with stall detection off, the heartbeats of the leader block the cluster while its disk hangs', () => {
     const network = new RaftNetwork({ seed: 3, nodes: 3, config: { diskStallTicks: 0 } })
     network.campaign(0)
     network.hangDisk(0)
@@ -174,7 +174,7 @@ describe('a hung disk', () => {
 })
 
 describe('a crash', () => {
-  it('a vote whose write did not reach the disk was never given', () => {
+  it('a vote that did not reach the disk is never sent', () => {
     const network = new RaftNetwork({ seed: 4, nodes: 3, config: plain })
     network.hangDisk(1)
     network.isolate(2)
@@ -263,7 +263,7 @@ describe('snapshots', () => {
     expect(network.confState.voters).toHaveLength(4)
   })
 
-  it('a wiped node comes back as another peer, learns, and takes its old place in one joint change', () => {
+  it('a wiped node rejoins as a new learner, and replaces its old identity in one joint change', () => {
     const network = new RaftNetwork({ seed: 10, nodes: 3 })
     network.campaign(0)
     network.propose(0)

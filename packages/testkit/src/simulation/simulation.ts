@@ -211,7 +211,10 @@ class SimulationWorld {
     for (let at = 0; at < clientCount; at++) this.#client(`c${at + 1}`, at)
     this.#faults = new FaultInjector(
       {
-        ...{ scheduler, network, counts, replicas },
+        scheduler,
+        network,
+        counts,
+        replicas,
         clients: this.#clients.map(({ process }) => process.name),
         onDamaged: (replica) => {
           replica.damaged = true

@@ -125,7 +125,10 @@ async function madeUpAnswer(
   const count =
     kind === entryKinds.commandBundle ? decode(commandBundle, decode(signedCommandBundle, signed)[0]).heads.length : 1
   const statement = encode(applied, {
-    ...{ version: 1, origin, leaf: madeUpLeaf, digest: sha256(signed) },
+    version: 1,
+    origin,
+    leaf: madeUpLeaf,
+    digest: sha256(signed),
     verdicts: Array.from({ length: count }, () => verdicts.applied),
   })
   const signature = signLabelled(keys.answer, labels.applied, statement)

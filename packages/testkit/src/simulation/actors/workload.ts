@@ -32,8 +32,16 @@ import type { FaultInjector } from './faults.ts'
 
 /** No answer, no quorum, no fresh checkpoint: the errors that faults cause in an honest cluster. */
 const unavailable: ReadonlySet<string> = new Set([
-  ...['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_BUSY', 'ERR_NOT_LEADER', 'ERR_NOT_PUBLISHED', 'ERR_OUTCOME_UNKNOWN'],
-  ...['ERR_REPLICA_BEHIND', 'ERR_KEY_UNPROVEN', 'ERR_SESSION_EXPIRED', 'ERR_NOT_FOUND'],
+  'ERR_UNAVAILABLE',
+  'ERR_TIMEOUT',
+  'ERR_BUSY',
+  'ERR_NOT_LEADER',
+  'ERR_NOT_PUBLISHED',
+  'ERR_OUTCOME_UNKNOWN',
+  'ERR_REPLICA_BEHIND',
+  'ERR_KEY_UNPROVEN',
+  'ERR_SESSION_EXPIRED',
+  'ERR_NOT_FOUND',
   // Every replica that can be reached lags behind this client's trusted state.
   'ERR_POLICY_ROLLED_BACK',
   // A group takes no key event while it has locks, and faults can make those outlast a write that names the event.

@@ -33,8 +33,12 @@ export class TransactionHistory {
 
   begin(client: string): RecordedAttempt {
     const attempt: RecordedAttempt = {
-      ...{ name: `${client} #${this.#attempts.length}`, reads: new Map(), writes: new Map() },
-      ...{ invokedAt: ++this.#point, returnedAt: Infinity, outcome: 'unknown' },
+      name: `${client} #${this.#attempts.length}`,
+      reads: new Map(),
+      writes: new Map(),
+      invokedAt: ++this.#point,
+      returnedAt: Infinity,
+      outcome: 'unknown',
     }
     this.#attempts.push(attempt)
     return attempt
