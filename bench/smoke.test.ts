@@ -161,11 +161,11 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 })
 
-test('a choice that a bench does not know is no run without it', async () => {
+test('a bench fails on an unknown choice instead of ignoring it', async () => {
   await expect(run(['codec', '--quick', '--callers', '8'])).rejects.toMatchObject({ code: 2 })
 })
 
-test('an unknown bench gets the list of those there are', async () => {
+test('an unknown bench name prints the list of benches', async () => {
   const failed = await run(['no-such-bench']).catch((error: unknown) => error)
   expect(failed).toMatchObject({ code: 2, stderr: expect.stringContaining('costs') as unknown })
 })

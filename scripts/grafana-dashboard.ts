@@ -154,7 +154,13 @@ function panelOf({ title, description, kind = 'timeseries', unit = 'short', quer
 }
 
 const variable = (name: string, query: string): object => ({
-  ...{ name, type: 'query', datasource, query, refresh: 2, includeAll: true, multi: true },
+  name,
+  type: 'query',
+  datasource,
+  query,
+  refresh: 2,
+  includeAll: true,
+  multi: true,
   current: { text: 'All', value: '$__all' },
 })
 

@@ -29,8 +29,13 @@ export function emit(files: readonly string[], out: string, importOf: ImportOf):
   const paths = files.map((file) => join(root, file))
   const program = ts.createProgram(paths, {
     ...options,
-    ...{ noEmit: false, declaration: true, noCheck: true, rootDir: root, outDir: out },
-    ...{ rewriteRelativeImportExtensions: true, verbatimModuleSyntax: false },
+    noEmit: false,
+    declaration: true,
+    noCheck: true,
+    rootDir: root,
+    outDir: out,
+    rewriteRelativeImportExtensions: true,
+    verbatimModuleSyntax: false,
   })
   const rewrite = (context: TS.TransformationContext) => (file: TS.SourceFile) =>
     withImports(file, context, (specifier) => {

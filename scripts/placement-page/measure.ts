@@ -53,7 +53,8 @@ export function measure(count: number): readonly Measured[] {
       return 1 - stayed.reduce((sum, each) => sum + each, 0) / (groups * members)
     }
     return {
-      ...{ name, about },
+      name,
+      about,
       loads: nodes
         .slice(0, count)
         .map(({ id }) => (before.filter((ids) => ids.includes(id)).length * count) / (groups * members)),

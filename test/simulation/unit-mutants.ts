@@ -50,7 +50,7 @@ const sdkMutants: readonly UnitMutant[] = [
     'prepare-without-receipt',
     ['transactions/two-phase', '      await receipt()\n', ''],
     twoPhase,
-    'only claims to have prepared',
+    'falsely claims to have prepared',
   ),
   sdk(
     'abort-without-receipt',
@@ -58,7 +58,12 @@ const sdkMutants: readonly UnitMutant[] = [
     twoPhase,
     'reports an abort for its commit',
   ),
-  sdk('lock-without-receipt', ['write/bundler', 'prove(rejected).catch(fail), ', ''], twoPhase, 'only claims the lock'),
+  sdk(
+    'lock-without-receipt',
+    ['write/bundler', 'prove(rejected).catch(fail), ', ''],
+    twoPhase,
+    'falsely reports a lock',
+  ),
   sdk(
     'locked-write-is-overtaken',
     ['write/locked-writes', '!keys.some((key) => waiting.has(key))', 'true'],
@@ -99,13 +104,13 @@ const nodeMutants: readonly UnitMutant[] = [
     'checks-starve-a-write',
     [locks, ' && !(isPrepared && this.#isReserved(key, logTime))', ''],
     locks,
-    'keeps new check locks off',
+    'blocks new check locks',
   ),
   ledger(
     'lock-without-grant',
     ['plan/bundle', 'isPart && !route.mayLock', 'false'],
     prepare,
-    'locking takes the grant',
+    'locking requires the grant',
   ),
   ledger('locks-cost-no-quota', ['plan/bundle', 'isPart ? lockQuotaBytes : 0', '0'], prepare, 'against the quota'),
   ledger(
@@ -153,7 +158,7 @@ const nodeMutants: readonly UnitMutant[] = [
     'record-beyond-a-backup',
     ['pipeline/transactions/root-decisions', 'backupPoint.event <= known', 'true'],
     'pipeline/transactions/unlocker',
-    'from beyond a backup',
+    'from after a backup',
   ),
   server(
     'announcement-is-ignored',

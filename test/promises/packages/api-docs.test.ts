@@ -36,7 +36,7 @@ test.each([
   expect([...headings, ...listed]).toEqual(expect.arrayContaining(Object.keys(entry)))
 })
 
-test('the reference defines the types that calls take, and leaves machinery out', async () => {
+test('the reference defines the types that calls take, and omits internals', async () => {
   const headings = [...(await pagesIn(apiFolder)).values()].join('\n').match(/(?<=^### )\w+/gm)!
   const needed = ['Grant', 'NamespaceDefinition', 'Suite', 'Circuit', 'StateMachine', 'LowLevel']
   expect(headings).toEqual(expect.arrayContaining(needed))

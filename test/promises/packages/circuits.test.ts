@@ -125,7 +125,7 @@ describe.each(manifest.circuits)('$id', ({ id, files, constraints, publicSignals
     }
   })
 
-  it('that search finds a wire that is in no constraint', async () => {
+  it('the search for free hints finds an unconstrained wire', async () => {
     const witness = await witnessOf({ amount: 5n, r: 77n, pk, ctx })
     const free = { ...r1cs, wires: r1cs.wires + 1 }
     expect(mutate(free, [...witness, 3n], 1n).freeWires).toEqual([r1cs.wires])

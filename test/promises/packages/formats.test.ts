@@ -72,7 +72,7 @@ describe.each(catalog)('$id', ({ codec }) => {
   // Long strings add time to mutations and nothing to find.
   const handy = values.filter((value) => encode(codec, value).length <= 20_000)
 
-  it('encodes what it decodes, in the bytes of the slow twin', () => {
+  it('encodes what it decodes, in the same bytes as the reference encoder', () => {
     fc.assert(
       fc.property(values, (value) => {
         const bytes = encode(codec, value)
@@ -84,7 +84,7 @@ describe.each(catalog)('$id', ({ codec }) => {
     )
   })
 
-  it('accepts of mutated encodings only those that it would write itself', () => {
+  it('accepts a mutated encoding only if it is canonical', () => {
     const mutations = mutationOf(handy.map((value) => encode(codec, value)))
     fc.assert(
       fc.property(mutations, (bytes) => checkBytes(codec, bytes)),
@@ -92,7 +92,7 @@ describe.each(catalog)('$id', ({ codec }) => {
     )
   })
 
-  it('accepts of encodings with one item changed only those that it would write itself', () => {
+  it('accepts an encoding with one changed item only if it is canonical', () => {
     fc.assert(
       fc.property(itemMutationOf(codec, handy), (bytes) => checkBytes(codec, bytes)),
       { seed, numRuns: numRuns * 2 },

@@ -83,7 +83,7 @@ describe('a host with the files', () => {
     expect(report.valid).toBe(false)
   })
 
-  test('drops a leaf and moves up the rest: the signed size is not reached', async () => {
+  test('drops a leaf and shifts the rest: the trail is shorter than the signed size', async () => {
     const leaf = bundleAfter(60)
     const files = await storeTrail(
       rich.leaves.filter((_, i) => i !== leaf),
@@ -138,7 +138,7 @@ describe('a host with the files', () => {
     expect(report.problems).toEqual([expect.objectContaining({ code, where: named(where) })])
   })
 
-  test('a zeroed body is named with its leaf and command, and not taken for an erased one', async () => {
+  test('a zeroed body is reported with its leaf and command, and is not mistaken for an erased one', async () => {
     const leaf = find(leafKinds.commandBundle, ({ body }) => body.length === 128 + 128)
     const body = rich.leaves[leaf]!.body
     const report = await audit(
@@ -168,7 +168,7 @@ describe('a host with the files', () => {
     }
   })
 
-  test('damage in several files is reported in one run, without a cascade', async () => {
+  test('damage in several files is reported in one run, without follow-on errors', async () => {
     const report = await audit(
       edited((files) => {
         files.get('tile/0/000')![32 * 7]! ^= 1
@@ -185,7 +185,7 @@ describe('a host with the files', () => {
     expect(report.complete).toBe(false)
   })
 
-  test('files that do not belong are findings, and names cannot drive a terminal', async () => {
+  test('unexpected files are findings, and their names cannot inject terminal control codes', async () => {
     const strange = [
       'notes.txt',
       'tile/0/0',
@@ -245,7 +245,7 @@ describe('a host with the files', () => {
     expect(codes(report)).toEqual(['ERR_POLICY_ORIGIN'])
   })
 
-  test('lines that no verifier looks at are named in every note', async () => {
+  test('signature lines that no verifier checks are reported in every note', async () => {
     const { findings } = await audit(rich.files)
     expect(findings.map(({ code, where }) => `${code}: ${where}`)).toEqual([
       'unknown signature line: policy-chain link 0 line 11',
@@ -399,7 +399,7 @@ describe('a trail without bodies', () => {
     expect(report.problems[0]!.where).toMatch(/^leaf \d+$/)
   })
 
-  test('what it takes on the cosigners’ word: verdicts', async () => {
+  test('relies on the cosigners for verdicts', async () => {
     const leaf = bundleAfter(100)
     const edited = replaced(leaf, (one) => withRecord(one, { verdicts: [verdicts.grant] }))
     expect(await audit(bodiless(await forgeTrail(rich, edited)))).toMatchObject({ valid: true, complete: false })
@@ -502,7 +502,7 @@ describe('somebody with the keys of all replicas', () => {
     expect(report.problems[0]!.message).toMatch(says)
   })
 
-  test('a full batch that goes on is noticed, with bodies and without', async () => {
+  test('a batch that exceeds its maximum size is detected, with and without bodies', async () => {
     const full = find(leafKinds.batchRecord, (leaf) => decode(batchRecord, leaf.record).leafCount === 255)
     const files = await forgeTrail(
       rich,
@@ -518,7 +518,7 @@ describe('somebody with the keys of all replicas', () => {
     expect((await audit(files)).problems).toContainEqual(expected)
   })
 
-  test('an opening whose client saw another history is out of place after a rewrite', async () => {
+  test('after a rewrite, an opening whose client saw a different history is detected', async () => {
     // The second session's opening names size 2, so every history must share its genesis; a made-up root is `seen`.
     const leaf = find(leafKinds.sessionOpening, (one) => recordOf(one).verdicts![0] === verdicts.seen)
     const report = await audit(
@@ -550,7 +550,7 @@ describe('somebody with the keys of all replicas', () => {
     }
   })
 
-  test('a checkpoint must end with a batch record, and cover something', async () => {
+  test('a checkpoint must end with a batch record, and must not be empty', async () => {
     const open = await forgeTrail(rich, rich.leaves.slice(0, 30))
     expect(codes(await audit(open))).toContain('ERR_AUDIT_CHECKPOINT')
     const empty = noteOf(
@@ -562,7 +562,7 @@ describe('somebody with the keys of all replicas', () => {
     expect(codes(await audit(files))).toEqual(['ERR_AUDIT_CHECKPOINT'])
   })
 
-  test('unnoticed by an audit alone, as THREAT_MODEL says: commands of two clients swapped. An earlier checkpoint shows it', async () => {
+  test('swapped commands of two clients pass an audit alone, as THREAT_MODEL says, but an earlier checkpoint reveals them', async () => {
     const [a, b] = independentNeighbours()
     const files = await forgeTrail(rich, swapped(a, b))
     expect(await audit(files)).toMatchObject({ valid: true, complete: true })
@@ -584,7 +584,7 @@ function independentNeighbours(): [number, number] {
 describe('changes of cosigners', () => {
   const bothSets = { logKeys: ['r1', 'r4'], cosigners: [...firstReplicas, 'r4'] }
 
-  test('a transition that is put off to a later batch is noticed, whoever signs it', async () => {
+  test('a transition that is postponed to a later batch is detected, whoever signs it', async () => {
     const [genesis, links] = decode(policyChainCodec, rich.policyChain)
     const note = noteOf(rich.origin, { treeSize: rich.size, rootHash: rich.rootHash }, bothSets)
     const late = encode(policyChainCodec, [genesis, [{ ...links[0]!, transitionCheckpoint: note }]])
@@ -627,7 +627,7 @@ describe('changes of cosigners', () => {
 describe('outside witnesses', () => {
   const trustPolicy = () => ({ ...rich.trustPolicy, witnesses: [witnessVkey(witnessName)], witnessesRequired: 1 })
 
-  test('the newest note that they have signed is what is audited', async () => {
+  test('the audit uses the newest note that they have signed', async () => {
     const last = { treeSize: rich.size, rootHash: rich.rootHash }
     const unwitnessed = utf8(noteOf(rich.origin, last, { cosigners: laterReplicas }))
     const files = edited((files) => files.set('checkpoint', unwitnessed))

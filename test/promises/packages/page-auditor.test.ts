@@ -66,7 +66,7 @@ const serve =
 
 const flip = (path: string, at: number) => (files: Files) => void (files.get(named(path))![at]! ^= 1)
 
-test('what cannot be read is named, and holds up nothing', async () => {
+test('unreadable input is reported, and does not block the audit', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-unreadable-'))
   const path = join(folder, 'order.receipt')
   await writeFile(path, 'a receipt')
@@ -110,7 +110,7 @@ describe('a trail is judged as on the command line', () => {
     )
   })
 
-  test('a fork, signed by those who hold all keys, shows against the report of an earlier audit', async () => {
+  test('a fork signed with all keys is detected against the report of an earlier audit', async () => {
     const before = await auditDropped(copyOf())
     const context = { trail: 'copy', trustedBy: 'user', filesOnly: false, earlier: 0 } as const
     const saved = savedReport(before, conclude(before, context), { ...context, cluster: 'aa', now: 0 })
@@ -130,7 +130,7 @@ describe('a trail is judged as on the command line', () => {
   })
 })
 
-test('what was kept of another log proves nothing about this one, and the person is told so', async () => {
+test('saved state of another log proves nothing about this log, and the user is told so', async () => {
   const one = auditor()
   await drop(one, copyOf())
   const kept = { treeSize: 5, rootHash: new Uint8Array(32) }
@@ -160,7 +160,7 @@ describe('a trail on a web server', () => {
     expect(comparable(report!)).toEqual(comparable(await audit(files)))
   })
 
-  test('a static host that answers every question with a page is no obstacle', async () => {
+  test('a static host that answers every request with a page can still be audited', async () => {
     const files = serve(copyOf())
     const fetch: typeof globalThis.fetch = (input, init) =>
       init?.method === 'POST' ? Promise.resolve(new Response('<!doctype html>')) : files(input, init)
@@ -176,7 +176,7 @@ describe('a trail on a web server', () => {
     expect(tiles.length).toBeGreaterThan(9)
   })
 
-  test('a server that stops answering is waited for, and the person is told', async () => {
+  test('a server that stops answering is waited for, and the user is told', async () => {
     const silences: (string | undefined)[] = []
     const emit = (event: AuditEvent) => void (event.type === 'silence' && silences.push(event.why))
     let calls = 0
@@ -195,7 +195,7 @@ describe('a trail on a web server', () => {
   })
 })
 
-test('an audit pauses, answers questions meanwhile, goes on and stops', async () => {
+test('an audit can pause, answer queries while paused, resume and stop', async () => {
   let replayed = 0
   let isPaused = false
   const one = auditor({
@@ -266,7 +266,7 @@ describe('a receipt', async () => {
     expect(found.path.at(-1)!.hash).toBe(found.signedRoot)
   })
 
-  test('that was changed is valid only for a verifier too, and fails at one step', () => {
+  test('that was changed is valid exactly if a verifier accepts it, and otherwise fails at one step', () => {
     const isValid = (bytes: Uint8Array): boolean => {
       try {
         return verifyReceipt({ receipt: bytes, trustPolicy: rich.trustPolicy }).leafIndex === leaf
@@ -290,7 +290,7 @@ describe('a receipt', async () => {
     expect(found.invalid).toBeGreaterThan(5 * found.valid)
   })
 
-  test('names the bundle that it is not about', () => {
+  test('reports a bundle that it does not cover', () => {
     const { steps } = auditor().receipt(receipt, policy, rich.leaves[leaf + 1]!.signed)
     expect(steps.find(({ outcome }) => outcome === 'fails')!.title).toBe('It matches your bundle')
   })

@@ -23,7 +23,7 @@ describe('the whole system on virtual time', () => {
     expect(failures.map(({ seed, message }) => `seed ${seed}: ${message}`)).toEqual([])
   })
 
-  it('meets every kind of them', () => {
+  it('encounters every kind of fault', () => {
     const counts: Record<string, number> = {}
     for (const result of results) {
       for (const [what, times] of Object.entries(result.counts)) counts[what] = (counts[what] ?? 0) + times
@@ -40,7 +40,7 @@ describe('the whole system on virtual time', () => {
   }, 120_000)
 })
 
-describe('clusters that get many logs under faults', () => {
+describe('clusters that switch to many logs under faults', () => {
   // Few and short, and together they meet every kind.
   const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14]
   const pool = new SimulationPool(0, { manyLogs: true })

@@ -61,7 +61,7 @@ const argumentsSent = () =>
     .map(({ args }) => args && decode(commandArguments, args))
 
 describe('a list of sums', () => {
-  test('has the name of every cell once, in a new process too, and the own cell without one', async () => {
+  test('has the name of every cell once, also in a new process, and lists the unnamed own cell', async () => {
     const reader = await connect()
     for (const from of [log, reader]) {
       const entries = await listed({}, from)
@@ -118,7 +118,7 @@ describe('a list of sums', () => {
 })
 
 describe('the name of a cell', () => {
-  test('goes with the first contribution of a process that was applied, and with no other', async () => {
+  test('is sent with the first applied contribution of a process, and with no later one', async () => {
     const writer = await connect()
     const add = (cell?: string) =>
       writer.counter('costs').add(1n, cell === undefined ? {} : { cell, idempotencyKey: `${cell} ${i++}` })
@@ -142,7 +142,7 @@ describe('the name of a cell', () => {
     await writer.close()
   })
 
-  test('is what its stored key says, whatever another writer claims first', async () => {
+  test('must match its stored key, whatever another writer claims first', async () => {
     const mallory = new Keyring(keyring.of('nameKey', log.cluster))
     await operator.addClient({ grants: [everything], keyring: mallory })
     const hostile = await connect(mallory)
@@ -209,11 +209,11 @@ describe('a replica that', () => {
       (page) => ({ ...page, cells: [...page.cells, { key: new Uint8Array(33).fill(255), names: [] }] }),
       'ERR_VERIFY_CELL',
     ],
-  ])('%s is not believed', async (_what, lie, code) => {
+  ])('%s is rejected', async (_what, lie, code) => {
     await expect(lying(lie)).rejects.toMatchObject({ code })
   })
 
-  test('mixes names up changes none', async () => {
+  test('mixes up names cannot give a cell a wrong name', async () => {
     const right = await listed()
     const names = new Map((await listed()).map(({ cursor, name }) => [cursor, name]))
     expect(names.size).toBe(right.length)

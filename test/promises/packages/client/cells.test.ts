@@ -76,7 +76,7 @@ describe('counters', () => {
     expect(await log.counter('revenue').read({ cell: 'a' })).toMatchObject({ value: 2n ** 32n + 1999n, count: 3 })
   })
 
-  test('a cell is one however its name is composed, with what an earlier version added under the other form', async () => {
+  test('a cell is the same in any Unicode form of its name, including what an earlier version added under the other form', async () => {
     const [typed, fromMacOs] = ['Zürich', 'Zürich'.normalize('NFD')]
     const asGiven = vi.spyOn(String.prototype, 'normalize').mockImplementation(function (this: string) {
       return String(this)
@@ -94,7 +94,7 @@ describe('counters', () => {
     expect(await log.vector('latency').read({ cell: fromMacOs })).toMatchObject({ values: [1, 12, -2, 0], count: 3 })
   })
 
-  test('a cell that nobody added to is not there', async () => {
+  test('a cell without contributions does not exist', async () => {
     expect(await log.counter('revenue').read({ cell: 'never' })).toBeUndefined()
   })
 
@@ -113,7 +113,7 @@ describe('counters', () => {
     expect(decode(cellProof, proof.cellProof).cell.slices.map(({ keyEpoch }) => keyEpoch)).toEqual([1, 2])
   })
 
-  test('another reader opens by the shares in the key events; who has none is told so', async () => {
+  test('another reader opens sums with the shares in the key events, and a client without a share gets an error', async () => {
     await log.counter('revenue').add(7n, { cell: 'shared' })
     const second = await testLog.connect({ keyring: secondReader })
     expect(await second.counter('revenue').read({ cell: 'shared' })).toMatchObject({ value: 7n })
@@ -196,7 +196,7 @@ describe('vectors', () => {
 })
 
 describe('what a replica says of a cell', () => {
-  test('verifyCellProof() takes the cell that was asked for, of the state that the batch record names', async () => {
+  test('verifyCellProof() accepts the requested cell in the state that the batch record names', async () => {
     await log.counter('revenue').add(1n, { cell: 'proof' })
     await log.counter('revenue').add(1n, { cell: 'another' })
     const { proof, key } = await provenCell('revenue', 'proof')
@@ -250,7 +250,7 @@ describe('what a replica says of a cell', () => {
     },
   )
 
-  test('one contribution in the place of the sum is not opened: a crafted one would show the key', async () => {
+  test('a single contribution in place of the sum is not opened, because a crafted one would reveal the key', async () => {
     const values = [1, 2, 3, 4]
     await log.vector('latency').add(values, { cell: 'alone' })
     await log.vector('latency').add(values, { cell: 'alone' })
@@ -277,7 +277,7 @@ describe('what a replica says of a cell', () => {
     await expect(log.counter('revenue').read({ cell: 'stale' })).rejects.toMatchObject({ code: 'ERR_REPLICA_BEHIND' })
   })
 
-  test('a batch record that is not on the log is not believed', async () => {
+  test('a batch record that is not in the log is rejected', async () => {
     await log.counter('revenue').add(1n, { cell: 'unlogged' })
     testLog.intercept = async ({ method }, next) => {
       const answer = await next()

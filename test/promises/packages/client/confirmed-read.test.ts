@@ -60,7 +60,7 @@ describe.each(['one log', 'a group'])('in %s, a replica', (where) => {
     replicas.conduct.push(liar(await now()), {}, slow)
   })
 
-  test('cannot pass an old value as the newest, or bring a deleted one back', async () => {
+  test('cannot present an old value as the newest, or revive a deleted one', async () => {
     await Promise.all([written.put('a', 'new'), written.delete('b')])
     expect(await (await reader()).get('a')).toMatchObject({ value: 'old', newest: 'claimed' })
     expect(await (await reader()).get('a', confirmed)).toMatchObject({ value: 'new', newest: 'confirmed' })
@@ -178,7 +178,7 @@ test('a key that is deleted after its confirmation is confirmed again', async ()
   expect(await kv.get('a', confirmed)).toBeUndefined()
 })
 
-test('a full page does not support the absence of a key after its end', async () => {
+test('a full page does not prove the absence of a key after its end', async () => {
   await Promise.all(['a', 'b', 'c'].map((name) => written.put(name, 1)))
   const [first, ...others] = (await written.page(confirmed)).entries.map(({ name }) => name)
   const [kv, state] = [await reader(), await now()]
@@ -189,7 +189,7 @@ test('a full page does not support the absence of a key after its end', async ()
   expect((await kv.page({ ...confirmed, limit: 2 })).entries.map(({ name }) => name)).toEqual(others)
 })
 
-test('after a split and a merge, the high leaf number of a deleted value does not bring it back', async () => {
+test('after a split and a merge, a deleted value does not reappear because of its higher leaf number', async () => {
   await written.put('a', 'deleted')
   const before = await now()
   await world.operator.enableGroups()
@@ -266,7 +266,7 @@ test('erased and expired values are absent', async () => {
   expect(await listOf(kv)).toEqual([])
 })
 
-test('a lying leader defeats a quorum by keeping a follower behind, but not all replicas or what the client has seen', async () => {
+test('a lying leader can fool a quorum read through a lagging follower, but not a read from all replicas or of seen data', async () => {
   await written.put('a', 'old')
   const [ofQuorum, confirmedByQuorum, ofAll, confirmedByAll] = [
     await reader(),

@@ -48,7 +48,7 @@ test('a consumer continues where it stopped, in another process', async () => {
   expect(await consumeTo(4)).toEqual([2, 3, 4])
 })
 
-test('after a crash entries come again, and none is left out', async () => {
+test('after a crash, entries are redelivered and none is skipped', async () => {
   await append(1, 2, 3)
   expect(await consumeTo(2, 'crash')).toEqual([1, 2])
   expect(await consumeTo(3)).toEqual([1, 2, 3])
@@ -82,7 +82,7 @@ test('a consumer whose signal aborts has stored its offset when the loop ends', 
   expect([seen, await consumeTo(3)]).toEqual([[1, 2], [3]])
 })
 
-test('consumers of two names know nothing of each other', async () => {
+test('consumers with different names are independent', async () => {
   await append(1, 2)
   expect(await consumeTo(2)).toEqual([1, 2])
   const other = log.consume('reports', options)
@@ -90,7 +90,7 @@ test('consumers of two names know nothing of each other', async () => {
   await other.return(undefined)
 })
 
-test('of two processes with one name the later one continues, and the other one ends with an error', async () => {
+test('of two processes with the same name, the later one continues and the other ends with an error', async () => {
   await append(1, 2)
   const first = (await world.connect()).consume('billing', options)
   expect((await first.next()).value).toMatchObject({ value: 1 })
@@ -107,7 +107,7 @@ test('of two processes with one name the later one continues, and the other one 
   expect(await consumeTo(3)).toEqual([3])
 })
 
-test('many processes that start at once under one name leave one', async () => {
+test('of many processes that start at once under one name, exactly one continues', async () => {
   await append(1)
   const all = await Promise.all(
     Array.from({ length: 4 }, async () => (await world.connect()).consume('billing', options)),
@@ -120,7 +120,7 @@ test('many processes that start at once under one name leave one', async () => {
   await Promise.all(all.map((each) => each.return(undefined)))
 })
 
-test('a consumer of all namespaces does not see where consumers are', async () => {
+test('a consumer of all namespaces does not see consumer offsets', async () => {
   await append('a')
   await log.kv('orders').put('b', 1)
   const seen: string[] = []
@@ -170,14 +170,14 @@ test('a waiting consumer stores its offset, with the subject that the offset had
   expect(await waiting).toMatchObject({ done: true })
 })
 
-test('closing the log stores what is done, and not the entry that is being worked on', async () => {
+test('closing the log stores the offset of finished entries, not of the entry in progress', async () => {
   await append(1, 2, 3)
   const own = await world.connect()
   for await (const { value } of own.consume('billing', options)) if (value === 3) await own.close()
   expect(await consumeTo(3)).toEqual([3])
 })
 
-test('a consumer does not take its own save for another process if the answer was lost', async () => {
+test('a consumer does not mistake its own save for that of another process if the answer was lost', async () => {
   await append(1)
   const own = await world.connect({ proposeMsMax: 1 })
   const entries = own.consume('billing', options)

@@ -110,20 +110,20 @@ describe.each([false, true])('with groups: %s', (hasGroups) => {
     await log.close()
   })
 
-  test('a lying majority is found out when the handle closes', async () => {
+  test('a lying majority is detected when the handle closes', async () => {
     const log = await (await started(hasGroups)).connect([liar, liar, liar])
     expect(await get(log)).toMatchObject({ value: 'wrong' })
     await expect(log.close()).rejects.toMatchObject({ ...fork, details: { confirmations: { length: 2 } } })
   })
 })
 
-test('a lying majority is found out in the background, and later reads fail', async () => {
+test('a lying majority is detected in the background, and later reads fail', async () => {
   const log = await (await started()).connect([liar, liar])
   expect(await get(log)).toMatchObject({ value: 'wrong' })
   await eventually(() => expect(get(log)).rejects.toMatchObject(fork))
 })
 
-test('a lie is found out although its group has split meanwhile', async () => {
+test('a lie is detected even if its group has split meanwhile', async () => {
   const { connect, data } = await started(true)
   const log = await connect([liar, liar, liar])
   await get(log)

@@ -262,8 +262,17 @@ const followers: typeof calls = {
 
 /** They do not wait for the cluster, or have limits of their own. */
 const others = new Set([
-  ...['Cipherlog.kv', 'Cipherlog.log', 'Cipherlog.counter', 'Cipherlog.vector', 'Cipherlog.close', 'Cipherlog.status'],
-  ...['Kv.toPut', 'Kv.toDelete', 'Counter.sealAdd', 'Cipherlog.poll', 'Cipherlog.machine'],
+  'Cipherlog.kv',
+  'Cipherlog.log',
+  'Cipherlog.counter',
+  'Cipherlog.vector',
+  'Cipherlog.close',
+  'Cipherlog.status',
+  'Kv.toPut',
+  'Kv.toDelete',
+  'Counter.sealAdd',
+  'Cipherlog.poll',
+  'Cipherlog.machine',
   // Nothing is announced here, so it is refused before anything is sent. Else it is as `submit`.
   'Operator.refuseOperators',
 ])
@@ -275,7 +284,7 @@ const failure = (work: Promise<unknown>): Promise<unknown> =>
     (reason: unknown) => (reason instanceof ProposalOutcomeUnknownError ? reason.cause : reason),
   )
 
-test('each method of the SDK is here', () => {
+test('this file covers every method of the SDK', () => {
   const known = new Set([...Object.keys({ ...calls, ...followers }).map((name) => name.split(',')[0]), ...others])
   const methods = Object.entries({ Cipherlog, Kv, AppendLog, Counter, Vector, Poll, Operator }).flatMap(
     ([name, { prototype }]) =>
@@ -287,11 +296,11 @@ test('each method of the SDK is here', () => {
 })
 
 describe.each(Object.entries({ ...calls, ...followers }))('%s on a cluster that no longer answers', (name, call) => {
-  test('ends with its time', async () => {
+  test('ends at its timeout', async () => {
     expect(await failure(call({ timeoutMs }))).toMatchObject({ code: 'ERR_TIMEOUT' })
   })
 
-  test('ends with its signal', async () => {
+  test('ends when its signal aborts', async () => {
     const left = new AbortController()
     const reason = new Error('the caller has gone')
     setTimeout(() => left.abort(reason), timeoutMs)
@@ -302,7 +311,7 @@ describe.each(Object.entries({ ...calls, ...followers }))('%s on a cluster that 
     }
   })
 
-  test('takes no time that is none', async () => {
+  test('rejects an invalid timeout', async () => {
     for (const none of [0, -1, Number.NaN]) {
       expect(await failure(call({ timeoutMs: none }))).toBeInstanceOf(RangeError)
     }

@@ -41,7 +41,7 @@ function reachOnly(directory?: Directory): void {
   }
 }
 
-test('a member is believed', async () => {
+test('a current member is trusted', async () => {
   reachOnly()
   expect(await log.kv('orders').put('7', 'paid')).toMatchObject({ verdict: 'applied' })
   expect((await log.kv('orders').get('7'))?.value).toBe('paid')
@@ -56,7 +56,7 @@ test.each<[string, (then: Directory, now: Directory) => Directory, RegExp]>([
     /^ERR_(VERIFY_GROUP|UNAVAILABLE)$/,
   ],
   ['the present directory', (_, now) => now, /^ERR_UNAVAILABLE$/],
-])('a former member is not believed with %s', async (_, choose, code) => {
+])('a former member is not trusted with %s', async (_, choose, code) => {
   const then = await directoryNow()
   await group.leave(testLog.genesis.keys[former]!.peerId)
   reachOnly(choose(then, await directoryNow()))

@@ -134,7 +134,7 @@ function switchAt(when: 'before' | 'after', then: () => Promise<void> = () => Pr
   }
 }
 
-test('a command goes to the next log if the opening of its session got no answer from the one that has ended', async () => {
+test('a command goes to the next log if the ended log did not answer its session opening', async () => {
   let isLost = false
   testLog.intercept = async (call, next) => {
     if (isLost || call.method !== 'propose') return next()
@@ -146,7 +146,7 @@ test('a command goes to the next log if the opening of its session got no answer
   expect(await appended()).toBe(1)
 })
 
-describe('a bundle under way when its log ends', () => {
+describe('a bundle in flight when its log ends', () => {
   beforeEach(async () => void (await log.log('audit').append('first')))
 
   test('goes to the next log if it came too late', async () => {
@@ -199,7 +199,7 @@ describe('a bundle under way when its log ends', () => {
     },
   )
 
-  test('can be settled later, by another process too', async () => {
+  test('can be resolved later, also by another process', async () => {
     await log.close()
     log = await world.connect({ proposeMsMax: 150 })
     await log.log('audit').append('second')
@@ -224,7 +224,7 @@ describe('a bundle under way when its log ends', () => {
     expect(await appended()).toBe(3)
   })
 
-  test('keeps the order of all that wait behind it', async () => {
+  test('keeps the order of the bundles queued behind it', async () => {
     switchAt('before')
     await Promise.all([1, 2, 3, 4, 5].map((amount) => log.log('audit').append(amount)))
     const { entries } = await log.read({ namespace: 'audit' })
@@ -232,7 +232,7 @@ describe('a bundle under way when its log ends', () => {
   })
 })
 
-test('one member of the successor that denies what was applied does not get it counted twice', async () => {
+test('a bundle is not applied twice if one member of the successor denies that it was applied', async () => {
   await log.log('audit').append('first')
   switchAt('after')
   const { intercept } = testLog
@@ -250,7 +250,7 @@ test('one member of the successor that denies what was applied does not get it c
   expect(await appended()).toBe(2)
 })
 
-test('a replica that says that a group has ended while it serves keeps nobody from reading', async () => {
+test('a replica that falsely reports a group as ended does not block reads', async () => {
   await log.kv('orders').put('7', 'paid')
   await world.operator.enableGroups()
   await log.kv('orders').get('7')
@@ -278,7 +278,7 @@ test('a read is told to try again while the root log names no successor of an en
   expect((await log.kv('orders').get('7'))?.value).toBe('paid')
 })
 
-test('a leader that appends a bundle and says that the log has ended does not get it counted twice', async () => {
+test('a bundle is not applied twice if a leader appends it and then claims that the log has ended', async () => {
   await log.log('audit').append('first')
   let count = 0
   testLog.intercept = async (call, next) => {
@@ -306,7 +306,7 @@ describe('two groups', () => {
     await lower!.record()
   }
 
-  test('are written to by a new client that asks no log that has ended', async () => {
+  test('are written to by a new client without contacting any ended log', async () => {
     await log.kv('orders').put('one more', 'old')
     await world.operator.enableGroups()
     await log.log('audit').append('first')
@@ -329,7 +329,7 @@ describe('two groups', () => {
     }
   })
 
-  test('become one again, and a program sees no difference', async () => {
+  test('can be merged again, transparently to the application', async () => {
     const orders = log.kv('orders')
     await orders.put('one more', 'old')
     await world.operator.enableGroups()
@@ -356,7 +356,7 @@ describe('two groups', () => {
   })
 
   test.each(Array.from({ length: 16 }, (_, lost) => lost))(
-    'count a bundle under way at their merge once, if the answer to call %i after it is lost too',
+    'apply a bundle in flight during their merge once, even if the answer to call %i after the merge is lost',
     async (lost) => {
       await log.kv('orders').put('7', 'paid')
       await world.operator.enableGroups()
@@ -400,7 +400,7 @@ describe('two groups', () => {
   )
 
   test.each(Array.from({ length: 16 }, (_, lost) => lost))(
-    'count a bundle under way at the split once, if the answer to call %i after it is lost too',
+    'apply a bundle in flight during the split once, even if the answer to call %i after the split is lost',
     async (lost) => {
       await log.kv('orders').put('7', 'paid')
       await world.operator.enableGroups()
@@ -435,7 +435,7 @@ describe('two groups', () => {
     },
   )
 
-  test('are listed as one, in whatever pages', async () => {
+  test('are listed as one namespace, with any page size', async () => {
     await log.close()
     log = await world.connect({ dial: dialManyValues(testLog) })
     const orders = log.kv('orders')
@@ -460,7 +460,7 @@ describe('two groups', () => {
     }
   })
 
-  test('are asked only if they can have the names: those of a partition, a prefix or a range', async () => {
+  test('are queried only if they can hold names of the partition, prefix or range', async () => {
     const requests: ManyValuesLog = []
     await log.close()
     log = await world.connect({ dial: dialManyValues(testLog, requests) })
@@ -489,7 +489,7 @@ describe('two groups', () => {
     for (const tenant of tenants) expect(await listed(tenant)).toEqual([['x'], 1])
   })
 
-  test('each have the names of their range, and a program sees no difference', async () => {
+  test('each hold the names of their range, transparently to the application', async () => {
     const orders = log.kv('orders')
     await Promise.all(names.map((name) => orders.put(name, 'old')))
     await world.operator.enableGroups()
@@ -654,7 +654,7 @@ describe('two groups', () => {
       await other.close()
     })
 
-    test('page by page, up to a time, and until each group has given all', async () => {
+    test('page by page, up to a time, and until each group is exhausted', async () => {
       await put('old')
       await world.operator.enableGroups()
       const stale = await world.connect()
@@ -691,7 +691,7 @@ describe('two groups', () => {
       expect(since.entries.length + until.entries.length).toBe(4 * names.length)
     })
 
-    test('backwards, the newest first, on pages that stay the same while others write and split', async () => {
+    test('backwards, newest first, with pages that stay stable during writes and splits', async () => {
       for (const value of ['old', 'new', 'newer']) {
         if (value === 'new') await world.operator.enableGroups()
         if (value === 'newer') {

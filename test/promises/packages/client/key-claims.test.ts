@@ -102,7 +102,7 @@ test('a write that was rejected does not use up its key', async () => {
 })
 
 test.each(['nothing else', 'a split', 'a merge'])(
-  'a write that is delayed after its claim has no effect once another has taken the key, with %s in between',
+  'a write delayed after its claim has no effect once another write has taken the key, with %s in between',
   async (between) => {
     const { testLog, connect, slowWorker, split, names } = await started()
     const [, lower, upper] = testLog.groups

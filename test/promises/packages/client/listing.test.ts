@@ -25,7 +25,7 @@ async function listed(options?: ListOptions, from = log): Promise<Listed[]> {
 }
 const sorted = (entries: readonly Listed[]) => entries.map(({ name }) => name).sort()
 
-test('a list has every name once, with what get() says of it', async () => {
+test('a list has every name once, with the same result as get()', async () => {
   const entries = await listed()
   expect(sorted(entries)).toEqual(names.toSorted())
   const [{ name, cursor: _, ...read }] = entries as [Listed]
@@ -99,7 +99,7 @@ test('allPartitions lists every name once with its partition, page by page and a
 })
 
 describe('a value that cannot be opened', () => {
-  test('ends the list, or is told to onProblem', async () => {
+  test('ends the list, or is reported to onProblem', async () => {
     const { cluster } = world.testLog.trustPolicy
     const keyring = new Keyring([...world.keyring.of('nameKey', cluster)])
     const stranger = await world.connect({ keyring, dial: dialManyValues(world.testLog) })
@@ -146,7 +146,7 @@ describe('a replica that', () => {
       },
       'ERR_DECODE_BODY',
     ],
-  ])('%s is not believed', async (_what, lie, code) => {
+  ])('%s is rejected', async (_what, lie, code) => {
     await expect(lying(lie)).rejects.toMatchObject({ code })
   })
 })
@@ -203,7 +203,7 @@ describe('an ordered namespace', () => {
     expect(ops).toEqual(['delete', 'put'])
   })
 
-  test('is written rightly by a client that has not heard of it', async () => {
+  test('is written correctly by a client that does not know of it yet', async () => {
     const { suite, keyset } = log.view.current.registry.namespace('orders')!
     await world.operator.createNamespace({ name: 'later', machine: 'kv', suite, keyset, ordered: true })
     await log.kv('later').put('first', 1)

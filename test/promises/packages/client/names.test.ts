@@ -84,7 +84,7 @@ describe('once the name key is replaced', () => {
     }
   })
 
-  test('clients that did not learn of it continue: they write again, and read what others have written', async () => {
+  test('clients that did not learn of the new key can still write, and read what others have written', async () => {
     const [a, b] = [ada!.kv('orders'), ben!.kv('orders')]
     const { position } = await a.put('old', 1)
     await operator.replaceNameKey()
@@ -136,7 +136,7 @@ describe('once the name key is replaced', () => {
     expect(await contentsOf(bank(ada!), 1)).toEqual(['a=2', 'b=3'])
   })
 
-  test('a job that runs again is a repetition, whichever key its first run had', async () => {
+  test('a rerun job is recognised as a repetition, whichever name key its first run used', async () => {
     const run = async (log: Cipherlog) => {
       const options = { idempotencyKey: 'job 1' }
       const bank = log.kv('orders', { partition: 'bank' })
@@ -155,7 +155,7 @@ describe('once the name key is replaced', () => {
     await expect(other).rejects.toMatchObject({ code: 'ERR_REJECTED_REPEATED' })
   })
 
-  test('a client without the new key is told how to get it, and continues with what it knows', async () => {
+  test('a client without the new key is told how to get it, and continues with the keys that it has', async () => {
     const lone = new Keyring([keyrings[0]!.nameKey(cluster)!])
     await operator.addClient({ grants: [everything], keyring: lone })
     const log = await connect(lone)
@@ -169,7 +169,7 @@ describe('once the name key is replaced', () => {
     await log.close()
   })
 
-  test('a key that a restore has lost is replaced by another one of its version, and blinds nothing', async () => {
+  test('a name key lost in a restore is replaced by a new key of the same version, and is no longer used', async () => {
     await ada!.kv('orders').put('old', 1)
     // Keyrings have it, and the log knows nothing of it.
     const lost = { type: 'nameKey', cluster, version: 2, key: systemRandom.bytes(32), later: true } as const
@@ -197,7 +197,7 @@ describe('once the name key is replaced', () => {
   })
 })
 
-test('writes that nobody waits for keep their order, and their values, while the name key is replaced', async () => {
+test('unawaited writes keep their order and values while the name key is replaced', async () => {
   const orders = ada!.kv('orders')
   const basket = { count: 1 }
   await orders.put('x', 'before')
@@ -251,7 +251,7 @@ test('a name is not absent if another group has it in the spelling of the releas
   expect((await orders.get(typed))?.value).toBe('new')
 })
 
-test(`several writers give what a plain map gives, whenever the name key is replaced (seed ${seed})`, async () => {
+test(`several writers match a plain map, whenever the name key is replaced (seed ${seed})`, async () => {
   const random = new Prng(seed)
   /** By partition and name: the value with its position, and all commands, the newest first. */
   const twin = new Map<string, { value: number | undefined; position: string | undefined; past: string[] }>()

@@ -96,7 +96,7 @@ test('a transaction reads its own writes, as they were at the call', async () =>
   expect([(await lists.get('list'))?.value, await ada.get('eur')]).toEqual([[1], undefined])
 })
 
-test('a put keeps the subject and the expiry of the value, unless it gives others or follows a deletion', async () => {
+test('a put keeps the subject and expiry of the value, unless it sets new ones or follows a deletion', async () => {
   const names = ['read', 'unread', 'removed', 'deleted', 'twice']
   for (const name of names) await ada.put(name, 0, { subject: 'grace', expiresAt: 1_900_000_000_000 })
   const { subjectId } = (await ada.get('read'))!
@@ -116,7 +116,7 @@ test('a put keeps the subject and the expiry of the value, unless it gives other
   ])
 })
 
-describe('the reads of a transaction show one moment', () => {
+describe('the reads of a transaction form a consistent snapshot', () => {
   /** Reads both accounts, with a transfer of another program between the two reads of the first run. */
   function total(names: readonly string[] = []) {
     let runs = 0
@@ -157,7 +157,7 @@ describe('the reads of a transaction show one moment', () => {
     expect(value).toBe(1)
   })
 
-  test('and one that only reads sends nothing, unless several names are absent', async () => {
+  test('and a read-only transaction sends nothing, unless several names are absent', async () => {
     const before = bundlesSent()
     const done = await log.transaction((tx) => Promise.all([tx.get(ada, 'eur'), tx.get(bob, 'eur'), tx.get(bob, 'x')]))
     expect([bundlesSent() - before, await done.writes()]).toEqual([0, []])
@@ -305,7 +305,7 @@ test('the outcome is unknown if no receipt proves a conflict, or if the commit g
   await expect(transferAround(() => Promise.resolve())).rejects.toMatchObject(unknown)
 })
 
-test('under rules 3 a transaction says to raise the rules', async () => {
+test('under rules 3 a transaction fails with advice to raise the rules', async () => {
   const older = await (await testWorld(await testGenesis({ rulesVersion: 3 }))).connect()
   await expect(older.transaction(() => 1)).rejects.toThrow('cipherlog cluster rules 4')
   await older.close()

@@ -130,7 +130,7 @@ describe('a put under a rule', () => {
     })
   })
 
-  test('needs a deletion after an erasure, and follows the old value after a new name key', async () => {
+  test('needs a deletion after an erasure, and continues from the old value after the name key is replaced', async () => {
     const { world, stock } = await started()
     await stock.put('søren', { n: 40 })
     await world.operator.replaceNameKey()

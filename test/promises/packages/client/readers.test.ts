@@ -30,7 +30,7 @@ describe('a colleague who is invited', () => {
     world = await testWorld(await testGenesis({ circuits }))
   })
 
-  test('reads old and new records, also after rotations, and once removed only what was written until then', async () => {
+  test('reads old and new records, also after rotations, and after removal only those written before it', async () => {
     const { operator, connect, keyset, keyring } = world
     const writer = await connect()
     const orders = writer.kv('orders')
@@ -61,7 +61,7 @@ describe('a colleague who is invited', () => {
     expect(await operator.removeReader(client), 'once more').toEqual({ rotated: [], lacking: [] })
   })
 
-  test('takes the key that the log has now for one of the same number, from before a restore', async () => {
+  test('replaces a key from before a restore with the current key of the same version', async () => {
     const { testLog, operator, connect, keyset, keyring } = world
     const { cluster } = testLog.trustPolicy
     const { keyring: own } = await join(world, [reads])
@@ -109,7 +109,7 @@ describe('a colleague who is invited', () => {
     expect([again.event, again.keysets]).toEqual([undefined, [{ keyset: pay.keyset, keyEpochs: [1] }]])
   })
 
-  test('is told to the operator who cannot open a keyset, and so cannot give it', async () => {
+  test('is reported to an operator who cannot open a keyset, and so cannot share it', async () => {
     const { operator, testLog, connect } = world
     const other = new Keyring()
     const suite = suites.hpkeXwing
@@ -122,7 +122,7 @@ describe('a colleague who is invited', () => {
   })
 })
 
-test('a reader who joins while another operator replaces the key is not lost', async () => {
+test('a reader who joins while another operator replaces the key keeps access', async () => {
   const world = await testWorld()
   const { testLog, connect, keyset, keyring } = world
   const other = new Operator(await connect(), { signers: [testLog.genesis.operator] })
@@ -134,7 +134,7 @@ test('a reader who joins while another operator replaces the key is not lost', a
   await expect(secretOfVersion(own, registry, keyset, keyEpoch)).resolves.toHaveLength(32)
 })
 
-test('who replaces a key keeps it, even after the client of the same keyring was revoked', async () => {
+test('an operator who replaces a key keeps it, even after the client of the same keyring was revoked', async () => {
   const { operator, testLog, connect, keyset } = await testWorld()
   const own = new Keyring()
   const { client } = await acceptInvitation(
@@ -146,7 +146,7 @@ test('who replaces a key keeps it, even after the client of the same keyring was
   expect(await alice.rotateKey({ keyset, readers: [own], graceMs: 0 })).toMatchObject({ keyEpoch: 2 })
 })
 
-test('the next key of a keyset reaches as many readers as there may be', async () => {
+test('the next key of a keyset reaches the maximum number of readers', async () => {
   const world = await testWorld()
   const { operator, keyring } = world
   const { cluster } = world.testLog.trustPolicy
@@ -170,7 +170,7 @@ test('a large key has no room for another reader', async () => {
   expect(lacking).toEqual([{ keyset, why: 'full' }])
 })
 
-test('a keyset is created for readers who are away too', async () => {
+test('a new keyset includes readers who are offline', async () => {
   const { operator, keyring, connect, testLog } = await testWorld()
   const suite = suites.hpkeXwing
   const request = await requestToJoin(new Keyring(), testLog.trustPolicy.cluster)
@@ -211,7 +211,7 @@ test('under rules 2 a colleague reads until the next rotation, and after it with
   expect(await alice.kv('orders').get('newest'), 'under rules 3').toMatchObject({ value: 3 })
 })
 
-describe('an event that comes first', () => {
+describe('a concurrent event that is applied first', () => {
   /** An operator whose next event is overtaken by `first`, right after it has looked at the registry. */
   async function overtaken(world: TestWorld, first: () => Promise<unknown>): Promise<Operator> {
     const log = await world.connect()
@@ -235,7 +235,7 @@ describe('an event that comes first', () => {
     expect(after).not.toContainEqual(former)
   })
 
-  test('keeps a grant away that it has removed, when a second invitation adds another', async () => {
+  test('keeps a removed grant removed when a second invitation adds another grant', async () => {
     const world = await testWorld(await testGenesis({ circuits }))
     const [puts, appends] = [
       { namespaces: 'orders', operations: ['put'] },

@@ -27,7 +27,10 @@ async function sharedFile() {
   for (const entry of keyring.entries) file.add(entry)
   await file.save()
   return {
-    ...{ folder, path, options, keyset },
+    folder,
+    path,
+    options,
+    keyset,
     operatorOf: (log: Cipherlog) => new Operator(log, { signers: [testLog.genesis.operator] }),
     operatorKey: testLog.genesis.operator,
     open: async () => connect({ keyring: await openKeyringFile(path, options) }),
@@ -98,7 +101,7 @@ test.each(['hpkeXwing', 'elgamalBjj', 'bfv2048'] as const)(
   },
 )
 
-test('a destroyed secret stays out of the file whichever program saves, and another secret of its epoch stays in', async () => {
+test('a destroyed secret is never saved again by any program, and another secret of its epoch is kept', async () => {
   const { open, operatorOf } = await sharedFile()
   const log = await open()
   const { cluster, keyring } = log
@@ -119,7 +122,7 @@ test('a destroyed secret stays out of the file whichever program saves, and anot
   expect(await secrets()).toEqual([other])
 })
 
-test('a running program saves the secrets again that an older copy of the file lacks', async () => {
+test('a running program restores the secrets that an older copy of the file lacks', async () => {
   const { open, rotate, path } = await sharedFile()
   const older = await readFile(path)
   const log = await open()
@@ -148,7 +151,7 @@ test('a program that knows only the former passphrase never overwrites the file'
   expect((await openKeyringFile(path, { passphrase: 'another' })).entries).toEqual(keyring.entries)
 })
 
-test('a full keyring writes, refuses a key that only it would hold, and rotates a key that the log has as shares', async () => {
+test('a full keyring can write, refuses a key that only it would hold, and rotates a key whose shares are in the log', async () => {
   const { open, rotate, operatorOf, keyset } = await sharedFile()
   const log = await open()
   const { cluster, keyring } = log

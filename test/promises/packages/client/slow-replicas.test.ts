@@ -16,7 +16,7 @@ const frozen =
     endpoints.includes(endpoint) ? new Promise(() => undefined) : next()
 
 describe('a replica that does not answer', () => {
-  test('holds up no read, and later ones do not ask it', async () => {
+  test('delays no read, and later reads skip it', async () => {
     const { testLog } = world
     const log = await world.connect()
     await log.kv('orders').put('a', 1)
@@ -93,7 +93,7 @@ describe('a replica that is busy', () => {
       world.testLog.calls.filter(({ endpoint, method }) => endpoint !== preferred && method === 'value').length
   }
 
-  test('has its time, and no other one is asked too', async () => {
+  test('is given time, and no second replica is asked', async () => {
     const log = await world.connect({ readMsMax: 10_000 })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').get('a')
@@ -103,7 +103,7 @@ describe('a replica that is busy', () => {
     await log.close()
   })
 
-  test('is not waited for if it answers what was asked later', async () => {
+  test('is not waited for if it answers later requests first', async () => {
     const log = await world.connect({ readMsMax: 10_000 })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').get('a')
@@ -121,7 +121,7 @@ describe('a replica that is busy', () => {
 })
 
 describe('a leader that does not answer a write', () => {
-  test('is left as soon as another one leads, and the same bytes count once', async () => {
+  test('is abandoned as soon as another replica leads, and the resent bytes are applied once', async () => {
     const { testLog } = world
     const log = await world.connect({ proposeMsMax: 3_600_000 })
     await log.log('audit').append('before')
@@ -134,7 +134,7 @@ describe('a leader that does not answer a write', () => {
     await log.close()
   })
 
-  test('is not left for one that led before it and does not know of it', async () => {
+  test('is not abandoned for an earlier leader that does not know of it', async () => {
     const { testLog } = world
     const log = await world.connect()
     await log.log('audit').append('before')
@@ -196,7 +196,7 @@ describe('on a clock that jumps, a replica that never answers', () => {
   })
 })
 
-test('the time after which an answer is late follows the times of answers, within bounds', () => {
+test('the threshold for a late answer follows the observed latencies, within bounds', () => {
   const hedgeDelay = new HedgeDelay()
   expect(hedgeDelay.ms).toBe(500)
   for (let i = 0; i < 50; i++) hedgeDelay.record(5)
@@ -208,7 +208,7 @@ test('the time after which an answer is late follows the times of answers, withi
   expect(hedgeDelay.ms).toBe(1_000)
 })
 
-test('an error of the only replica that answers is not held up by one that does not', async () => {
+test('an error from the only responsive replica is not delayed by a silent replica', async () => {
   const { testLog } = world
   const [first, second] = testLog.endpoints as [string, string]
   const { dial } = testLog

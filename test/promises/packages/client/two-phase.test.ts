@@ -52,7 +52,7 @@ async function keyEvent<T>(submit: () => Promise<unknown>, meanwhile?: () => Pro
 
 const lockCounts = () => testLog.groups.slice(1, 3).map(({ ledger }) => ledger.locks.size)
 
-test('a transaction whose names a split has parted after its reads commits in both groups', async () => {
+test('a transaction commits in both groups if a split separates its names after its reads', async () => {
   const done = await transferAround(() => partAccounts(testLog.groups[0]!))
   expect(done).toMatchObject({ attempts: 2, id: expect.stringMatching(/^[0-9a-f]{32}$/) as string })
   expect(await world.balances()).toEqual([90, 110])
@@ -109,7 +109,7 @@ describe('across two groups', () => {
     expect(await world.balances()).toEqual([90, 10])
   })
 
-  test('nothing commits if a leader only claims to have prepared its part', async () => {
+  test('nothing commits if a leader falsely claims to have prepared its part', async () => {
     await transferAround()
     const lying = transferAround(async () => {
       await world.other.bob.put('eur', 0)
@@ -141,7 +141,7 @@ describe('across two groups', () => {
     expect(await world.balances()).toEqual([90, 110])
   })
 
-  test('a caller who leaves learns whether the commit was sent', async () => {
+  test('a caller that aborts learns whether the commit was sent', async () => {
     await transferAround()
     const leaveAt = (kind: number) => {
       const left = new AbortController()
@@ -229,7 +229,7 @@ describe('across two groups', () => {
       expect(await world.balances()).toEqual([90, 2])
     })
 
-    test('is not applied twice if the leader only claims the lock', async () => {
+    test('is not applied twice if the leader falsely reports a lock', async () => {
       reportVerdict(testLog, entryKinds.commandBundle, 'locked')
       await expect(bob.put('other', 1)).rejects.toMatchObject({ code: 'ERR_VERIFY_ANSWER' })
       const { entries } = await log.read({ namespace: 'savings' })

@@ -20,16 +20,17 @@ testUnless(needs("gcc and OpenSSL's headers", hasTools && process.platform === '
     onTestFinished(() => rm(folder, { recursive: true }))
     const program = join(folder, 'fuzz-tables')
     await run('gcc', [
-      ...[
-        '-std=c11',
-        byForm('-O0', '-O2'),
-        '-Wall',
-        '-Wextra',
-        '-Werror',
-        '-fsanitize=address,undefined',
-        '-fno-sanitize-recover=all',
-      ],
-      ...['-o', program, join(import.meta.dirname, '../../../../packages/crypto/native/fuzz-tables.c'), '-lcrypto'],
+      '-std=c11',
+      byForm('-O0', '-O2'),
+      '-Wall',
+      '-Wextra',
+      '-Werror',
+      '-fsanitize=address,undefined',
+      '-fno-sanitize-recover=all',
+      '-o',
+      program,
+      join(import.meta.dirname, '../../../../packages/crypto/native/fuzz-tables.c'),
+      '-lcrypto',
     ])
     // The code under test allocates nothing, and the search for leaks fails in containers that forbid ptrace.
     const { stdout } = await run(program, [seed, String(keys)], { env: { ASAN_OPTIONS: 'detect_leaks=0' } })

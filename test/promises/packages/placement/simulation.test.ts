@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { runPlacementSeed, Simulator } from '../../../../packages/placement/src/driver/simulator.fixture.ts'
 
 // More seeds: `node test/simulation/placement.ts --seeds 500`.
-describe('the driver keeps groups whole, gives a group one order at a time, and comes to rest', () => {
+describe('the driver keeps groups intact, gives a group one order at a time, and converges', () => {
   test.each([1, 2, 3, 4, 5, 6])('seed %i', (seed) => {
     const counts = runPlacementSeed(seed, undefined, { disturbed: 1, settling: 1.5, resting: 0.5 })
     expect(counts['move ordered']).toBeGreaterThan(0)
@@ -15,7 +15,7 @@ describe('the driver keeps groups whole, gives a group one order at a time, and 
   })
 })
 
-test('three nodes become six: in 70 s each does its part, with two moves for a group at most', () => {
+test('three nodes grow to six: within 70 s each carries its share, with at most two moves per group', () => {
   const groups = 12
   const simulator = new Simulator(1, { nodes: 3, groups, zones: 3, weights: [1] })
   for (const group of simulator.groups.values()) Object.assign(group, { load: 0.12, measured: 0.12, stateBytes: 1e8 })

@@ -129,7 +129,7 @@ describe('mcl and noble give the same, right answer', () => {
     expect(nobleHolds(exchanged)).toBe(false)
   })
 
-  it('errors of two proofs that would cancel without weights do not', () => {
+  it('errors in two proofs that would cancel without weights are detected', () => {
     // C₁ + D and C₂ − D: the plain product of both equations is still 1.
     const { G1 } = bn254
     const shift = G1.Point.BASE.multiply(5n)
@@ -156,7 +156,7 @@ describe('mcl and noble give the same, right answer', () => {
     }
   })
 
-  it('one bit of a good proof turned over', () => {
+  it('a valid proof with one bit flipped', () => {
     fc.assert(
       fc.property(fc.nat(8 * proofBytes - 1), (bit) => {
         const item = withProof((p) => void (p[bit >> 3]! ^= 0x80 >> (bit & 7)))

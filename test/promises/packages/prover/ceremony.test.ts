@@ -63,7 +63,7 @@ beforeAll(async () => {
 })
 
 describe('a ceremony', () => {
-  it('goes from the first person to the second and back, and shows what each has added', async () => {
+  it('passes from the first participant to the second and back, and shows each contribution', async () => {
     const result = await verifyCeremony(complete!, { circuits })
     expect(result.powersOfTau.map(({ name }) => name)).toEqual(['Ana', 'Ben'])
     expect(result.provingKeys.map(({ name }) => name)).toEqual(['Ben', 'Ana'])
@@ -89,7 +89,7 @@ describe('a ceremony', () => {
     expect(ceremonyState(after!, circuits).missing).toEqual(['Ana'])
   })
 
-  it('takes each person once, and nobody who was not there from the beginning', async () => {
+  it('accepts each participant once, and only those listed at the start', async () => {
     await expect(add(first!, 'Ana')).rejects.toMatchObject({ code: 'ERR_CEREMONY_TURN' })
     await expect(add(prepared!, 'Cem')).rejects.toThrow('it waits for Ana, Ben')
     await expect(add(complete!, 'Ana')).rejects.toThrow('The ceremony is complete')
@@ -120,7 +120,7 @@ describe('a ceremony from finished powers of tau', () => {
     await expect(verifyCeremony(file, { circuits })).rejects.toThrow('other circuits')
   })
 
-  it('is refused by everybody who does not trust these very powers', async () => {
+  it('is refused by everybody who does not trust exactly these powers', async () => {
     const [powersOfTau, untrusted] = [finished(), { code: 'ERR_CEREMONY_POWERS' }]
     await expect(beginCeremony(2, { circuits: own, powersOfTau })).rejects.toMatchObject(untrusted)
     const file = await beginCeremony(2, { circuits: own, powersOfTau, trustedPowers: hashOfPowers(powersOfTau) })
@@ -154,7 +154,7 @@ describe('a file of a ceremony is refused', () => {
     await expect(unchecked).rejects.toThrow('no record to check it against')
   })
 
-  it('if any of its numbers is another one', async () => {
+  it('if any of its numbers is changed', async () => {
     const { powersOfTau, provingKeys } = decodeCeremony(complete!, circuits)
     const [tau, key] = [powersOfTau.sections, provingKeys[1]!.sections]
     const changes: [what: string, section: Uint8Array, at: number][] = [
@@ -175,7 +175,7 @@ describe('a file of a ceremony is refused', () => {
     })
   })
 
-  it('before anything is computed if its numbers would keep the computer busy, or its names are none', () => {
+  it('before any computation if its numbers are too costly or its names are invalid', () => {
     const { people, powersOfTau } = decodeCeremony(first!, circuits)
     const power = powersOfTau.sections.get(1)!.byteOffset - powersOfTau.file.byteOffset + 36
     const contributions = powersOfTau.sections.get(7)!.byteOffset - powersOfTau.file.byteOffset
@@ -197,7 +197,7 @@ describe('a file of a ceremony is refused', () => {
     }
   })
 
-  it('if it breaks off, is empty, or is for another circuit', () => {
+  it('if it is truncated, empty, or for another circuit', () => {
     const other = [circuits[0]!, { id: 'other', r1cs }]
     expect(() => ceremonyState(complete!, other)).toThrow('other circuits')
     for (const length of [0, 1, 100, complete!.length - 1]) {
@@ -205,7 +205,7 @@ describe('a file of a ceremony is refused', () => {
     }
   })
 
-  it('if a point is outside the group, before the secret of who contributes touches it', async () => {
+  it('if a point is outside the group, before the secret of the contributor is applied to it', async () => {
     const { people, powersOfTau } = decodeCeremony(first!, circuits)
     // tau^4·G1, which only the sum of many points would show.
     const at = powersOfTau.sections.get(2)!.byteOffset - powersOfTau.file.byteOffset + 4 * 64

@@ -77,7 +77,7 @@ async function atEachOperation(run: (operation: number) => Promise<Machine>, fir
   }
 }
 
-describe(`a replica that loses power ends like one that never did (seed ${seed})`, () => {
+describe(`a replica that loses power reaches the same state as one that never did (seed ${seed})`, () => {
   it.each(unsyncedKinds)(
     'at any operation of its disks, if what was not synced is %s',
     (unsynced) => atEachOperation((operation) => loseThePower(operation, unsynced), 1 + (seed % stride), stride),
@@ -148,7 +148,7 @@ async function loseThePower(operation: number, unsynced: Unsynced, again?: numbe
   return machine
 }
 
-describe('one of three replicas loses power; the others continue, and it ends like them', () => {
+describe('one of three replicas loses power, the others continue, and it reaches the same state', () => {
   const each = Math.max(stride, 16)
   it.each(['leader', 'follower'] as const)(
     'as a %s',

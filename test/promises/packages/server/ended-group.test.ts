@@ -22,7 +22,7 @@ async function wait(): Promise<void> {
 
 const groupsOf = ({ groups }: MemoryNode): string[] => groups.members.map(({ ledger }) => toHex(ledger.group))
 
-it('a node deletes the state of an ended group once each member has its end, and keeps its trail', async () => {
+it('a node deletes the state of an ended group once every member has reached its end, and keeps its trail', async () => {
   many = await ManyLogs.start()
   const [first, second, third] = many.nodes as [MemoryNode, MemoryNode, MemoryNode]
   const alice = await many.writer()

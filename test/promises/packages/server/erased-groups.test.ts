@@ -69,7 +69,7 @@ it('a value from before a group is erased on all nodes, also on one that has no 
   expect(many.faults).toEqual([])
 })
 
-it('the halves of a split group carry out its erasures and their own, in the files of that group too', async () => {
+it('the halves of a split group apply its erasures and their own, also to the files of the original group', async () => {
   many = await ManyLogs.start()
   const alice = await many.writer()
   const names = Array.from({ length: 6 }, (_, n) => `name ${n}`)
@@ -102,7 +102,7 @@ it('the halves of a split group carry out its erasures and their own, in the fil
   expect(many.faults).toEqual([])
 })
 
-it('an erasure after a split ends on a quiet cluster, also behind a backup, and leaves nothing in the shared log', async () => {
+it('an erasure after a split completes on an idle cluster, also after a backup, and leaves nothing in the shared log', async () => {
   many = await ManyLogs.start(['r1'])
   const [node] = many.nodes as [MemoryNode]
   const alice = await many.writer()

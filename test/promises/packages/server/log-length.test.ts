@@ -56,7 +56,7 @@ describe('the write-ahead log', () => {
     },
   )
 
-  it('asks for no snapshot while its trail is closed for that of a peer, and stops no node', async () => {
+  it('requests no snapshot and does not stop the node while its trail is closed to install a snapshot from a peer', async () => {
     ;({ node } = await startLone())
     const { root } = node.groups
     await until(() => root.ledger.openLeaves === 0, 'the batch is closed')
@@ -73,7 +73,7 @@ describe('the write-ahead log', () => {
     expect(propose).toHaveBeenCalledOnce()
   })
 
-  it('gets a snapshot on which it can begin, although all leaves are in one already', async () => {
+  it('takes a snapshot to start from, even if an earlier snapshot already covers all leaves', async () => {
     const lone = await startLone()
     node = lone.node
     const { root } = node.groups
@@ -90,7 +90,7 @@ describe('the write-ahead log', () => {
 })
 
 describe('the write-ahead log of a node with many groups', () => {
-  it('stays near its limit although a silent group needs entries at its beginning', async () => {
+  it('stays near its limit even if an idle group needs its oldest entries', async () => {
     const many = await ManyLogs.start(['r1'], [], undefined, logBytesMax)
     const [node] = many.nodes as [MemoryNode]
     const alice = await many.writer()

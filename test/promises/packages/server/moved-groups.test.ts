@@ -66,8 +66,8 @@ async function split(group: Uint8Array, at: number): Promise<[GroupEntry, GroupE
 const replicaOf = (node: MemoryNode, { group }: GroupEntry): GroupMember | undefined => node.groups.find(toHex(group))
 const membersOf = (entry: GroupEntry): Set<string> => new Set(entry.members.members.map(({ peerId }) => toHex(peerId)))
 
-describe('a node takes a group', () => {
-  it('of which it never had an earlier log, and proves what was written there', async () => {
+describe('a node joins a group', () => {
+  it('without ever having had a predecessor log, and proves what was written there', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'], [3])
     const [first, , , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]
     const alice: Writer = await many.writer()
@@ -99,7 +99,7 @@ describe('a node takes a group', () => {
   })
 })
 
-it('a node takes a group although most of those who were there at its last snapshot are gone', async () => {
+it('a node joins a group although most members from its last snapshot are gone', async () => {
   many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4', 'r5', 'r6'])
   const [, , third, , , sixth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode, MemoryNode, MemoryNode]
   const alice = await many.writer()
@@ -117,7 +117,7 @@ it('a node takes a group although most of those who were there at its last snaps
 })
 
 describe('a node that has left a group', () => {
-  it('comes back by a later order alone, with its term and vote, and never signs another root for a size', async () => {
+  it('rejoins only on a later order, with its term and vote, and never signs two roots for one size', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
     const [first] = many.nodes as [MemoryNode]
     const alice = await many.writer()
@@ -158,7 +158,7 @@ describe('a node that has left a group', () => {
     expect(many.faults).toEqual([])
   })
 
-  it('finds that out although it was away when the move ended, and so were all nodes that it knew', async () => {
+  it('learns of its removal although it and all nodes that it knew were offline when the move ended', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4', 'r5', 'r6'])
     const [first, ...others] = many.nodes as [MemoryNode, ...MemoryNode[]]
     const alice = await many.writer()
@@ -202,7 +202,7 @@ describe('a node that has left a group', () => {
 })
 
 describe('a move', () => {
-  it('is refused if the coming node is dead, and another node can come', async () => {
+  it('is refused if the incoming node is dead, and another node can join instead', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4', 'r5'], [3, 4])
     const alice = await many.writer()
     const { group } = (await many.group()).ledger

@@ -69,7 +69,7 @@ describe('a node in a cluster with many logs', () => {
     await expect(replica.session(idOf('alice'), 1, stranger)).rejects.toMatchObject({ code: 'ERR_TRAIL_NOT_HERE' })
   })
 
-  it('ends the streams of a log with that log, and shows its leaves in the group after it', async () => {
+  it('ends the streams of a log when the log ends, and shows its leaves in the successor', async () => {
     many = await ManyLogs.start(['r1'])
     const { replica } = await many.group()
     const { root } = many.nodes[0]!.groups
@@ -167,7 +167,7 @@ describe('a node in a cluster with many logs', () => {
     expect(many.faults).toEqual([])
   })
 
-  it('moves a group: a node leaves it for ever, and another takes its data from the others', async () => {
+  it('moves a group: one node leaves it permanently, and another fetches its data from the others', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'], [3])
     const [first, , , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]
     const alice = await many.writer()
@@ -231,7 +231,7 @@ describe('a node in a cluster with many logs', () => {
     expect([first.groups.members.length, many.faults]).toEqual([1, []])
   })
 
-  it('takes the state of a group from the others if it has the root log from a later snapshot', async () => {
+  it('fetches the state of a group from the others if its root log came from a later snapshot', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3'], [2], 8)
     const { cluster, nodes } = many
     const third = nodes[2]!
@@ -295,7 +295,7 @@ describe('a node in a cluster with many logs', () => {
     expect(many.faults).toEqual([])
   })
 
-  it('keeps the rules from being raised as a member of a group, although it has no vote in the root log', async () => {
+  it('blocks a rules upgrade as a member of a group, although it has no vote in the root log', async () => {
     many = await ManyLogs.start()
     await many.group()
     const root = await leaderOf(many.nodes, (node) => node.groups.root)
@@ -316,7 +316,7 @@ describe('a node in a cluster with many logs', () => {
     await until(() => node.group?.ledger.registry.rulesVersion === 4, 'its group has the new rules')
   })
 
-  it('begins a group once, also if it was away, or its process ended before the group was complete', async () => {
+  it('starts a group once, even if it was offline or crashed before the group was complete', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3'], [2])
     const [first, second, third] = many.nodes as [MemoryNode, MemoryNode, MemoryNode]
     const alice = await many.writer()
@@ -342,7 +342,7 @@ describe('a node in a cluster with many logs', () => {
   })
 })
 
-it('a node that leaves a group warns of nothing, and later names the group when that has no majority', async () => {
+it('a node that leaves a group gives no warning, and later reports the group when it has no majority', async () => {
   const many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
   onTestFinished(() => many.stop())
   const [first, second, , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]

@@ -149,7 +149,7 @@ describe('startNode()', () => {
     await eventually(async () => expect(await gauges()).toEqual([commitIndex, commitIndex]))
   })
 
-  it('signs again while it starts what it signed last, though it has no connections yet', async () => {
+  it('signs its last checkpoint again during startup, before it has connections', async () => {
     await cluster(2)
     const nowhere = { host: '127.0.0.1', port: 1 }
     const peers = [{ id: toHex(keys[1]!.peerId), address: nowhere, api: 'https://127.0.0.1:1' }]
@@ -188,7 +188,7 @@ describe('startNode()', () => {
     expect(await readdir(folder)).not.toContain('data')
   })
 
-  it('does not sign any more when it lost what it signed, nor vote when it lost its log', async () => {
+  it('stops signing if it lost its record of signatures, and stops voting if it lost its log', async () => {
     await cluster(1)
     const node = await start()
     await until(() => node.replica.status().role === 'leader' && node.replica.status().publishedSize === 2, 'it is up')
@@ -219,7 +219,7 @@ describe('startNode()', () => {
     expect(await failure()).toBeUndefined()
   })
 
-  it('repeats a first start that ended before it could vote, with or without what that left', async () => {
+  it('repeats a first start that ended before it could vote, with or without the leftover files', async () => {
     await cluster(1)
     const mark = join(folder, `${toHex(keys[0]!.peerId)}.used`)
     // In the way of the mark, as a read-only folder would be.
@@ -232,7 +232,7 @@ describe('startNode()', () => {
     expect(await failure()).toBeUndefined()
   })
 
-  it('starts with a mark and a data directory in which nothing was written yet', async () => {
+  it('starts with a marker file and an empty data directory', async () => {
     await cluster(1)
     const directory = await openDataDirectory(join(folder, 'data'), {
       cluster: clusterOf(genesis),
@@ -244,7 +244,7 @@ describe('startNode()', () => {
     expect(await failure()).toBeUndefined()
   })
 
-  it('marks data from before there were marks', async () => {
+  it('adds the marker file for data that predates marker files', async () => {
     await cluster(1)
     await (await start()).stop()
     const mark = join(folder, `${toHex(keys[0]!.peerId)}.used`)
@@ -254,7 +254,7 @@ describe('startNode()', () => {
     expect(await failure()).toBe('ERR_WAL_LOST')
   })
 
-  it('knows spent keys under another name, and takes new ones under theirs', async () => {
+  it('recognises used keys under another file name, and accepts new keys under the old name', async () => {
     await cluster(1)
     await (await start()).stop()
     await rename(join(folder, 'keys'), join(folder, 'keys.0'))
@@ -264,7 +264,7 @@ describe('startNode()', () => {
     expect(await failure({ keysFile: join(folder, 'keys.0'), dataDir: join(folder, 'new') })).toBe('ERR_WAL_LOST')
   })
 
-  it('takes no log that a restore began elsewhere: it halts, and says what it needs', async () => {
+  it('halts and says what it needs if a restore began the log elsewhere', async () => {
     await cluster(2)
     const faults: unknown[] = []
     const peers = [{ id: toHex(keys[1]!.peerId), address: anyPort, api: 'https://127.0.0.1:1' }]

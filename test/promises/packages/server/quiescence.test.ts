@@ -23,7 +23,7 @@ async function silence(): Promise<void> {
   throw new Error('heartbeats do not stop')
 }
 
-it('an idle cluster sends no heartbeats, wakes for a proposal, and replaces a leader that died in its sleep', async () => {
+it('an idle cluster sends no heartbeats, wakes for a proposal, and replaces a leader that died while quiescent', async () => {
   cluster = await NodeCluster.create(3)
   for (const place of cluster.places) {
     const { tuning } = cluster.config(place)

@@ -64,7 +64,7 @@ async function bytesRead(otherPacks: number): Promise<Record<string, number>> {
   return costs
 }
 
-test('with ten times as many other commands, a replica reads at most twice as much for history, at and a small namespace', async () => {
+test('with ten times as many other commands, history, at and small-namespace reads cost at most twice as much', async () => {
   const [small, large] = [await bytesRead(2), await bytesRead(20)]
   for (const [call, bytes] of Object.entries(small)) {
     expect(bytes, call).toBeGreaterThan(0)

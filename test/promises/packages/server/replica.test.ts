@@ -114,7 +114,7 @@ describe('Replica, writing', () => {
     expect(shared).toEqual([0, 1, 2].map((index) => [shared[0]![0], index, 3]))
   })
 
-  it('gives a retry the first answer, at once, after a restart, and joined', async () => {
+  it('gives a retry the first answer: at once, after a restart, and while the first is still pending', async () => {
     await start()
     const writer = await setUp()
     const bundle = writer.bundle(writer.put('a'))
@@ -128,7 +128,7 @@ describe('Replica, writing', () => {
     expect(copies).toHaveLength(1)
   })
 
-  it('refuses where it does not lead, and names nobody it does not know', async () => {
+  it('refuses proposals when it is not the leader, and gives no hint if the leader is unknown', async () => {
     await start()
     const writer = await setUp()
     bench.replicator.depose()
@@ -140,7 +140,7 @@ describe('Replica, writing', () => {
   })
 
   it.each(['lost', 'kept'] as const)(
-    'says unknown at once when it is deposed; a retry learns the truth (%s)',
+    'reports an unknown outcome at once when it is deposed, and a retry learns the result (%s)',
     async (fate) => {
       await start()
       const writer = await setUp()
@@ -187,7 +187,7 @@ describe('Replica, writing', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('lets its host trace what it appends, and nothing that it refuses or has already', async () => {
+  it('lets its host trace appended proposals, but not refused or duplicate ones', async () => {
     const ignore = (): void => {}
     const admitted: string[] = []
     const others = {
@@ -207,7 +207,7 @@ describe('Replica, writing', () => {
     expect(admitted).toEqual([toHex(sha256(good.signed))])
   })
 
-  it('rejects in the trail what a faulty leader let in', async () => {
+  it('records a rejection in the trail for what a faulty leader admitted', async () => {
     await start({ admit: admitAnything })
     const writer = await setUp()
     const answer = await propose(writer.bundle(writer.add('a', 1n), writer.add('b', 2n, true), writer.put('c')))
@@ -215,7 +215,7 @@ describe('Replica, writing', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('refuses by cost, fairly: what one writer cannot have, another can', async () => {
+  it('refuses by cost per writer, so a refused writer does not block another', async () => {
     await start({ unappliedCostMsMax: 20 })
     const alice = await setUp('alice')
     const bob = await setUp('bob')
@@ -240,7 +240,7 @@ describe('Replica, writing', () => {
     for (const answer of last) expect(appliedOf(await answer).verdicts).toHaveLength(1)
   })
 
-  it('takes a verifier that fails in admission for a fault of its own, and stops', async () => {
+  it('stops if the verifier fails during admission', async () => {
     const real = createInlineVerifier()
     let broken = false
     const verifier: ProofVerifier = {
@@ -256,7 +256,7 @@ describe('Replica, writing', () => {
     expect(bench.replica.ready().ok).toBe(false)
   })
 
-  it('leaves nobody waiting when it stops', async () => {
+  it('leaves no call pending when it stops', async () => {
     await start()
     const writer = await setUp()
     bench.replicator.hold()
@@ -347,7 +347,7 @@ describe('Replica, reading', () => {
     await writing
   })
 
-  it('shows every leaf once and in order to who watches, batch records too', async () => {
+  it('shows watchers every leaf once and in order, including batch records', async () => {
     await start()
     const abort = new AbortController()
     const all: WatchedLeaf[] = []
@@ -373,7 +373,7 @@ describe('Replica, reading', () => {
     expect(orders).toEqual([])
   })
 
-  it('does not wait for a leaf far beyond the end, and tells a name that is written wrong from an empty one', async () => {
+  it('does not wait for a leaf far beyond the end, and distinguishes a misspelled name from one without a value', async () => {
     await start()
     await setUp()
     // No batch record comes meanwhile.
@@ -596,7 +596,7 @@ describe('Replica, its disk', () => {
     expect(disk.state).toEqual(state)
   })
 
-  it('ignores marks of a faulty leader that make no sense, and continues', async () => {
+  it('ignores invalid marks from a faulty leader, and continues', async () => {
     await start()
     const writer = await setUp()
     bench.replicator.inject(entryKinds.mark, utf8('?'))

@@ -51,8 +51,13 @@ it('keeps the newest value of each name, drops the others, and continues with th
   expect((await valueOf(rare)).value).toBeDefined()
   expect((await valueOf('3')).value).toBeDefined()
   const { values } = await node.groups.root.replica.history({
-    ...{ namespace: 'orders', key: keyOf('3'), max: 1_000, before: undefined, linearizable: false },
-    ...{ bytesMax: 1e8, knownLeaves: [] },
+    namespace: 'orders',
+    key: keyOf('3'),
+    max: 1_000,
+    before: undefined,
+    linearizable: false,
+    bytesMax: 1e8,
+    knownLeaves: [],
   })
   expect(values.length).toBeLessThan(200)
   expect((await trail.file(bodyPath(1)))!.size).toBeGreaterThan(0)
@@ -91,7 +96,7 @@ it('drops records of a log after their time, also where little is written', asyn
   expect(node.faults).toEqual([])
 })
 
-it('drops old values of a namespace that begins to forget later than another one, the newest first', async () => {
+it('drops old values of a namespace whose retention is set later than that of another, newest first', async () => {
   const cluster = await TestCluster.build(['r1'], 'all', 3, 256)
   node = new MemoryNode(cluster, 'r1', new Map())
   await node.start()

@@ -6,7 +6,7 @@ import { until } from '../../../../packages/server/src/pipeline/replica.fixture.
 import { NodeCluster } from '../../../../packages/server/src/host/cluster.fixture.ts'
 import { writeNodeKeys } from '../../../../packages/server/src/host/config/keys.ts'
 
-test('a leader whose token is away gives up leadership, and the cluster keeps publishing', async () => {
+test('a leader whose token is unavailable gives up leadership, and the cluster keeps publishing', async () => {
   const cluster = await NodeCluster.create(3)
   onTestFinished(() => cluster.stop())
   let awayAt: string | undefined

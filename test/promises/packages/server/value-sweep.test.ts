@@ -138,7 +138,7 @@ test('a value in the trail of a predecessor stays for its retention after a grou
   expect(node.faults).toEqual([])
 })
 
-test.each([4, 5])('an audit under rules %i reports bodies that went before their time', async (rules) => {
+test.each([4, 5])('an audit under rules %i reports bodies that were dropped too early', async (rules) => {
   const cluster = await TestCluster.build(['r1'], 'all', rules)
   node = new MemoryNode(cluster, 'r1', new Map())
   await node.start()

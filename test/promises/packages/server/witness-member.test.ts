@@ -49,7 +49,7 @@ function stopWitness(): void {
 }
 const endpoints = (): string[] => [...cluster.running.values()].map(({ apiUrl }) => apiUrl)
 
-test('clients who demand a witness connect and get receipts that it has signed; others never wait for it', async () => {
+test('clients that require a witness connect and get witnessed receipts, and other clients never wait for it', async () => {
   await cluster.startAll({ witnesses: [{ vkey, url: witness.url }] })
   const leaf = await cluster.addClient(true)
   const log = await Cipherlog.connect({ endpoints: endpoints(), trustPolicy })

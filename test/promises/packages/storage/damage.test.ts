@@ -74,8 +74,8 @@ function scribble(disk: MemoryDisk, path: string, from: number, to: number, rand
   })
 }
 
-describe('a damaged log is repaired, has holes, is in doubt or refused, and never loses anything silently', () => {
-  it('with scribbles in up to five places', async () => {
+describe('a damaged log is repaired, has holes, enters recovery or is refused, and never loses data silently', () => {
+  it('with garbage in up to five places', async () => {
     const total = await survive(250, async (disk, random) => {
       const paths = disk.paths()
       for (let places = 1 + Math.floor(random() * 5); places > 0; places--) {

@@ -163,7 +163,7 @@ describe('the trail', () => {
     await expectFiles(disk, filesOf(520, [520]))
   })
 
-  it('publishes a size below its own with the partial tiles of both, and drops those that nothing needs', async () => {
+  it('publishes a smaller size with the partial tiles of both sizes, and deletes unneeded ones', async () => {
     const disk = createMemoryDisk()
     const trail = await openMemoryTrail(0, disk)
     appendTo(trail, 300)
@@ -183,7 +183,7 @@ describe('the trail', () => {
     expect((await openMemoryTrail(520, disk)).checkpoint()).toBe(note(310))
   })
 
-  it('refuses a checkpoint that goes back, ahead, or states another size', async () => {
+  it('refuses a checkpoint that goes backwards, is ahead of the trail, or states another size', async () => {
     const trail = await openMemoryTrail(0)
     appendTo(trail, 10)
     await trail.publish({ checkpoint: note(8), size: 8 })
@@ -245,7 +245,7 @@ describe('the trail', () => {
 })
 
 describe('trail files for readers', () => {
-  it('cuts a partial tile from a wider one, and grows packs without naming what is not there yet', async () => {
+  it('derives a partial tile from a wider one, and grows packs without listing unwritten data', async () => {
     const trail = await openMemoryTrail(0)
     appendTo(trail, 300)
     await trail.publish({ checkpoint: note(300), size: 300, policyChain: utf8('chain') })
@@ -472,7 +472,7 @@ it('syncs a directory only if names in it have changed', async () => {
 })
 
 describe('the trail on a failing disk', () => {
-  it('writes nothing ever again after one failure, and still answers', async () => {
+  it('never writes again after a failure, but still serves reads', async () => {
     const disk = createMemoryDisk()
     const trail = await openMemoryTrail(0, disk)
     appendTo(trail, 10)
@@ -511,7 +511,7 @@ describe('the trail on a failing disk', () => {
 })
 
 describe('openFileTrail()', () => {
-  it('has the files of its memory twin, and continues after a restart', async () => {
+  it('has the same files as the in-memory trail, and continues after a restart', async () => {
     const root = await mkdtemp(path.join(tmpdir(), 'cipherlog-trail-'))
     const directory = path.join(root, 'a', 'trail')
     let trail = await openFileTrail(directory, 0)

@@ -83,7 +83,7 @@ async function flip(file: string, at: number): Promise<void> {
 }
 
 describe('fsck()', () => {
-  it('finds nothing in a good directory, says what is there, tells how far it is', async () => {
+  it('finds no problem in a healthy directory, and reports its contents and progress', async () => {
     const progress: string[] = []
     const report = await fsck(good, {
       scratch: root,
@@ -104,7 +104,7 @@ describe('fsck()', () => {
     expect([progress.includes('state 500/500'), progress.at(-1)]).toEqual([true, 'trail 3/3'])
   })
 
-  it('tells what the next start repairs from what peers must give', async () => {
+  it('distinguishes damage that the next start repairs from damage that needs peers', async () => {
     const mended = await check((directory) => flip(path.join(directory, refs), 540))
     expect(mended.problems).toMatchObject([{ store: 'wal', path: segmentNames(0).refs, remedy: 'start' }])
     const header = await check((directory) => flip(path.join(directory, wal), 540))
@@ -126,7 +126,7 @@ describe('fsck()', () => {
     expect(beyond).toMatchObject({ wal: undefined, problems: [{ store: 'wal', remedy: 'replace' }] })
   })
 
-  it('asks for nothing because of an unreadable vote once a later HardState is there', async () => {
+  it('requires no action for an unreadable vote once a later HardState exists', async () => {
     const early = await check((directory) => flip(path.join(directory, wal), 512 + 110))
     expect(early.problems).toMatchObject([{ store: 'wal', offset: 512, remedy: 'none' }])
     const last = await check(async (directory) => {
@@ -174,7 +174,7 @@ describe('fsck()', () => {
     for (const one of problems) expect(one).toMatchObject({ store: 'trail', remedy: 'remake' })
   })
 
-  it('takes an erased body for no damage, and a body with only some zeros for damage', async () => {
+  it('does not report an erased body as damage, but reports a partly zeroed body', async () => {
     const erase = async (directory: string): Promise<void> => {
       const trail = await openFileTrail(path.join(directory, 'trail'), treeSize)
       await trail.erase([{ leaf: 10, commands: [0] }])
@@ -227,7 +227,7 @@ describe('fsck()', () => {
     expect(damaged.groups).toMatchObject([{ group: first, state: undefined }, { group: second }])
   })
 
-  it("refuses a directory that a node has open, or that is nobody's", async () => {
+  it('refuses a directory that a node has open, or that has no owner', async () => {
     const directory = path.join(root, 'open')
     const held = await openDataDirectory(directory, identity)
     expect(await codeOf(fsck(directory))).toBe('ERR_DATA_DIR_LOCKED')

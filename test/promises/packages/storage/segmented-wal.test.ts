@@ -145,7 +145,7 @@ describe('the write-ahead log when the machine stops', () => {
     expect(torn).toBeGreaterThan(10)
   })
 
-  it('loses nothing of a silent group, at a power loss while its entries are written again', async () => {
+  it('loses nothing of an idle group on a power loss while its entries are rewritten', async () => {
     const silent = new Uint8Array(16).fill(9)
     const { entries: list } = entries(1, 1, 2)
     /** Whether the segments before the renewed entries went. */
@@ -241,7 +241,7 @@ describe('the write-ahead log when the machine stops', () => {
 })
 
 describe('a snapshot that is installed with the term of its leader', () => {
-  it('is there with its HardState or not at all: no log begins in a term that its replica has not seen', async () => {
+  it('is installed atomically with its HardState, so no log begins in a term that its replica has not seen', async () => {
     const before = { ...entries(1, 1, 2), hardState: { term: 1, votedFor: peer, commit: 1 } }
     const install: WalAppend = {
       group,
@@ -285,7 +285,7 @@ describe('a snapshot that is installed with the term of its leader', () => {
   })
 })
 
-describe('compaction beside a segment that is being begun', () => {
+describe('compaction while a new segment is being created', () => {
   it('waits until the new segment repeats what the old ones hold', async () => {
     const disk = createMemoryDisk()
     let letGo = () => {}
@@ -474,7 +474,7 @@ describe('the write-ahead log on a damaged disk', () => {
     }
   })
 
-  it('does not take one record of the right length for another: misdirected writes are noticed', async () => {
+  it('detects misdirected writes, even if the record has the right length', async () => {
     const disk = createMemoryDisk()
     const wal = createMemoryWal({ identity }, disk)
     await wal.open()
@@ -583,7 +583,7 @@ describe('group commit', () => {
 })
 
 describe('a log of which little can be read', () => {
-  it('a young log of which nothing can be read is damaged, not one that was never begun', async () => {
+  it('a fresh log that is entirely unreadable counts as damaged, not as never created', async () => {
     const disk = createMemoryDisk()
     const { wal } = await openOn(disk)
     await wal.append(entries(1, 1, 3))
@@ -592,7 +592,7 @@ describe('a log of which little can be read', () => {
     expect(await codeOf(openOn(disk))).toBe('ERR_WAL_CORRUPT')
   })
 
-  it('no single lost record hides a doubt, though a snapshot was taken in it', async () => {
+  it('no single lost record hides the need for recovery, even if a snapshot was taken while recovering', async () => {
     const life = async (): Promise<{ disk: MemoryDisk; refs: Uint8Array }> => {
       const disk = createMemoryDisk()
       const { wal } = await openOn(disk, { segmentBytes: 1e6 })
@@ -618,7 +618,7 @@ describe('a log of which little can be read', () => {
   })
 })
 
-it('purge() leaves no byte of a dropped entry in any file, and all of the others after a power loss at any moment', async () => {
+it('purge() removes every byte of a dropped entry and keeps all other entries, after a power loss at any moment', async () => {
   const secret = Buffer.from('what nobody may keep')
   const holds = async (disk: MemoryDisk): Promise<boolean> => {
     const files = await Promise.all(disk.paths().map((path) => disk.readFile(path)))

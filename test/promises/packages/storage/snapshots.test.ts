@@ -155,7 +155,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect(other.digest).not.toEqual(first.digest)
       }))
 
-    it('lists the newest first, and prunes to it and one more', () =>
+    it('lists the newest first, and prunes all but the newest two', () =>
       on(async (store, reopen) => {
         const all: StoredSnapshot[] = []
         for (const index of [3, 9, 5, 7]) all.push(await store.write(headOf(index), from(pairsOf(index, 5, 10))))
@@ -186,7 +186,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         await again.write(headOf(5), from(large))
       }))
 
-    it('ends what it takes when it is closed, and takes one at a time', () =>
+    it('aborts the snapshot in progress when it is closed, and takes one snapshot at a time', () =>
       on(async (store, reopen) => {
         let given = 0
         async function* endless(): AsyncGenerator<SnapshotPair> {
@@ -203,7 +203,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect([again.list(), again.damaged]).toEqual([[], []])
       }))
 
-    it('opens the same download for two who ask for it at once', () =>
+    it('gives two concurrent callers the same download', () =>
       on(async (store) => {
         const source = await openMemorySnapshots()
         const { digest, manifestBytes } = await source.write(headOf(5), from(large))
@@ -248,7 +248,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect(await pairsIn(await reopen(), snapshot.digest)).toEqual(large)
       }))
 
-    it('gives up a download for another one, or when told', () =>
+    it('abandons a download for another one, or on request', () =>
       on(async (store) => {
         const source = await openMemorySnapshots()
         const [older, newer] = [await source.write(headOf(5), from(large)), await source.write(headOf(6), from(large))]
@@ -320,7 +320,7 @@ describe('a snapshot on a damaged disk', () => {
     expect(disk.paths()).toEqual([])
   })
 
-  it('made wrong by the replica that took it is refused when it is read', async () => {
+  it('is refused on reading if the replica that took it wrote it incorrectly', async () => {
     const pair = encodeSnapshotPair([utf8('a'), utf8('1')])
     for (const [bytes, pairs] of [
       [pair.subarray(1), 1],
@@ -363,7 +363,7 @@ describe('snapshots through a power loss', () => {
   }
   const small = pairsOf(3, 30, 40)
 
-  it('has the old ones, or a whole new one as well, at any write or sync of taking and pruning', async () => {
+  it('keeps the old snapshots, and the new one only if it is complete, at any write or sync of taking and pruning', async () => {
     let found = 0
     const old: StoredSnapshot[] = []
     const operations = await atEachOperation(

@@ -74,7 +74,7 @@ async function fillAll(trail: TrailStore, source: TrailSource): Promise<void> {
 const sizes = [1, 2, 255, 256, 257, 300, 511, 512, 513, 768, 1000]
 
 describe('a trail that begins with a snapshot', () => {
-  it.each(sizes)('at %i leaves continues, publishes and proves, and knows what is not here', async (size) => {
+  it.each(sizes)('at %i leaves continues, publishes and proves, and knows which leaves it lacks', async (size) => {
     const original = await wholeTrail(1300)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(size), from(await edgeOf(original.trail, size)))
@@ -167,7 +167,7 @@ describe('a trail that begins with a snapshot', () => {
     }
   })
 
-  it('takes from its own older files what fits', async () => {
+  it('reuses its own older files where they match', async () => {
     const original = await wholeTrail(1300)
     const { trail: older, disk } = await wholeTrail(600)
     await older.close()
@@ -188,7 +188,7 @@ describe('a trail that begins with a snapshot', () => {
     await expectSameFiles(disk, original.disk)
   })
 
-  it('reads older leaves before their turn, once they were brought', async () => {
+  it('reads older leaves ahead of the backfill once they have been fetched', async () => {
     const all = makeLeaves(66_100, [66_048])
     const original = createMemoryDisk()
     const whole = await openMemoryTrail(0, original)
@@ -302,7 +302,7 @@ describe('a trail that begins with a snapshot', () => {
     }
   })
 
-  it('keeps nothing from being closed, and ends what it fills', async () => {
+  it('does not block closing, and aborts its backfill', async () => {
     const original = await wholeTrail(600)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))
@@ -403,7 +403,7 @@ describe('the trail edge of a snapshot', () => {
 })
 
 describe('installFileTrail()', () => {
-  it('has the files of its memory twin, and fills them', async () => {
+  it('has the same files as the in-memory trail, and backfills them', async () => {
     const root = await mkdtemp(path.join(tmpdir(), 'cipherlog-trail-from-'))
     const directory = path.join(root, 'trail')
     const original = await wholeTrail(600)
