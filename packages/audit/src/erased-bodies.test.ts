@@ -96,20 +96,23 @@ test.each([
   ['an erased envelope that another group got later', ['envelope erase end', 'envelope missing end'], true],
   ['an envelope behind the batch of the erasure', ['erase end envelope missing end'], false],
   ['an envelope of a later log', ['erase end', 'envelope missing end'], false],
-])('a body that is missing behind the erasure of its subject, under %s', (_name, logs, isErased) => {
-  const bodies = new ErasedBodies()
-  for (const [generation, log] of logs.entries()) {
-    for (const [leaf, step] of log.split(' ').entries()) {
-      if (step === 'end') bodies.seeBatchEnd(leaf)
-      else {
-        const bundle = { ...bundleOf(steps[step as keyof typeof steps]), generation }
-        bodies.see(leaf, bundle, [applied], step === 'missing' ? [0] : [], 0)
+])(
+  'a missing body after the erasure of its subject counts as erased or as a problem, under %s',
+  (_name, logs, isErased) => {
+    const bodies = new ErasedBodies()
+    for (const [generation, log] of logs.entries()) {
+      for (const [leaf, step] of log.split(' ').entries()) {
+        if (step === 'end') bodies.seeBatchEnd(leaf)
+        else {
+          const bundle = { ...bundleOf(steps[step as keyof typeof steps]), generation }
+          bodies.see(leaf, bundle, [applied], step === 'missing' ? [0] : [], 0)
+        }
       }
     }
-  }
-  const remarks = new Remarks()
-  expect([bodies.finish(remarks, false), remarks.problemCount]).toEqual(isErased ? [1, 0] : [0, 1])
-})
+    const remarks = new Remarks()
+    expect([bodies.finish(remarks, false), remarks.problemCount]).toEqual(isErased ? [1, 0] : [0, 1])
+  },
+)
 
 test('a value that was replaced after a restore may be missing, although the newer trail is read first', () => {
   const bodies = new ErasedBodies()
@@ -216,7 +219,7 @@ test.each<[string, number, Step[]]>([
   expect([accepts(...steps, [day - 0.01, 'end']), accepts(...steps, [day, 'end'])]).toEqual([false, true])
 })
 
-test('a body may be missing that was dropped before the rules were raised, or under a former retention', () => {
+test('a body may be missing if it was dropped before the rules were raised, or under an earlier retention', () => {
   expect(accepts([1, put(1)], [20, put(1)], [21, 'rules 5'])).toBe(true)
   expect(accepts([1, append], [9, { keepDays: undefined }], [99, 'end'])).toBe(true)
   expect(accepts([3, append], [9, { keepDays: undefined }], [99, 'end'])).toBe(false)

@@ -163,7 +163,7 @@ describe('check-quorum', () => {
 })
 
 describe('notifications to the host', () => {
-  it('each change of role or leader is reported once, and the leader again in a new term', () => {
+  it('reports each change of role or leader once, and reports the same leader again in a new term', () => {
     const node = new TestNode()
     node.receive({ type: 'heartbeat', from: b, term: 1, leaderCommit: 0, readContext: 0 })
     node.receive({ type: 'heartbeat', from: b, term: 1, leaderCommit: 0, readContext: 0 })

@@ -78,7 +78,7 @@ test.each<[string, Scene]>([
   ['operators quarantined leaf 1', { leaves: [prepared, part(verdicts.quarantined)] }],
   ['the group was restored before it applied', { leaves: [prepared, applied], size: 1, hasEnded: true }],
   ['the group was restored from an older copy', { leaves: [prepared, applied], size: 0, hasEnded: true }],
-])('a part is named as missing if %s', (because, scene) => {
+])('a part is reported as missing if %s', (because, scene) => {
   const said = [expect.stringMatching(`^transaction not whole: .*${toHex(id)}.*${toHex(second)}.*${because}`)]
   expect(audit(scene)).toEqual({ counts: { committed: 1, whole: 0, unchecked: 0 }, said, isValid: true })
 })

@@ -94,7 +94,7 @@ describe('a merge', () => {
     expect(await merged.apply(alice.bundle([alice.put(names[1], envelope)]))).toEqual([0])
   })
 
-  test('keeps the idempotency keys of both groups, and the later use of a key that both used', async () => {
+  test('keeps the idempotency keys of both groups; if both used a key, the later use wins', async () => {
     const { cluster, root, left, right, names, envelope } = await halves()
     const use = async (half: LedgerDriver, name: string, keys: readonly string[]) => {
       const writer = new Writer(cluster, 'bob', half.ledger)

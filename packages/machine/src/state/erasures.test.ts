@@ -157,7 +157,7 @@ describe('an erased subject', () => {
   test.each([
     [3, false],
     [4, true],
-  ])('under rules %i, a write in the next bundle stays: %s', async (rulesVersion, stays) => {
+  ])('under rules %i, a write in the bundle after the erasure survives: %s', async (rulesVersion, stays) => {
     const { driver, alice, dpo, write, erasedOf } = await started(rulesVersion)
     await driver.apply(dpo.bundle([eraseSubject(dpo, 'eve')]))
     expect(driver.ledger.openLeaves).toBe(stays ? 0 : 1)

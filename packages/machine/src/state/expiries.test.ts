@@ -115,7 +115,7 @@ describe('a value that expires', () => {
     }
   })
 
-  test('is reported by a snapshot that leaves it out, until it is deleted', async () => {
+  test('is counted as omitted by each snapshot after its expiry, until it is deleted', async () => {
     const { driver, alice, put } = await started()
     await driver.apply(alice.bundle([put('a', after(10)), put('b')]))
     const leftOut = async (): Promise<number> => {

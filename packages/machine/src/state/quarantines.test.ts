@@ -131,7 +131,7 @@ describe('an entry that operators have quarantined', () => {
     expect(firstDifference(await replayLeaves(driver.leaves), records)).toBeUndefined()
   }
 
-  test('without a leaf does not stop a replica that restarts before its quarantine, under rules 5', async () => {
+  test('that left no leaf does not stop a replica that restarts before the quarantine, under rules 5', async () => {
     await raiseRules(5)
     const bundle = alice.bundle([alice.put('a', envelope)], { firstSequence: 7 })
     const quarantine = setAside(bundle)

@@ -71,7 +71,7 @@ test('links that begin after a commit end no lock, even if the commit came at th
   expect(group.ledger.locks.all).toMatchObject([{ committed: true }])
 })
 
-test('several leaves cover the chain if each continues the last', async () => {
+test('the decision chain can be learned in several leaves if each continues where the last ended', async () => {
   const { descriptor, begin, decide, rootBatchAt, learn, locks } = await withLock()
   await decide(begin())
   await learn()
@@ -119,7 +119,7 @@ test('the root log continues its chain after a restart', async () => {
   expect(locks()).toEqual([true])
 })
 
-test('a record under new cosigners counts with their policy chain, although the group keeps its own set', async () => {
+test('a root record signed by new cosigners is accepted with their policy chain, and the group keeps its own cosigners', async () => {
   const { cluster, root, group, descriptor, request, decisions, locks } = await withLock()
   await root.apply(request(descriptor))
   await root.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r4', 'r5']))))

@@ -33,7 +33,7 @@ test('checks share a lock, which rejects writes and erasures until its last hold
   expect(await alice.write(alice.put('a'))).toEqual([applied])
 })
 
-test('a check that finds a value expired waits for the checks that found the value', async () => {
+test('a check for absence of an expired value is blocked by earlier checks that saw the value', async () => {
   const { group, alice } = await transacting()
   const position = { generation: group.ledger.generation, leaf: group.ledger.treeSize, command: 0 }
   await alice.write(alice.put('a', { expiry: { type: 'after', ms: 100 } }))

@@ -39,7 +39,7 @@ test('a part is atomic, and names its group, the newest key event and a deadline
   expect(await alice.prepare([alice.put('a')], begin(), { atomic: undefined })).toEqual([command])
 })
 
-test('a group holds one part of a transaction', async () => {
+test('a group prepares at most one part of each transaction', async () => {
   const { alice, begin } = await transacting()
   const descriptor = begin()
   expect(await alice.prepare([alice.put('a')], descriptor)).toEqual([prepared])

@@ -352,7 +352,7 @@ describe('addReader', () => {
     expect(refusal(operation, after(...before))).toBe(code)
   })
 
-  test('is not undone by a version that was made before it', () => {
+  test('is not undone by activating a version that was created earlier', () => {
     const example = after(rules3, ...begun, addKeyVersion('orders', 2, second), addReader('orders', 1, 'carol'))
     expect(refusal(activate('orders', 2, second), example)).toBe('ERR_REGISTRY_KEY_STATE')
     const third = memberKeysVersion('orders 3', [0, 1, 2])

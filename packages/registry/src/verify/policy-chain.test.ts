@@ -142,7 +142,7 @@ describe('openPolicyChain()', () => {
     expect(chainRefusal(chain.slice(0, -1))).toMatch(/^ERR_DECODE_/)
   })
 
-  test('refuses a link whose number is below that of the link before, wherever it claims to be', () => {
+  test('refuses a link with a lower event number than the previous link, whatever leaf it claims', () => {
     const linkAt = (number: number, replicas: string[], size: number, signers: string[], logs: string[]) => ({
       event: signedEvent(
         { cluster, operatorSetVersion: 0, head: { number: number - 1, digest: new Uint8Array(32) } },
@@ -211,7 +211,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     )
   })
 
-  test('no size between event and transition passes under one set', () => {
+  test('a checkpoint between the event and the transition is refused if only one set has signed it', () => {
     const between = example.note(transition - 1, { replicas: old })
     expect(noteRefusal(between)).toBe('ERR_POLICY_LOG_KEY')
   })

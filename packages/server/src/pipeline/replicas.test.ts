@@ -124,7 +124,7 @@ describe('three replicas on Raft', () => {
       })
     }
 
-    it('a follower confirms an old state, but not the one that has cosigned the write', async () => {
+    it('a lagging follower confirms an old state, but the follower that cosigned the write does not', async () => {
       const writer = await setUp()
       const [kept, current] = followers()
       const lying = await keepBehind(kept!)
@@ -270,7 +270,7 @@ describe('three replicas on Raft', () => {
     }
   })
 
-  it('answer unknown, never applied, for what a deposed leader could not commit', async () => {
+  it('report an unknown outcome for what a deposed leader could not commit', async () => {
     const writer = await setUp()
     const old = leader()
     const bundle = writer.bundle(writer.put('a'))

@@ -288,7 +288,7 @@ test('a lying leader can fool a quorum read through a lagging follower, but not 
   })
 })
 
-test('a quorum that is kept behind cannot tell a client that its own write is absent', async () => {
+test('a lagging quorum cannot tell a client that its own write is absent', async () => {
   const own = await reader(60)
   await own.put('other', 2)
   await opened.at(-1)!.view.refresh()
@@ -308,7 +308,7 @@ test('a read fails without a fallback if too few replicas know the call', async 
   await expect(written.page(confirmed)).rejects.toMatchObject(refused)
 })
 
-test('reads at the same time share a request, unless one of their keys is locked', async () => {
+test('concurrent reads share a request, unless one of their keys is locked', async () => {
   const names = Array.from({ length: 300 }, (_, i) => `name ${i}`)
   await written.put(names[7]!, 7)
   const read = await Promise.all(names.map((name) => written.get(name, confirmed)))

@@ -154,7 +154,7 @@ test('a start that is refused is not stored', async () => {
   expect(await consumeTo(1)).toEqual([1])
 })
 
-test('a waiting consumer stores its offset, with the subject that the offset had', async () => {
+test('an idle consumer stores its offset, and keeps the subject of the offset record', async () => {
   await log.kv('offsets').put('billing', {}, { subject: 'tenant' })
   const { subjectId } = (await log.kv('offsets').get('billing'))!
   await append(1)

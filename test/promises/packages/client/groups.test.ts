@@ -513,21 +513,24 @@ describe('two groups', () => {
     await Promise.all(done.map((each) => each.receipt()))
   })
 
-  test.each([0, 100])('take a first command after the split that is recorded %i ms later', async (ms) => {
-    const orders = log.kv('orders')
-    await orders.put('7', 'old')
-    await world.operator.enableGroups()
-    await orders.put('7', 'new')
-    await splitOrders()
-    await testLog.groups[0]!.record()
-    const { key } = (await log.read({ namespace: 'orders' })).entries[0]!
-    const ending = testLog.groups[key![1]! < 0x80 ? 1 : 2]!
-    await ending.split(routingKeyOf('orders', Uint8Array.of(key![0]!, key![1]! < 0x80 ? 0x40 : 0xc0)))
-    const recorded = new Promise((resolve) => setTimeout(resolve, ms)).then(() => ending.record())
-    expect(await orders.put('7', 'newer')).toMatchObject({ verdict: 'applied', duplicate: false })
-    await recorded
-    expect((await orders.get('7'))?.value).toBe('newer')
-  })
+  test.each([0, 100])(
+    'accept the first command after a split, even if the split is recorded %i ms later',
+    async (ms) => {
+      const orders = log.kv('orders')
+      await orders.put('7', 'old')
+      await world.operator.enableGroups()
+      await orders.put('7', 'new')
+      await splitOrders()
+      await testLog.groups[0]!.record()
+      const { key } = (await log.read({ namespace: 'orders' })).entries[0]!
+      const ending = testLog.groups[key![1]! < 0x80 ? 1 : 2]!
+      await ending.split(routingKeyOf('orders', Uint8Array.of(key![0]!, key![1]! < 0x80 ? 0x40 : 0xc0)))
+      const recorded = new Promise((resolve) => setTimeout(resolve, ms)).then(() => ending.record())
+      expect(await orders.put('7', 'newer')).toMatchObject({ verdict: 'applied', duplicate: false })
+      await recorded
+      expect((await orders.get('7'))?.value).toBe('newer')
+    },
+  )
 
   describe('are read together', () => {
     type Seen = readonly [name: string | undefined, value: unknown]
@@ -733,7 +736,7 @@ describe('two groups', () => {
       }
     })
 
-    test('after the position of one group, with all of the others', async () => {
+    test('after a position in one group, including the entries of all other groups', async () => {
       await put('old')
       await world.operator.enableGroups()
       await put('new')

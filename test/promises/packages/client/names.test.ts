@@ -184,7 +184,7 @@ describe('once the name key is replaced', () => {
     await log.close()
   })
 
-  test('a subject is blinded with a key that the clients who erase it have', async () => {
+  test('a subject is blinded with a name key that the erasing clients also have', async () => {
     keyrings[0]!.add({ type: 'nameKey', cluster, version: 2, key: systemRandom.bytes(32), later: true })
     await ada!.kv('orders').put('x', 1, { subject: 'customer 17' })
     await ada!.log('audit').append('called', { subject: 'customer 17' })
@@ -227,7 +227,7 @@ test('unawaited writes keep their order and values while the name key is replace
   expect((await ben!.kv('orders').get('z'))?.value).toBe(2)
 })
 
-test('a name is not absent if another group has it in the spelling of the released version', async () => {
+test('a name is found if another group has it in the Unicode form that the released version stored', async () => {
   const { key: nameKey, version: nameKeyVersion } = keyrings[0]!.nameKey(cluster)!
   const typed = 'Übersicht Köln.pdf'
   const spellings = [typed.normalize('NFC'), typed.normalize('NFD')]

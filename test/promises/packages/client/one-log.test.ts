@@ -193,7 +193,7 @@ describe('between the reads and the commit', () => {
     expect(await world.balances()).toEqual([undefined, 100])
   })
 
-  test('the log may end, and its successor may split beside the names', async () => {
+  test('the log may end, and its successor may split without separating the names', async () => {
     await transferAround(() => world.operator.enableGroups())
     const [group] = world.testLog.groups
     await transferAround(async () => {

@@ -219,7 +219,7 @@ describe('a concurrent event that is applied first', () => {
     return new Operator(log, { signers: [world.testLog.genesis.operator] })
   }
 
-  test('does not make a new name key fail, or reach a client that it has revoked', async () => {
+  test('neither makes a name key replacement fail, nor lets the new key reach a client that the event revoked', async () => {
     const world = await testWorld(await testGenesis({ circuits }))
     const { client, keyring } = await join(world, [reads])
     const operator = await overtaken(world, async () => {

@@ -64,7 +64,7 @@ describe('the write-ahead log', () => {
     expect(await root.ownSnapshots.request()).toBe(false)
   })
 
-  it('stops although its request for a snapshot has no outcome, as without a quorum', async () => {
+  it('returns even if its snapshot request never completes, as happens without a quorum', async () => {
     ;({ node } = await startLone())
     const { root } = node.groups
     await until(() => root.ledger.openLeaves === 0, 'the batch is closed')

@@ -31,7 +31,7 @@ describe('the log that a request is about', () => {
   })
 })
 
-test('an answer that waited for witnesses names the key event that the log follows then', () => {
+test('the wrapper for witnessed answers passes on the current key event number of the log', () => {
   const log = { followed: 3 }
   const facade = {
     get followed() {

@@ -36,7 +36,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true })
 })
 
-it('moves old files to a folder of its own, once the disk with the archive is mounted', async () => {
+it('moves old files to its own folder in the archive, once the archive disk is mounted', async () => {
   const lines: string[] = []
   const log = (_fields: object, message: string): void => void lines.push(message)
   const mount = join(folder, 'mounted')

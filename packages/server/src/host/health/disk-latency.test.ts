@@ -43,7 +43,7 @@ test('one long write is not reported, but a hanging write is reported before it 
   expect(await registry.metrics()).toMatch(/^cipherlog_disk_write_duration_seconds_count{store="state"} 0$/m)
 })
 
-test('a failed write fails as before', async () => {
+test('a timed write passes its error on unchanged, and raises no finding', async () => {
   const { times, says, time } = testDisk()
   const full = new Error('ENOSPC')
   await expect(times.timed('state', () => Promise.reject(full))()).rejects.toBe(full)

@@ -100,7 +100,7 @@ test('information that a new leader still lacks is not a finding', () => {
   expect(findings.list()).toHaveLength(1)
 })
 
-test('clients are told of key events that the log follows later', () => {
+test('the wrapper for findings passes on the current key event number of the log', () => {
   const log = { followed: 3 }
   const facade = {
     get followed() {

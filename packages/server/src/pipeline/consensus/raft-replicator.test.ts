@@ -73,7 +73,7 @@ describe('RaftReplicator', () => {
     for (const node of raft.nodes.values()) expect(await at(node)).toMatchObject({ index, carried: undefined })
   })
 
-  it('answers unknown, not committed, when a successor overwrites an entry', async () => {
+  it('reports an unknown outcome when a later leader overwrites an entry', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const old = await raft.elect()
     await raft.settle()
@@ -91,7 +91,7 @@ describe('RaftReplicator', () => {
     expect(await textsOf(old.replicator)).toContain('kept')
   })
 
-  it('answers committed after all when a successor commits the entry', async () => {
+  it('reports an entry as committed if a later leader commits it', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const old = await raft.elect()
     await raft.settle()

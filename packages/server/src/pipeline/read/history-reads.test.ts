@@ -83,7 +83,7 @@ test.each([
   expect(requests).toBeGreaterThan(3)
 })
 
-test('begins before any position, whether it has a command or not', async () => {
+test('can start before any position, whether or not a command is at that position', async () => {
   for (const [at, [leaf, command]] of written.entries()) {
     const places = [
       [{ generation: 0, leaf, command }, at + 1],

@@ -139,7 +139,7 @@ describe('a bundle with commands of several namespaces', () => {
     expect((await watched({ namespace: 'secrets' })).body).toHaveLength(0)
   })
 
-  test('shows no more than the namespace that was asked for, and what is public', async () => {
+  test('shows only the requested namespace and public commands', async () => {
     const asked = { call: readCalls.watch, leaf: mixed, namespace: 'orders' }
     const leaf = await watched({ singleBodies: true, namespace: 'orders' }, signedBy('rita', asked))
     expect([shownIn(leaf), leaf.withheld]).toEqual([[true, false, true], [1]])

@@ -212,7 +212,7 @@ describe('confirm()', () => {
     return opened
   }
 
-  test('signs the positions of the keys that have a value, and whether a page has an end', async () => {
+  test('signs the positions of the keys that have a value, and whether more pages follow', async () => {
     const leaf = await write(writer.put('a'), writer.put('b'))
     expect(await confirm({ namespace: 'orders', keys: ['none', 'b'].map(keyOf) })).toMatchObject({
       origin: bench.ledger.origin,

@@ -67,7 +67,7 @@ async function withTwoLeaders({ isAnnounced }: { isAnnounced: boolean }) {
   return { cluster, writer, node, ledger: node.group!.ledger }
 }
 
-test('after an announcement, a leader that has not synced the backup keeps a later write out of it', async () => {
+test('after an announcement, a leader that has not synced the backup refuses writes, which keeps them out of the backup', async () => {
   const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: true })
   node.missesRootLog = true
   await cluster.toRoot(cluster.cluster.event({ type: 'backup' }))
@@ -81,7 +81,7 @@ test('after an announcement, a leader that has not synced the backup keeps a lat
   expect(cluster.faults).toEqual([])
 })
 
-test('without an announcement, such a write is in the backup', async () => {
+test('without an announcement, a write after the backup event can end up in the backup', async () => {
   const { cluster, writer, node, ledger } = await withTwoLeaders({ isAnnounced: false })
   node.missesRootLog = true
   await cluster.toRoot(cluster.cluster.event({ type: 'backup' }))

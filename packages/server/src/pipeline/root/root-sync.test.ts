@@ -262,7 +262,7 @@ describe('a bundle that names a newer key event than its group has synced', () =
   })
 })
 
-it('the right group of a merge serves until the left one has copied the values of its last merge, for ten minutes at most', () => {
+it('the right group of a merge waits up to ten minutes for the left group to finish copying from its previous merge', () => {
   const right = new Uint8Array(16).fill(2)
   const answersAfter = (steps: readonly { readonly ms: number; readonly isCopying: boolean }[]): number[] => {
     let now = steps[0]!

@@ -171,12 +171,15 @@ describe('SnapshotFetcher', () => {
       { others: ['a'], up: ['a'] },
       { others: ['a', 'b'], up: ['a', 'b'] },
       { others: ['a', 'b'], up: ['a'] },
-    ])('fetches the snapshot that $up of $others have taken again since the offer', async ({ others, up }) => {
-      const first = (await peers({ a: 0 })).get('a')!
-      const again = await peers(Object.fromEntries(up.map((name) => [name, 1])))
-      expect(await outcome(fetcher.fetch(offer(first, ...others), 'a'))).toBe(true)
-      expect(store.list().map(({ digest }) => digest)).toEqual([again.get('a')!.digest])
-    })
+    ])(
+      'fetches the newer snapshot if $up of the peers $others have replaced the offered one',
+      async ({ others, up }) => {
+        const first = (await peers({ a: 0 })).get('a')!
+        const again = await peers(Object.fromEntries(up.map((name) => [name, 1])))
+        expect(await outcome(fetcher.fetch(offer(first, ...others), 'a'))).toBe(true)
+        expect(store.list().map(({ digest }) => digest)).toEqual([again.get('a')!.digest])
+      },
+    )
 
     it('keeps the latest of the snapshots at one entry', async () => {
       await snapshotIn(store, 0)

@@ -63,7 +63,7 @@ test('a snapshot with many items is paced from its beginning', async () => {
   expect(waits[0]!.atMs).toBe(Math.ceil(unpacedItems / 256) * sliceMs)
 })
 
-test('a replica waits for its turn only with many items, under load, and while nothing is urgent', async () => {
+test('a replica delays its snapshot only if it has many items, is under load, and nothing is urgent', async () => {
   const delayOf = async (scene: Scene): Promise<number> =>
     (await read({ ...scene, turn: 2 })).ms - (await read(scene)).ms
   const items = 2 * unpacedItems
@@ -88,12 +88,12 @@ test.each<[string, Scene]>([
   expect((await read(scene)).waits).toEqual([])
 })
 
-test('the waits outlast a gap in the load, and end on a node that stays idle', async () => {
+test('pacing continues through a short gap in the load, and ends once the node stays idle', async () => {
   const { waits } = await read({ items: 1_000, loadUntilMs: 500 })
   expect(Math.abs(waits.at(-1)!.atMs - (500 + idleAfterMs))).toBeLessThanOrEqual(periodMs)
 })
 
-test('the waits end when something waits for the snapshot', async () => {
+test('pacing ends when the snapshot becomes urgent', async () => {
   const { waits } = await read({ items: 1_000, urgentFromMs: unpacedMs + 2 * periodMs })
   expect(waits).toHaveLength(2)
 })

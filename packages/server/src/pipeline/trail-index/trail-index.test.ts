@@ -11,7 +11,7 @@ import { fill, find, flagsAt, MemoryRecords } from './trail.fixture.ts'
 
 const flags = [namespaceTerm('flags')]
 
-test('terms keep their values while their version stays, because stored tables have them', () => {
+test('term values never change within a version, because stored tables contain them', () => {
   const terms = [namespaceTerm('a'), keyTerm(utf8('a')), envelopeTerm(utf8('a')), erasureTerm]
   expect([termsVersion, ...terms].join()).toMatchInlineSnapshot(`"1,1471399143,1394973420,3738297177,1938772063"`)
 })
