@@ -164,7 +164,7 @@ const nodeMutants: readonly UnitMutant[] = [
     'announcement-is-ignored',
     ['pipeline/root/root-sync', 'if (announcedBackup !== undefined)', 'if (false)'],
     'pipeline/root/backup-attestation',
-    'keeps a later write out',
+    'keeps them out of the backup',
   ),
   ledger(
     'stale-group-keeps-locks',

@@ -42,7 +42,7 @@ const raise = (rulesVersion: number, circuits?: Circuit[]): KeyOperation => ({
   ...(circuits === undefined ? {} : { circuits }),
 })
 
-describe('rules have a number', () => {
+describe('numbered rules', () => {
   async function started(rulesVersion = 1) {
     // Other grants would be other key events, and so other roots.
     const operations = ['envelope', 'append', 'put', 'delete', 'add']

@@ -404,7 +404,7 @@ describe('a leader with an entry that nobody can send', () => {
     expect(node.terms).toEqual([1, 4])
   })
 
-  it('keeps what is committed, and a follower keeps everything', () => {
+  it('never drops a committed entry, and a follower drops no entry', () => {
     const leader = new TestNode({ term: 2, log: [1, 2] })
     leader.lead()
     leader.accept(b, 3)

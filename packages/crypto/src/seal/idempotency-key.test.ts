@@ -26,7 +26,7 @@ describe('blindIdempotencyKey()', () => {
     expect(blindIdempotencyKey(input)).toEqual({ key, content: mac('cipherlog/v1/idempotent-content', of) })
   })
 
-  test('the key depends on name key, cluster, namespace and text alone, the content on everything', () => {
+  test('the blinded key depends only on name key, cluster, namespace and text, and the content digest on every input', () => {
     const { key, content } = blindIdempotencyKey(input)
     for (const change of [{ op: 'put' }, { key: new Uint8Array(33) }, { content: utf8('13 units') }]) {
       const other = blindIdempotencyKey({ ...input, ...change })

@@ -117,7 +117,7 @@ describe('a ballot', () => {
     expect(await send(driver, di, [garbage])).toEqual([verdicts.proof])
   })
 
-  test('is checked by a leader although it lacks a grant, and is not admitted to an unknown poll', async () => {
+  test('has its proof checked by the leader even without a grant, and is not admitted to an unknown poll', async () => {
     const { driver, stranger } = await running()
     const admissionOf = (ballot: Command) => {
       stranger.nextSequence = 1

@@ -35,7 +35,7 @@ const useIn = ({ ledger }: Pick<LedgerDriver, 'ledger'>) => {
 }
 const used = (entries: number, hasEnded = false) => ({ entries, bytes: entries * valueBytes, hasEnded })
 
-test('applied commands with a ciphertext count, under the version in use', async () => {
+test('each applied command with a ciphertext is counted under the key version in use', async () => {
   const { cluster, driver, alice, envelope, put, change } = await started()
   expect(useIn(driver)).toEqual(used(0))
   const refused = alice.command(

@@ -130,7 +130,7 @@ describe('InclusionProofs', () => {
     return { reads, read }
   }
 
-  test('are those of single proofs while the tree grows, and read a tile again only where it has grown', async () => {
+  test('match individually built proofs while the tree grows, and reread only tiles that have grown', async () => {
     const { reads, read } = counting()
     const proofs = new InclusionProofs(read, 8)
     for (const size of [300, 301, 300, 600, 700]) {

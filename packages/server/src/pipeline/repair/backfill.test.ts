@@ -113,7 +113,7 @@ describe('the trail of a generation before a restore', () => {
 })
 
 describe('the leaves before a snapshot', () => {
-  it('are fetched until another snapshot replaces the trail, and then for that one', async () => {
+  it('are fetched until a newer snapshot replaces the trail, and then the leaves before that snapshot are fetched', async () => {
     const fetched: string[] = []
     const trailOf = (name: string): TrailStore => {
       const trail = {
