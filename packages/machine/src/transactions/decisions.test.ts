@@ -48,7 +48,7 @@ test("a lock ends when the root log's time is past the deadline, whatever the gr
   expect(locks()).toEqual([])
 })
 
-test('a newer key event ends a lock, but the leaf neither brings the event nor renews the attestation', async () => {
+test('a newer key event ends a lock, but the leaf neither syncs the event nor renews the attestation', async () => {
   const { cluster, root, group, descriptor, learn, locks } = await withLock()
   const { attestedAt } = group.ledger.role
   group.now = root.now += 2_000
@@ -71,7 +71,7 @@ test('links that begin after a commit end no lock, even if the commit came at th
   expect(group.ledger.locks.all).toMatchObject([{ committed: true }])
 })
 
-test('several leaves cover the chain if each continues the last', async () => {
+test('the decision chain can be learned in several leaves if each continues where the last ended', async () => {
   const { descriptor, begin, decide, rootBatchAt, learn, locks } = await withLock()
   await decide(begin())
   await learn()
@@ -82,7 +82,7 @@ test('several leaves cover the chain if each continues the last', async () => {
   expect(locks()).toEqual([])
 })
 
-test('links from before the span of a transaction may be left out', async () => {
+test('links from before the time span of a transaction may be omitted', async () => {
   const { root, group, alice, begin, decide, rootBatchAt, learn } = await transacting()
   await decide(begin())
   const descriptor = begin({ deadline: root.now + 10_001 })
@@ -119,7 +119,7 @@ test('the root log continues its chain after a restart', async () => {
   expect(locks()).toEqual([true])
 })
 
-test('a record under new cosigners counts with their policy chain, although the group keeps its own set', async () => {
+test('a root record signed by new cosigners is accepted with their policy chain, and the group keeps its own cosigners', async () => {
   const { cluster, root, group, descriptor, request, decisions, locks } = await withLock()
   await root.apply(request(descriptor))
   await root.apply(keyEvent(cluster.event(cluster.cosignerSet(['r1', 'r4', 'r5']))))

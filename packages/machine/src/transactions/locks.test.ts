@@ -33,7 +33,7 @@ test('checks share a lock, which rejects writes and erasures until its last hold
   expect(await alice.write(alice.put('a'))).toEqual([applied])
 })
 
-test('a check that finds a value expired waits for the checks that found the value', async () => {
+test('a check for absence of an expired value is blocked by earlier checks that saw the value', async () => {
   const { group, alice } = await transacting()
   const position = { generation: group.ledger.generation, leaf: group.ledger.treeSize, command: 0 }
   await alice.write(alice.put('a', { expiry: { type: 'after', ms: 100 } }))
@@ -48,7 +48,7 @@ test('a key that a part checks and writes has a write lock, and a condition lock
   expect(await alice.write(alice.check('a'), alice.put('c'))).toEqual([locked, locked])
 })
 
-test('a rejected write keeps new check locks off its key for a second, or until it passes', async () => {
+test('a rejected write blocks new check locks on its key for a second, or until the write succeeds', async () => {
   const { group, alice, begin, decide, learn } = await transacting()
   const holder = begin()
   await alice.prepare([alice.check('a'), alice.check('b')], holder)

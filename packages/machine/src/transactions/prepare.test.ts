@@ -39,7 +39,7 @@ test('a part is atomic, and names its group, the newest key event and a deadline
   expect(await alice.prepare([alice.put('a')], begin(), { atomic: undefined })).toEqual([command])
 })
 
-test('a group holds one part of a transaction', async () => {
+test('a group prepares at most one part of each transaction', async () => {
   const { alice, begin } = await transacting()
   const descriptor = begin()
   expect(await alice.prepare([alice.put('a')], descriptor)).toEqual([prepared])
@@ -72,7 +72,7 @@ test('a part has only puts, deletions and checks, without idempotency keys', asy
   expect(await alice.prepare(others)).toEqual(others.map(() => command))
 })
 
-test('locking takes the grant transact, which allows no write', async () => {
+test('locking requires the grant transact, which does not allow writes', async () => {
   const { client } = await transacting({
     clients: {
       writer: { namespaces: '*', operations: ['envelope', 'put'] },

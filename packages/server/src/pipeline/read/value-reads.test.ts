@@ -178,7 +178,7 @@ describe('list()', () => {
     expect(await readAll(max)).toEqual(sorted)
   })
 
-  test('gives what was there all the time once, whatever is written between pages', async () => {
+  test('returns each key that exists throughout exactly once, despite writes between pages', async () => {
     await write(...names.map((name) => writer.put(name)))
     const found = await readAll(4, (i) => write(writer.put(`name ${i}`, 'again'), writer.put(`new ${i}`)))
     expect(new Set(found).size).toBe(found.length)
@@ -212,7 +212,7 @@ describe('confirm()', () => {
     return opened
   }
 
-  test('signs the positions of the keys that have a value, and whether a page has an end', async () => {
+  test('signs the positions of the keys that have a value, and whether more pages follow', async () => {
     const leaf = await write(writer.put('a'), writer.put('b'))
     expect(await confirm({ namespace: 'orders', keys: ['none', 'b'].map(keyOf) })).toMatchObject({
       origin: bench.ledger.origin,

@@ -11,12 +11,12 @@ import { fill, find, flagsAt, MemoryRecords } from './trail.fixture.ts'
 
 const flags = [namespaceTerm('flags')]
 
-test('terms keep their values while their version stays, because stored tables have them', () => {
+test('term values never change within a version, because stored tables contain them', () => {
   const terms = [namespaceTerm('a'), keyTerm(utf8('a')), envelopeTerm(utf8('a')), erasureTerm]
   expect([termsVersion, ...terms].join()).toMatchInlineSnapshot(`"1,1471399143,1394973420,3738297177,1938772063"`)
 })
 
-test('a search finds the same leaves as a look at every command, with all, some or no tables', async () => {
+test('a search finds the same leaves as a full scan, with all, some or no tables', async () => {
   const envelopeOf = (number: number) => new Uint8Array(32).fill(number)
   const leaves = Array.from({ length: 4096 + 256 + 37 }, (_, leaf) =>
     Array.from({ length: leaf % 97 === 0 ? 256 : leaf % 3 }, (_, command) => ({
