@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
+import { unitMutants } from '../simulation/unit-mutants.ts'
 import config from '../../vitest.config.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -19,6 +20,14 @@ test('each test file belongs to exactly one project', () => {
     ['**/node_modules/**', 'test/released/*/**'],
   )
   expect(taken.toSorted()).toEqual(all.toSorted())
+})
+
+test('each mutant that a test must notice names a test that exists', () => {
+  for (const {
+    name,
+    test: { file, title },
+  } of unitMutants)
+    expect(readFileSync(join(root, file), 'utf8'), name).toContain(title)
 })
 
 test('the hosted workflow has a job for each part of .ci/nightly', () => {

@@ -13,19 +13,20 @@ export interface UnitMutant {
 
 type Change = readonly [file: string, find: string, replace: string]
 
-/** Makes the mutants of a package. Files are named from its `src`, without an extension. */
+/** Makes the mutants of a package. Files are named from its `src` without an extension, or by their path in `test/`. */
 function mutantsOf(folder: string): (name: string, change: Change, test: string, title: string) => UnitMutant {
   const source = (name: string): string => `packages/${folder}/src/${name}.ts`
   return (name, [file, find, replace], test, title) => ({
     name,
     patches: [{ file: source(file), find, replace }],
-    test: { file: source(`${test}.test`), title },
+    test: { file: test.startsWith('test/') ? test : source(`${test}.test`), title },
   })
 }
 
 const [sdk, ledger, server] = [mutantsOf('client'), mutantsOf('machine'), mutantsOf('server')]
 
-const [oneLog, twoPhase] = ['transactions/one-log', 'transactions/two-phase']
+const oneLog = 'test/promises/packages/client/one-log.test.ts'
+const twoPhase = 'test/promises/packages/client/two-phase.test.ts'
 
 const sdkMutants: readonly UnitMutant[] = [
   sdk(
