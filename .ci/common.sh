@@ -3,7 +3,7 @@
 
 # The checks of releases leave out what needs a missing program, unless this is set.
 export CI=true
-PATH=$PWD/node_modules/.bin:$PATH:/usr/sbin
+PATH=$PATH:/usr/sbin
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 status=0
@@ -45,8 +45,7 @@ install_all() {
   conda_forge minio minio-server
   npm ci
   wait
-  # The shell remembers where it found `node` before the repository had its own.
-  hash -r
+  PATH=$PWD/node_modules/.bin:$PATH
 }
 
 # reported COMMAND…  Runs a command of the test runner, and keeps its report for scripts/test-report.ts.
