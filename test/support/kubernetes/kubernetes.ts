@@ -18,7 +18,7 @@ const programs = [
 export function noKubernetes(): string | undefined {
   const missing = programs.filter((name) => spawnSync('which', [name]).status !== 0)
   if (!existsSync('/usr/lib/cni/bridge')) missing.push('the CNI plugins')
-  return missing.length > 0 ? `needs ${missing.join(', ')} (CONTRIBUTING.md)` : noNamespaces()
+  return missing.length > 0 ? `needs ${missing.join(', ')} (see .ci/nightly)` : noNamespaces()
 }
 
 export class Kubernetes {
