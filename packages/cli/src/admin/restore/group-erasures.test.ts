@@ -8,7 +8,8 @@ const fromBackup = { ...fromNode, endOf: (origin: string) => (origin === 'other'
 const subject = Uint8Array.of(5)
 const name = { namespace: 'people', key: Uint8Array.of(1) }
 const at = (origin: string, leaf: number, logTime?: number): Erasure => ({
-  ...{ subject, position: { origin, leaf } },
+  subject,
+  position: { origin, leaf },
   ...(logTime === undefined ? {} : { logTime }),
 })
 

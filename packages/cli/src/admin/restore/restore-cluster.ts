@@ -150,7 +150,10 @@ async function restoreWith(
   const { state, report, policyChain, backup, groups, machines } = await rebuildCompleted(
     await openBackup(options.backup),
     {
-      ...{ name: options.backup, onProgress: options.onProgress, scratch, tables },
+      name: options.backup,
+      onProgress: options.onProgress,
+      scratch,
+      tables,
       // Witnesses sign later than replicas, and a restore takes everything that the backup has.
       trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
       sources,
@@ -204,8 +207,13 @@ async function restoreWith(
   )
   for (const [i, { peerId }] of keys.entries()) {
     await writeRestoredData({
-      ...{ dataDir: staged[i]!.dataDirectory, cluster: registry.cluster, peerId },
-      ...{ started: { state, leaf, closed }, olderTrails, groups: begun, groupTrails: backup.groupTrails },
+      dataDir: staged[i]!.dataDirectory,
+      cluster: registry.cluster,
+      peerId,
+      started: { state, leaf, closed },
+      olderTrails,
+      groups: begun,
+      groupTrails: backup.groupTrails,
     })
     await writeFiles(staged[i]!.dataDirectory, ceremonies)
     await giveModules(staged[i]!.directory, modules)
@@ -245,7 +253,10 @@ async function restoreWith(
     erased,
     erasures,
     filesLacking,
-    ...{ revocations, rotated, mayHaveReturned: lost.mayHaveReturned, searchedUntil: lost.searchedUntil },
+    revocations,
+    rotated,
+    mayHaveReturned: lost.mayHaveReturned,
+    searchedUntil: lost.searchedUntil,
   }
 }
 

@@ -75,7 +75,12 @@ export async function rebuildGroup(
   const { from, to, height } = lost
   const group = systemRandom.bytes(16)
   const start = encode(successorStart, {
-    ...{ version: 2, cluster: registry.cluster, group, height: height + 1, from, order: 0 },
+    version: 2,
+    cluster: registry.cluster,
+    group,
+    height: height + 1,
+    from,
+    order: 0,
     ...(to === undefined ? {} : { to }),
     generation: Math.max(...entries.flatMap(({ generation, order }) => [generation, (order?.generation ?? 0) + 1])) + 1,
     predecessors: [{ origin: originOfGroup(registry, lost), end: found.end }],
@@ -90,7 +95,9 @@ export async function rebuildGroup(
   const trails = copy.groupTrails.filter((trail) => logs.has(trail.group))
   const lists = inLists(
     await erasedAfter({
-      ...{ origin: originOfGroup(registry, lost), treeSize: found.end.treeSize, logTime: found.logTime },
+      origin: originOfGroup(registry, lost),
+      treeSize: found.end.treeSize,
+      logTime: found.logTime,
       trails: trails.map(({ path }) => path),
       endOf: isBackup ? await endsOfGroups(copy, root) : undefined,
     }),
@@ -101,7 +108,9 @@ export async function rebuildGroup(
   }
   const [erasures, ...earlier] = lists
   const begin = {
-    ...{ type: 'restoreGroup' as const, start, members: [peerId] },
+    type: 'restoreGroup' as const,
+    start,
+    members: [peerId],
     ...(erasures === undefined ? {} : { erasures }),
   }
   const successor = await takeRootRegistry(found.state, state!, successorBy(begin, registry, earlier))

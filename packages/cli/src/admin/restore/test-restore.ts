@@ -67,13 +67,18 @@ export async function testBackup(
     await copyFile(join(profile.directory, 'genesis.cbor'), join(directory, 'genesis.cbor'))
     const { treeSize } = await restoreCluster(
       {
-        ...{ ...profile, directory, endpoints: [] },
+        ...profile,
+        directory,
+        endpoints: [],
         keyringFile: join(directory, 'me.keyring'),
         trustPolicyFile: join(directory, 'trust-policy.cbor'),
         memoryFile: join(directory, 'me.memory'),
       },
       {
-        ...{ backup, nodes: 1, passphrase, onProgress },
+        backup,
+        nodes: 1,
+        passphrase,
+        onProgress,
         generation: generationMin + (readU32(systemRandom.bytes(4), 0) % generationMin),
         // Later erasures do not matter here.
         onUnknownErasures: () => Promise.resolve(),

@@ -48,7 +48,9 @@ export function operatorsAfter(
     )
   return {
     operation: {
-      ...{ type: 'setOperators', operators, ...(recovery === undefined ? {} : { recovery }) },
+      type: 'setOperators',
+      operators,
+      ...(recovery === undefined ? {} : { recovery }),
       possessions: [...proofsOf(roles.operator, operators.keys), ...proofsOf(roles.recovery, recovery?.keys.keys)],
     },
     message: `The operators were changed to ${operators.threshold} of ${operators.keys.length}${gone.length === 0 ? '' : `, without the keys ${gone.join(', ')}`}`,
