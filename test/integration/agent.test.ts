@@ -156,7 +156,7 @@ describe('a bad request gets an error that names its cause', () => {
     ['GET', `${items}?limit=0`, {}, 400, 'limit'],
     ['GET', `${items}?limit=1&limit=2`, {}, 400, 'twice'],
     ['GET', `${items}?after=x`, {}, 400, 'not a list cursor'],
-    ['GET', `${items}/${'n'.repeat(70_000)}`, {}, 431, 'at most 65536 bytes'],
+    ['GET', `${items}/${'n'.repeat(70_000)}`, {}, 431, 'exceed 65536 bytes'],
     ['PUT', `${items}/bad?expires=1h`, { body: 1 }, 400, 'expires'],
     ['PUT', `${items}/bad?expiresIn=soon`, { body: 1 }, 400, 'expiresIn'],
     ['PUT', `${items}/bad`, { body: '{"a": 1,}' }, 400, 'not JSON'],

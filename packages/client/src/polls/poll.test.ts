@@ -98,8 +98,8 @@ test('a choice that the poll does not allow is refused before anything is sent',
   const refusals = [
     [['soup'], 'not an option'],
     [['pasta', 'pasta'], 'at most once'],
-    [['pasta', 'curry'], 'chooses 1 of'],
-    [[], 'chooses 1 of'],
+    [['pasta', 'curry'], 'must choose 1 of'],
+    [[], 'must choose 1 of'],
   ] as const
   for (const [choices, text] of refusals) await expect(ana.poll(name).vote(choices)).rejects.toThrow(text)
   await expect(ana.poll(name).vote('pasta' as never)).rejects.toThrow(TypeError)
