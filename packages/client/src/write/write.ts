@@ -79,8 +79,12 @@ export interface Call extends WriteCallOptions {
   readonly number: number
   readonly writes: readonly Write[]
   readonly isAtomic: boolean
-  /** A list if the call is atomic. */
-  readonly result: PromiseWithResolvers<Done | Done[]>
+  /** A list if the call is atomic. Applications load this declaration, and those for ES2022 lack `PromiseWithResolvers`. */
+  readonly result: {
+    readonly promise: Promise<Done | Done[]>
+    readonly resolve: (done: Done | Done[]) => void
+    readonly reject: (error: unknown) => void
+  }
   /** The attempts that a log has rejected, oldest first. */
   rejections: readonly { readonly verdict: number; readonly turn: number | undefined }[] | undefined
 }
