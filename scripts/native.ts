@@ -1,5 +1,5 @@
 /**
- * Builds the C sources, on Linux: `npm run native`. The addons that seal and verify need gcc, and the programs for
+ * Builds the C sources, on Linux: `npm run native`. The addons that seal, hash and verify need gcc, and the programs for
  * WebAssembly need clang and lld; `--addons` builds only the former. A change to the sources needs this, because the
  * binaries are part of the repository and of the package. The same compilers, gcc 12.2 and clang 14, give the same bytes.
  *
@@ -145,6 +145,7 @@ function install(): void {
 const built = mkdtempSync(join(tmpdir(), 'cipherlog-native-'))
 try {
   buildAddon('', ['seal-values.c'], '-O2')
+  buildAddon('sha256-', ['sha256.c'], '-O2')
   // The loops over limbs must be unrolled.
   buildAddon('verify-', ['verify-tables.c', 'ed25519-tables.h', 'ed25519-field.h'], '-O3')
   if (!options.addons) {

@@ -45,8 +45,8 @@ export const ycsb: Bench = {
     const pids = [plain, ...others].flatMap((side) => side.pids)
     const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
     for (const workload of chosen) {
-      // A host's speed drifts by more than two versions differ. Puts need no warm caches, so they can alternate more often.
-      const slices = workload.writes === 1 && !quick ? 8 : 1
+      // A host's speed drifts by more than two versions differ. Where no cache fills meanwhile, the sides can alternate more often.
+      const slices = (workload.writes === 1 || workload.keys === 'cached') && !quick ? 8 : 1
       const [rounds, ms] = [context.rounds * slices, quick ? 300 : 8000 / slices]
       // Only a get of a new value waits for a checkpoint.
       const own = workload.writes % 1 > 0 && !workload.scans ? [plain, early] : [plain]
@@ -74,7 +74,7 @@ export const ycsb: Bench = {
         rows: rates,
         notes: [
           "Each window has a new client, with 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
-          'A round of puts consists of eight windows of one second.',
+          'A round of puts or cached gets consists of eight windows of one second.',
         ],
       },
       {

@@ -70,7 +70,7 @@ test('the installed SDK and node use their binaries on Linux for x64, and work w
     const { dlopen } = process
     process.dlopen = (module, ...rest) => {
       dlopen(module, ...rest)
-      for (const name of ['sealValues', 'fillKeyTable']) {
+      for (const name of ['sealValues', 'fillKeyTable', 'digestInPlace']) {
         const native = module.exports[name]
         if (native === undefined) continue
         module.exports[name] = (...given) => {
@@ -107,8 +107,8 @@ test('the installed SDK and node use their binaries on Linux for x64, and work w
     return [...new Set(calls.split('\n').slice(0, -1))].toSorted()
   }
   const there = process.platform === 'linux' && process.arch === 'x64'
-  const ofNode = ['cipherlog-node.js fillKeyTable']
-  const ofSdk = ['fillKeyTable', 'sealValues'].map((name) => `native.mjs ${name}`)
+  const ofNode = ['digestInPlace', 'fillKeyTable'].map((name) => `cipherlog-node.js ${name}`)
+  const ofSdk = ['digestInPlace', 'fillKeyTable', 'sealValues'].map((name) => `native.mjs ${name}`)
   expect(await callsWith('on')).toEqual(there ? [...ofNode, ...ofSdk] : [])
   expect(await callsWith('off')).toEqual([])
 })
