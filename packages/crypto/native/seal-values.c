@@ -17,9 +17,9 @@
 #include <stdint.h>
 #include <string.h>
 
-enum { KEY = 32, HASH = 32, BLOCK = 64, SALT = 32, LENGTH = 4, TAG = 16 };
+enum { KEY = 32, HASH = 32, BLOCK = 64, SALT = 32, LENGTH = 4, TAG = 16, COMMITMENT = 32 };
 /* Numbers for each value in `places`. */
-enum { CONTEXT_END, AT, CONTENT_BYTES, PLACE };
+enum { CONTEXT_END, AT, CONTENT_BYTES, FORMAT, PLACE };
 enum { ARGUMENTS_MAX = 6 };
 /* Far above what a bundle takes, and small enough for OpenSSL's int. */
 enum { CONTENT_BYTES_MAX = 1 << 30 };
@@ -65,6 +65,50 @@ static void mac_pair(const Mac *mac, const uint8_t a[HASH], const uint8_t b[HASH
   SHA256_Update(&hash, pair, sizeof pair);
   mac_end(&hash, &mac->outer, out);
   OPENSSL_cleanse(&hash, sizeof hash);
+}
+
+/* HMAC-SHA512 under one key, for HKDF (RFC 5869): both hashes after the key's block. */
+typedef struct {
+  SHA512_CTX inner, outer;
+} LongMac;
+
+static void long_mac_start(LongMac *mac, const uint8_t *key, size_t key_bytes) {
+  uint8_t block[SHA512_CBLOCK];
+  memset(block, 0x36, sizeof block);
+  for (size_t i = 0; i < key_bytes; i++) block[i] ^= key[i];
+  SHA512_Init(&mac->inner);
+  SHA512_Update(&mac->inner, block, sizeof block);
+  for (size_t i = 0; i < sizeof block; i++) block[i] ^= 0x36 ^ 0x5c;
+  SHA512_Init(&mac->outer);
+  SHA512_Update(&mac->outer, block, sizeof block);
+  OPENSSL_cleanse(block, sizeof block);
+}
+
+static void long_mac(const LongMac *mac, const void *message, size_t bytes, uint8_t out[SHA512_DIGEST_LENGTH]) {
+  SHA512_CTX hash = mac->inner;
+  SHA512_Update(&hash, message, bytes);
+  SHA512_Final(out, &hash);
+  hash = mac->outer;
+  SHA512_Update(&hash, out, SHA512_DIGEST_LENGTH);
+  SHA512_Final(out, &hash);
+  OPENSSL_cleanse(&hash, sizeof hash);
+}
+
+/* Replaces a message key with its encryption key, and gives its commitment, as in src/seal/key-commitment.ts. */
+static void commit_to_key(uint8_t key[KEY], const uint8_t salt[SALT], uint8_t commitment[COMMITMENT]) {
+  /* Each is the info of HKDF-Expand and the number of the first block, which is enough for 32 bytes. */
+  static const char encryption_input[] = "\x04\x78" "DERIVEKEY\x01", commitment_input[] = "COMMITKEY\x01";
+  LongMac mac;
+  uint8_t out[SHA512_DIGEST_LENGTH];
+  long_mac_start(&mac, salt, SALT);
+  long_mac(&mac, key, KEY, out);
+  long_mac_start(&mac, out, sizeof out);
+  long_mac(&mac, encryption_input, sizeof encryption_input - 1, out);
+  memcpy(key, out, KEY);
+  long_mac(&mac, commitment_input, sizeof commitment_input - 1, out);
+  memcpy(commitment, out, COMMITMENT);
+  OPENSSL_cleanse(out, sizeof out);
+  OPENSSL_cleanse(&mac, sizeof mac);
 }
 
 /* The padded length of 4 bytes or more, as in src/seal/padme.ts. */
@@ -121,8 +165,9 @@ static const char *seal_all(const EVP_CIPHER *cipher, size_t n, const uint8_t *k
   for (size_t i = 0; i < n && problem == NULL; i++, places += PLACE) {
     const uint32_t context_end = places[CONTEXT_END], at = places[AT], content_bytes = places[CONTENT_BYTES];
     const uint32_t text_bytes = content_bytes <= CONTENT_BYTES_MAX ? padme(LENGTH + content_bytes) : UINT32_MAX;
-    if (context_end < context_at || context_end > contexts.length ||
-        (uint64_t)at + SALT + text_bytes + TAG > body.length) {
+    const int commits = places[FORMAT] == 2;
+    const uint64_t sealed_bytes = (uint64_t)SALT + text_bytes + TAG + (commits ? COMMITMENT : 0);
+    if (context_end < context_at || context_end > contexts.length || at + sealed_bytes > body.length) {
       problem = "a value does not fit its place";
       break;
     }
@@ -147,10 +192,11 @@ static const char *seal_all(const EVP_CIPHER *cipher, size_t n, const uint8_t *k
     SHA256_Final(text_hash, &hash);
     mac_pair(&salt_mac, random + i * HASH, text_hash, salt);
     mac_pair(&value_mac, salt, context, message_key);
+    if (commits) commit_to_key(message_key, salt, text + text_bytes + TAG);
     if (!encrypt(aes, message_key, context, text, (int)text_bytes)) problem = "OpenSSL did not encrypt";
 
     SHA256_Init(&hash);
-    SHA256_Update(&hash, salt, SALT + text_bytes + TAG);
+    SHA256_Update(&hash, salt, sealed_bytes);
     SHA256_Final(digests + i * HASH, &hash);
   }
 
@@ -180,8 +226,8 @@ static int arrays_of(napi_env env, napi_callback_info info, size_t count, size_t
  * sealValues(keys, random, contexts, places, body, digests): of n values,
  *   keys, random  32 bytes each: the content key, and what its salt is made of
  *   contexts      the bytes whose labelled hash is the context H, one after the other
- *   places        Uint32Array, 3 numbers each: where its context ends; where in `body` it starts; and the length of its
- *                 content, which stands there already, 36 bytes further on
+ *   places        Uint32Array, 4 numbers each: where its context ends; where in `body` it starts; the length of its
+ *                 content, which stands there already, 36 bytes further on; and its format, 1 or 2
  *   body          gets the sealed values
  *   digests       gets the SHA-256 of each, 32 bytes
  */
@@ -204,8 +250,8 @@ static napi_value seal_values(napi_env env, napi_callback_info info) {
 }
 
 /*
- * openValue(key, context, sealed, text): `text` gets the padded plaintext, and is 48 bytes shorter than `sealed`. Returns
- * whether the tag is right. If it is not, `text` is zeros.
+ * openValue(key, context, sealed, text): `text` gets the padded plaintext, and is 48 bytes shorter than `sealed`, or 80 in
+ * format 2. Returns whether the tag and the commitment are right. If not, `text` is zeros.
  */
 static napi_value open_value(napi_env env, napi_callback_info info) {
   enum { CONTENT_KEY, CONTEXT, SEALED, TEXT, ARGUMENTS };
@@ -213,7 +259,8 @@ static napi_value open_value(napi_env env, napi_callback_info info) {
   /* OpenSSL takes input without an output for associated data, so `text` must not be empty. */
   if (!arrays_of(env, info, ARGUMENTS, ARGUMENTS, array) || array[CONTENT_KEY].length != KEY ||
       array[CONTEXT].length != HASH || array[TEXT].length < LENGTH || array[TEXT].length > INT_MAX ||
-      array[SEALED].length != SALT + array[TEXT].length + TAG) {
+      (array[SEALED].length != SALT + array[TEXT].length + TAG &&
+       array[SEALED].length != SALT + array[TEXT].length + TAG + COMMITMENT)) {
     napi_throw_range_error(env, NULL, "openValue takes a key, a context, a sealed value, and room for its plaintext");
     return NULL;
   }
@@ -226,6 +273,12 @@ static napi_value open_value(napi_env env, napi_callback_info info) {
   uint8_t message_key[KEY];
   mac_start(&value_mac, array[CONTENT_KEY].data, value_label, sizeof value_label);
   mac_pair(&value_mac, salt, context, message_key);
+  int is_committed = 1;
+  if (array[SEALED].length > SALT + array[TEXT].length + TAG) {
+    uint8_t commitment[COMMITMENT];
+    commit_to_key(message_key, salt, commitment);
+    is_committed = CRYPTO_memcmp(commitment, salt + SALT + text_bytes + TAG, COMMITMENT) == 0;
+  }
 
   int written;
   EVP_CIPHER_CTX *aes = EVP_CIPHER_CTX_new();
@@ -233,7 +286,7 @@ static napi_value open_value(napi_env env, napi_callback_info info) {
                            EVP_DecryptUpdate(aes, NULL, &written, context, HASH) &&
                            EVP_DecryptUpdate(aes, text, &written, salt + SALT, text_bytes) &&
                            EVP_CIPHER_CTX_ctrl(aes, EVP_CTRL_AEAD_SET_TAG, TAG, salt + SALT + text_bytes) > 0;
-  const int is_authentic = is_decrypted && EVP_DecryptFinal_ex(aes, text + text_bytes, &written) > 0;
+  const int is_authentic = is_decrypted && is_committed && EVP_DecryptFinal_ex(aes, text + text_bytes, &written) > 0;
   if (!is_authentic) OPENSSL_cleanse(text, array[TEXT].length);
   EVP_CIPHER_CTX_free(aes); /* wipes its key */
   OPENSSL_cleanse(message_key, sizeof message_key);

@@ -45,6 +45,8 @@ export const bodiesBytesMax = 8_388_608
 export const bodyRef = record('body-ref', { sha256: [1, digest], bytes: [2, uint(bodiesBytesMax, 1)] })
 export type BodyRef = TypeOf<typeof bodyRef>
 
+const valueFormat = constant(2, 'valueFormat')
+
 /** The part of a command that servers can read. */
 export const commandHead = record(
   'command-head',
@@ -57,6 +59,8 @@ export const commandHead = record(
     commandId: [10, id16],
   },
   {
+    /** Rules 5: the ciphertext is a value that commits to its message key. Absent: it has the first format. */
+    valueFormat: [0, valueFormat],
     key: [3, bytes(1, keyBytesMax)],
     envelope: [7, digest],
     circuit: [8, circuitId],
@@ -110,13 +114,20 @@ export const commandContext = record(
     suite: [8, uint(5, 1)],
     commandId: [12, id16],
   },
-  { key: [5, bytes(1, keyBytesMax)], envelope: [9, digest], circuit: [10, circuitId], args: [11, bytes(1, 4096)] },
+  {
+    valueFormat: [0, valueFormat],
+    key: [5, bytes(1, keyBytesMax)],
+    envelope: [9, digest],
+    circuit: [10, circuitId],
+    args: [11, bytes(1, 4096)],
+  },
 )
 
 /** The bytes whose labelled hash is the context `H` of a command. */
 export function contextBytes(cluster: Uint8Array, client: Uint8Array, head: CommandHead): Uint8Array {
   const { namespace, op, key, keyset, keyEpoch, suite, envelope, circuit, args, commandId } = head
   return encode(commandContext, {
+    valueFormat: head.valueFormat,
     cluster,
     client,
     namespace,

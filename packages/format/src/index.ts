@@ -224,7 +224,7 @@ export { policyChain, policyChainLink, type PolicyChainLink } from './policy-cha
 export { groupReceipt, receipt, type GroupReceipt } from './receipt.ts'
 export { keyringContent, keyringEntry, type KeyringEntry } from './keyring.ts'
 export { nodeKeys, type NodeKeys } from './node-keys.ts'
-export { blindNameInput, messageKeyInput, saltInput, sealedValueBytesMin } from './value.ts'
+export { blindNameInput, committingValueBytesMin, messageKeyInput, saltInput, sealedValueBytesMin } from './value.ts'
 export {
   storedCellNames,
   storedClientSessions,

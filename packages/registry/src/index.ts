@@ -128,6 +128,7 @@ export {
   claimsSince,
   erasureWithoutKeySince,
   isolatedMachinesSince,
+  keyCommitmentsSince,
   noDeleteSince,
   retentionFromEndSince,
   lastingQuarantinesSince,

@@ -490,6 +490,7 @@ export const samples: readonly Sample[] = [
 
   sample(bundle.bodyRef, world.putHead.ciphertext!),
   sample(format.commandHead, world.putHead),
+  sample(format.commandHead, { ...world.putHead, valueFormat: 2 }, 'with a key commitment'),
   sample(format.commandBundle, world.bundleValue),
   sample(format.signedCommandBundle, world.signedBundleValue),
   sample(format.commandContext, {

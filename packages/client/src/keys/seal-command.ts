@@ -4,7 +4,7 @@
  */
 import { withEncoding, type Random } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
-import { sealValue } from '@cipherlog/crypto/seal'
+import { sealValue, type ValueFormat } from '@cipherlog/crypto/seal'
 import {
   commandContext,
   suites,
@@ -13,10 +13,16 @@ import {
   type CommandHead,
   type NamespaceDefinition,
 } from '@cipherlog/format'
+import { keyCommitmentsSince } from '@cipherlog/registry'
 import type { SealedCommand } from '../write/session.ts'
 
 /** The head without the fields that are known only after the content is sealed. */
 export type HeadStart = Omit<CommandHead, 'ciphertext' | 'proof' | 'wraps'>
+
+/** The format of new values: the newest that the rules allow. */
+export function valueFormatUnder({ rulesVersion }: { readonly rulesVersion: number }): ValueFormat {
+  return rulesVersion >= keyCommitmentsSince ? 2 : undefined
+}
 
 /** The fields of a head that name the target, the keyset and the envelope. */
 export function startHead(parts: {
@@ -29,9 +35,11 @@ export function startHead(parts: {
   readonly circuit?: string | undefined
   /** Encoded command arguments. */
   readonly args?: Uint8Array | undefined
+  readonly valueFormat?: ValueFormat
 }): HeadStart {
-  const { namespace, op, keyEpoch, random, key, envelope, circuit, args } = parts
+  const { namespace, op, keyEpoch, random, key, envelope, circuit, args, valueFormat } = parts
   return {
+    valueFormat,
     namespace: namespace.name,
     op,
     keyset: namespace.keyset,
@@ -47,8 +55,22 @@ export function startHead(parts: {
 
 /** The context H, 32 bytes, to which the ciphertext and the proof of a command are bound. */
 export function contextOf(cluster: Uint8Array, client: Uint8Array, head: HeadStart): Uint8Array {
-  const { namespace, op, keyset, keyEpoch, suite, commandId, key, envelope, circuit, args } = head
-  const context = { cluster, client, namespace, op, keyset, keyEpoch, suite, commandId, key, envelope, circuit, args }
+  const { namespace, op, keyset, keyEpoch, suite, commandId, key, envelope, circuit, args, valueFormat } = head
+  const context = {
+    valueFormat,
+    cluster,
+    client,
+    namespace,
+    op,
+    keyset,
+    keyEpoch,
+    suite,
+    commandId,
+    key,
+    envelope,
+    circuit,
+    args,
+  }
   return withEncoding(commandContext, context, (bytes) => labelledHash(labels.context, bytes))
 }
 
@@ -76,7 +98,9 @@ export function sealContent(parts: {
 }): SealedCommand {
   const { cluster, client, head, contentKey, content, random } = parts
   const context = contextOf(cluster, client, head)
-  return withBodies(head, { ciphertext: sealValue({ contentKey, context, content, random }) })
+  return withBodies(head, {
+    ciphertext: sealValue({ contentKey, context, content, valueFormat: head.valueFormat, random }),
+  })
 }
 
 /** The command that puts an envelope on the log. */

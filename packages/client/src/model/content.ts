@@ -20,7 +20,7 @@ import {
   utf8,
   type CipherlogError,
 } from '@cipherlog/core'
-import { sealedBytes } from '@cipherlog/crypto/seal'
+import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal'
 import { checkArgument } from './arguments.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'
@@ -180,12 +180,12 @@ export function checkedCellName(name: string): string {
  * @param bodiesBytesMax - the limit on the total size of a bundle's bodies, from the genesis.
  * @throws RangeError if `content` does not fit once it is padded and sealed.
  */
-export function checkFits({ length }: Uint8Array, bodiesBytesMax: number): void {
-  if (sealedBytes(length) <= bodiesBytesMax) return
+export function checkFits({ length }: Uint8Array, bodiesBytesMax: number, valueFormat?: ValueFormat): void {
+  if (sealedBytes(length, valueFormat) <= bodiesBytesMax) return
   let [fits, tooMany] = [0, length]
   while (tooMany - fits > 1) {
     const middle = Math.floor((fits + tooMany) / 2)
-    if (sealedBytes(middle) <= bodiesBytesMax) fits = middle
+    if (sealedBytes(middle, valueFormat) <= bodiesBytesMax) fits = middle
     else tooMany = middle
   }
   throw new RangeError(

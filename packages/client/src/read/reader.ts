@@ -345,7 +345,7 @@ export class Reader {
       this.envelopes.known(head.envelope) ?? (await this.#openEnvelope(head, head.envelope))
     this.#options.admitValue?.(ciphertext.length)
     const context = contextOf(cluster, client, head)
-    const opened = openValue({ contentKey, context, sealed: ciphertext })
+    const opened = openValue({ contentKey, context, sealed: ciphertext, valueFormat: head.valueFormat })
     const content =
       head.circuit !== undefined
         ? await openCommitted({ view, names: this.names }, { client, head }, opened, onOpening)

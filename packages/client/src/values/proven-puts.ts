@@ -7,7 +7,7 @@ import { commandArguments, type Condition } from '@cipherlog/format'
 import { commitmentSaltBytes, commitTo, decodeCircuitFile, type Opening } from '@cipherlog/format/own-circuit'
 import { importCeremonyTransfer } from '#runtime'
 import type { ContentKey } from '../keys/envelopes.ts'
-import { contextOf, sealContent, startHead, withBodies } from '../keys/seal-command.ts'
+import { contextOf, sealContent, startHead, valueFormatUnder, withBodies } from '../keys/seal-command.ts'
 import { checkFits, decodeContent } from '../model/content.ts'
 import { cancellable, type Deadline } from '../model/deadline.ts'
 import { isGone, type ProvenPut } from '../read/proven-put.ts'
@@ -70,7 +70,8 @@ export class ProvenPuts {
     }
     const salt = random.bytes(commitmentSaltBytes)
     const salted = concatBytes(salt, content)
-    checkFits(salted, registry.genesis.limits.bodiesBytesMax - proofBytes)
+    const valueFormat = valueFormatUnder(registry)
+    checkFits(salted, registry.genesis.limits.bodiesBytesMax - proofBytes, valueFormat)
     const old = await this.#replacedBy(target, others.condition, deadline)
     // The decoded content is what readers will see, whatever the caller has done with its object since.
     const value = commitTo(decodeContent(content).value, rule!.fields, bytesToBigint(salt))
@@ -78,7 +79,17 @@ export class ProvenPuts {
     const transition = { commitment: value.commitment, previous: old?.commitment }
     const args = encode(commandArguments, { ...others, transition })
     const { op, key } = target
-    const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, circuit, args })
+    const head = startHead({
+      namespace,
+      op,
+      keyEpoch: active.keyEpoch,
+      random,
+      key,
+      envelope,
+      circuit,
+      args,
+      valueFormat,
+    })
     const { cluster } = registry
     const { bodies } = sealContent({ cluster, client, head, contentKey, content: salted, random })
     const context = contextOf(cluster, client, head)

@@ -56,6 +56,10 @@ export class HeadTemplate {
     return this.#like.envelope
   }
 
+  get valueFormat(): HeadStart['valueFormat'] {
+    return this.#like.valueFormat
+  }
+
   get headBytesMax(): number {
     return this.#head.bytes.length + lengthBytesMax
   }

@@ -24,6 +24,7 @@ const head = fc.record({
   keyset: byteString(16, 16),
   keyEpoch: fc.constantFrom(1, 23, 24, 70_000),
   suite: fc.constant(1),
+  valueFormat: fc.constantFrom(undefined, 2 as const),
   key: fc.option(fc.oneof(byteString(33, 33), byteString(1, 512)), { nil: undefined }),
   args: fc.option(byteString(1, 400), { nil: undefined }),
   envelope: byteString(32, 32),

@@ -17,7 +17,7 @@ const digestBytes = 32
 // Sealing is synchronous, so all bundles share these arrays. Allocating them costs more than sealing a short value.
 const ids = new Uint8Array(idBytes * commandsPerBundleMax)
 const contentKeys = new Uint8Array(keyBytes * commandsPerBundleMax)
-const places = new Uint32Array(3 * commandsPerBundleMax)
+const places = new Uint32Array(4 * commandsPerBundleMax)
 /** Holds the contexts of a bundle, and then its heads. It grows to the size of the largest bundle. */
 let encoded = new Uint8Array(4096)
 
@@ -32,10 +32,12 @@ export interface OpenCommand {
 
 export type Command = OpenCommand | SealedCommand
 
+const valueBytesOf = ({ content, template }: OpenCommand): number => sealedBytes(content.length, template.valueFormat)
+
 /** Upper bounds of the space that a command takes in its bundle, for its encoded head and for its bodies. */
 export function sizeOf(command: Command): { readonly headBytes: number; readonly bodyBytes: number } {
   if ('template' in command) {
-    return { headBytes: command.template.headBytesMax, bodyBytes: sealedBytes(command.content.length) }
+    return { headBytes: command.template.headBytesMax, bodyBytes: valueBytesOf(command) }
   }
   const { head } = command
   const { ciphertext, proof, wraps } = head
@@ -47,7 +49,7 @@ export function sizeOf(command: Command): { readonly headBytes: number; readonly
 export function headBytesMax({ namespace, op, key, circuit, args, ciphertext, proof, wraps }: CommandHead): number {
   const texts = namespace.length + op.length + (key?.length ?? 0) + (circuit?.length ?? 0) + (args?.length ?? 0)
   const bodies = Number(ciphertext !== undefined) + Number(proof !== undefined) + Number(wraps !== undefined)
-  return 100 + texts + 44 * bodies
+  return 102 + texts + 44 * bodies
 }
 
 /** @returns the encoded heads and the bodies of all commands, one after the other. `heads` is valid until the next call. */
@@ -87,17 +89,18 @@ export function sealTogether(
     template.writeContext(encoded, contextEnd, own)
     contextEnd += template.contextBytes
     contentKeys.set(contentKey, keyBytes * i)
-    places[3 * i] = contextEnd
-    places[3 * i + 1] = at
-    places[3 * i + 2] = content.length
+    places[4 * i] = contextEnd
+    places[4 * i + 1] = at
+    places[4 * i + 2] = content.length
+    places[4 * i + 3] = template.valueFormat ?? 1
     body.set(content, at + contentAt)
-    at += sealedBytes(content.length)
+    at += valueBytesOf(command)
   }
   const keys = contentKeys.subarray(0, keyBytes * count)
   let digests: Uint8Array
   try {
     const contexts = encoded.subarray(0, contextEnd)
-    digests = sealValues({ contentKeys: keys, contexts, places: places.subarray(0, 3 * count), body, random })
+    digests = sealValues({ contentKeys: keys, contexts, places: places.subarray(0, 4 * count), body, random })
   } finally {
     keys.fill(0)
   }
@@ -106,8 +109,7 @@ export function sealTogether(
   for (const command of commands) {
     if ('template' in command) {
       const digest = digests.subarray(digestBytes * sealed, digestBytes * (sealed + 1))
-      const bytes = sealedBytes(command.content.length)
-      end = command.template.writeHead(encoded, end, parts[sealed]!, digest, bytes)
+      end = command.template.writeHead(encoded, end, parts[sealed]!, digest, valueBytesOf(command))
       sealed++
     } else {
       const head = encode(commandHead, command.head)

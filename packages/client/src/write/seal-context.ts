@@ -8,7 +8,7 @@ import { conditionsSince, erasuresSince, expiriesSince, partitionsSince } from '
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
-import { sealContent, startHead, withBodies } from '../keys/seal-command.ts'
+import { sealContent, startHead, valueFormatUnder, withBodies } from '../keys/seal-command.ts'
 import { checkFits } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -208,10 +208,11 @@ export function sealedCommand(
   const { identity, namespace, active, proven } = context
   const content = write.content!
   const { cluster, genesis } = proven.registry
-  checkFits(content, genesis.limits.bodiesBytesMax)
+  const valueFormat = valueFormatUnder(proven.registry)
+  checkFits(content, genesis.limits.bodiesBytesMax, valueFormat)
   const { op, key } = write.place
   const { envelope } = contentKey
-  const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, args })
+  const head = startHead({ namespace, op, keyEpoch: active.keyEpoch, random, key, envelope, args, valueFormat })
   return sealContent({ cluster, client: identity.client, head, contentKey: contentKey.key, content, random })
 }
 
@@ -224,13 +225,14 @@ export function openCommand(
   const { op, key } = write.place
   const content = write.content!
   const { cluster, genesis } = proven.registry
-  checkFits(content, genesis.limits.bodiesBytesMax)
+  const valueFormat = valueFormatUnder(proven.registry)
+  checkFits(content, genesis.limits.bodiesBytesMax, valueFormat)
   let template = templates.find((known) => known.fits({ envelope, key, args }))
   if (template === undefined) {
     const commandId = new Uint8Array(16)
     const { name, keyset, suite } = namespace
     const like = { namespace: name, op, keyset, keyEpoch: active.keyEpoch, suite, commandId, key, envelope, args }
-    templates.push((template = new HeadTemplate(cluster, identity.client, like)))
+    templates.push((template = new HeadTemplate(cluster, identity.client, { ...like, valueFormat })))
   }
   return { template, key, args, contentKey, content }
 }

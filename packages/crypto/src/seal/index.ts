@@ -12,7 +12,17 @@ export {
   readerSecretKeyBytes,
   sealToReader,
 } from './reader.ts'
-export { contentAt, openValue, sealedBytes, sealValue, sealValues, type ValuesInPlace } from './value.ts'
+export {
+  contentAt,
+  messageKeyOf,
+  openValue,
+  openWithMessageKey,
+  sealedBytes,
+  sealValue,
+  sealValues,
+  type ValueFormat,
+  type ValuesInPlace,
+} from './value.ts'
 export { padme } from './padme.ts'
 export { blindName, commitContentKey } from './content-key.ts'
 export {

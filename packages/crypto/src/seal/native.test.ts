@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { describe, expect, test } from 'vitest'
 import { labelledHash, labels, sha256 } from '../hash/index.ts'
-import { contentAt, openValue, padme, sealedBytes, sealValue, sealValues } from './index.ts'
+import { contentAt, openValue, padme, sealedBytes, sealValue, sealValues, type ValueFormat } from './index.ts'
 import { native } from './native.ts'
 import { openValueInJavaScript, sealValuesInJavaScript } from './value.ts'
 
@@ -15,6 +15,7 @@ interface Value {
   readonly key: number
   readonly context: Uint8Array
   readonly content: Uint8Array
+  readonly valueFormat?: ValueFormat
   /** Bytes before it in the body that belong to something else. */
   readonly before: number
 }
@@ -29,11 +30,13 @@ const bytesOf = (length: fc.Arbitrary<number>) =>
   fc
     .tuple(length, fc.nat(255))
     .map(([bytes, seed]) => Uint8Array.from({ length: bytes }, (_, i) => (i * 31 + seed) & 255))
+const format = fc.constantFrom<ValueFormat>(undefined, 2)
 const values: fc.Arbitrary<Value[]> = fc.array(
   fc.record({
     key: fc.nat(2),
     context: bytesOf(fc.nat(600)),
     content: bytesOf(contentBytes),
+    valueFormat: format,
     before: fc.nat(70),
   }),
   { maxLength: 12 },
@@ -46,11 +49,11 @@ function laidOut(all: readonly Value[]) {
   let [context, end] = [0, 0]
   for (const value of all) {
     const at = end + value.before
-    places.push((context += value.context.length), at, value.content.length)
-    end = at + sealedBytes(value.content.length)
+    places.push((context += value.context.length), at, value.content.length, value.valueFormat ?? 1)
+    end = at + sealedBytes(value.content.length, value.valueFormat)
   }
   const body = new Uint8Array(end + 5).fill(0xee)
-  all.forEach(({ content }, i) => body.set(content, places[3 * i + 1]! + contentAt))
+  all.forEach(({ content }, i) => body.set(content, places[4 * i + 1]! + contentAt))
   const contexts = new Uint8Array(Buffer.concat(all.map((value) => value.context)))
   return { keys, contexts, places: new Uint32Array(places), body }
 }
@@ -79,12 +82,12 @@ describe.each<[string, Seal | undefined]>([
         const entropy = Uint8Array.from({ length: 32 * all.length }, (_, i) => (i * 7 + seed) & 255)
         const { body, digests, keys, places } = sealedBy(seal, all, entropy)
         const parts: Uint8Array[] = []
-        all.forEach(({ context, content, before }, i) => {
+        all.forEach(({ context, content, valueFormat, before }, i) => {
           const own = (of: Uint8Array) => of.slice(32 * i, 32 * i + 32)
           const random: Random = { bytes: () => own(entropy) }
-          const input = { contentKey: own(keys), context: labelledHash(labels.context, context) }
+          const input = { contentKey: own(keys), context: labelledHash(labels.context, context), valueFormat }
           const sealed = sealValue({ ...input, content, random })
-          const opened = openValue({ ...input, sealed: body.subarray(places[3 * i + 1]!).subarray(0, sealed.length) })
+          const opened = openValue({ ...input, sealed: body.subarray(places[4 * i + 1]!).subarray(0, sealed.length) })
           expect(equalBytes(opened, content) && equalBytes(own(digests), sha256(sealed))).toBe(true)
           parts.push(new Uint8Array(before).fill(0xee), sealed)
         })
@@ -94,9 +97,10 @@ describe.each<[string, Seal | undefined]>([
   })
 
   test.each<[string, number[]]>([
-    ['starts behind the body', [10, 4_294_967_295, 1]],
-    ['ends behind the body', [10, 100, 50]],
-    ['is longer than anything', [10, 0, 4_294_967_295]],
+    ['starts behind the body', [10, 4_294_967_295, 1, 1]],
+    ['ends behind the body', [10, 100, 50, 1]],
+    ['has its commitment behind the body', [10, 100, 20, 2]],
+    ['is longer than anything', [10, 0, 4_294_967_295, 2]],
   ])('refuses a value that %s, and leaves the body as it was', (_what, place) => {
     const body = new Uint8Array(200).fill(7)
     const [key, digests] = [new Uint8Array(32), new Uint8Array(32)]
@@ -107,12 +111,12 @@ describe.each<[string, Seal | undefined]>([
   test('refuses arrays for another number of values, and contexts that are not there', () => {
     const [one, two, contexts] = [new Uint8Array(32), new Uint8Array(64), new Uint8Array(10)]
     const body = new Uint8Array(200)
-    const place = new Uint32Array([10, 0, 1])
+    const place = new Uint32Array([10, 0, 1, 1])
     expect(() => seal(one, one, contexts, place, body, two)).toThrow(RangeError)
     expect(() => seal(one, two, contexts, place, body, one)).toThrow(RangeError)
     expect(() => seal(two, one, contexts, place, body, one)).toThrow(RangeError)
     expect(() => seal(one, one, contexts, place.subarray(0, 2), body, one)).toThrow(RangeError)
-    expect(() => seal(one, one, contexts, new Uint32Array([11, 0, 1]), body, one)).toThrow(RangeError)
+    expect(() => seal(one, one, contexts, new Uint32Array([11, 0, 1, 1]), body, one)).toThrow(RangeError)
   })
 })
 
@@ -147,19 +151,25 @@ test('sealValues() draws new randomness for each value, and matches both referen
 testUnless(needs('the native addon', native !== undefined))(
   'the native openValue() gives what its twin gives, for sealed values and for those with a changed byte',
   () => {
-    const arrays = fc.tuple(bytesOf(fc.constant(32)), bytesOf(fc.constant(32)), bytesOf(contentBytes))
+    const arrays = fc.tuple(bytesOf(fc.constant(32)), bytesOf(fc.constant(32)), bytesOf(contentBytes), format)
     fc.assert(
       fc.property(
         arrays,
         fc.option(fc.tuple(fc.nat(2), fc.nat()), { freq: 2 }),
-        ([contentKey, context, content], change) => {
-          const sealed = sealValue({ contentKey, context, content, random: { bytes: () => context.toReversed() } })
+        ([contentKey, context, content, valueFormat], change) => {
+          const sealed = sealValue({
+            contentKey,
+            context,
+            content,
+            valueFormat,
+            random: { bytes: () => context.toReversed() },
+          })
           if (change !== null) {
             const changed = [contentKey, context, sealed][change[0]]!
             changed[change[1] % changed.length]! ^= 1
           }
           const [fast, slow] = [native!.openValue, openValueInJavaScript].map((open) => {
-            const room = new Uint8Array(sealed.length - 46).fill(9)
+            const room = new Uint8Array(padme(content.length + 4) + 2).fill(9)
             return { isRight: open(contentKey, context, sealed, room.subarray(1, -1)), room: toHex(room) }
           })
           expect(fast).toEqual(slow)

@@ -14,7 +14,7 @@ export interface Native {
     body: Uint8Array,
     digests: Uint8Array,
   ): void
-  /** Writes the padded plaintext to `text`, and returns whether the tag is right. If it is not, `text` is zeros. */
+  /** Writes the padded plaintext to `text`, and returns whether the tag and the commitment are right. If not, `text` is zeros. */
   openValue(key: Uint8Array, context: Uint8Array, sealed: Uint8Array, text: Uint8Array): boolean
   /** Writes the MAC of `message` to the end of `out`. */
   hmacSha256(key: Uint8Array, message: Uint8Array, out: Uint8Array): void

@@ -1,8 +1,9 @@
 import { createCipheriv } from 'node:crypto'
-import { concatBytes, emptyBytes, errorCode, type Random, systemRandom, utf8 } from '@cipherlog/core'
+import { concatBytes, emptyBytes, errorCode, type Random, systemRandom, toHex, utf8 } from '@cipherlog/core'
 import { describe, expect, test } from 'vitest'
 import { hmacSha256 } from '../hash/index.ts'
-import { commitContentKey, openValue, padme, sealValue } from './index.ts'
+import { commitContentKey, messageKeyOf, openValue, openWithMessageKey, padme, sealValue } from './index.ts'
+import { committingKeys } from './key-commitment.ts'
 import { aesGcmOpen } from './symmetric-node.ts'
 
 const contentKey = new Uint8Array(32).fill(1)
@@ -18,6 +19,48 @@ const code = (action: () => unknown) => {
   }
   return undefined
 }
+
+describe('values of format 2', () => {
+  const committing = sealValue({ contentKey, context, content, valueFormat: 2, random })
+  const input = { contentKey, context, sealed: committing, valueFormat: 2 } as const
+
+  test('committingKeys() gives what @aws-crypto/material-management-node 5.0.2 derives for suite 04 78', () => {
+    const counting = Uint8Array.from({ length: 64 }, (_, i) => i)
+    const { encryptionKey, commitment } = committingKeys(counting.subarray(0, 32), counting.subarray(32))
+    expect(toHex(encryptionKey)).toBe('30f891fcd92a8abe67342e11f1cfacffa92994861fca7075fb36a21f9edbf6ae')
+    expect(toHex(commitment)).toBe('16bbdf5f77e52a6d45b8cad7f30e0bbf69b304b0d51de9d153b822934fd32d47')
+  })
+
+  test('end with the commitment to their message key, and are encrypted under the derived key', () => {
+    const { encryptionKey, commitment } = committingKeys(messageKeyOf(input), committing.subarray(0, 32))
+    expect(committing.subarray(-32)).toEqual(commitment)
+    const plaintext = aesGcmOpen(encryptionKey, new Uint8Array(12), context, committing.subarray(32, -32))
+    expect(plaintext?.subarray(4, 18)).toEqual(content)
+  })
+
+  test('do not open after any byte has changed, or as the first format', () => {
+    const messageKey = messageKeyOf(input)
+    for (const at of committing.keys()) {
+      const changed = { ...input, sealed: committing.with(at, committing[at]! ^ 1) }
+      expect(code(() => openValue(changed))).toBe('ERR_OPEN_FAILED')
+      expect(code(() => openWithMessageKey({ ...changed, messageKey }))).toBe('ERR_OPEN_FAILED')
+    }
+    for (const bytes of [committing, committing.subarray(0, -32)])
+      expect(code(() => openValue({ contentKey, context, sealed: bytes }))).toBe('ERR_OPEN_FAILED')
+    expect(code(() => openValue({ ...input, sealed }))).toBe('ERR_OPEN_FAILED')
+  })
+})
+
+test.each([undefined, 2] as const)('a message key opens its own value and no other, in format %s', (valueFormat) => {
+  const [own, other] = [1, 2].map(() => ({
+    context,
+    valueFormat,
+    sealed: sealValue({ contentKey, context, content, valueFormat, random }),
+  }))
+  const messageKey = messageKeyOf({ ...own!, contentKey })
+  expect(openWithMessageKey({ ...own!, messageKey })).toEqual(content)
+  expect(code(() => openWithMessageKey({ ...other!, messageKey }))).toBe('ERR_OPEN_FAILED')
+})
 
 describe('sealValue() and openValue()', () => {
   test.each([0, 1, 4, 27, 28, 29, 1000, 100_000])('round trip with %i bytes of content', (length) => {

@@ -20,6 +20,7 @@ import {
 import { decodeElgamalCiphertext } from '@cipherlog/crypto/evaluate/elgamal'
 import { inspectBfvCiphertext, type BfvSuiteNumber } from '@cipherlog/crypto/evaluate/bfv'
 import {
+  committingValueBytesMin,
   joinTrailBodies,
   keyEnvelope,
   suites,
@@ -37,6 +38,7 @@ import {
   hasRule,
   isCheck,
   isClaim,
+  keyCommitmentsSince,
   unerasedConditionsSince,
   type Registry,
 } from '@cipherlog/registry'
@@ -113,6 +115,7 @@ export function planBundle(context: PlanContext, proposal: Proposal, mode: PlanM
   }
   checkServes(context.log)
   checkDestination(context, opened)
+  checkKnowsValueFormats(registry, bundle)
   const { verdictsOnTrust } = proposal
   const bodies = verdictsOnTrust === undefined ? bodiesOf(opened, proposal) : []
 
@@ -263,6 +266,15 @@ function checkDestination(context: PlanContext, { bundle, bytes }: OpenedBundle)
   }
 }
 
+/** Released software cannot decode a head with a value format. Under its rules, this software must refuse it too. */
+function checkKnowsValueFormats({ rulesVersion }: Registry, { heads }: CommandBundle): void {
+  if (rulesVersion >= keyCommitmentsSince || heads.every(({ valueFormat }) => valueFormat === undefined)) return
+  throw new DecodeError(
+    'ERR_DECODE_VALUE',
+    `Rules ${rulesVersion} have no values with a key commitment; raise them with \`cipherlog cluster rules ${keyCommitmentsSince}\`.`,
+  )
+}
+
 /** An envelope is written to each group that uses it, and the erasure of a subject to every group. */
 function checkRange(log: LogRole, { heads }: CommandBundle): void {
   for (const { op, namespace, key } of heads) {
@@ -325,6 +337,9 @@ function acceptsForm(
     return false
   }
   const { rulesVersion } = registry
+  if (head.valueFormat !== undefined) {
+    if (head.suite !== suites.hpkeXwing || (head.ciphertext?.bytes ?? 0) < committingValueBytesMin) return false
+  }
   if (head.op === envelopeOperation) {
     return acceptsEnvelope(bundle.cluster, bundle.client, head) || acceptsRewrap(registry, head)
   }
