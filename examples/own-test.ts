@@ -10,7 +10,7 @@ after(async () => {
   await cluster.stop()
 })
 
-await test('an order comes back', async () => {
+await test('an order that was written can be read back', async () => {
   await log.kv('orders').put('order-42', { total: 1999 })
   equal((await log.kv<{ total: number }>('orders').get('order-42'))?.value.total, 1999)
 })

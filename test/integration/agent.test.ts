@@ -58,7 +58,7 @@ describe('the calls', () => {
     expect(String(await read('a/s%C3%B8ren%20+%3F', 'text/plain'))).toBe('=1+1\r\n')
   })
 
-  test('list in pages, and delete', async () => {
+  test('list values in pages, and delete them', async () => {
     for (const name of 'abc') await agent.call('PUT', `${items}/${name}?partition=p`, { body: [name] })
     await agent.call('DELETE', `${items}/b?partition=p`)
     const names: string[] = []
@@ -72,7 +72,7 @@ describe('the calls', () => {
     expect(await agent.call('GET', `${items}/b?partition=p`)).toMatchObject(failure(404, 'ERR_NOT_FOUND'))
   })
 
-  test('write under a condition, and once for an idempotency key', async () => {
+  test('support conditions and idempotency keys', async () => {
     const put = (headers: Record<string, string>) => agent.call('PUT', `${items}/lock`, { body: 1, headers })
     const { etag } = (await put({ 'if-none-match': '*' })).headers
     expect(await put({ 'if-none-match': '*' })).toMatchObject(failure(412, 'ERR_REJECTED_CHANGED'))
@@ -221,7 +221,7 @@ describe('access', () => {
   })
 })
 
-test('a watch that has had no entry continues from the id of caught-up', async () => {
+test('a watch that has received no entry resumes from the id of its caught-up event', async () => {
   await createKv(cluster, 'quiet')
   const first = async (headers = {}) => {
     for await (const event of agent.events('/v1/watch?namespace=quiet&since=0s', headers)) return event
@@ -231,7 +231,7 @@ test('a watch that has had no entry continues from the id of caught-up', async (
   expect(await first({ 'last-event-id': id })).toMatchObject({ data: { name: 'missed' } })
 })
 
-test('a condition of a transaction takes an ETag, and refuses text that is no position', async () => {
+test('a transaction condition accepts an ETag, and refuses text that is not a position', async () => {
   const { etag } = (await agent.call('PUT', '/v1/kv/orders/tagged', { body: 1 })).headers
   const named = { namespace: 'orders', name: 'tagged' }
   const statuses = []
@@ -242,7 +242,7 @@ test('a condition of a transaction takes an ETag, and refuses text that is no po
   expect(statuses).toEqual([400, 400, 200, 412])
 })
 
-test('forty small bodies in chunks are accepted at once', async () => {
+test('forty small chunked bodies are accepted concurrently', async () => {
   const sent = { body: 1, headers: { 'transfer-encoding': 'chunked' } }
   const answers = await Promise.all(Array.from({ length: 40 }, () => agent.call('POST', '/v1/logs/events', sent)))
   expect(new Set(answers.map(({ status }) => status))).toEqual(new Set([200]))

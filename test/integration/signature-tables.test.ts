@@ -12,7 +12,7 @@ function sourceFinder(): (name: RegExp) => string[] {
   return (name) => sources.flatMap(({ path, text }) => (name.test(text) ? [path] : [])).toSorted()
 }
 
-test('only the program of a node can turn on tables for all signatures: not an auditor, the SDK, the command or startNode()', () => {
+test('only the node program can turn on tables for all signatures, not an auditor, the SDK, the CLI or startNode()', () => {
   const naming = sourceFinder()
   const [tables, wiring] = [
     'packages/crypto/src/signature/tables/index.ts',

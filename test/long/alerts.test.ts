@@ -39,7 +39,7 @@ const missing = hasBrowser ? programs.find((program) => spawnSync('which', [prog
 const reason = missing === undefined ? noNamespaces() : `needs the program ${missing}`
 
 testUnless(needs('Prometheus', hasPrometheus))(
-  'each alert fires for made series, and none for those of a healthy cluster',
+  'each alert fires for synthetic series, and none fires for the series of a healthy cluster',
   async () => {
     const rules = join(deploy, 'prometheus-alerts.test.yaml')
     const { stdout } = await promisify(execFile)('promtool', ['test', 'rules', rules])
@@ -183,7 +183,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await shows(/^#2 cannot reach #3|^#3 cannot reach #2/)
   })
 
-  test('names a node that is down, and then that there is no quorum', async () => {
+  test('alerts on a node that is down, and then on the loss of the quorum', async () => {
     await cluster.kill(3)
     expect((await prometheus.fires('CipherlogNodeDown')).labels['instance']).toBe(instance(3))
     for (const node of [1, 2]) expect((await finds(node, 'node-down')).subject).toBe(replica(3))
@@ -196,7 +196,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await waitForLeader(cluster, everyone)
   })
 
-  test('names a wrong clock', async () => {
+  test('alerts on a wrong clock', async () => {
     await restart(3, ...fakeTime('+1h'))
     expect((await prometheus.fires('CipherlogWrongClock')).labels['instance']).toBe(instance(3))
     for (const node of everyone) expect((await finds(node, 'clock-wrong')).subject).toBe(replica(3))
@@ -204,7 +204,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await restart(3)
   })
 
-  test('names a slow disk', async () => {
+  test('alerts on a slow disk', async () => {
     // The log's writes are durable by themselves (O_DSYNC).
     const calls = 'pwrite64,fdatasync'
     await restart(
@@ -225,14 +225,14 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await restart(3)
   })
 
-  test('names a disk that is nearly full', async () => {
+  test('alerts on a disk that is nearly full', async () => {
     await disk.fill(100_000_000)
     await firesFor('CipherlogDiskNearlyFull', 2, 60_000)
     expect((await finds(2, 'disk-full-soon')).subject).toBe(replica(2))
     await shows(/disk of #2 (has only|will be full on)/)
   })
 
-  test('names a damaged file', async () => {
+  test('alerts on a damaged file', async () => {
     await cluster.stop(3)
     const entries = await entriesOnDisk(cluster.nodes[2]!)
     await flipBit(entries[entries.length >> 1]!)
@@ -242,7 +242,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await shows(/log of #3 had .*damaged record/)
   })
 
-  test('names a replica that publishes nothing', async () => {
+  test('alerts on a replica that publishes nothing', async () => {
     await cluster.stop(3)
     const { trailDirectory, directory } = cluster.nodes[2]!
     trail = await OwnDisk.mount(trailDirectory, join(directory, 'disk'))
@@ -256,7 +256,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await shows(/^#3: nothing was published/)
   })
 
-  test('names a follower that lags', async () => {
+  test('alerts on a follower that lags', async () => {
     await waitForLeader(cluster, everyone)
     namespaces.slow(3, '512kbit')
     // More than fits through that link.
@@ -277,7 +277,7 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     }
   })
 
-  test('names a replica that signs another root, and has the proof', async () => {
+  test('alerts on a replica that signs another root, with the evidence', async () => {
     // It was more than a minute behind.
     await caughtUp(cluster, 3, 90_000)
     await load.close()

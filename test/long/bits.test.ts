@@ -18,7 +18,7 @@ describe('bits that flip in the log', () => {
   afterEach(() => load.close())
   afterAll(() => cluster.close())
 
-  test('in the last acknowledged record, while the leader changes, lose nothing', async () => {
+  test('in the last acknowledged record cause no loss, even during a leader change', async () => {
     load = await Load.start(cluster, { seed, name: 'last' })
     await load.progress(20)
     const leader = await waitForLeader(cluster, everyone)
@@ -46,7 +46,7 @@ describe('bits that flip in the log', () => {
     await load.finish()
   })
 
-  test('at different entries of two nodes of three lose nothing', async () => {
+  test('at different entries on two of three nodes cause no loss', async () => {
     load = await Load.start(cluster, { seed, name: 'two' })
     await load.progress(20)
     const leader = await waitForLeader(cluster, everyone)

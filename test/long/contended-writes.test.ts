@@ -20,7 +20,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-test('each number that processes draw from one name goes to exactly one of them, although a node is killed', async () => {
+test('each number that processes draw from a shared name goes to exactly one of them, although a node is killed', async () => {
   const count = 15
   const draw = async () => {
     const env = { ...process.env, CIPHERLOG_PASSPHRASE: passphrase }

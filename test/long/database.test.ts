@@ -29,7 +29,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-test('a node that is killed at each step of persisting its state loses and repeats nothing', async () => {
+test('a node that is killed at each step of persisting its state neither loses nor repeats a command', async () => {
   const orders = cluster.log.kv('orders')
   const lasting = new Map<string, number>()
   const leaves = new Set<number>()

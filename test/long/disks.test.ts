@@ -41,7 +41,7 @@ describe('a full disk', () => {
   })
 
   testUnless(needs('the right to mount', canMount))(
-    'stops its node with a sentence; the others go on, and with room again it follows (as root)',
+    'stops its node with a clear error; the others continue, and the node catches up once space is freed (as root)',
     async () => {
       cluster = await startProcesses({
         prepare: (nodes) => mount(nodes[victim - 1]!),
@@ -69,7 +69,7 @@ describe('a full disk', () => {
   )
 
   testUnless(needs('the right to mount', canMount))(
-    'ends writes before it is full, not the node, and they go on when there is room (as root)',
+    'blocks writes before space runs out, without stopping the node, and writes resume once space is freed (as root)',
     async () => {
       cluster = await startProcesses({ nodes: 1, prepare: ([node]) => mount(node!) })
       await createKv(cluster, 'orders')

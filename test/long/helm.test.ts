@@ -83,7 +83,7 @@ describeUnless(noKubernetes())('the Helm chart', () => {
     )
   })
 
-  test('goes from three nodes to six and back under writes, and loses or doubles nothing', async () => {
+  test('scales from three nodes to six and back under writes, without losing or duplicating any', async () => {
     for (const namespace of namespaces) await shell(`cipherlog namespaces create ${namespace} --machine log`)
     for (const at of namespaces.slice(1)) {
       const groups = lastJson<{ group: string; to?: string; successors: [] }[]>(

@@ -163,7 +163,7 @@ describeUnless(reason)(`hosts of their own (in network namespaces)`, () => {
     expect(await readdir(join(folder, 'admin/.cipherlog/hosts'))).toEqual([])
   })
 
-  test('a node of a host is backed up there, and a restore makes folders for hosts again', async () => {
+  test('a node on its own host is backed up there, and a restore creates folders for hosts again', async () => {
     for (const machine of [...nodes.keys()]) await stopNode(machine)
     await shell('host2', 'cipherlog backup saved --node cipherlog')
     await shell('host2', 'mv saved ../admin/saved')

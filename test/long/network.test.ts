@@ -76,7 +76,7 @@ describeUnless(reason)(`links that are cut (seed ${seed}; in network namespaces)
     await caughtUp(cluster, deaf)
   })
 
-  test('partial partition: two nodes that only the third connects keep serving, whichever link is cut', async () => {
+  test('partial partition: two nodes that are connected only through the third keep serving, whichever link is cut', async () => {
     const leader = await waitForLeader(cluster, everyone)
     const [a, b] = everyone.filter((node) => node !== leader)
     namespaces.part([a!], [b!])

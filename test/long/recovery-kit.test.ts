@@ -160,7 +160,7 @@ test('with a threshold of two, a restore takes the kits of two operators, and on
   expect((await asked('both', 'kit', 'create', file('both.kit'))).err).toMatch(/has the keys of 2 operators/)
 })
 
-test('a kit also serves a backup that is older than itself', async () => {
+test('a kit can restore a backup that was made before the kit', async () => {
   await as('early', 'kit', 'recover', file('olga.kit'), '--kit-passphrase-file', file('olga.txt'))
   await mkdir(join(file('early'), 'restoring-killed'))
   expect((await asked('early', 'up', '--detach')).err).toMatch(/restore .* has not finished/)

@@ -145,7 +145,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     expect(again.replica.status().inDoubt).toBe(false)
   })
 
-  it('asks about the middle of its log, and keeps the entries that match', async () => {
+  it('asks the others about the middle of its log, and keeps the entries that match', async () => {
     const place = await damageFollower((segment) => {
       const entries = segment.records.flatMap(({ header }, at) => (header.kind === walRecordKinds.entry ? [at] : []))
       const middle = entries[entries.length >> 1]!
@@ -167,7 +167,7 @@ describe('a replica whose disk lost what it may have promised', () => {
     expect(cluster.faults).toEqual([])
   })
 
-  it('with alertAndContinue answers from its own data, and does not take part in consensus', async () => {
+  it('with alertAndContinue serves its own data, and does not take part in consensus', async () => {
     const place = await damageFollower((segment) => segment.lose(segment.records.length - 1))
     const storage = { ...changes.storage!, onDamage: 'alertAndContinue' as const }
     const { replica } = await cluster.start(place, { ...changes, storage })

@@ -23,7 +23,7 @@ test.each(releases)(
 )
 
 test.each(releases)(
-  `a node of $name begins from a snapshot of this version, and the other way round (seed ${seed})`,
+  `a node of $name starts from a snapshot of this version, and vice versa (seed ${seed})`,
   async (release) => {
     mixed = await MixedCluster.start(release, seed, true)
     for (const node of [1, 2, 3, 3, 2, 1]) await mixed.changeAfterSnapshot(node)

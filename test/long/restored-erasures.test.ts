@@ -36,7 +36,7 @@ async function valuesNow(use: (log: Cipherlog) => Promise<void> = async () => {}
   }
 }
 
-test('what was erased after the backup, and only that, stays erased', async () => {
+test('exactly the data that was erased after the backup stays erased after a restore', async () => {
   await createKv(cluster, 'customers')
   const kv = cluster.log.kv('customers')
   await kv.put('eve', 'old')

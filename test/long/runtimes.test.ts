@@ -46,7 +46,7 @@ function invoke(file: string, event: object): Promise<string> {
     env -u CIPHERLOG_PASSPHRASE node --input-type=module -e "${program}" '${JSON.stringify(event)}'`)
 }
 
-test('a secret fits into the environment of a serverless function, needs explicit grants, and has no others', async () => {
+test('a secret fits into the environment of a serverless function, and has only its explicit grants', async () => {
   expect(application.env['CIPHERLOG_SECRET']).toMatch(/^cipherlog-secret:[\w+/=]{100,2000}$/)
   await expect(shell('npx cipherlog clients add all --secret')).rejects.toThrow('Name the rights of the secret')
   await write(
@@ -59,7 +59,7 @@ test('a secret fits into the environment of a serverless function, needs explici
   expect(await shell('node delete.mjs')).toBe('ERR_POLICY_GRANT\n')
 })
 
-test('bundles by esbuild and Vite write with the secret alone, and a repeated call writes once', async () => {
+test('programs bundled by esbuild and Vite can write with only the secret, and a repeated call writes once', async () => {
   await shell(`${bundle}npx esbuild function.mjs --bundle --platform=node --format=cjs --outfile=esbuild/function.cjs`)
   const positions = new Set<string>()
   for (const file of ['esbuild/function.mjs', 'esbuild/function.cjs', 'vite/function.js']) {

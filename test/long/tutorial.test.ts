@@ -11,7 +11,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { root } from '../../scripts/pack/entries.ts'
 import { codeBlocksOf, linkPackage, outputPattern } from '../support/manual.ts'
 
-test('the tutorial does what it says', async () => {
+test('the tutorial works as described', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-tutorial-'))
   await linkPackage(folder)
   const path = [dirname(process.execPath), join(root, 'node_modules/.bin'), process.env['PATH']].join(':')

@@ -105,7 +105,7 @@ describe('a new backup', () => {
     }
 
   test.each(['plain', 'encrypted'])(
-    'that is %s and cannot be restored fails, and the older one stays',
+    'that is %s and cannot be restored fails, and the older backup is kept',
     async (kind) => {
       const recipients = kind === 'plain' ? [] : [await identityToRecipient(await generateIdentity())]
       const { path, made } = await backUp(kind, replica.backup, recipients)
@@ -116,7 +116,7 @@ describe('a new backup', () => {
     },
   )
 
-  test('waits for a trail that a node closes and opens again', async () => {
+  test('waits while a node closes and reopens a trail', async () => {
     const plans = lackingGroup(4)
     let refusals = 3
     const { made } = await backUp('reopened', (path, options) =>
@@ -125,7 +125,7 @@ describe('a new backup', () => {
     expect(made.checked).toBe('restore')
   })
 
-  test('does not inherit a damaged file of the one before', async () => {
+  test('does not inherit a damaged file from the previous backup', async () => {
     await fillTile()
     const first = await backUp('damaged')
     await flipLastByte(join(first.path, 'trail/tile/bundle/000'))
@@ -135,7 +135,7 @@ describe('a new backup', () => {
     expect((await readdir(join(folder, 'damaged'))).filter((name) => name.startsWith('.unfinished'))).toEqual([])
   })
 
-  test('that is encrypted links the unchanged tiles of the one before, unless they are damaged', async () => {
+  test('that is encrypted links the unchanged tiles of the previous backup, unless they are damaged', async () => {
     const key = await generateIdentity()
     const [identity, recipients] = [join(folder, 'key.txt'), [await identityToRecipient(key)]]
     await writeFile(identity, key)

@@ -77,7 +77,7 @@ async function runCommand(line: string): Promise<void> {
   expect(exitCode, printed).toBe(0)
 }
 
-test.for(pages)('the examples of %s.md do what they say', async (page) => {
+test.for(pages)('the examples of %s.md work as described', async (page) => {
   for (const line of (await codeOf(page, 'sh')).match(/.+/g) ?? []) await runCommand(line)
 
   const printed: string[] = []

@@ -52,7 +52,7 @@ async function held(canaries: readonly Canary[], nodes = [1, 2, 3]): Promise<str
   )
 }
 
-test('no byte of an erased value or key is in any file of any replica, and the rest is there and valid', async () => {
+test("no byte of an erased value or key remains in any replica's files, and the rest is present and valid", async () => {
   await createKv(cluster, 'customers')
   const { log } = cluster
   const kv = log.kv('customers')

@@ -140,7 +140,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     await page.getByRole('main').getByText('1 file, but no trail').waitFor()
   })
 
-  test('finds in a copied trail what the command line finds', async () => {
+  test('finds the same problems in a copied trail as the command line', async () => {
     const compared = await compareAudits(browser)
     for (const { change, inBrowser, byCommand } of compared) expect(inBrowser, change).toEqual(byCommand)
     expect(compared.map(({ change, headline, inBrowser }) => [change, headline, inBrowser.problems[0]?.code])).toEqual([
@@ -151,7 +151,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     ])
   })
 
-  test('names a node that has stopped, and what to do', async () => {
+  test('names a node that has stopped, and says what to do', async () => {
     await using opened = await open(cluster.endpoints[0]!)
     const { page } = opened
     await page.getByText(well).waitFor()

@@ -111,7 +111,7 @@ test('real nodes refuse a ballot of 1,000 and a wrong share, and reject a double
   expect(await cipherlog('polls vote drinks')).toMatchObject({ code: 2, stderr: expect.stringContaining('--blank') })
 })
 
-test('the poll moves to a group, which is split before it', async () => {
+test('the poll moves to a group, which is then split at the name of the poll', async () => {
   await succeeds('cluster groups on --yes')
   await succeeds('cluster groups pause')
   const { group } = (await listGroups(cluster.log)).find(({ successors }) => successors.length === 0)!

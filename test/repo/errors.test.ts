@@ -266,7 +266,7 @@ describe('the collector', () => {
     expect(read(text)).toMatchObject({ made: new Map(), unclear: [] })
   })
   test.each([`throw new E(\`ERR_A_\${what}\`, 'x')`, `const code = 'ERR_A_' + what`, `explode('ERR_A', 'x')`])(
-    'asks which codes %s creates',
+    'reports %s as unclear',
     (text) => {
       expect(read(text).unclear).toHaveLength(1)
     },

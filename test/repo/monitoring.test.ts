@@ -28,6 +28,6 @@ test.each(['prometheus-alerts.yaml', 'grafana-dashboard.json'])('every series in
   expect([...named].filter((series) => !isThere(series))).toEqual([])
 })
 
-test('the dashboard is what its script writes', async () => {
+test('the dashboard file matches the output of its script', async () => {
   expect(await readFile(dashboardFile, 'utf8'), 'run node scripts/grafana-dashboard.ts').toBe(dashboardText())
 })

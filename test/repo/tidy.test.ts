@@ -449,7 +449,7 @@ describe('tidy', () => {
     expect(rules[rule]!(sourceOf(path, text))).toEqual([])
   })
 
-  test('a row of docs/internals/architecture.md that differs from the import table is found', () => {
+  test('a row of docs/internals/architecture.md that differs from the import table is reported', () => {
     const architecture = readText('docs/internals/architecture.md')!
     const row = `| ${textOf(arrows['registry']!)} |`
     expect(differencesInDocument(architecture.replace(row, '| core |'))).toHaveLength(1)

@@ -39,7 +39,7 @@ const sdkMutants: readonly UnitMutant[] = [
     'absent-names-are-read-twice',
     ['transactions/attempt', 'if (absent.length > 1) return undefined', ''],
     oneLog,
-    'comes and goes',
+    'is created and deleted',
   ),
   sdk(
     'conflict-without-receipt',
@@ -143,7 +143,7 @@ const nodeMutants: readonly UnitMutant[] = [
     'lock-ends-over-a-gap',
     [decisions, '!leavesNoGap(leaf, lock)', 'false'],
     decisions,
-    'begin after a commit end no lock',
+    'start after a commit release no lock',
   ),
   ledger(
     'decisions-renew-rights',

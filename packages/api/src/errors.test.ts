@@ -105,7 +105,7 @@ describe('errors on the wire', () => {
     expect(fromConnectError(own)).toBe(own)
   })
 
-  it('pass through toErrorDetail() unchanged by a round trip of protobuf', () => {
+  it('survive a protobuf round trip of their toErrorDetail() message', () => {
     const detail = toErrorDetail(new RefusedError('ERR_BUSY', 'Later.', { details: { retryAfterMs: 5 } }))
     expect(fromBinary(ErrorDetailSchema, toBinary(ErrorDetailSchema, detail))).toEqual(detail)
     expect(detail.refused).toBe(true)

@@ -50,7 +50,7 @@ function reach(entry: string): { sources: Set<string>; modules: Set<string> } {
 const ofNode = (modules: Set<string>) =>
   [...modules].filter((module) => module.startsWith('node:') || builtinModules.includes(module.split('/')[0]!))
 
-test('the main entry reaches no module of Node, and not merkletreejs, which needs a Buffer', () => {
+test('the main entry imports no Node module, and not merkletreejs, which needs Buffer', () => {
   const { sources, modules } = reach(join(packages, 'audit/src/index.ts'))
   expect(sources.size).toBeGreaterThan(80)
   expect([...sources]).toContainEqual(expect.stringContaining('sha256-noble.ts'))
@@ -58,7 +58,7 @@ test('the main entry reaches no module of Node, and not merkletreejs, which need
   expect(modules).not.toContain('merkletreejs')
 })
 
-test('sealing reaches no module of Node either, nor the binary for it', () => {
+test('sealing imports no Node module and no native binary', () => {
   const { sources, modules } = reach(join(packages, 'crypto/src/seal/index.ts'))
   expect([...sources]).toContainEqual(expect.stringContaining('symmetric-noble.ts'))
   expect([...sources]).not.toContainEqual(expect.stringContaining('native.ts'))

@@ -36,7 +36,7 @@ describe('parsePackTable()', () => {
     expect(parse([], 256).offsets).toEqual(Array.from({ length: 257 }, () => 2048))
   })
 
-  test('distinguishes data beyond the checkpoint, whether or not the table lists it yet', () => {
+  test('reports data beyond the checkpoint, whether or not the table lists it yet', () => {
     expect(parse([5, 0, 7], 2)).toEqual({ offsets: [2048, 2053, 2053], usedBeyond: true })
     expect(parse([5, 0, 7], 3, { fileBytes: 2061 }).usedBeyond).toBe(true)
   })
@@ -72,7 +72,7 @@ describe('runsOf()', () => {
   }
   const mebibyte = 1 << 20
 
-  test('cuts at 4 MiB of all packs together, covers every leaf once, and gives a larger leaf a run of its own', () => {
+  test('splits leaves into runs of at most 4 MiB across all packs, and gives a larger leaf its own run', () => {
     const bodies = packOf(mebibyte, mebibyte, mebibyte, 8 * mebibyte, 0, mebibyte)
     expect(runsOf([bodies], 6)).toEqual([
       [0, 3],

@@ -17,7 +17,7 @@ describe('Remarks', () => {
     expect(remarks.findings).toHaveLength(remarksMax)
   })
 
-  test('says nothing twice', () => {
+  test('lists a repeated remark only once', () => {
     const remarks = new Remarks()
     for (const where of ['leaf 1', 'leaf 1', 'leaf 2']) remarks.problem('ERR_AUDIT_LEAF', where, 'changed')
     expect(remarks.problems.map(({ where }) => where)).toEqual(['leaf 1', 'leaf 2'])
@@ -32,7 +32,7 @@ describe('Remarks', () => {
     expect(message).toBe(`${'ä'.repeat(1000)}…`)
   })
 
-  test('attempt() turns typed errors into problems and rethrows internal errors', () => {
+  test('attempt() reports typed errors as problems, and rethrows internal errors', () => {
     const remarks = new Remarks()
     expect(remarks.attempt('checkpoint', () => 7)).toBe(7)
     const refused = remarks.attempt('checkpoint', () => {

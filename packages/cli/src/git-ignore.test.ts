@@ -14,7 +14,7 @@ async function patternsIn(folder: string): Promise<string[]> {
   return (await readFile(join(folder, '.gitignore'), 'utf8')).split('\n').filter((line) => /^[^#]/.test(line))
 }
 
-test('git ignores all of a new folder, and all of one that an older version has made', async () => {
+test('git ignores a whole new folder, and a whole folder made by an older version', async () => {
   await makeSecretFolder(join(root, 'new/inner'))
   await writeFile(join(root, 'me.keyring'), '')
   await ignoreInGit(root)

@@ -54,7 +54,7 @@ describe('cipherlog', () => {
     expect(new Set(packages)).toEqual(new Set(['cli', 'core', 'crypto', 'format']))
   })
 
-  test('a witness needs a name and an existing folder', async () => {
+  test('`witness` requires a name and an existing folder', async () => {
     const folder = join(directory, 'witness')
     expect(await cipherlog('witness', 'init', folder, '--name', '')).toMatchObject({ code: 2 })
     const { code, err } = await cipherlog('witness', 'run', folder)
@@ -121,7 +121,7 @@ describe('cipherlog', () => {
     expect(JSON.parse(err)).toMatchObject({ error: { code: 'ERR_USAGE' } })
   })
 
-  test('down, audit and receipt say what is missing', async () => {
+  test('`down` reports that no node is running, and `audit` and `receipt` exit with 78 for missing files', async () => {
     expect(await cipherlog('down', '--dir', directory)).toMatchObject({ code: 0, out: 'No node was running.\n' })
     const missing = join(directory, 'none')
     expect(await cipherlog('audit', 'verify', missing, '--policy', missing)).toMatchObject({ code: 78 })
@@ -135,14 +135,14 @@ describe('a file of the wrong kind is reported', () => {
     expect(made.code).toBe(0)
   })
 
-  test('by receipt verify', async () => {
+  test('by `receipt verify`', async () => {
     const file = join(directory, 'table.csv')
     await writeFile(file, 'id,name\n1,ada\n')
     const { code, err } = await cipherlog('receipt', 'verify', file, '--dir', join(directory, 'cluster'))
     expect([code, err]).toEqual([1, expect.stringContaining(`${file} is not a receipt.`)])
   })
 
-  test('by audit verify, without a list of its files', async () => {
+  test('by `audit verify`, which does not list the files', async () => {
     const { code, out, err } = await cipherlog('audit', 'verify', directory, '--dir', join(directory, 'cluster'))
     expect([code, out, err]).toEqual([1, '', expect.stringMatching(/is not a trail.*nodes\/1\/data\/trail/)])
   })

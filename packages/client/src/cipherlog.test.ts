@@ -23,7 +23,7 @@ function sharedWorld(): () => TestWorld {
 describe('kv', () => {
   const world = sharedWorld()
 
-  test('get() gives what put() sealed, with its writer, its position and the proof that it was written', async () => {
+  test('get() returns the value that put() sealed, with its writer, position and proof', async () => {
     const { connect, testLog, identity } = world()
     const log = await connect()
     const done = await log.kv('orders').put('order-42', { total: 1999 })
@@ -68,7 +68,7 @@ describe('kv', () => {
     }
   })
 
-  test('get() gives nothing for a name that was deleted or never written', async () => {
+  test('get() returns undefined for a name that was deleted or never written', async () => {
     const { connect } = world()
     const log = await connect()
     await log.kv('orders').put('a', 1)
@@ -130,7 +130,7 @@ describe('kv', () => {
     expect(sent.join()).not.toMatch(/canary/)
   })
 
-  test('what cannot be sealed is refused before anything is sent', async () => {
+  test('a value that cannot be sealed is refused before anything is sent', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     testLog.calls.length = 0
@@ -192,7 +192,7 @@ describe('before it sends, a client checks the registry:', () => {
 })
 
 describe('rejected commands', () => {
-  test('a revoked client gets the verdict and its position, and then stops by itself', async () => {
+  test('a revoked client gets the verdict and its position, and then stops sending', async () => {
     const { connect, operator, identity } = await testWorld()
     const log = await connect()
     await log.log('audit').append(1)
@@ -219,7 +219,7 @@ describe('rejected commands', () => {
     expect(await log.kv('orders').get('a')).toMatchObject({ value: 2, position: done.position })
   })
 
-  test('a rotation in grace costs no rejection', async () => {
+  test('a rotation with a grace period causes no rejection', async () => {
     const { connect, operator, keyset, keyring, testLog } = await testWorld()
     const log = await connect()
     await log.kv('orders').put('a', 1)
@@ -229,7 +229,7 @@ describe('rejected commands', () => {
     expect(testLog.proposals(3).length - before).toBe(1)
   })
 
-  test('an envelope that the log does not have is made again once', async () => {
+  test('an envelope that the log lacks is created again, once', async () => {
     const { connect, keyring, testLog, keyset } = await testWorld()
     const log = await connect()
     // Sealed and never sent. Its envelope is not on the log, but the next seal would name it.
@@ -245,7 +245,7 @@ describe('rejected commands', () => {
 describe('readers', () => {
   const world = sharedWorld()
 
-  test('a reader without the writer’s keyring opens values by its wrap', async () => {
+  test('a reader without the writer’s keyring opens values with the wrapped content key', async () => {
     const { connect, keyring, testLog } = world()
     await (await connect()).kv('orders').put('a', 'sealed')
     const { cluster } = testLog.trustPolicy
@@ -321,7 +321,7 @@ describe('readers', () => {
 describe('lying replicas', () => {
   const world = sharedWorld()
 
-  test('another value, an older one, or one under another name is not returned', async () => {
+  test('a substituted value, an outdated value, or the value of another name is not returned', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     await log.kv('orders').put('a', 1)
@@ -359,7 +359,7 @@ describe('lying replicas', () => {
     await expect(log.kv('orders').get('a')).rejects.toMatchObject({ code })
   })
 
-  test('an envelope that is not the one asked for is not opened', async () => {
+  test('an envelope other than the requested one is rejected', async () => {
     const { connect, testLog, keyring } = world()
     await (await connect()).kv('orders').put('a', 1)
     const { cluster } = testLog.trustPolicy
@@ -373,7 +373,7 @@ describe('lying replicas', () => {
     await expect(reader.kv('orders').get('a')).rejects.toMatchObject({ code: 'ERR_VERIFY_ENVELOPE' })
   })
 
-  test('one honest replica is enough', async () => {
+  test('a read succeeds if one replica is honest', async () => {
     const { connect, testLog } = world()
     const log = await connect()
     await log.kv('orders').put('a', 1)
@@ -466,7 +466,7 @@ describe('watch', () => {
     ])
   })
 
-  test('filters by namespace, begins at a leaf, says what it could not open, and proves an entry', async () => {
+  test('filters by namespace, starts at a leaf, reports values that it cannot open, and proves an entry', async () => {
     const { connect, keyring, testLog } = await testWorld()
     const log = await connect()
     await log.log('audit').append('one')

@@ -25,12 +25,12 @@ test('a batched sequence is read by item or by batch, and any other sequence in 
   expect(await all(batchesOf([1, 2]))).toEqual([[1], [2]])
 })
 
-test('filtered() and concatenated() keep the batches, also those that become empty', async () => {
+test('filtered() and concatenated() preserve batch boundaries, including empty batches', async () => {
   const odd = filtered(concatenated([source([[1, 2, 3], [4]]), [5]]), (item) => item % 2 === 1)
   expect(await all(odd.batches)).toEqual([[1, 3], [], [5]])
 })
 
-test('all parts are released when the reader stops, or never begins', async () => {
+test('all source sequences are released when the reader stops early or never starts', async () => {
   const ended: number[][] = []
   const parts = () => filtered(concatenated([source([[1], [2]], ended), source([[3]], ended)]), () => true)
   for await (const item of parts()) if (item === 1) break

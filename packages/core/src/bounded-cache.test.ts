@@ -54,7 +54,7 @@ test('deleted entries make room for others', () => {
   expect(['a', 'b', 'c', 'd', 'e'].map((key) => cache.get(key))).toEqual([0, undefined, undefined, 9, 9])
 })
 
-test('BoundedCache removes as many entries as a heavy one needs, and only then counts as overflowed', () => {
+test('BoundedCache evicts as many entries as a heavy entry needs, and only then sets hasOverflowed', () => {
   const cache = new BoundedCache<string, number>(10)
   for (const key of ['a', 'b', 'c', 'c']) cache.set(key, 1, 3)
   expect(cache.hasOverflowed).toBe(false)

@@ -109,7 +109,7 @@ describe('integers', () => {
     }
   })
 
-  it('64-bit integers go up to 2^53-1 and are refused one past it', () => {
+  it('64-bit integers are accepted up to 2^53-1 and refused above it', () => {
     for (const value of [0, 1, 0xffff_ffff, 0x1_0000_0000, Number.MAX_SAFE_INTEGER]) {
       const bytes = new Uint8Array(8)
       writeU64(bytes, 0, value)
@@ -120,7 +120,7 @@ describe('integers', () => {
     expect(codeOf(() => readU64(fromHex('ffffffffffffffff'), 0))).toBe('ERR_DECODE_LIMIT')
   })
 
-  it('bigints round-trip in the bytes they are given and are refused beyond', () => {
+  it('bigints round-trip at a given byte length, and are refused if they do not fit', () => {
     expect(bigintToBytes(0x0102n, 4)).toEqual(Uint8Array.of(0, 0, 1, 2))
     expect(bigintToBytes(255n, 1)).toEqual(Uint8Array.of(255))
     expect(() => bigintToBytes(256n, 1)).toThrow(RangeError)

@@ -93,14 +93,14 @@ describe('unsigned integers (RFC 8949 §3, appendix A)', () => {
     }
   })
 
-  it('a limit holds at the bound and one past it', () => {
+  it('a limit accepts its bound and rejects the next value', () => {
     expect(new CborReader(fromHex('1864')).uint(100)).toBe(100)
     expect(refusal('1865', (reader) => reader.uint(100))).toBe('ERR_DECODE_LIMIT')
   })
 })
 
 describe('strings, arrays, booleans', () => {
-  it('byte strings keep their length bounds, at the bound and one past it', () => {
+  it('byte strings are accepted at their length bounds and rejected beyond them', () => {
     const read = (reader: CborReader) => reader.bytes(2, 3)
     expect(refusal('4101', read)).toBe('ERR_DECODE_LIMIT')
     expect(toHex(read(new CborReader(fromHex('420102'))))).toBe('0102')
@@ -118,7 +118,7 @@ describe('strings, arrays, booleans', () => {
   it.each([
     { length: 64, isView: false },
     { length: 65, isView: true },
-  ])('byte strings are of the plain class, and views only of a long input: %o', ({ length, isView }) => {
+  ])('byte strings are plain Uint8Arrays, and are views of the input only if it is long: %o', ({ length, isView }) => {
     const input = Buffer.from('43010203'.padEnd(2 * length, '0'), 'hex')
     const bytes = new CborReader(input).bytes(0, 3)
     expect(bytes.constructor).toBe(Uint8Array)
@@ -132,7 +132,7 @@ describe('strings, arrays, booleans', () => {
     expect(hex.endsWith(Buffer.from(value).toString('hex'))).toBe(true)
   })
 
-  it('text bounds count bytes of UTF-8, at the bound and one past it', () => {
+  it('text bounds count UTF-8 bytes, and are exact', () => {
     for (const value of ['abcd', 'üü', '𐅑']) {
       const hex = written((writer) => writer.text(value, 4))
       expect(new CborReader(fromHex(hex)).text(4)).toBe(value)
@@ -160,7 +160,7 @@ describe('strings, arrays, booleans', () => {
     expect(refusal('01', (reader) => reader.boolean())).toBe('ERR_DECODE_TYPE')
   })
 
-  it('array lengths keep their bounds, at the bound and one past it', () => {
+  it('arrays are accepted at their length bounds and rejected beyond them', () => {
     const read = (reader: CborReader) => reader.array(1, 2)
     expect(refusal('80', read)).toBe('ERR_DECODE_LIMIT')
     expect(read(new CborReader(fromHex('81')))).toBe(1)
@@ -180,7 +180,7 @@ describe('strings, arrays, booleans', () => {
 })
 
 describe('the writer', () => {
-  it('grows from any size and is empty after finish() and reset()', () => {
+  it('grows from any initial size, and is empty after finish() and reset()', () => {
     const writer = new CborWriter(1)
     const long = new Uint8Array(10_000).fill(7)
     writer.bytes(long)
@@ -194,7 +194,7 @@ describe('the writer', () => {
     expect(writer.finish()).toEqual(new Uint8Array(0))
   })
 
-  it('a map opened before counting takes 23 fields and not one more', () => {
+  it('beginMap() and endMap() allow at most 23 fields', () => {
     const filled = (fields: number) =>
       written((writer) => {
         const start = writer.beginMap()
@@ -221,7 +221,7 @@ describe('the writer', () => {
 })
 
 describe('the reader', () => {
-  it('end() refuses what follows the value and says how much', () => {
+  it('end() refuses trailing bytes and reports their number', () => {
     const reader = new CborReader(fromHex('0000'))
     reader.uint(0)
     expect(() => reader.end()).toThrow(/1 bytes follow/)
@@ -236,7 +236,7 @@ describe('the reader', () => {
     ['a boolean', 'f5'],
     ['an empty array', '80'],
     ['arrays and maps in each other', 'a2018261614102028182a1f400a0'],
-  ])('skip() goes past %s and no further', (_what, hex) => {
+  ])('skip() skips exactly %s', (_what, hex) => {
     const reader = new CborReader(fromHex(`${hex}07`))
     reader.skip()
     expect([reader.at, reader.uint(7)]).toEqual([hex.length / 2, 7])
@@ -245,7 +245,7 @@ describe('the reader', () => {
     }
   })
 
-  it('a failure carries the path and the byte', () => {
+  it('an error includes the field path and the byte offset', () => {
     const reader = new CborReader(fromHex('00ff'))
     reader.path.push('bundle', 'heads')
     reader.uint(0)

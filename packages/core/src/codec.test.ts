@@ -44,7 +44,7 @@ function refused<T>(codec: Codec<T>, hex: string): DecodeError {
 }
 const refusal = <T>(codec: Codec<T>, hex: string) => refused(codec, hex).code
 
-test('withEncoding() shows the bytes that encode() gives, also within another encoding and after a failure', () => {
+test('withEncoding() passes the same bytes as encode(), also when nested and after a failure', () => {
   const inner = { version: 1 as const, x: 10, name: 'ab' }
   const expected = toHex(encode(point, inner))
   expect(withEncoding(point, inner, toHex)).toBe(expected)
@@ -71,7 +71,7 @@ describe('records', () => {
   const minimal = { version: 1 as const, x: 10, name: 'ab' }
   const full = { ...minimal, tags: [Uint8Array.of(1), Uint8Array.of(2, 3)], hidden: true }
 
-  it('are maps with ascending integer keys, absent fields left out', () => {
+  it('are encoded as maps with ascending integer keys, without absent fields', () => {
     expect(toHex(encode(point, minimal))).toBe('a30001010a03626162')
     expect(toHex(encode(point, full))).toBe('a50001010a0282410142020303626162' + '1818f5')
     expect(decode(point, encode(point, full))).toStrictEqual(full)
@@ -121,7 +121,7 @@ describe('records', () => {
     }
   })
 
-  it('name the field that is wrong', () => {
+  it('name the invalid field in errors', () => {
     const error = refused(shape, '8201a101a30001010903626162')
     expect(error.details['path']).toEqual(['shape', 'dot', 'at', 'x'])
     expect(error.message).toContain('shape.dot.at.x')
@@ -170,7 +170,7 @@ describe('choices', () => {
     expect(() => encode(shape, { type: 'line' } as unknown as TypeOf<typeof shape>)).toThrow(TypeError)
   })
 
-  it('are declared over records without a field "type", with distinct tags', () => {
+  it('must have distinct tags, and record cases without a field named "type"', () => {
     const empty = record(undefined, {})
     expect(() => choice('c', { a: [1, empty], b: [1, empty] })).toThrow(TypeError)
     expect(() => choice('c', { a: [1, uint()] })).toThrow(TypeError)
@@ -179,7 +179,7 @@ describe('choices', () => {
 })
 
 describe('other codecs', () => {
-  it('tuples have exactly their items', () => {
+  it('tuples accept only their exact number of items', () => {
     const pair = tuple(uint(), bytes(1))
     expect(toHex(encode(pair, [5, Uint8Array.of(6)]))).toBe('82054106')
     expect(refusal(pair, '8105')).toBe('ERR_DECODE_LIMIT')
@@ -187,7 +187,7 @@ describe('other codecs', () => {
     expect(() => encode(pair, [5] as unknown as TypeOf<typeof pair>)).toThrow(RangeError)
   })
 
-  it('enumerations take their numbers only', () => {
+  it('enumerations accept only their declared numbers', () => {
     const colour = enumeration({ red: 1, blue: 300 })
     expect(toHex(encode(colour, 300))).toBe('19012c')
     expect(decode(colour, fromHex('01'))).toBe(1)
@@ -195,7 +195,7 @@ describe('other codecs', () => {
     expect(() => encode(colour, 2 as 1)).toThrow(RangeError)
   })
 
-  it('a refinement applies to encoding and decoding, and refinements combine', () => {
+  it('a refinement applies to encoding and decoding, and refinements can be combined', () => {
     const even = refine(uint(), (value) => (value % 2 === 0 ? undefined : 'odd'))
     const small = refine(even, (value) => (value < 10 ? undefined : 'large'))
     expect(decode(small, encode(small, 8))).toBe(8)
@@ -235,7 +235,7 @@ describe('encode() and decode()', () => {
     expect(refusal(point, 'a30081'.padEnd(2_000, '81'))).toBe('ERR_DECODE_TYPE')
   })
 
-  it('an announced length allocates nothing: 2^32 items in five bytes fail at the first missing item', () => {
+  it('a declared length allocates nothing: five bytes that declare 2^32 items fail at the first missing item', () => {
     const list = array(uint(), Number.MAX_SAFE_INTEGER)
     expect(refusal(list, '9affffffff')).toBe('ERR_DECODE_TRUNCATED')
   })

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { concatBytes } from './bytes.ts'
 import { inPieces, systemClock, type Random } from './environment.ts'
 
-test('inPieces() returns each byte of a piece once, in order, and draws large requests separately', () => {
+test('inPieces() serves small requests from one random buffer without reuse, and draws large requests separately', () => {
   const draws: Uint8Array[] = []
   const counting: Random = {
     bytes(length) {

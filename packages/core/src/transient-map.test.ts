@@ -18,7 +18,7 @@ test('an entry can be read until it is taken, and is taken once', () => {
   ])
 })
 
-test('values that were taken do not reach the old generation', () => {
+test('values that were taken are not promoted to the old generation of the V8 heap', () => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc')
   const oldBytes = () => getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space')!.space_used_size

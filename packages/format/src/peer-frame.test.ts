@@ -191,7 +191,7 @@ describe('peer frames', () => {
     expect(entries[0]!.digest.buffer.byteLength).toBeLessThan(256)
   })
 
-  it('of unknown kind are told apart, whatever follows the tag', () => {
+  it('of an unknown kind are recognised as unknown, whatever follows the tag', () => {
     const frames = read(rawFrame(fromHex('82187b00ff'), utf8('later')))
     expect(frames).toEqual([{ header: { type: 'unknown', tag: 123 }, bodies: utf8('later') }])
   })
@@ -209,7 +209,7 @@ describe('peer frames', () => {
     expect(codeOf(() => read(announce(64), new PeerFrameReader(64)))).toBeUndefined()
   })
 
-  it('are refused with a header longer than the frame, empty, of other CBOR, or with trailing bytes', () => {
+  it('are refused if their header is longer than the frame, empty, unexpected CBOR, or has trailing bytes', () => {
     const ping = encode(peerHeader, { type: 'ping', sequence: 1 })
     const longer = rawFrame(ping)
     writeU32(longer, 4, ping.length + 1)
@@ -228,7 +228,7 @@ describe('peer frames', () => {
     expect(append.type === 'append' && splitPayloads(append.entries, payloads!)).toEqual([utf8('ab'), empty])
   })
 
-  it('hold as many entries as an append may have', () => {
+  it('hold the maximum number of entries of an append', () => {
     const entries = Array.from({ length: appendEntriesMax }, (_, i) => ref(Number.MAX_SAFE_INTEGER - i, 0))
     const append: PeerHeader = {
       type: 'append',

@@ -105,7 +105,7 @@ describe('the stream of a snapshot', () => {
   ]
   const stream = Uint8Array.from(pairs.flatMap((pair) => [...encodeSnapshotPair(pair)]))
 
-  it.each([1, 5, 6, 7, 64, 1000, 1_000_000])('is read back whole from pieces of %i bytes', (step) => {
+  it.each([1, 5, 6, 7, 64, 1000, 1_000_000])('is read back completely from pieces of %i bytes', (step) => {
     const reader = new SnapshotPairReader()
     const found: SnapshotPair[] = []
     const end = step === 1 ? 300 : stream.length
@@ -136,7 +136,7 @@ describe('the stream of a snapshot', () => {
     expect(codeOf(() => encodeSnapshotPair([utf8('a'), new Uint8Array(snapshotValueBytesMax + 1)]))).toBe('RangeError')
   })
 
-  it('keeps the trail edge apart from the state, before it and in order of leaf', () => {
+  it('puts the trail edge before the state, in leaf order', () => {
     expect(pairs.map(([key]) => isSnapshotEdge(key))).toEqual([true, true, true, false, false, false])
     expect([1, 2, 256, 257, 512, 513].map(trailFromOf)).toEqual([0, 0, 0, 256, 256, 512])
     expect(equalBytes(snapshotEdgeKeys.leaf(258), Uint8Array.of(0, 1, 0, 0, 0, 0, 0, 0, 1, 2))).toBe(true)

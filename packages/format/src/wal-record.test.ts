@@ -94,7 +94,7 @@ describe('WAL record', () => {
     expect(codeOf(() => readWalRecordHeader(forged(8, 0xff), 0))).toBe('ERR_DECODE_LIMIT')
   })
 
-  it('takes a payload at the limit and refuses one byte more, on both sides', () => {
+  it('accepts a payload at the limit and refuses one more byte, when writing and reading', () => {
     const out = new Uint8Array(walRecordHeaderBytes)
     writeWalRecordHeader(out, 0, { ...example, bytes: walPayloadBytesMax })
     expect(readWalRecordHeader(out, 0).bytes).toBe(walPayloadBytesMax)

@@ -24,7 +24,7 @@ function rootOf(records: readonly Uint8Array[]): Uint8Array {
 }
 
 describe('genesis', () => {
-  test('is leaf 0 and closed at once at size 2, without a log entry, at the time it was created', async () => {
+  test('is leaf 0, and its batch closes at once at size 2, with the creation time and no log entry', async () => {
     const { ledger, leaf, closed } = await Ledger.create(createMemoryState(), cluster.signedGenesis, ledgerOptions)
     expect(decode(leafRecord, leaf.record)).toEqual({
       kind: leafKinds.genesis,
@@ -53,7 +53,7 @@ describe('genesis', () => {
 })
 
 describe('a batch', () => {
-  test('is closed by a mark, and its record says what it covers', async () => {
+  test('is closed by a mark, and its record lists the leaves that it covers', async () => {
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
     driver.now += 5
@@ -254,7 +254,7 @@ describe('a reopened ledger', () => {
     ['peaks', { peaks: undefined }],
     ['cell count', { cellCount: 1 }],
     ['origin', { origin: 'example.com/other' }],
-  ] as const)('stops at a state whose %s does not fit', async (_name, change) => {
+  ] as const)('stops if the stored %s is inconsistent', async (_name, change) => {
     const { state } = await LedgerDriver.start(cluster)
     const stored = decode(storedLedger, state.get(stateKeys.ledger)!)
     const peaks = stored.peaks.map((peak, i) => (i === 0 ? opaque('peak', 32) : peak))
@@ -263,7 +263,7 @@ describe('a reopened ledger', () => {
     await expect(Ledger.open(state, ledgerOptions)).rejects.toMatchObject({ code: 'ERR_INVARIANT' })
   })
 
-  test('stops at a batch record of the trail that is not its own', async () => {
+  test('stops if the batch record in the trail does not match its state', async () => {
     const driver = await LedgerDriver.start(cluster)
     const [genesisRecord] = driver.closed
     await driver.reopen()

@@ -57,7 +57,7 @@ describe('numbered rules', () => {
     return { cluster, driver, codeOf }
   }
 
-  test('a log under rules 1 gives the roots that it always gave', async () => {
+  test('a log under rules 1 gives the same roots as in earlier versions', async () => {
     const { cluster, driver } = await started()
     const alice = new Writer(cluster)
     await driver.apply(alice.open())
@@ -78,7 +78,7 @@ describe('numbered rules', () => {
     [3, verdicts.applied],
     [4, verdicts.applied],
   ])(
-    'a log under rules %i, with a command that has arguments, gives the roots that it always gave',
+    'a log under rules %i, with a command that has arguments, gives the same roots as in earlier versions',
     async (rules, verdict) => {
       const { cluster, driver } = await started(rules)
       const alice = new Writer(cluster)
@@ -98,7 +98,7 @@ describe('numbered rules', () => {
     },
   )
 
-  test('a log under rules 4, with conditions, a deletion and an erased subject, gives the roots that it always gave', async () => {
+  test('a log under rules 4, with conditions, a deletion and an erased subject, gives the same roots as in earlier versions', async () => {
     const { cluster, driver } = await started(4)
     const grants = [{ namespaces: '*', operations: ['envelope', 'put', 'delete', 'erase'] }]
     await driver.apply(keyEvent(cluster.event({ type: 'setGrants', client: idOf('alice'), grants })))
@@ -170,7 +170,7 @@ describe('numbered rules', () => {
     expect((await Ledger.open(driver.state, withAuctions))!.treeSize).toBe(driver.ledger.treeSize)
   })
 
-  test('that this software does not know stop a replica before the event, and a leader refuses the event', async () => {
+  test('that this software does not know stop a replica before their event, and a leader refuses that event', async () => {
     const { cluster, driver } = await started(2)
     const unknown: [KeyOperation, string][] = [
       [raise(99), 'ERR_RULES_UNKNOWN'],

@@ -55,7 +55,7 @@ async function pairsOf(state: State): Promise<SnapshotPair[]> {
 }
 
 describe('a snapshot', () => {
-  test('is due at the first batch record after each multiple of the limit, and of no other', async () => {
+  test('is due only at the first batch record after each multiple of the limit', async () => {
     const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 10 } })
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
@@ -79,7 +79,7 @@ describe('a snapshot', () => {
     expect(again.newestBatch(driver.closed.at(-1)!.leaf.record).snapshotDue).toBe(due)
   })
 
-  test('is due at each batch that ends at a multiple, but not for genesis', async () => {
+  test('is due at each batch that ends at a multiple of the limit, except the genesis batch', async () => {
     const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 2 } })
     const driver = await LedgerDriver.fromGenesis(cluster)
     // Genesis has two leaves; then each batch has one leaf and its record.
@@ -95,7 +95,7 @@ describe('a snapshot', () => {
     ])
   })
 
-  test('is of the newest batch record, and is refused while there are later leaves', async () => {
+  test('is taken at the newest batch record, and is refused while later leaves exist', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const closed = driver.closed.at(-1)!
@@ -114,7 +114,7 @@ describe('a snapshot', () => {
     expect(() => driver.ledger.snapshot(closed)).toThrow(/newest batch record/)
   })
 
-  test(`is the same on ledgers that crash, and a ledger restored from it continues bit by bit like one that never stopped (seed ${seed})`, async () => {
+  test(`is identical on ledgers that crash, and a ledger restored from it matches one that never stopped (seed ${seed})`, async () => {
     const random = new Prng(seed)
     const cluster = await FixtureCluster.build({ limits: { snapshotEveryLeaves: 50 }, rulesVersion: 3 })
     const steady = await LedgerDriver.start(cluster)
@@ -277,7 +277,7 @@ describe('a malformed snapshot', () => {
     expect(await codeOf(pairs.filter((pair) => pair !== newest))).toBe('ERR_SNAPSHOT_STATE')
   })
 
-  test('is refused if a client has a session more or less than its record says', async () => {
+  test('is refused if a client has one session more or fewer than its record says', async () => {
     const client = pairs.find((pair) => letter(pair) === 'h')!
     const sessions = decode(storedClientSessions, client[1])
     const { highWaterMark, open } = sessions

@@ -34,7 +34,7 @@ async function started(cluster = shared) {
 const bad = opaque('bad proof', 128).fill(0xff, 0, 1)
 
 describe('a command is applied', () => {
-  test('by every machine', async () => {
+  test('by every state machine', async () => {
     const { driver, alice, envelope, cluster } = await started()
     const commands = [
       alice.put('a', envelope),
@@ -61,7 +61,7 @@ describe('a command is applied', () => {
 })
 
 describe('notAfter', () => {
-  test('a bundle is in time at its last millisecond and late one after it', async () => {
+  test('a bundle is accepted at its last millisecond, and is late one millisecond later', async () => {
     const { driver, alice, envelope } = await started()
     const notAfter = createdAt + 1000
     driver.now = notAfter
@@ -72,7 +72,7 @@ describe('notAfter', () => {
     expect(driver.ledger.reads.value('orders', opaque('key b', 33))).toBeUndefined()
   })
 
-  test('a late session opening opens nothing and uses up its number; at its last millisecond it is in time', async () => {
+  test('a late session opening opens no session but uses up its number, and one at the last millisecond is accepted', async () => {
     const { driver, alice, bob } = await started()
     driver.now = createdAt + 1000
     expect(await driver.apply(bob.open({ notAfter: createdAt + 1000 }))).toEqual([verdicts.applied])
@@ -81,7 +81,7 @@ describe('notAfter', () => {
   })
 })
 
-test('revoked: effective at the leaf after the event, for bundles and openings', async () => {
+test('a revocation takes effect at the leaf after its event, for bundles and session openings', async () => {
   const { cluster, driver, alice, envelope } = await started(await ownCluster())
   expect(await driver.apply(alice.bundle([alice.put('a', envelope)]))).toEqual([verdicts.applied])
   const event = cluster.event({ type: 'revokeClient', client: alice.id, reason: 'left' })
@@ -101,7 +101,7 @@ describe('grant', () => {
     ])
   })
 
-  test('another namespace and another operation than granted are rejected, command by command', async () => {
+  test('commands outside the granted namespaces or operations are rejected individually', async () => {
     const { driver, bob, bobsEnvelope } = await started()
     const commands = [
       bob.put('a', bobsEnvelope),
@@ -137,7 +137,7 @@ describe('grant', () => {
 })
 
 describe('epoch', () => {
-  test('pending is rejected; active is applied; grace is applied until its end; then it is over', async () => {
+  test('a pending version is rejected, an active one is accepted, and one in grace is accepted until the grace ends', async () => {
     const { cluster, driver, alice, envelope } = await started(await ownCluster())
     const version = cluster.xwingVersion('records', 2)
     await driver.apply(keyEvent(cluster.event(cluster.addKeyVersion('records', 2, version))))
@@ -215,7 +215,7 @@ describe('envelope', () => {
     expect(driver.ledger.reads.envelope(envelope)).toEqual(before)
   })
 
-  test('an envelope for another client or key epoch than its head names is an invalid command', async () => {
+  test('an envelope is an invalid command if its client or key epoch differs from that of its head', async () => {
     const { driver, alice } = await started()
     const foreign = alice.envelope({ of: 'bob', subject: 'one' })
     const made = alice.envelope({ subject: 'one' })
@@ -225,7 +225,7 @@ describe('envelope', () => {
   })
 })
 
-test('seen: an opening that names a checkpoint of another log is rejected and uses up its number', async () => {
+test('a session opening that names a checkpoint of another log is rejected, and uses up its session number', async () => {
   const { driver, alice } = await started()
   const seen = { treeSize: 2, rootHash: opaque('another root', 32) }
   expect(await driver.apply(alice.open({ seen }))).toEqual([verdicts.seen])
@@ -297,7 +297,7 @@ describe('gate', () => {
 })
 
 describe('limit', () => {
-  test('proofs per minute of log time: at the quota, one past it, and afresh in the next minute', async () => {
+  test('proofs per minute of log time are accepted up to the quota, which resets in the next minute', async () => {
     const { driver, bob } = await started()
     const three = () => bob.bundle([bob.add('total'), bob.add('total'), bob.add('total')])
     expect(await driver.apply(three())).toEqual([0, 0, verdicts.limit])
@@ -307,7 +307,7 @@ describe('limit', () => {
     expect(await driver.apply(three())).toEqual([0, 0, verdicts.limit])
   })
 
-  test('bytes per minute: at the quota and one past it', async () => {
+  test('bytes per minute are accepted up to the quota and rejected beyond it', async () => {
     const { driver, bob, bobsEnvelope } = await started()
     driver.now = createdAt + minuteMs
     const put = (bytes: number) => bob.put('a', bobsEnvelope, {}, new Uint8Array(bytes))
@@ -319,7 +319,7 @@ describe('limit', () => {
     ])
   })
 
-  test('attempts count: bad proofs and atomic bundles that failed have used up the quota', async () => {
+  test('bad proofs and failed atomic bundles count against the quota', async () => {
     const { driver, bob } = await started()
     expect(await driver.apply(bob.bundle([bob.add('total', undefined, bad)]))).toEqual([verdicts.proof])
     const atomic = bob.bundle([bob.add('total'), bob.append(undefined)], { atomic: true })
@@ -349,7 +349,7 @@ describe('limit', () => {
 })
 
 describe('vectors', () => {
-  test('pass the gate or are rejected; at maxCount a slice is full and rotation due, in another cell it is not', async () => {
+  test('are rejected if malformed; a slice is full and rotation is due at maxCount, without affecting other cells', async () => {
     const { cluster, driver, alice } = await started(await FixtureCluster.build({ vectors: true }))
     const good = await vector(cluster, [1, 2, 3, -4])
     const unreduced = good.slice().fill(0xff, 113, 121)

@@ -25,7 +25,7 @@ const manifest = {
   circuits: [circuit],
 }
 
-it('a manifest is read as it is', () => expect(parseCircuitManifest(manifest)).toEqual(manifest))
+it('a valid manifest is parsed unchanged', () => expect(parseCircuitManifest(manifest)).toEqual(manifest))
 
 it.each([
   ['another version', { ...manifest, version: 2 }],

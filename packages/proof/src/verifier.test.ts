@@ -27,7 +27,7 @@ describe.each(kinds)('a verifier: %s', (_, create) => {
   })
   afterAll(() => verifier.close())
 
-  it('answers each check in the order of the call, whatever its key', async () => {
+  it('answers checks in call order, even if their keys differ', async () => {
     expect(await verifier.verify([])).toEqual([])
     expect(await verifier.verify(good)).toEqual(good.map(() => true))
     const mixed = [good[0]!, bad, good[1]!, truncated, good[3]!, bad]
@@ -60,7 +60,7 @@ describe.each(kinds)('a verifier: %s', (_, create) => {
     expect(await verifier.verify([good[0]!])).toEqual([true])
   })
 
-  it('calls at the same time do not mix their answers', async () => {
+  it('concurrent calls do not mix their answers', async () => {
     const calls = Array.from({ length: 6 }, (_, i) => [good[i]!, i % 2 === 0 ? bad : good[i]!])
     const answers = await Promise.all(calls.map((checks) => verifier.verify(checks)))
     expect(answers).toEqual(calls.map((_, i) => [true, i % 2 !== 0]))
@@ -75,7 +75,7 @@ describe.each(kinds)('a verifier: %s', (_, create) => {
 })
 
 describe('createWorkerVerifier()', () => {
-  it('rejects what is running when it is closed', async () => {
+  it('rejects running checks when it is closed', async () => {
     const verifier = await createWorkerVerifier({ threads: 1 })
     const running = verifier.verify(good)
     const rejection = expect(running).rejects.toMatchObject({ code: 'ERR_PROOF_CLOSED' })
@@ -111,7 +111,7 @@ describe('cachedVerifier()', () => {
     return { verifier, seen }
   }
 
-  it('asks once for a check, good or bad', async () => {
+  it('verifies each proof only once, whether valid or invalid', async () => {
     const { verifier, seen } = counted()
     const cached = cachedVerifier(verifier, 10)
     for (let i = 0; i < 3; i++) expect(await cached.verify([good[0]!, bad])).toEqual([true, false])
@@ -139,7 +139,7 @@ describe('cachedVerifier()', () => {
     expect(seen.length).toBe(4)
   })
 
-  it('with stopAtFirstFailure, remembers nothing that was not answered', async () => {
+  it('with stopAtFirstFailure, does not cache checks that were skipped', async () => {
     const { verifier, seen } = counted()
     const cached = cachedVerifier(verifier, 10)
     const options = { stopAtFirstFailure: true }

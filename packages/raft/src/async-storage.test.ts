@@ -8,7 +8,7 @@ import { Raft } from './raft.ts'
 const solo = { voters: [a] }
 
 describe('a message waits for the disk', () => {
-  it('a granted vote leaves once term and vote are durable', () => {
+  it('a granted vote is sent only once term and vote are durable', () => {
     const node = new TestNode({ term: 1 })
     const [write] = node.receive({ type: 'vote', from: b, term: 2, lastLogIndex: 0, lastLogTerm: 0 })
     expect(write).toMatchObject({ type: 'append', hardState: { term: 2, votedFor: b } })
@@ -51,7 +51,7 @@ describe('a message waits for the disk', () => {
     expect([node.status.role, other.status.role]).toEqual(['leader', 'leader'])
   })
 
-  it('a candidate asks for votes only once the log that it vouches for is durable', () => {
+  it('a candidate asks for votes only once its log is durable', () => {
     // Else: it asks, loses the entry in a crash, campaigns in the same term again, and the old grant elects it.
     const node = new TestNode({ log: [1] })
     node.receive({
@@ -126,7 +126,7 @@ describe('a leader and its own disk', () => {
     expect(node.all('committed').at(-1)).toEqual({ type: 'committed', index: 2 })
   })
 
-  it('appends leave for the followers before the own disk is done (Raft §10.2.1)', () => {
+  it('appends are sent to followers before the local write is durable (Raft §10.2.1)', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -212,7 +212,7 @@ describe('ABA: overwritten entries', () => {
     expect(node.sent('appendResp')).toMatchObject([{ to: c, index: 2, term: 2 }])
   })
 
-  it('durable entries that are overwritten are durable no longer', () => {
+  it('overwritten entries no longer count as durable', () => {
     const node = new TestNode({ term: 1, log: [1, 1, 1] })
     expect(node.status.durableIndex).toBe(3)
     node.receive({

@@ -41,7 +41,7 @@ describe('a simple change', () => {
     })
   })
 
-  it('changes nothing when it is repeated or names an unknown peer', () => {
+  it('changes nothing if it is repeated or names an unknown peer', () => {
     for (const single of [add(a), remove(d)]) expect(apply(abc, { transition: 'auto', changes: [single] })).toEqual(abc)
   })
 
@@ -53,13 +53,13 @@ describe('a simple change', () => {
     expect(simpleChange(conf, changes)).toHaveProperty('invalid')
   })
 
-  it('makes the first voter of a group that has none', () => {
+  it('can add the first voter to a group that has none', () => {
     expect(simpleChange(emptyConfState, [add(a)])).toEqual({ confState: confStateOf([a]) })
   })
 })
 
 describe('a joint change', () => {
-  it('has both sets of voters vote until it is left', () => {
+  it('needs votes from both sets of voters until it is left', () => {
     const joint = apply(abc, { transition: 'auto', changes: [remove(a), add(d), learn(b)] })
     expect(joint).toEqual({
       voters: [c, d],
@@ -72,7 +72,7 @@ describe('a joint change', () => {
     expect(apply(joint, leaveJoint)).toEqual({ ...confStateOf([c, d]), learners: [b] })
   })
 
-  it('explicit: is not left by itself', () => {
+  it('in explicit mode is not left automatically', () => {
     expect(apply(abc, { transition: 'jointExplicit', changes: [add(d)] }).autoLeave).toBe(false)
     expect(apply(abc, { transition: 'jointImplicit', changes: [add(d)] }).autoLeave).toBe(true)
   })
@@ -127,14 +127,14 @@ it('any sequence of changes keeps the invariants, and quorums of consecutive con
 describe('a joint quorum', () => {
   const conf = { voters: [a, b, c], votersOutgoing: [c, d, e] }
 
-  it('commits what both majorities hold', () => {
+  it('commits only entries that both majorities hold', () => {
     const match: Record<string, number> = { [a]: 9, [b]: 8, [c]: 7, [d]: 3, [e]: 1 }
     expect(jointCommittedIndex(conf, (id) => match[id]!)).toBe(3)
     expect(jointCommittedIndex({ ...conf, votersOutgoing: [] }, (id) => match[id]!)).toBe(8)
     expect(jointCommittedIndex(emptyConfState, () => 9)).toBe(0)
   })
 
-  it('wins with both, loses with either', () => {
+  it('wins a vote with both majorities, and loses it if either majority refuses', () => {
     const votes = (yes: string[], no: string[]) =>
       new Map([...yes.map((id) => [id, true] as const), ...no.map((id) => [id, false] as const)])
     expect(jointVoteResult(conf, votes([a, b], []))).toBe('pending')

@@ -15,20 +15,20 @@ describe('pre-vote (Raft §9.6)', () => {
     expect(node.sent('preVote')[0]).toMatchObject({ to: b, term: 4, lastLogIndex: 0, lastLogTerm: 0 })
   })
 
-  it('switched off, the term is raised at once', () => {
+  it('without pre-vote, a candidate raises its term at once', () => {
     const node = new TestNode({ config: { preVote: false }, term: 3 })
     node.tick(10)
     expect(node.status).toMatchObject({ role: 'candidate', term: 4 })
   })
 
-  it('a quorum of grants begins the election', () => {
+  it('a quorum of granted pre-votes starts the election', () => {
     const node = new TestNode({ config, term: 3 })
     node.step({ type: 'campaign' })
     node.receive({ type: 'preVoteResp', from: b, term: 4, granted: true })
     expect(node.status).toMatchObject({ role: 'candidate', term: 4, votedFor: a })
   })
 
-  it('a quorum of refusals ends the attempt in the same term', () => {
+  it('a quorum of refused pre-votes ends the attempt without raising the term', () => {
     const node = new TestNode({ config, term: 3 })
     node.step({ type: 'campaign' })
     for (const from of [b, c]) node.receive({ type: 'preVoteResp', from, granted: false })
@@ -42,7 +42,7 @@ describe('pre-vote (Raft §9.6)', () => {
     expect(node.status.role).toBe('preCandidate')
   })
 
-  it('a grant is not a vote', () => {
+  it('a granted pre-vote does not count as a vote', () => {
     const node = new TestNode({ config, term: 3 })
     node.step({ type: 'campaign' })
     node.receive({ type: 'preVoteResp', from: b, term: 4, granted: true })
@@ -51,7 +51,7 @@ describe('pre-vote (Raft §9.6)', () => {
     expect(node.status.role).toBe('candidate')
   })
 
-  it('granting promises nothing: term and vote stay, and nothing is written', () => {
+  it('granting a pre-vote changes neither term nor vote, and writes nothing', () => {
     const node = new TestNode({ term: 3 })
     node.receive({ type: 'preVote', from: b, term: 4, lastLogIndex: 0, lastLogTerm: 0 })
     expect(node.sent('preVoteResp')).toMatchObject([{ to: b, term: 4, granted: true }])
@@ -59,7 +59,7 @@ describe('pre-vote (Raft §9.6)', () => {
     expect(node.all('append')).toEqual([])
   })
 
-  it('is refused to a log that is behind', () => {
+  it('a pre-vote is refused to a candidate whose log is behind', () => {
     const node = new TestNode({ log: [1, 3] })
     node.receive({ type: 'preVote', from: b, term: 4, lastLogIndex: 1, lastLogTerm: 1 })
     expect(node.sent('preVoteResp')).toMatchObject([{ to: b, term: 3, granted: false }])
@@ -114,7 +114,7 @@ describe('check-quorum', () => {
     expect(node.status.role).toBe('follower')
   })
 
-  it('switched off, a leader without contact stays', () => {
+  it('without check-quorum, an isolated leader does not step down', () => {
     const node = new TestNode({ config: { checkQuorum: false } })
     node.lead()
     node.tick(1000)
@@ -137,14 +137,14 @@ describe('check-quorum', () => {
     },
   )
 
-  it('a leader ignores candidates too', () => {
+  it('a leader also ignores candidates', () => {
     const node = new TestNode({ config: { checkQuorum: true } })
     node.lead()
     node.receive({ type: 'vote', from: c, term: 9, lastLogIndex: 9, lastLogTerm: 9 })
     expect(node.status).toMatchObject({ role: 'leader', term: 1 })
   })
 
-  it('switched off, a higher term is enough', () => {
+  it('without check-quorum, a follower grants a vote in a higher term although its leader is alive', () => {
     const node = new TestNode({ term: 3, config: { checkQuorum: false } })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     node.receive({ type: 'vote', from: c, term: 4, lastLogIndex: 0, lastLogTerm: 0 })

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { Inflights } from './inflights.ts'
 
 describe('Inflights', () => {
-  it('is full at the limit of messages, not one before', () => {
+  it('is full exactly at the message limit', () => {
     const inflights = new Inflights(2, 1000)
     inflights.add(1, 1)
     expect(inflights.full).toBe(false)

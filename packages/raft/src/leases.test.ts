@@ -71,7 +71,7 @@ describe('a lease read', () => {
     expect(node.all('readReady')).toEqual([])
   })
 
-  it('is not served by lease in a term in which a replica was told to campaign', () => {
+  it('does not use the lease in a term in which a leadership transfer was started', () => {
     const { node, sent } = leader()
     node.beat(b, sent)
     node.step({ type: 'transferLeadership', to: c })
@@ -187,7 +187,7 @@ describe('a read at a follower', () => {
     expect(node.all('readReady')).toEqual([{ type: 'readReady', context: 1, index: 2 }])
   })
 
-  it('a response to a request from before a restart serves no later read', () => {
+  it('a response to a request from before a restart does not answer a later read', () => {
     const before = follower({ random: () => 0.25 })
     before.step({ type: 'readIndex', context: 1 })
     const after = follower({ random: () => 0.5 })

@@ -20,20 +20,20 @@ describe('PeerClocks.stamp()', () => {
     return clocks.stamp({ id: a, clockMs: own, lastStamp }, voters, 7, 500)
   }
 
-  it('is the own clock while that is near the lower median', () => {
+  it('uses the local clock while it is near the lower median', () => {
     expect(stamp(10_000, { [b]: 9_600, [c]: 10_300 })).toBe(10_000)
   })
 
-  it('is pulled to the lower median ± the allowed error, no further', () => {
+  it('is clamped to the lower median ± the allowed error', () => {
     expect(stamp(99_000, { [b]: 10_000, [c]: 10_200 })).toBe(10_700)
     expect(stamp(1_000, { [b]: 10_000, [c]: 10_200 })).toBe(9_500)
   })
 
-  it('never goes below the last stamp', () => {
+  it('never goes below the last timestamp', () => {
     expect(stamp(10_000, { [b]: 10_000, [c]: 10_000 }, 20_000)).toBe(20_000)
   })
 
-  it('repeats the last stamp until a quorum has answered', () => {
+  it('repeats the last timestamp until a quorum has answered', () => {
     expect(stamp(10_000, { [b]: 10_000 }, 42)).toBe(42)
   })
 
@@ -51,12 +51,12 @@ describe('PeerClocks.stamp()', () => {
   })
 })
 
-describe('stamps of a leader', () => {
+describe('the timestamps of a leader', () => {
   const answer = (node: TestNode, from: string, clockMs: number) =>
     node.receive({ type: 'heartbeatResp', from, readContext: 0, clockMs })
   const lastTime = (node: TestNode) => node.status.lastTime
 
-  it('begin at the initial time, and a new term repeats the last stamp until a quorum has answered in it', () => {
+  it('begin at the initial time, and repeat in a new term until a quorum has answered', () => {
     const node = new TestNode()
     node.clockMs = 50_000
     node.lead()
@@ -74,7 +74,7 @@ describe('stamps of a leader', () => {
     expect(lastTime(node)).toBe(60_000)
   })
 
-  it('do not go back with its clock', () => {
+  it('do not go back when its clock does', () => {
     const node = new TestNode()
     node.clockMs = 50_000
     node.lead()
@@ -97,7 +97,7 @@ describe('stamps of a leader', () => {
     expect(lastTime(node)).toBe(initialTimeMs)
   })
 
-  it('followers take any time, and answer heartbeats with their own clock', () => {
+  it('are accepted unchecked by followers, which answer heartbeats with their own clock', () => {
     const node = new TestNode({ term: 1 })
     const ref = { term: 1, index: 1, kind: 3, time: 7, bytes: 0, digest: new Uint8Array(32) }
     node.receive({ type: 'append', from: b, prevLogIndex: 0, prevLogTerm: 0, entries: [ref], leaderCommit: 0 })

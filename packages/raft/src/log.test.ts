@@ -51,7 +51,7 @@ describe('RaftLog', () => {
     }
   })
 
-  it('findConflictByTerm() agrees with a plain search from behind', () => {
+  it('findConflictByTerm() agrees with a linear search from the end', () => {
     const terms = [1, 1, 3, 3, 3, 7, 9, 9]
     const log = logOf(terms)
     for (let index = 0; index <= 10; index++) {
@@ -63,7 +63,7 @@ describe('RaftLog', () => {
     }
   })
 
-  it('findConflict() is the first entry it does not hold', () => {
+  it('findConflict() returns the first entry that the log does not hold', () => {
     const log = logOf([1, 2, 2])
     expect(log.findConflict(refsOf([1, 2, 2]))).toBe(-1)
     expect(log.findConflict(refsOf([1, 2, 2, 2]))).toBe(3)

@@ -18,7 +18,7 @@ function sleeper(): TestNode {
 }
 
 describe('an idle leader', () => {
-  it('sends heartbeats at the idle interval, and at the usual one while a member lags', () => {
+  it('sends heartbeats at the idle interval, but at the normal interval while a member lags', () => {
     const node = new TestNode({ config: { idleHeartbeatTicks: 2 } })
     node.lead()
     node.replicate(b)
@@ -69,7 +69,7 @@ describe('an idle leader', () => {
     expect(node.status.role).toBe('leader')
   })
 
-  it('late heartbeat responses do not wake it, but a follower that was woken does', () => {
+  it("is not woken by late heartbeat responses, but is woken by a follower's wake message", () => {
     const node = sleeper()
     node.take()
     node.beat(b)
@@ -87,7 +87,7 @@ describe('a follower', () => {
     return node
   }
 
-  it('that agrees with its leader sleeps, and never campaigns', () => {
+  it('that agrees with its leader becomes quiescent, and never campaigns', () => {
     const node = follower()
     node.receive({ type: 'quiesce', from: b, index: 1 })
     node.tick(1000)

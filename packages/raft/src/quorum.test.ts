@@ -10,7 +10,7 @@ function assignments<T>(count: number, values: readonly T[]): T[][] {
 const sizes = [1, 2, 3, 4, 5]
 
 /** Naive check: any two sets of that size meet, and with one voter fewer some do not. */
-it.each(sizes)('majority(%i) is the smallest size of which any two sets meet', (count) => {
+it.each(sizes)('majority(%i) is the smallest size at which any two sets overlap', (count) => {
   expect(2 * majority(count)).toBeGreaterThan(count)
   expect(2 * (majority(count) - 1)).toBeLessThanOrEqual(count)
 })

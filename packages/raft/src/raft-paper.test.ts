@@ -17,7 +17,7 @@ describe('Raft §3.3 terms', () => {
     },
   )
 
-  it('requests of an old term are refused with the new one and change nothing', () => {
+  it('requests from an old term are refused with the current term, and change nothing', () => {
     const node = new TestNode({ term: 5, log: [5] })
     const before = node.status
     node.receive({
@@ -64,7 +64,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.sent('heartbeat').map(({ to }) => to)).toEqual([b, c])
   })
 
-  it('a follower that hears nothing for the election timeout asks all others for votes in a new term', () => {
+  it('a follower that hears nothing for the election timeout starts an election in a new term', () => {
     const node = new TestNode({ term: 2, log: [1, 2] })
     node.tick(9)
     expect(node.status).toMatchObject({ role: 'follower', term: 2 })
@@ -138,7 +138,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.status.role).toBe('candidate')
   })
 
-  it('a vote of someone who is not a voter does not count', () => {
+  it('a vote from a non-voter does not count', () => {
     const node = new TestNode()
     node.step({ type: 'campaign' })
     node.persist()
@@ -157,7 +157,7 @@ describe('Raft §3.4 leader election', () => {
     expect(node.status).toMatchObject({ role: 'follower', term: 1, leaderId: b })
   })
 
-  it('a server votes for one candidate per term, first come first served', () => {
+  it('a server votes for at most one candidate per term, first come first served', () => {
     const node = new TestNode({ term: 1 })
     node.receive({ type: 'vote', from: b, term: 2, lastLogIndex: 0, lastLogTerm: 0 })
     node.receive({ type: 'vote', from: c, term: 2, lastLogIndex: 0, lastLogTerm: 0 })
@@ -214,7 +214,7 @@ describe('Raft §3.4 leader election', () => {
 })
 
 describe('Raft §3.5 log replication', () => {
-  it('a leader appends a no-op first, then what is proposed, and sends both', () => {
+  it('a leader appends a no-op before any proposal, and sends both', () => {
     const node = new TestNode({ term: 4, log: [1, 4] })
     node.step({ type: 'campaign' })
     node.persist()
@@ -248,7 +248,7 @@ describe('Raft §3.5 log replication', () => {
     expect(node.status.commit).toBe(committed ? 1 : 0)
   })
 
-  it('a leader tells the commit index in the next append, at once', () => {
+  it('a leader sends the new commit index at once, in the next append', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -257,7 +257,7 @@ describe('Raft §3.5 log replication', () => {
     expect(node.sent('append')).toMatchObject([{ to: b }, { to: c, entries: [], leaderCommit: 1 }])
   })
 
-  it('a follower commits what the leader says, up to the last entry it was sent', () => {
+  it("a follower commits up to the leader's commit index, but not beyond the last entry that it was sent", () => {
     const node = new TestNode({ term: 2, log: [1, 1, 1] })
     node.receive({ type: 'append', from: b, prevLogIndex: 1, prevLogTerm: 1, entries: refsOf([1], 2), leaderCommit: 9 })
     expect(node.status.commit).toBe(2)
@@ -321,7 +321,7 @@ describe('Raft §3.6 safety', () => {
     expect(node.sent('voteResp')).toMatchObject([{ to: b, granted, term: 3 }])
   })
 
-  it('§3.6.2: a leader commits entries of earlier terms only behind one of its own', () => {
+  it('§3.6.2: a leader commits entries of earlier terms only by committing one of its own term', () => {
     const node = new TestNode({ term: 3, log: [1, 2] })
     node.lead()
     node.accept(b, 1)

@@ -57,7 +57,7 @@ describe('ReadIndex', () => {
     expect(ready(node)).toEqual([[1, 1]])
   })
 
-  it('a read that arrives during a round is served by the next, at the index it then has', () => {
+  it('a read that arrives during a heartbeat round is served by the next round', () => {
     const node = leader()
     node.accept(b, 1)
     node.step({ type: 'readIndex', context: 1 })

@@ -25,7 +25,7 @@ function leader(config = {}): TestNode {
 }
 
 describe('a change takes effect (Raft §4.1, at commit as in etcd)', () => {
-  it('once it is committed and durable here, not before', () => {
+  it('only once it is committed and locally durable', () => {
     const node = leader()
     node.proposeConf(1, one('addLearner', d))
     node.accept(b, 2)
@@ -63,7 +63,7 @@ describe('a change takes effect (Raft §4.1, at commit as in etcd)', () => {
     expect(node.status.confState.voters).toEqual([a, b, c, d])
   })
 
-  it('again after a restart, from the configuration on disk and the log behind it', () => {
+  it('again after a restart, from the stored configuration and the later log entries', () => {
     const refs = [refOf(1, 1), changeRef(1, 2, one('addVoter', d)), changeRef(1, 3, one('remove', b))]
     const node = new TestNode({ refs, commit: 3 })
     expect(node.status.confState.voters).toEqual([a, c, d])
@@ -87,7 +87,7 @@ describe('a change takes effect (Raft §4.1, at commit as in etcd)', () => {
     )
   })
 
-  it('host-driven: only when the host applies it, as in etcd', () => {
+  it('in host-driven mode, only when the host applies it, as in etcd', () => {
     const node = leader({ confChangeOnApply: true })
     node.step({ type: 'applied', index: 1 })
     node.proposeConf(1, one('addLearner', d))
@@ -118,13 +118,13 @@ describe('a host that checks changes itself (confChangeValidation off)', () => {
     expect(new TestNode({ refs, commit: 0, config }).status.commit).toBe(0)
   })
 
-  it('applies them itself', () => {
+  it('applies the changes itself', () => {
     expect(() => leader({ confChangeValidation: false })).toThrow(RangeError)
   })
 })
 
 describe('a leader refuses a change', () => {
-  it('while one before it has not taken effect', () => {
+  it('while an earlier change has not taken effect', () => {
     const node = leader()
     node.proposeConf(1, one('addLearner', d))
     expect(node.proposeConf(2, one('addLearner', e))).toMatchObject([
@@ -134,7 +134,7 @@ describe('a leader refuses a change', () => {
     expect(node.proposeConf(3, one('addLearner', e))).not.toMatchObject([{ type: 'dropped' }])
   })
 
-  it('before everything that earlier leaders left has taken effect', () => {
+  it('until all entries of earlier leaders have taken effect', () => {
     const node = new TestNode({ refs: [refOf(1, 1), changeRef(1, 2, one('addLearner', d))] })
     node.lead()
     expect(node.proposeConf(1, one('addLearner', e))).toMatchObject([{ reason: 'conf-pending' }])
@@ -150,7 +150,7 @@ describe('a leader refuses a change', () => {
     expect(solo.proposeConf(1, one('remove', a))).toMatchObject([{ reason: 'conf-invalid' }])
   })
 
-  it('after which too few of the voters that answer would remain', () => {
+  it('that would leave too few responsive voters', () => {
     const node = leader()
     node.tick(11)
     node.beat(b)
@@ -241,7 +241,7 @@ describe('joint consensus (Raft §4.3)', () => {
     expect(node.status.confState).toEqual(confStateOf([a, b, d]))
   })
 
-  it('explicit: stays joint until somebody leaves it', () => {
+  it('in explicit mode, stays joint until a change leaves the joint configuration', () => {
     const node = leader({ confChangeGuard: false })
     node.proposeConf(1, { ...replaceCByD, transition: 'jointExplicit' })
     node.replicate(b)
@@ -294,7 +294,7 @@ describe('a removed leader', () => {
     expect(node.propose(2)).toMatchObject([{ type: 'dropped', reason: 'not-leader' }])
   })
 
-  it('tells candidates that ask for its vote that its removal is committed (raft-rs)', () => {
+  it('tells candidates in its vote response that its removal is committed (raft-rs)', () => {
     const refs = [refOf(1, 1), changeRef(1, 2, one('remove', c)), refOf(1, 3)]
     const removed = new TestNode({ config: { id: c }, refs, commit: 2 })
     removed.receive({ type: 'vote', from: a, term: 2, lastLogIndex: 2, lastLogTerm: 1 })
@@ -328,7 +328,7 @@ describe('a learner', () => {
     expect(node.status.commit).toBe(1)
   })
 
-  it('does not keep a leader in office that has lost its voters', () => {
+  it('does not keep a leader in power that has lost its voters', () => {
     const node = new TestNode({ confState, config: { checkQuorum: true } })
     node.lead()
     node.beat(b)
@@ -377,7 +377,7 @@ describe('members that come and go', () => {
     expect(Object.keys(node.status.peers)).toEqual([b])
   })
 
-  it('a removal can commit what was waiting for the one removed', () => {
+  it('removing a member can commit entries that were waiting for its acknowledgement', () => {
     const node = new TestNode({ config: { voters: [a, b, c, d], confChangeGuard: false } })
     node.step({ type: 'campaign' })
     node.persist()
@@ -393,7 +393,7 @@ describe('members that come and go', () => {
     expect(node.status).toMatchObject({ commit: 3, confState: { voters: [a, b, c] } })
   })
 
-  it('a replica does not campaign while a committed change waits for its disk', () => {
+  it('a replica does not campaign while a committed change is not yet durable', () => {
     const node = new TestNode({ log: [1] })
     const entries = [changeRef(1, 2, one('remove', c))]
     node.receive({ type: 'append', from: b, prevLogIndex: 1, prevLogTerm: 1, entries, leaderCommit: 2 })

@@ -25,7 +25,7 @@ describe('a follower', () => {
     ])
   })
 
-  it('an append that comes before its predecessor truncates nothing and commits nothing', () => {
+  it('an append that arrives before its predecessor neither truncates nor commits', () => {
     const node = new TestNode({ term: 2, log: [1, 1] })
     node.receive({ type: 'append', from: b, prevLogIndex: 3, prevLogTerm: 2, entries: refsOf([2], 4), leaderCommit: 4 })
     expect(node.terms).toEqual([1, 1])
@@ -34,14 +34,14 @@ describe('a follower', () => {
     expect(node.sent('appendResp')).toMatchObject([{ accepted: false, index: 3, hintIndex: 2, hintTerm: 1 }])
   })
 
-  it('a refused append neither truncates nor commits, though the terms at prevLogIndex differ', () => {
+  it('a rejected append neither truncates nor commits, even if the terms at prevLogIndex differ', () => {
     const node = new TestNode({ term: 3, log: [1, 1, 1] })
     node.receive({ type: 'append', from: b, prevLogIndex: 2, prevLogTerm: 2, entries: refsOf([3], 3), leaderCommit: 3 })
     expect(node.terms).toEqual([1, 1, 1])
     expect(node.status.commit).toBe(0)
   })
 
-  it('hints at the end of the last term that can match, skipping the rest', () => {
+  it('hints at the last entry of the newest term that can match', () => {
     const node = new TestNode({ term: 9, log: [1, 1, 3, 5, 5, 5] })
     node.receive({ type: 'append', from: b, prevLogIndex: 6, prevLogTerm: 4, entries: [], leaderCommit: 0 })
     expect(node.sent('appendResp')).toMatchObject([{ accepted: false, index: 6, hintIndex: 3, hintTerm: 3 }])
@@ -63,7 +63,7 @@ describe('a follower', () => {
     expect(node.status.term).toBe(1)
   })
 
-  it('a message of a kind that it does not know is ignored, whatever its term', () => {
+  it('ignores a message of an unknown kind, whatever its term', () => {
     const node = new TestNode({ term: 1 })
     const message = { type: 'gossip', from: b, to: a, term: 2 ** 40 } as unknown as Message
     expect(node.step({ type: 'message', message, clockMs: node.clockMs })).toEqual([])
@@ -116,7 +116,7 @@ describe('a follower', () => {
 })
 
 describe('a leader', () => {
-  it('a refusal never moves match or the commit index, whatever it carries', () => {
+  it('a rejection never advances the match index or the commit index', () => {
     const node = new TestNode({ term: 1, log: [1, 1] })
     node.lead()
     node.receive(refusal(b, 2, 2, 1))
@@ -145,7 +145,7 @@ describe('a leader', () => {
     expect(node.status.peers[b]).toMatchObject({ match: 4, next: 7, state: 'replicate', inflight: 2 })
   })
 
-  it('skips a whole term per refusal, using its own log on the hint (Raft §3.5)', () => {
+  it('skips a whole term per rejection, by looking up the hint in its own log (Raft §3.5)', () => {
     const node = new TestNode({ term: 6, log: [1, 3, 3, 3, 6, 6, 6] })
     node.lead()
     // The follower ends with terms 1, 2, 2, 2, 2, 2: its best guess is index 6 of term 2.
@@ -153,7 +153,7 @@ describe('a leader', () => {
     expect(node.sent('append')).toMatchObject([{ to: b, prevLogIndex: 1, prevLogTerm: 1 }])
   })
 
-  it('a refusal repeated does not move a probe back twice', () => {
+  it('a duplicate rejection does not move a probe back twice', () => {
     const node = new TestNode({ log: [1, 2, 3, 4] })
     node.lead()
     node.receive(refusal(b, 4, 3, 3))
@@ -164,7 +164,7 @@ describe('a leader', () => {
     expect(node.sent('append')).toEqual([])
   })
 
-  it('an old refusal does not move it back', () => {
+  it('a stale rejection does not move a probe back', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -174,7 +174,7 @@ describe('a leader', () => {
     expect(node.status.peers[b]).toMatchObject({ match: 2, next: 3, state: 'replicate' })
   })
 
-  it('a gap in the pipeline resumes replication after the last match', () => {
+  it('resumes replication from the last match after a gap in the pipeline', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -187,7 +187,7 @@ describe('a leader', () => {
     expect(node.status.peers[b]).toMatchObject({ state: 'probe', inflight: 0 })
   })
 
-  it('keeps at most maxInflightMessages under way; an acknowledgement frees what it covers', () => {
+  it('keeps at most maxInflightMessages in flight, and an acknowledgement frees the messages that it covers', () => {
     const node = new TestNode({ config: { maxInflightMessages: 2 } })
     node.lead()
     node.accept(b, 1)
@@ -226,7 +226,7 @@ describe('a leader', () => {
     ])
   })
 
-  it('finds out by heartbeats that an append was lost', () => {
+  it('detects a lost append through heartbeats', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -239,7 +239,7 @@ describe('a leader', () => {
     expect(node.sent('append')).toMatchObject([{ to: b, prevLogIndex: 1, entries: [{ index: 2 }] }])
   })
 
-  it('finds out by heartbeats that a probe was lost', () => {
+  it('detects a lost probe through heartbeats', () => {
     const node = new TestNode()
     node.lead()
     node.receive({ type: 'heartbeatResp', from: b, readContext: 0, clockMs: 0 })
@@ -255,7 +255,7 @@ describe('a leader', () => {
     expect(node.status.peers[b]).toMatchObject({ state: 'probe', match: 1, next: 2, inflight: 0 })
   })
 
-  it('heartbeats never tell a peer to commit what it did not acknowledge', () => {
+  it('heartbeats never tell a peer to commit entries that it has not acknowledged', () => {
     const node = new TestNode()
     node.lead()
     node.accept(b, 1)
@@ -275,7 +275,7 @@ describe('a leader', () => {
 })
 
 describe('proposals', () => {
-  it('are dropped by anyone but a leader, with a hint', () => {
+  it('are dropped by non-leaders, with a leader hint', () => {
     const node = new TestNode({ term: 1 })
     expect(node.propose(1)).toEqual([{ type: 'dropped', proposalId: 1, reason: 'not-leader' }])
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
@@ -283,7 +283,7 @@ describe('proposals', () => {
     expect(node.terms).toEqual([])
   })
 
-  it('are dropped above maxUncommittedBytes until something commits; one always fits', () => {
+  it('are dropped above maxUncommittedBytes until entries commit, but a single one is always accepted', () => {
     const node = new TestNode({ config: { maxUncommittedBytes: 100 } })
     node.lead()
     node.accept(b, 1)
@@ -297,14 +297,14 @@ describe('proposals', () => {
     expect(node.all('dropped').map(({ proposalId }) => proposalId)).toEqual([2, 5])
   })
 
-  it('a new leader counts what earlier leaders left uncommitted', () => {
+  it('left uncommitted by earlier leaders count against the limit of a new leader', () => {
     const node = new TestNode({ term: 1, log: [1, 1], config: { maxUncommittedBytes: 25 } })
     node.lead()
     expect(node.propose(1, 6)).toMatchObject([{ type: 'dropped', reason: 'uncommitted-limit' }])
     expect(node.propose(2, 5)).not.toMatchObject([{ type: 'dropped' }])
   })
 
-  it('are lost when another leader overwrites them, not when leadership is lost', () => {
+  it('are reported as lost when another leader overwrites them, not when leadership is lost', () => {
     const node = new TestNode()
     node.lead()
     node.propose(11)
@@ -352,7 +352,7 @@ describe('proposals', () => {
     ])
   })
 
-  it('that are too much for one message leave in several, without waiting for an answer', () => {
+  it('that exceed one message are sent in several, without waiting for an answer', () => {
     const node = new TestNode({ config: { maxAppendBytes: 100 } })
     node.lead()
     node.accept(b, 1)

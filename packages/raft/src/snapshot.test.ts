@@ -39,7 +39,7 @@ describe('compaction', () => {
     expect(node.terms).toEqual([2, 2])
   })
 
-  it('of what is not applied stops the node', () => {
+  it('of unapplied entries stops the node', () => {
     const node = new TestNode({ log: [1, 1, 1], commit: 3, applied: 2 })
     expect(() => node.step({ type: 'compact', index: 3 })).toThrow('not applied and durable')
   })
@@ -75,7 +75,7 @@ describe('compaction', () => {
 })
 
 describe('a leader whose log is compacted past a follower', () => {
-  it('offers its newest snapshot, once, and sends nothing else meanwhile', () => {
+  it('offers its newest snapshot once, and sends nothing else meanwhile', () => {
     const node = needy()
     expect(node.sent('snapshot')).toMatchObject([{ to: c, term: 2, meta: snapshotAt5 }])
     expect(node.status.peers[c]).toMatchObject({ state: 'snapshot', pendingSnapshot: 5, next: 6, paused: true })
@@ -85,7 +85,7 @@ describe('a leader whose log is compacted past a follower', () => {
     expect([...node.sent('append'), ...node.sent('snapshot')].filter(({ to }) => to === c)).toEqual([])
   })
 
-  it('offers no snapshot that its log does not continue from', () => {
+  it('does not offer a snapshot that is older than the start of its log', () => {
     const node = leader({}, null)
     node.receive(refusal(c, 6, 0, 0))
     node.step({ type: 'snapshotAvailable', meta: snapshotOf(4, 1, abc) })
@@ -96,7 +96,7 @@ describe('a leader whose log is compacted past a follower', () => {
     expect(node.sent('snapshot')).toHaveLength(1)
   })
 
-  it('offers no snapshot to a silent peer', () => {
+  it('offers no snapshot to an unresponsive peer', () => {
     const node = leader({ checkQuorum: true }, null)
     node.receive(refusal(c, 6, 0, 0))
     for (const count of [10, 10]) {
@@ -110,7 +110,7 @@ describe('a leader whose log is compacted past a follower', () => {
     expect(node.sent('snapshot')).toHaveLength(1)
   })
 
-  it('continues with the log when the peer has it', () => {
+  it('resumes appends once the follower has acknowledged the snapshot', () => {
     const node = needy()
     node.take()
     node.accept(c, 5)
@@ -168,7 +168,7 @@ describe('a leader whose log is compacted past a follower', () => {
     expect(other.sent('snapshot')).toHaveLength(1)
   })
 
-  it('with snapshotRetryTicks 0 only reports and answers end the wait, as in etcd', () => {
+  it('with snapshotRetryTicks 0, waits for a report or an answer without a timeout, as in etcd', () => {
     const node = needy()
     node.take()
     node.tick(100)
@@ -195,7 +195,7 @@ describe('a leader whose log is compacted past a follower', () => {
     expect(node.status.peers[d]).toMatchObject({ state: 'replicate', match: 7 })
   })
 
-  it('a snapshot of what was not committed stops the node', () => {
+  it('a snapshot of uncommitted entries stops the node', () => {
     const node = leader()
     expect(() => node.step({ type: 'snapshotAvailable', meta: snapshotOf(8, 2, abc) })).toThrow('not committed')
     expect(() => node.step({ type: 'snapshotAvailable', meta: snapshotOf(6, 2, abc) })).toThrow('not committed')
@@ -204,7 +204,7 @@ describe('a leader whose log is compacted past a follower', () => {
     )
   })
 
-  it('a follower refuses below its base with a hint that the leader can use', () => {
+  it('a follower rejects an append that conflicts with its compacted base, with a hint that the leader can use', () => {
     const node = new TestNode({ base: { index: 5, term: 3, time: initialTimeMs }, term: 9 })
     node.receive({ type: 'append', from: b, prevLogIndex: 5, prevLogTerm: 2, entries: [], leaderCommit: 0 })
     expect(node.sent('appendResp')).toMatchObject([{ accepted: false, hintIndex: 4, hintTerm: 0 }])
@@ -263,7 +263,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.sent('appendResp')).toMatchObject([{ accepted: true, index: 12 }])
   })
 
-  it('keeps no configuration of the log it replaces (openraft#1808)', () => {
+  it('discards the configuration of the log that it replaces (openraft#1808)', () => {
     // An uncommitted entry of a deposed leader made e a voter.
     const change = { transition: 'auto', changes: [{ type: 'addVoter', peer: e }] } as const
     const node = new TestNode({ refs: [refOf(1, 1), changeRef(1, 2, change)], commit: 1 })
@@ -282,7 +282,7 @@ describe('a follower that is sent a snapshot', () => {
     expect(node.status.confState).toEqual(meta.confState)
   })
 
-  it('does not campaign before it is installed, and may afterwards', () => {
+  it('campaigns only after the snapshot is installed', () => {
     const node = new TestNode({ log: [1, 1] })
     node.receive(offer)
     node.step({ type: 'campaign' })

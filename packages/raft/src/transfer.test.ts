@@ -17,14 +17,14 @@ function leader(config = {}): TestNode {
 const transfer = (to: string) => ({ type: 'transferLeadership', to }) as const
 
 describe('a transfer', () => {
-  it('to a replica that has everything begins at once', () => {
+  it('to an up-to-date replica begins at once', () => {
     const node = leader()
     node.step(transfer(b))
     expect(node.sent('timeoutNow')).toMatchObject([{ to: b, term: 1 }])
     expect(node.status.leadTransferee).toBe(b)
   })
 
-  it('to one that lags waits until it has caught up, with proposals refused', () => {
+  it('to a lagging replica waits until it has caught up, and proposals are refused meanwhile', () => {
     const node = leader()
     node.propose(1)
     node.step(transfer(b))
@@ -44,14 +44,14 @@ describe('a transfer', () => {
     expect(node.all('transferred')).toEqual([{ type: 'transferred', to: b }])
   })
 
-  it('fails when somebody else leads', () => {
+  it('fails if another replica becomes leader', () => {
     const node = leader()
     node.step(transfer(b))
     node.receive({ type: 'heartbeat', from: c, term: 2, leaderCommit: 0, readContext: 0 })
     expect(node.all('transferFailed')).toEqual([{ type: 'transferFailed', to: b, reason: 'lost-leadership' }])
   })
 
-  it('is given up after an election timeout; then proposals are taken again', () => {
+  it('is aborted after an election timeout, and proposals are then accepted again', () => {
     const node = leader()
     node.tick(9)
     node.beat(b)
@@ -93,7 +93,7 @@ describe('a transfer', () => {
 })
 
 describe('the target', () => {
-  it('campaigns at once, without a pre-vote, and says why', () => {
+  it('campaigns at once without a pre-vote, and marks its request as a transfer', () => {
     const node = new TestNode({ config: { preVote: true, checkQuorum: true }, log: [1] })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     node.receive({ type: 'timeoutNow', from: b })
@@ -109,7 +109,7 @@ describe('the target', () => {
     expect(node.status.role).toBe('follower')
   })
 
-  it('is voted for though the leader is alive; others are not (Raft §4.2.3)', () => {
+  it('gets votes although the leader is alive, unlike other candidates (Raft §4.2.3)', () => {
     const node = new TestNode({ config: { checkQuorum: true }, log: [1] })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     const request = { type: 'vote', from: c, term: 2, lastLogIndex: 1, lastLogTerm: 1 } as const
@@ -128,7 +128,7 @@ describe('stepping down and forgetting', () => {
     expect(node.step({ type: 'stepDown' })).toEqual([])
   })
 
-  it('a follower that forgets its leader votes at once, and a leader ignores the call', () => {
+  it('a follower that forgets its leader grants votes at once, and a leader ignores the request to forget', () => {
     const node = new TestNode({ config: { checkQuorum: true }, log: [1] })
     node.receive({ type: 'heartbeat', from: b, leaderCommit: 0, readContext: 0 })
     node.step({ type: 'forgetLeader' })
@@ -165,7 +165,7 @@ describe('priority in elections (raft-rs)', () => {
     expect(node.sent('voteResp')).toMatchObject([{ granted }])
   })
 
-  it('goes along with vote requests', () => {
+  it('is included in vote requests', () => {
     const node = new TestNode({ config: { priority: 7, preVote: true } })
     node.step({ type: 'campaign' })
     expect(node.sent('preVote')).toMatchObject([{ priority: 7 }, { priority: 7 }])

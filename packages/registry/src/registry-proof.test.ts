@@ -110,7 +110,7 @@ describe('a registry that was proven before', () => {
 })
 
 describe('verifyRegistryProof()', () => {
-  test('folds the registry up to the head, and returns the state to remember', () => {
+  test('folds the registry up to the head, and returns the new trusted state', () => {
     const proven = verifyRegistryProof(good)
     expect(proven.registry.head).toEqual(example.registry.head)
     expect(proven.registry.activeEpoch(idOf('orders'))).toBe(1)
@@ -171,12 +171,12 @@ describe('age', () => {
   const seconds = 1_700_000_000
   const at = (timeSeconds: number, now: number) => reasonOf(proofOf(example, { now }, { timeSeconds }))
 
-  test('the q-th newest cosignature is at most registryMaxAgeMs behind the clock', () => {
+  test('the q-th newest cosignature may be at most registryMaxAgeMs old', () => {
     expect(at(seconds, seconds * 1000 + maxAge)).toBeUndefined()
     expect(at(seconds, seconds * 1000 + maxAge + 1)).toBe('stale')
   })
 
-  test('times further ahead than that do not count', () => {
+  test('cosignature times too far in the future do not count', () => {
     expect(at(seconds, seconds * 1000 - maxAge)).toBeUndefined()
     expect(at(seconds, seconds * 1000 - maxAge - 1)).toBe('stale')
   })
@@ -232,7 +232,7 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, now: good.now + 2 * maxAge })).toBe('stale')
   })
 
-  test('old registry: an old batch record inside a fresh tree is not its last leaf', () => {
+  test('old registry: an old batch record in a fresh tree is rejected, because it is not the last leaf', () => {
     const later = after(addClient('wanda'), ...orders)
     const oldSize = later.leaves.length
     later.apply(compromise)
@@ -244,7 +244,7 @@ describe('attacks', () => {
     expect(reasonOf(proofOf(later))).toBeUndefined()
   })
 
-  test('old registry: a state older than the remembered one is refused', () => {
+  test('old registry: a state older than the trusted one is refused', () => {
     const later = after(addClient('wanda'), ...orders, compromise)
     const { remember } = verifyRegistryProof(proofOf(later))
     expect(reasonOf({ ...good, remembered: remember })).toBe('went-back')
@@ -257,12 +257,12 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, trustPolicy: trustPolicyOf({ start }) })).toBe('went-back')
   })
 
-  test('shortened registry: fewer events than the head counts', () => {
+  test('shortened registry: fewer events than the head counts are rejected', () => {
     expect(reasonOf({ ...good, events: good.events.slice(0, -1) })).toBe('shortened')
     expect(reasonOf({ ...good, events: [] })).toBe('shortened')
   })
 
-  test('a wrong or missing genesis before the events', () => {
+  test('a wrong or missing genesis is rejected', () => {
     const other = signGenesis(genesisOf({ createdAt: 1 }), genesisSecrets())
     expect(reasonOf({ ...good, events: good.events.with(0, other) })).toBe('events')
     expect(reasonOf({ ...good, events: good.events.with(0, new Uint8Array(0)) })).toBe('events')
@@ -273,7 +273,7 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, events: [...events, events.at(-1)!] })).toBe('events')
   })
 
-  test('substituted key: a version that was not endorsed, or a chain that operators signed beside the log', () => {
+  test('substituted key: an unendorsed version is rejected, and so is a chain signed outside the log', () => {
     const eve = memberKeysVersion('eve', [0, 1])
     const unendorsed = signedEvent(example.registry, addKeyVersion('orders', 2, eve, [0, 'eve']))
     expect(reasonOf({ ...good, events: [...good.events.slice(0, 3), unendorsed] })).toBe('events')
@@ -285,7 +285,7 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, events: substituted.signedEvents })).toBe('head')
   })
 
-  test('substituted key: bytes changed in a signed event', () => {
+  test('substituted key: a signed event with changed bytes is rejected', () => {
     const signed = good.events[2]!.slice()
     signed[signed.length >> 1]! ^= 1
     expect(reasonOf({ ...good, events: good.events.with(2, signed) })).toBe('events')
@@ -300,7 +300,7 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, events: good.events.with(1, resigned) })).toBeUndefined()
   })
 
-  test('forged batch record, head or proof', () => {
+  test('a forged batch record, head or proof is rejected', () => {
     const record = decode(batchRecordCodec, good.batchRecord)
     const forged = (changes: Partial<BatchRecord>) => encode(batchRecordCodec, { ...record, ...changes })
     expect(
@@ -312,7 +312,7 @@ describe('attacks', () => {
     )
   })
 
-  test('a lying quorum: last leaf that is no batch record, closes another batch, or is of rules we do not know', () => {
+  test('a lying quorum: the last leaf is rejected if it is not a batch record, closes another batch, or has unknown rules', () => {
     const endingIn = (leaf: Uint8Array) => {
       const lying = after(addClient('wanda'), ...orders)
       lying.leaves[lying.leaves.length - 1] = leaf
@@ -326,7 +326,7 @@ describe('attacks', () => {
     expect(endingIn(good.batchRecord)).toBeUndefined()
   })
 
-  test('a checkpoint or policy chain that does not hold', () => {
+  test('an invalid checkpoint or policy chain is rejected', () => {
     expect(reasonOf(proofOf(example, {}, { replicas: ['r1'] }))).toBe('checkpoint')
     expect(reasonOf({ ...good, policyChain: new Uint8Array(0) })).toBe('checkpoint')
     expect(reasonOf({ ...good, trustPolicy: trustPolicyOf({ cluster: new Uint8Array(32) }) })).toBe('checkpoint')
@@ -335,7 +335,7 @@ describe('attacks', () => {
     )
   })
 
-  test('a fork is its own error, with both sides', () => {
+  test('a fork is reported as ERR_VERIFY_SPLIT_VIEW', () => {
     const { remember } = verifyRegistryProof(good)
     const fork = proofOf(after(addClient('walter'), ...orders), { remembered: remember })
     expect(reasonOf(fork)).toBe('ERR_VERIFY_SPLIT_VIEW')
@@ -345,7 +345,7 @@ describe('attacks', () => {
     expect(reasonOf({ ...good, trustPolicy: trustPolicyOf({ start }) })).toBe('ERR_VERIFY_SPLIT_VIEW')
   })
 
-  test('a tree that does not extend the remembered one', () => {
+  test('a tree that does not extend the trusted one is rejected', () => {
     const { remember } = verifyRegistryProof(good)
     const later = after(addClient('wanda'), ...orders)
     later.addLeaf(3, Uint8Array.of(1), [0])
@@ -381,17 +381,17 @@ describe('after a change of cosigners', () => {
     expect(reasonOf(atTransition)).toBeUndefined()
   })
 
-  test('at the transition size both sets must be fresh', () => {
+  test('at the transition size, the cosignatures of both sets must be fresh', () => {
     const { now } = atTransition
     expect(reasonOf({ ...atTransition, now: now + maxAge + 1000 })).toBe('stale')
   })
 
-  test('attack: the event left out of the policy chain, the old set signing on', () => {
+  test('a policy chain that omits the change is rejected, although the old set keeps signing', () => {
     const byOld = proofOf(changed, { policyChain: emptyChain }, { replicas: ['r1', 'r2'] })
     expect(reasonOf(byOld)).toBe('policy-chain')
   })
 
-  test('attack: its leaf raised above the checkpoint, the old set signing on', () => {
+  test('a policy chain that moves the change past the checkpoint is rejected, although the old set keeps signing', () => {
     const [, [link]] = decode(policyChainCodec, byNew.policyChain)
     const size = changed.leaves.length
     // The old set has signed a later "transition" with the new one: r3 is in both, r1 and r4 are corrupted.
@@ -401,7 +401,7 @@ describe('after a change of cosigners', () => {
     expect(reasonOf(proofOf(changed, { policyChain }, { replicas: ['r1', 'r3'] }))).toBe('policy-chain')
   })
 
-  test('attack: another set under the event’s number', () => {
+  test('a different cosigner set under the same event number is rejected', () => {
     const other = new ExampleCluster()
     other.apply(addClient('wanda'))
     other.apply(cosignerSetEvent(['r3', 'r4', 'r6']))
@@ -411,7 +411,7 @@ describe('after a change of cosigners', () => {
     expect(reasonOf(proofOf(changed, { policyChain }, { replicas: ['r3', 'r4', 'r6'] }))).toBe('policy-chain')
   })
 
-  test('attack: a set in the policy chain that the events do not have', () => {
+  test('a cosigner set in the policy chain that no event lists is rejected', () => {
     const plain = after(addClient('wanda'), addClient('walter'))
     plain.apply(addClient('willa'))
     plain.closeBatch()
@@ -420,7 +420,7 @@ describe('after a change of cosigners', () => {
     )
   })
 
-  test('an older checkpoint is still proven under a policy chain that goes further', () => {
+  test('an older checkpoint is still proven under a longer policy chain', () => {
     const early = new ExampleCluster()
     early.apply(addClient('wanda'))
     const size = early.closeBatch()

@@ -59,7 +59,7 @@ describe('a registry at genesis', () => {
 })
 
 describe('check() and apply()', () => {
-  test('take an event that k operators signed; the head moves to it', () => {
+  test('accept an event that k operators signed, and make it the head', () => {
     const registry = fresh()
     const signed = signedEvent(registry, operation)
     const checked = registry.check(signed, at)
@@ -99,7 +99,7 @@ describe('check() and apply()', () => {
     expect(registry.clients()).toHaveLength(2)
   })
 
-  test('the same bytes are a duplicate, with any signatures and however late', () => {
+  test('treat the same bytes as a duplicate, with any signatures and at any later time', () => {
     const { registry, signedEvents } = clusterWith(operation, addClient('walter'))
     const { eventBytes } = decodeKeyEvent(signedEvents[1]!)
     const otherSigners = signKeyEvent(
@@ -135,7 +135,7 @@ describe('check() and apply()', () => {
     expect(registry.head.number).toBe(1)
   })
 
-  test('copy what they are given', () => {
+  test('copy their input', () => {
     const registry = fresh()
     const signed = signedEvent(registry, operation)
     const handed = Buffer.from(signed)
@@ -170,14 +170,14 @@ describe('check() refuses', () => {
     expect(refusal(signedEvent(other, operation))).toBe('ERR_REGISTRY_CLUSTER')
   })
 
-  test('a number that is not the next: behind, ahead, or taken by a racing event', () => {
+  test('an event number that is behind, ahead, or taken by a concurrent event', () => {
     const { registry } = clusterWith(operation)
     expect(refusal(signedEvent(fresh(), addClient('walter')), at, registry)).toBe('ERR_REGISTRY_NUMBER')
     const ahead = { ...fresh(), cluster, operatorSetVersion: 0, head: { number: 1, digest: cluster } }
     expect(refusal(signedEvent(ahead, operation))).toBe('ERR_REGISTRY_NUMBER')
   })
 
-  test('an event that follows another event', () => {
+  test('an event whose predecessor is not the head', () => {
     const other = { cluster, operatorSetVersion: 0, head: { number: 0, digest: new Uint8Array(32) } }
     expect(refusal(signedEvent(other, operation))).toBe('ERR_REGISTRY_PREVIOUS')
   })
@@ -187,7 +187,7 @@ describe('check() refuses', () => {
     expect(refusal(signedEvent({ cluster, operatorSetVersion: 1, head }, operation))).toBe('ERR_REGISTRY_OPERATOR_SET')
   })
 
-  test('an event after its notAfter, which itself is still in time', () => {
+  test('an event after its notAfter, but not exactly at it', () => {
     const signed = signedEvent(fresh(), operation, { notAfter: at.logTime })
     expect(refusal(signed)).toBeUndefined()
     expect(refusal(signed, { ...at, logTime: at.logTime + 1 })).toBe('ERR_REGISTRY_EXPIRED')
@@ -216,7 +216,7 @@ describe('check() refuses', () => {
     expect(refusal(assembleKeyEvent(eventBytes, signatures))).toBe('ERR_REGISTRY_SIGNATURES')
   })
 
-  test('signatures over other bytes: every bit of the event counts', () => {
+  test('signatures over bytes that differ in any bit', () => {
     for (let bit = 0; bit < eventBytes.length * 8; bit += 97) {
       const changed = eventBytes.slice()
       changed[bit >> 3]! ^= 1 << (bit & 7)
@@ -258,7 +258,7 @@ describe('a client that folds without stamps', () => {
     return registry
   }
 
-  test('comes to the same head and keys as a replica', () => {
+  test('reaches the same head and keys as a replica', () => {
     const registry = fold()
     const replica = clusterWithEvents(events)
     expect(registry.head).toEqual(replica.head)
@@ -301,7 +301,7 @@ describe('a client that folds without stamps', () => {
   })
 })
 
-test('possession is bound to role and cluster', () => {
+test('a proof of possession is bound to its role and cluster', () => {
   const asReader = { ...addClient('wanda'), possession: possessionOf(seedOf('wanda'), roles.reader, cluster) }
   const elsewhere = {
     ...addClient('wanda'),

@@ -13,7 +13,7 @@ function problemsOf(next: (time: number) => unknown): string[] {
   ])
 }
 
-test('a machine that uses only the log time has no problem', () => {
+test('a machine that uses only the log time is deterministic', () => {
   expect(problemsOf((time) => [new Date(time).toISOString(), new Date(time).getUTCDay()])).toEqual([])
 })
 
@@ -28,7 +28,7 @@ test.each<[string, () => unknown]>([
   ['the time zone', () => new Date(0).getFullYear()],
   ['the time zone', () => String(new Date(0))],
   ['the time zone', () => new Date(2026, 0).getTime()],
-])('%s is found although the outcome repeats, and globals are restored', (label, next) => {
+])('%s is detected even if the outcome repeats, and globals are restored', (label, next) => {
   const before = [Date, Date.now, Math.random]
   expect(problemsOf(next)).toEqual([`Call 2 (step) uses ${label}.`])
   expect([Date, Date.now, Math.random]).toEqual(before)

@@ -91,7 +91,7 @@ describe('an audit of a restored cluster', () => {
     expect(report.leaves).toMatchObject({ 'group start': 1, 'key event': 1 })
   })
 
-  test('is valid without the old trail, and says what it could not recompute', async () => {
+  test('is valid without the old trail, and reports what it could not recompute', async () => {
     const report = await audit(next.files)
     expect(report).toMatchObject({ valid: true, complete: false, problems: [] })
     expect(report.findings.map(({ code }) => code)).toEqual(['older generation not at hand'])
@@ -164,7 +164,7 @@ describe('a receipt', () => {
     })
   }
 
-  test('of an old generation still verifies, and with a newer chain says whether its leaf survived', async () => {
+  test('of an old generation still verifies, and a newer policy chain shows whether its leaf survived', async () => {
     const [before, after] = [old, next].map(({ driver }) => driver.ledger.registry.policyChain(() => undefined))
     const leaf = old.driver.leaves.length - 2
     const first = verifyReceipt({ receipt: await receiptOf(old, leaf, oldReplicas, before!), trustPolicy })
@@ -196,7 +196,7 @@ describe('rebuildState()', () => {
     expect(leaf.record).toEqual(next.driver.leaves[0]!.record)
   })
 
-  test('rebuilds through a restore, and refuses wraps that are missing or that nobody signed', async () => {
+  test('rebuilds across a restore, and refuses missing or unsigned wraps', async () => {
     const options = { trustPolicy, verifier: noProofs, olderGenerations: [sourceOf(old.files)] }
     const rebuilt = await rebuildState(sourceOf(next.files), { ...options, wrapsOf })
     expect(await contentsOf(rebuilt.state!)).toBe(await contentsOf(next.driver.state))

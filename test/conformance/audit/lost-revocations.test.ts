@@ -48,7 +48,7 @@ test('a revocation and its rotation are repeated once, without grace, however ma
   expect(planOf(eventsOf(lost), lost).operations).toEqual([])
 })
 
-test('grants that were removed stay removed, and grants that were added are lost', () => {
+test('grants that were removed after the backup stay removed, and grants that were added are lost', () => {
   const reads: Grant = { namespaces: 'shop/*', operations: ['read', 'erase'], notAfter: 9 }
   const lost = logWith(grant('cy', [reads]), grant('di', []), grant('di', [everything, reads]))
   expect(planOf(eventsOf(lost)).operations).toEqual([grant('cy', [{ ...reads, operations: ['read'] }])])
@@ -65,7 +65,7 @@ test.each([
   expect(narrowedGrants(on(held), on(later))).toEqual(common === undefined ? undefined : common ? on(common) : [])
 })
 
-test('a replaced signing key and a revoked version are repeated, and a retirement is named', () => {
+test('a restore repeats a key change and a version revocation, and reports a retirement', () => {
   const claim = { cluster, client: idOf('di'), publicKey: keyOf('next') }
   const change: KeyOperation = {
     type: 'changeClientKey',
@@ -81,13 +81,13 @@ test('a replaced signing key and a revoked version are repeated, and a retiremen
   expect(plan.notRepeated).toMatchObject([{ kind: 'endKeyVersion', keyset: toHex(idOf('keys')) }])
 })
 
-test('a rotation on another branch requires a new version without the readers that it removed', () => {
+test('a rotation on a discarded branch requires a new key version without the readers that it removed', () => {
   const backup = logWith(...rotation('of the backup', 2, [0, 1]))
   const plan = planOf(eventsOf(logWith(...rotation('other', 2, [0]), ...rotation('third', 3, [0])), 1), backup)
   expect(plan).toMatchObject({ operations: [], staleKeysets: [{ keyset: idOf('keys'), readers: [memberOf('ada')] }] })
 })
 
-test('the client of a reader of a repeated version is restored without grants, together with its revocation', () => {
+test('a client that became a reader and was revoked after the backup is restored without grants, and revoked again', () => {
   const eve = { ...addClient('eve', [everything]), reader: memberOf('reader eve') }
   const joined = [eve, example.addReader('keys', 1, 'reader eve')]
   const { operations } = planOf(eventsOf(logWith(...joined, ...rotation('second', 2, [0, 2]), revoke('eve'))))
@@ -101,7 +101,7 @@ test('a client that was added and revoked after the backup is revoked in the res
   expect(planOf(found.slice(-1))).toMatchObject({ operations: [], notRepeated: [{ client: toHex(idOf('eve')) }] })
 })
 
-test('two changes of operators become one that the operators of the backup can sign', () => {
+test('two changes of operators are combined into one that the operators of the backup can sign', () => {
   const set = (names: string[], added: number): KeyOperation => ({
     type: 'setOperators',
     operators: { threshold: 2, keys: names.map(keyOf) },
@@ -115,12 +115,12 @@ test('two changes of operators become one that the operators of the backup can s
   expect(planOf(eventsOf(logWith(set(['olga', 'otto', 'ole', 'new'], 3)))).operators).toBeUndefined()
 })
 
-test('an event that too few operators have signed is named, and never signed by the restore', () => {
+test('an event with too few operator signatures is reported, and never signed by the restore', () => {
   const signed = example.signedEvent(logWith().registry, revoke('cy'), { operators: [2] })
   const plan = planOf([{ signed, position: { origin: 'log/0', leaf: 9 } }])
   expect(plan).toMatchObject({ operations: [], notRepeated: [{ client: toHex(idOf('cy')) }] })
 })
 
-test('a list with a damaged event is refused by its line', () => {
+test('an event list with a damaged event is refused with its line number', () => {
   expect(() => parseChanges('subject 07\nevent AAAA log/0#3\n')).toThrow('Line 2 ')
 })

@@ -52,7 +52,7 @@ describe('input that is not a real trail', () => {
     }
   })
 
-  test('sizes above every limit are refused unread', async () => {
+  test('files above the size limits are refused without being read', async () => {
     const source = trailFiles(rich.files)
     const listed = await source.list()
     for (const [path, code] of [
@@ -94,7 +94,7 @@ describe('input that is not a real trail', () => {
     expect(report.problems).toContainEqual(expect.objectContaining({ code: 'ERR_AUDIT_MISSING' }))
   })
 
-  test('a source that changes between the passes is noticed', async () => {
+  test('a source that changes between the audit passes is detected', async () => {
     const source = trailFiles(rich.files)
     for (const [path, change, expected] of [
       ['tile/entries/000', (bytes: Uint8Array) => bytes.slice().fill(0xff, 2, 40), ['ERR_DECODE_TYPE']],

@@ -69,7 +69,7 @@ test('a commit is unchecked while its group holds the locks', async () => {
   expect(await audit(root, group)).toMatchObject({ valid: true, transactions: { whole: 0, unchecked: 1 } })
 })
 
-test('a part that its client never prepared is named once the group is past the deadline', async () => {
+test('a part that its client never prepared is reported once the group is past the deadline', async () => {
   const { root, group, alice, begin, decide } = await transacting()
   await decide(begin())
   group.now += 5_001
@@ -79,7 +79,7 @@ test('a part that its client never prepared is named once the group is past the 
   expect(formatReport(report)).toContain('1 across groups, 0 applied whole\nfinding   transaction not whole')
 })
 
-test('a second part under the same commit is named', async () => {
+test('a second part under the same commit is reported', async () => {
   const { root, group, alice, descriptor, finish } = await decided(true)
   await alice.prepare([alice.put('b')], descriptor)
   await finish()
@@ -90,7 +90,7 @@ test('a second part under the same commit is named', async () => {
   })
 })
 
-test('a damaged trail does not blame the client for the part that it hides', async () => {
+test('a part hidden by damage to the trail is not blamed on the client', async () => {
   const { root, group, alice } = await decided(true)
   const { signed } = group.leaves.findLast(({ kind }) => kind === leafKinds.commandBundle)!
   group.now += 5_001

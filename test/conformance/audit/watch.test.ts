@@ -119,7 +119,7 @@ describe('audit watch', () => {
     }
   })
 
-  test('keeps what it has seen if all replicas lag behind or are silent', async () => {
+  test('keeps its verified state if all replicas lag behind or do not answer', async () => {
     const { state } = await watchOf({ a: rich.files }).look()
     const report = await watchOf({ a: younger!, b: new Map() }, state).look()
     expect(report.state).toEqual(state)

@@ -149,7 +149,7 @@ test('members of a group that show different histories are noticed, also in a la
   expect((await look(new SeenTrees(store), { other })).problems.get('other')).toMatchObject(split)
 })
 
-test('groups are those that the root log names, and their members sign for them', async () => {
+test('the root log determines the list of groups, and each group is signed by its own members', async () => {
   const { testLog, operator, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
   await operator.enableGroups()
   const log = await connect()

@@ -79,7 +79,7 @@ test('a node with a prefix of the same log counts as lagging, not as dishonest',
   expect(proof.proven!.checkpoint.size).toBe(testLog.size)
 })
 
-test('two nodes with different histories are noticed, whoever is asked first, also in a later visit', async () => {
+test('two nodes with different histories are detected, in either order and across visits', async () => {
   const { testLog, identity, connect } = await testWorld()
   const fork = await testLog.fork()
   await write(() => connect({ identity }), 'a', 'b', 'c')
@@ -135,7 +135,7 @@ test('a lagging node does not roll back the known key events', async () => {
   expect(proof.timeOf(number)).toBeDefined()
 })
 
-test('key events that no quorum has signed for are not fetched', async () => {
+test('key events are not fetched for a registry head that no quorum has signed', async () => {
   const { testLog } = await testWorld()
   const published = await nodeOf(testLog).checkpoint()
   const record = decode(batchRecord, published.lastLeaf)

@@ -34,7 +34,7 @@ afterAll(async () => {
   await cluster.close()
 })
 
-test('the curl and Python of the manual print what it says', async () => {
+test('the curl and Python examples of the manual print the documented output', async () => {
   await symlink(cluster.directory, join(folder, '.cipherlog'))
   const programs: Record<string, string[]> = { bash: ['bash', '-ec'], python: ['python3', '-c'] }
   const blocks = (await codeBlocksOf('docs/coding/agent.md')).filter(({ language }) => language in programs)

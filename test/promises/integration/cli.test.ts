@@ -86,7 +86,7 @@ async function refusal(...args: string[]): Promise<[number | null, string]> {
 }
 
 describe('cipherlog', () => {
-  test('up makes a cluster where there is none, starts its nodes and registers the client', async () => {
+  test('`up` creates a cluster if there is none, starts its nodes and registers the client', async () => {
     const { code, out, err } = await outcomeOf(start('up', '-n', '3', '--base-port', '0', '--detach'))
     expect(err).toContain('Development proving keys')
     expect(err).toContain('No outside witness')
@@ -102,7 +102,7 @@ describe('cipherlog', () => {
     expect(replicas.map(({ status }) => status?.role).sort()).toEqual(['follower', 'follower', 'leader'])
   })
 
-  test('put and get go through a namespace with a keyset of its own', async () => {
+  test('`put` and `get` work in a namespace with its own keyset', async () => {
     // A circuit of counters is no rule, and is ignored.
     await json('namespaces', 'create', 'orders', '--machine', 'kv', '--circuit', 'sealed-amount-32')
     await json('put', 'orders', 'order-42', '{"total":1999}')
@@ -125,7 +125,7 @@ describe('cipherlog', () => {
     expect(await json('keys', 'list')).toMatchObject({ keysets: { length: keysets.length } })
   })
 
-  test('processes take turns, and one reads its value from standard input, byte for byte', async () => {
+  test('concurrent puts all succeed, and one reads its value from standard input, byte for byte', async () => {
     const children = [
       start('put', 'orders', 'a', '1'),
       start('put', 'orders', 'b', '2'),
@@ -215,7 +215,7 @@ describe('cipherlog', () => {
     expect(error).toMatch(/^ERR_(VERIFY|DECODE)_/)
   })
 
-  test('amounts add up', async () => {
+  test('amounts are summed correctly', async () => {
     await json('namespaces', 'create', 'revenue', '--machine', 'counter')
     await json('add', 'revenue', '1999', '--cell', 'eu')
     expect(await json('read', 'revenue', '--cell', 'eu')).toMatchObject({ sum: '1999', count: 1 })
@@ -244,7 +244,7 @@ describe('cipherlog', () => {
     }
   })
 
-  test('vectors add up', async () => {
+  test('vectors are summed correctly', async () => {
     const limits = ['--length', '3', '--max-abs', '100', '--max-count', '100']
     await json('namespaces', 'create', 'latency', '--machine', 'vector', ...limits)
     await json('add', 'latency', '[1,-2,3]')
@@ -303,7 +303,7 @@ describe('cipherlog', () => {
     expect((await asDora()).out).toBe((await cipherlog('read', 'revenue')).out)
   })
 
-  test('keys rotate and are revoked, and what was sealed before is still read', async () => {
+  test('keys can be rotated and revoked, and earlier values stay readable', async () => {
     const { namespaces } = await json<{ namespaces: { name: string; keyset: string }[] }>('namespaces', 'list')
     const { keyset } = namespaces.find(({ name }) => name === 'orders')!
     const listed = async () => {
@@ -376,7 +376,7 @@ describe('cipherlog', () => {
     expect(err).toMatch(/^ERR_AUDIT_INVALID/)
   })
 
-  test('demo tamper: four attacks, refused with four codes', async () => {
+  test('`demo tamper` shows four attacks, each refused with its own code', async () => {
     const { refused, attacks } = await json<{
       refused: boolean
       attacks: { attack: string; noticedBy: string; code: string }[]
@@ -390,7 +390,7 @@ describe('cipherlog', () => {
     ])
   })
 
-  test('down stops the nodes, and without them there is no answer', async () => {
+  test('`down` stops the nodes, after which commands get no answer', async () => {
     expect(await json('down')).toEqual({ stopped: [1, 2, 3] })
     expect(await refusal('status')).toEqual([69, 'ERR_UNAVAILABLE'])
   })

@@ -74,7 +74,7 @@ describe('namespaces that are read with a grant', () => {
     expect((await note!.receipt()).position).toBe(note!.position)
   })
 
-  test('give nothing to others, the writer included, and hide nothing of other namespaces', async () => {
+  test('serve nothing to other clients, including the writer, and do not hide other namespaces', async () => {
     for (const log of [writer, stranger]) {
       const refused = { code: 'ERR_POLICY_READ' }
       await expect(log.kv('staff/pay').get('ada')).rejects.toMatchObject(refused)
@@ -101,7 +101,7 @@ describe('namespaces that are read with a grant', () => {
     }
   })
 
-  test('give ciphertext to a caller with JSON alone, as examples/read-granted.py does it', async () => {
+  test('serve ciphertext to a plain JSON caller, as in examples/read-granted.py', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-read-granted-'))
     const script = fileURLToPath(new URL('../../../examples/read-granted.py', import.meta.url))
     const run = async (...args: string[]): Promise<string> => {
@@ -148,7 +148,7 @@ describe('namespaces that are read with a grant', () => {
     })
   })
 
-  test('give nothing more to a client that is revoked', async () => {
+  test('serve nothing to a client once it is revoked', async () => {
     await world.operator.revokeClient(identity.client, 'left')
     await expect(reader.kv('staff/pay').get('ada')).rejects.toMatchObject({ code: 'ERR_POLICY_READ' })
   })

@@ -242,7 +242,7 @@ async function interrupted(signal: NodeJS.Signals, ...args: string[]): Promise<n
   return ended
 }
 
-test('after a kill the same command writes the rest, and no record twice', async () => {
+test('rerunning a killed import writes the remaining records, without duplicates', async () => {
   const rows = Array.from({ length: 30_000 }, (_, i) => ({ order: `${i}`, note: 'same' }))
   const path = await file('orders.csv', `order,note\n${rows.map(({ order, note }) => `${order},${note}\n`).join('')}`)
   expect(await interrupted('SIGKILL', 'import', 'orders', path)).toBeNull()
@@ -251,7 +251,7 @@ test('after a kill the same command writes the rest, and no record twice', async
   expect(await recordsOf('orders', rows.length)).toEqual(rows)
 })
 
-test('Ctrl-C ends an import of amounts soon, and the same command adds the rest', async () => {
+test('Ctrl-C stops an import of amounts promptly, and rerunning it adds the rest', async () => {
   const path = await file('refunds.csv', `amount\n${'-0.5\n'.repeat(5)}`)
   const options = ['import', 'refunds', path, '--amount-field', 'amount', '--decimals', '1']
   expect(await interrupted('SIGINT', ...options)).toBe(69)

@@ -68,7 +68,7 @@ afterAll(async () => {
 })
 
 describe('key events', () => {
-  test.each([1, 10])('thirty at once all succeed from %i handles', async (handles) => {
+  test.each([1, 10])('thirty concurrent ones from %i handles all succeed', async (handles) => {
     const operators = await times(handles, async () => operatorOf(await connect()))
     const added = await times(30, (i) => operators[i % handles]!.addClient({ grants: [] }))
     expect(new Set(added.map(({ event }) => event.number)).size).toBe(30)
@@ -88,7 +88,7 @@ describe('key events', () => {
 })
 
 describe('transactions', () => {
-  test('fifty that lock two names in either order run at most 150 times', async () => {
+  test('fifty concurrent ones that lock two names in either order need at most 150 attempts', async () => {
     const shop = log.kv<number>('shop')
     const done = await times(50, (i) =>
       log.transaction(async (tx) => {
@@ -140,7 +140,7 @@ describe.each(['isolated', 'direct'])('a machine in the namespace %s', (namespac
     expect((await log.read({ namespace })).entries).toEqual([])
   })
 
-  test('crashes no node with a rejected promise, and a differing state is not retried', async () => {
+  test('an operation that returns a rejected promise crashes no node, and a call with a differing state is not retried', async () => {
     const operations = { promise: { apply: () => ({ state: 2 }) } }
     const untried = log.machine(namespace, { definition: { ...machine.definition, operations }, code: machine.code })
     await untried.call('promise', 'b')

@@ -41,7 +41,7 @@ const sorted = (reads: readonly ({ value: unknown } | undefined)[]) =>
   reads.map((read) => read?.value as number).sort((a, b) => a - b)
 const listed = async (log: Cipherlog) => sorted((await log.kv('people').page()).entries)
 
-test('a page takes one request for its envelopes, and none when it is read again', async () => {
+test('a page needs one request for its envelopes, and none when it is read again', async () => {
   const { log, requests } = await connect()
   expect([await listed(log), await listed(log)]).toEqual([numbers, numbers])
   expect(requests).toEqual({ envelope: 0, envelopesById: 1 })

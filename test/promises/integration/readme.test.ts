@@ -29,7 +29,7 @@ test('the README shows examples/first-steps.ts, word for word', async () => {
   expect(shown!.split('\n').filter((line) => line !== '').length).toBeLessThanOrEqual(10)
 })
 
-test('the example does what it says', async () => {
+test('the example works as described', async () => {
   await createKv(cluster, 'orders')
   const { keyset } = await cluster.operator.createKeyset({ suite: suites.elgamalBjj, readers: [cluster.log.keyring] })
   await cluster.operator.createNamespace({

@@ -194,7 +194,7 @@ describe('a cluster that is restored from a backup', () => {
     }
   })
 
-  test('starts again where it stopped', async () => {
+  test('resumes where it stopped after a restart', async () => {
     const { treeSize } = node.replica.status()
     expect(treeSize).toBeGreaterThan(2)
     await node.stop()

@@ -56,7 +56,7 @@ async function audited(path: string) {
   return (await rebuildState(trailDirectory(backup.trail), { trustPolicy, wrapsOf: backup.wrapsOf })).report
 }
 
-test('a backup is complete while others write, and the next one fetches only what is new or erased', async () => {
+test('a backup is complete despite concurrent writes, and the next one fetches only new or erased data', async () => {
   const orders = world.log.kv('orders')
   // More than a tile, whose files never change again, but for erased bodies.
   for (let i = 0; i < 270; i++) await orders.put(`${i}`, i)
@@ -100,7 +100,7 @@ test('a backup is complete while others write, and the next one fetches only wha
   ])
 })
 
-test('a growing pack has no partly erased bodies', async () => {
+test('the backup of a growing pack contains no partly erased body', async () => {
   await (await world.log.kv('orders').put('last', 'x'.repeat(500))).receipt()
   const clean = await backUp(join(folder, 'clean'), [])
   const growing = bodyPath(Math.floor((clean.treeSize - 1) / 256))

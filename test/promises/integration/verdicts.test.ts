@@ -33,7 +33,7 @@ async function verdictsEverywhere(leaf: number): Promise<string[][]> {
   )
 }
 
-test('the same bytes again get the first answer and no second leaf', async () => {
+test('a resent bundle gets its first answer, and no second leaf', async () => {
   const { lowLevel } = world.log
   const bundle = await lowLevel.sealBundle(await lowLevel.sealPut('orders', 'replayed', 1))
   const first = await lowLevel.proposeBundle(bundle)

@@ -113,7 +113,7 @@ describe.each(manifest.circuits)('$id', ({ id, files, constraints, publicSignals
     for (const delta of [1n, bn254ScalarOrder - 1n]) expect(mutate(r1cs, witness, delta).freeWires).toEqual([])
   })
 
-  it('the inputs leave no freedom: no hint can be chosen differently near a witness', async () => {
+  it('the inputs determine the witness: no hint has another valid value nearby', async () => {
     const { randomness } = encryptElgamal({ publicKey, amount: 5n, random })
     const witness = await witnessOf({ amount: 5n, r: randomness, pk, ctx })
     const inputs = Array.from({ length: r1cs.privateInputs }, (_, i) => 1 + r1cs.publicOutputs + r1cs.publicInputs + i)

@@ -72,7 +72,7 @@ describe.each(catalog)('$id', ({ codec }) => {
   // Long strings add time to mutations and nothing to find.
   const handy = values.filter((value) => encode(codec, value).length <= 20_000)
 
-  it('encodes what it decodes, in the same bytes as the reference encoder', () => {
+  it('re-encodes decoded values to the same bytes as the reference encoder', () => {
     fc.assert(
       fc.property(values, (value) => {
         const bytes = encode(codec, value)

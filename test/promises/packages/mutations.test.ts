@@ -74,7 +74,7 @@ const ownNotes = (): { checkpoint: string; policyChain: Uint8Array; size: number
   size: rich.size,
 })
 
-describe('a host with the files', () => {
+describe('an attacker who edits the trail files', () => {
   test('swaps two commands consistently: the root differs, and the replay names the first leaf out of order', async () => {
     const first = bundleAfter(60)
     const report = await audit(await storeTrail(swapped(first, first + 1), [ownNotes()]))
@@ -232,7 +232,7 @@ describe('a host with the files', () => {
     })
   })
 
-  test('a checkpoint by too few cosigners does not count', async () => {
+  test('a checkpoint with too few cosigners is rejected', async () => {
     const last = { treeSize: rich.size, rootHash: rich.rootHash }
     const few = noteOf(rich.origin, last, { cosigners: ['r4'] })
     expect(
@@ -418,7 +418,7 @@ function forgedSignature(leaf: PlainLeaf): PlainLeaf {
   return withRecord({ ...leaf, signed }, { digest: sha256(signed) })
 }
 
-describe('somebody with the keys of all replicas', () => {
+describe('an attacker with the keys of all replicas', () => {
   test('can sign the same history again, and it is valid', async () => {
     expect(await audit(await forgeTrail(rich, rich.leaves))).toMatchObject({ valid: true, complete: true })
   })
@@ -538,7 +538,7 @@ describe('somebody with the keys of all replicas', () => {
     expect(codes(report)).toContain('ERR_AUDIT_GENESIS')
   })
 
-  test('bytes that nobody signed are found beside a batch record, and beside a key event', async () => {
+  test('unsigned bytes next to a batch record or a key event are detected', async () => {
     for (const [index, change, code] of [
       [1, (leaf: PlainLeaf) => ({ ...leaf, signed: utf8('x') }), 'ERR_AUDIT_DIGEST'],
       [1, (leaf: PlainLeaf) => ({ ...leaf, body: utf8('x') }), 'ERR_AUDIT_BODY'],
@@ -597,7 +597,7 @@ describe('changes of cosigners', () => {
     expect(report.problems[0]!.message).toContain(`ends at size ${rich.transitionSize}`)
   })
 
-  test('one after the other, with bodies and without', async () => {
+  test('two consecutive changes pass the audit, with and without bodies', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const alice = new Writer(cluster)
@@ -638,7 +638,7 @@ describe('outside witnesses', () => {
     expect(codes(await audit(files, { trustPolicy: trustPolicy() }))).toEqual(['ERR_POLICY_WITNESSES'])
   })
 
-  test('with the witness in the policy no line is unknown', async () => {
+  test('no signature line is reported as unknown if the witness is in the policy', async () => {
     const report = await audit(rich.files, { trustPolicy: trustPolicy() })
     expect(report).toMatchObject({ valid: true, complete: true, treeSize: rich.size, findings: [] })
   })

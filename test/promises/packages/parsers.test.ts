@@ -47,7 +47,7 @@ describe.each(Object.entries(parsers))('the parser of %s', (_name, parser) => {
   })
 })
 
-test('a message that arrives in very many pieces is whole', () => {
+test('a message that arrives in very many pieces is reassembled', () => {
   const { parse, long } = parsers['a stream in pieces of three bytes']!
   expect(parse(long['one message']!(600_000))).toBe(1)
 })

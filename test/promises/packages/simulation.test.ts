@@ -15,7 +15,7 @@ describe('the whole system on virtual time', () => {
   }, 600_000)
   afterAll(() => pool.close())
 
-  it(`keeps its promises under ${seeds.length} seeds of faults`, () => {
+  it(`keeps its guarantees under ${seeds.length} seeds of faults`, () => {
     const failures = results.flatMap(({ seed, failure }) => (failure === undefined ? [] : [{ seed, ...failure }]))
     for (const { seed, message, trace } of failures) {
       console.log([...trace, `seed ${seed}: ${message}`, `replay: npm run test:sim -- --seed ${seed}`].join('\n'))
@@ -46,7 +46,7 @@ describe('clusters that switch to many logs under faults', () => {
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 
-  it(`keep their promises under ${few.length} seeds, before, during and after the hand-over`, async () => {
+  it(`keep their guarantees under ${few.length} seeds, before, during and after the hand-over`, async () => {
     const results = await Promise.all(few.map((seed) => pool.run(seed)))
     const failures = results.flatMap(({ seed, failure }) => (failure === undefined ? [] : [{ seed, ...failure }]))
     for (const { seed, message, trace } of failures) {

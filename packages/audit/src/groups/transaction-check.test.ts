@@ -59,7 +59,7 @@ function audit({ root = [decision(verdicts.applied)], leaves, size, hasEnded = f
   return { counts, said, isValid: remarks.problemCount === 0 }
 }
 
-test('a commit whose parts are all applied is whole', () => {
+test('a commit is complete if all its parts are applied', () => {
   const counts = { committed: 1, whole: 1, unchecked: 0 }
   expect(audit({ leaves: [prepared, later, applied] })).toEqual({ counts, said: [], isValid: true })
 })

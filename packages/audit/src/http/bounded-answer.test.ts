@@ -21,7 +21,7 @@ test('an endless response is not read to its end', async () => {
   expect(read.bytes).toBeLessThan(20_000)
 })
 
-test('an answer of exactly the longest length is whole, with its status and headers', async () => {
+test('a response of exactly the maximum length is returned in full, with its status and headers', async () => {
   const headers = { 'content-type': 'text/plain' }
   const bounded = boundedAnswer(new Response('12345', { status: 203, headers }), 5)
   expect([bounded.status, bounded.headers.get('content-type'), await bounded.text()]).toEqual([

@@ -51,13 +51,13 @@ describe('numbers()', () => {
 })
 
 describe('textOrJson()', () => {
-  test('takes JSON as JSON and everything else as text', () => {
+  test('parses JSON as JSON, and treats everything else as text', () => {
     expect(textOrJson('{"total":1999}')).toEqual({ total: 1999 })
     expect(textOrJson('42')).toBe(42)
     expect(textOrJson('hello world')).toBe('hello world')
     expect(textOrJson('')).toBe('')
   })
-  test('takes whole numbers of 64 bits with all their digits', () => {
+  test('keeps all digits of 64-bit integers', () => {
     expect(textOrJson('{"a":[12345678901234567890]}')).toEqual({ a: [12345678901234567890n] })
   })
   test.each(['0.12345678901234567890', '{"a":[123456789012345678901]}'])(

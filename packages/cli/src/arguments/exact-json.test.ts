@@ -34,7 +34,7 @@ test.each([
   '123456789012345.6',
   '9007199254740991',
   '0.30000000000000004',
-])('parseExactJson() takes %s: no digit is lost', (text) => {
+])('parseExactJson() accepts %s without losing a digit', (text) => {
   expect(parseExactJson(text)).toBe(Number(text))
 })
 
@@ -47,11 +47,11 @@ test.each([
   '9007199254740993.0',
   '1.00000000000000001e25',
   '-1e999',
-])('parseExactJson() refuses %s, which would become another number', (text) => {
+])('parseExactJson() refuses %s, which would lose precision', (text) => {
   expect(() => parseExactJson(`{"a":[${text}]}`)).toThrow('The value, line 1, column 7: ')
 })
 
-test('whole numbers of 64 bits keep all digits, and others stay numbers', () => {
+test('64-bit integers keep all their digits, and other numbers stay plain numbers', () => {
   const text = '{"id":9007199254740993,"ids":[18446744073709551615,-18446744073709551616,7],"share":0.5}'
   const value = parseExactJson(text)
   expect(value).toEqual({ id: 2n ** 53n + 1n, ids: [2n ** 64n - 1n, -(2n ** 64n), 7], share: 0.5 })
@@ -70,7 +70,7 @@ test('parseExactJson() distinguishes duplicate keys in one object from equal key
   expect(() => parseExactJson('{"a":{"b":1},"\\u0061":2}')).toThrow('column 14: the name "a" appears twice')
 })
 
-test('nesting beyond what can be sealed is refused, however deep it is', () => {
+test('nesting deeper than can be sealed is refused, however deep it is', () => {
   expect(parseExactJson(`${'['.repeat(64)}${']'.repeat(64)}`)).toBeDefined()
   expect(() => parseExactJson(`${'['.repeat(65)}${']'.repeat(65)}`)).toThrow('column 65: nested deeper than 64')
   expect(() => syntaxProblem('[{"a":'.repeat(1_000_000))).toThrow('nested deeper than 64')

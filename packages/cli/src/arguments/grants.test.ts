@@ -48,7 +48,7 @@ test.each([
   ['eu/*:delete', ['eu/stock']],
   ['*:put,read', []],
   ['meters', []],
-])('resettableBy() finds the rules that the grant %s can reset', async (text, names) => {
+])('resettableBy() finds the rule-bound namespaces that the grant %s can reset', async (text, names) => {
   const plain = { machine: 'kv', suite: 1, keyset: new Uint8Array(16), readPolicy: 1 }
   const ruled = { ...plain, circuit: 'rising' }
   const namespaces = [

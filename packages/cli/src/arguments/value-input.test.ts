@@ -65,7 +65,7 @@ describe('readValue() reads a file as it was saved', () => {
   })
 })
 
-describe('readValue() refuses what would not come back as it was written', () => {
+describe('readValue() refuses input that would not survive a round trip', () => {
   test.each<[string, string | Uint8Array, ValueForm, string | RegExp]>([
     [
       'order',

@@ -40,7 +40,7 @@ describe('examples', () => {
   })
 
   test.each(['cipherlog put orders a', 'cipherlog get orders a --fast', 'cipherlog keys rotat a'])(
-    'would fail if they read %j',
+    'would fail the check if they were written as %j',
     (line) => expect(commandOf(line)).rejects.toThrow(/^error: /),
   )
 })

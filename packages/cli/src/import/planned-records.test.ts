@@ -18,7 +18,7 @@ async function planned(
 
 const bills = 'id,customer,amount\n1,fjord,12.50\n2,lake,0.005\n3,fjord,-2.5\n4,lake,0.01\n'
 
-test('a record for a log stays whole, and its idempotency key comes from its fields', async () => {
+test('a log import keeps each record whole, and derives its idempotency key from its fields', async () => {
   const text = '{"id":9007199254740993,"at":"x"}\n{"id":"007","at":"x"}'
   const records = await planned(text, { keyField: ['id', 'at'] }, 'events.jsonl')
   expect(records).toMatchObject([
@@ -27,7 +27,7 @@ test('a record for a log stays whole, and its idempotency key comes from its fie
   ])
 })
 
-test('for a kv, one field is the name, and the others are the value', async () => {
+test('a kv import uses one field as the name, and the other fields as the value', async () => {
   const [first] = await planned(bills, { nameField: 'ID' })
   expect(first).toMatchObject({ name: '1', value: { customer: 'fjord', amount: '12.50' } })
   await expect(planned('id,a\n1,x\n,y\n', { nameField: 'id' })).rejects.toThrow(
@@ -36,7 +36,7 @@ test('for a kv, one field is the name, and the others are the value', async () =
   await expect(planned(`id\n${'é'.repeat(513)}\n`, { nameField: 'id' })).rejects.toThrow('more than 1024 bytes')
 })
 
-test('for a counter, each record is an amount in a cell, or each cell has one', async () => {
+test('a counter import adds one amount per record, or one sum per cell', async () => {
   const each = await planned(bills, { amountField: 'amount', cellField: 'customer', decimals: 3 })
   expect(each.map(({ cell, amount }) => [cell, amount])).toEqual([
     ['fjord', 12500n],
@@ -68,7 +68,7 @@ test('sums are rounded half away from zero, kept if they are 0, and split if the
   await expect(tooLarge).rejects.toThrow('line 2: 4294967296 does not fit one contribution')
 })
 
-test('the chain changes with the plan or an earlier record, so that only the same import can resume', async () => {
+test('the hash chain changes with the plan or an earlier record, so that only the same import can resume', async () => {
   const chains = async (text: string, plan: ImportPlan) => (await planned(text, plan)).map(({ chain }) => chain)
   const given = await chains(bills, { nameField: 'id' })
   expect(await chains(bills, { nameField: 'id' })).toEqual(given)
@@ -105,7 +105,7 @@ test('a duplicate name is reported with both lines, in any Unicode normalization
   expect(notes.slice(5)).toEqual(['In all, 7 records replace an earlier one of the same name.'])
 })
 
-test('fields beside the list of records are reported', async () => {
+test('fields outside the list of records are reported', async () => {
   expect(await notesOf('{"order":7,"items":[{"n":1}]}', {}, 'a.json')).toEqual([
     expect.stringContaining('left out: "order"'),
   ])

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { progressBar } from './progress-bar.ts'
 
-test('progressBar() is empty, half, full', () => {
+test('progressBar() draws an empty, a half-full and a full bar', () => {
   expect(progressBar(0, 8, 0, 4)).toBe('░░░░ 0/8')
   expect(progressBar(4, 8, 0, 4)).toBe('██░░ 4/8')
   expect(progressBar(8, 8, 9000, 4)).toBe('████ 8/8')

@@ -53,7 +53,7 @@ test('an endless answer is refused', async () => {
   await expect(connection.tile('tile/0/000')).rejects.toMatchObject({ code: 'ERR_DECODE_TILE' })
 })
 
-test('a group is named in each request, and reports the key event that it has synced', async () => {
+test('each request names its group, and each response reports the key event that the group has synced', async () => {
   const synced: number[] = []
   const group = answering(
     ({ headers }) => {

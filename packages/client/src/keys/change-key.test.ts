@@ -77,7 +77,7 @@ test('a reader that connected before the change verifies what the new key has si
   expect(await reader.kv('orders').get('after')).toMatchObject({ value: 1 })
 })
 
-test('an outdated copy of the keyring gets an error with advice, and a thief who has it is locked out', async () => {
+test('an outdated copy of the keyring is locked out, with an error that says what to do', async () => {
   const { connect, keyring } = await rules3()
   const copy = copyOf(keyring)
   const elsewhere = await connect({ keyring: copy })
@@ -91,7 +91,7 @@ test('an outdated copy of the keyring gets an error with advice, and a thief who
   await expect(late.kv('orders').put('c', 3)).rejects.toMatchObject({ code: 'ERR_POLICY_CLIENT' })
 })
 
-test('after a restore from before the change, a client signs with the key that the log knows again', async () => {
+test('after a restore to before a key change, the client signs with its earlier key again', async () => {
   const { connect, keyring, identity, testLog } = await rules3()
   const { client } = identity
   const { cluster } = testLog.trustPolicy

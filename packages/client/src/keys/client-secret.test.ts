@@ -43,7 +43,7 @@ test('an instance cannot change the key that it shares with other instances', as
   await withInstance((log) => log.kv('orders').put('still', 1))
 })
 
-test('a secret outlasts a rotation of the keyset and of the name key', async () => {
+test('a client secret keeps working after a rotation of the keyset and of the name key', async () => {
   await operator.rotateKey({ keyset, readers: [owner.keyring], graceMs: 0 })
   await operator.replaceNameKey()
   await withInstance((log) => log.kv('orders').put('later', 2))

@@ -18,7 +18,7 @@ function connectToFile({ keyring: stored, connect, testLog }: TestWorld, without
   return connect({ keyring: Keyring.fromBytes(bytesNow(), undefined, load), dial: dialManyValues(testLog) })
 }
 
-test('values under a key version that is newer than the handle are opened, by concurrent reads of every kind', async () => {
+test('a running handle opens values under a key version created after it connected, in concurrent reads of every kind', async () => {
   const world = await testWorld()
   const running = await connectToFile(world)
   await world.operator.rotateKey({ keyset: world.keyset, readers: [world.keyring], graceMs: 0 })
@@ -33,7 +33,7 @@ test('values under a key version that is newer than the handle are opened, by co
   expect(list).toHaveLength(2)
 })
 
-test('sums under a key version that is newer than the handle are opened, and listed by name', async () => {
+test('a running handle opens and lists sums under a key version created after it connected', async () => {
   const world = await testWorld()
   const suite = suites.bfv4096
   const { keyset } = await world.operator.createKeyset({ suite, readers: [world.keyring] })

@@ -30,7 +30,7 @@ const keyVersion = (keyEpoch: number, secret: number): KeyringEntry => ({
 })
 
 describe('Keyring', () => {
-  test('a second secret for an epoch is preferred, and the first one is kept', () => {
+  test('prefers a second secret for an epoch, and keeps the first', () => {
     const keyring = new Keyring([keyVersion(1, 10), keyVersion(2, 20)])
     keyring.add(keyVersion(1, 11))
     expect(keyring.entries).toHaveLength(3)
@@ -39,7 +39,7 @@ describe('Keyring', () => {
     expect(keyring.keyVersion(elsewhere, filled(16, 7), 1)).toBeUndefined()
   })
 
-  test('is unsaved from any addition or removal until a save succeeds', async () => {
+  test('counts as unsaved from any addition or removal until a save succeeds', async () => {
     let kept = true
     const save = () => (kept ? Promise.resolve() : Promise.reject(new Error('disk')))
     const keyring = new Keyring([keyVersion(1, 10)], { save })
@@ -102,7 +102,7 @@ describe('Keyring', () => {
     expect(() => full.add(client(1))).toThrow(RangeError)
   })
 
-  test('fromBytes() gives back what toBytes() wrote', () => {
+  test('fromBytes() restores what toBytes() wrote', () => {
     const keyring = new Keyring([client(3), keyVersion(1, 10)], { label: 'ada' })
     const again = Keyring.fromBytes(keyring.toBytes())
     expect(again.label).toBe('ada')
@@ -132,7 +132,7 @@ describe('keyring files', () => {
     expect((await openKeyringFile(path, options)).entries).toHaveLength(2)
   })
 
-  test('a keyring keeps the cost of its passphrase until another one is named', async () => {
+  test('a keyring keeps its passphrase cost until another cost is given', async () => {
     const path = join(folder, 'cost.keyring')
     const { passphrase } = options
     await createKeyringFile(path, { passphrase, logN: 15 })

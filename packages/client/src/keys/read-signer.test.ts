@@ -52,7 +52,7 @@ const withholdUnsigned: Intercept = async (call, next) => {
   return { ...(answer as WatchedLeaf), body: new Uint8Array(0), withheld: [0, 1] }
 }
 
-test('a watch is signed from the first leaf that has withheld content', async () => {
+test('a watch starts signing its requests at the first leaf whose content is withheld', async () => {
   const signed: boolean[] = []
   world.testLog.intercept = (call, next) => {
     if (call.method === 'watched') signed.push(isSigned(call))

@@ -63,7 +63,7 @@ describe.each(types)('%s', (_name, type, change) => {
     return copies
   }
 
-  test('merging is commutative, associative and idempotent, and loses nothing by going through the log', () => {
+  test('merging is commutative, associative and idempotent, and survives a round trip through the log', () => {
     fc.assert(
       fc.property(history, (steps) => {
         const [a, b, c] = after(steps)
@@ -99,7 +99,7 @@ test('the last change of a register wins, even if the clock of its writer is beh
   expect(compareClocks(first.clock, first.clock)).toBe('equal')
 })
 
-test('a removal affects only the additions that it has seen', () => {
+test('a removal does not affect concurrent additions', () => {
   const bought = set.add(set.add(set.empty, 'ann', 'milk'), 'ann', 'tea')
   const removed = set.remove(bought, 'milk')
   expect(set.values(set.merge(bought, removed))).toEqual(['tea'])
@@ -107,7 +107,7 @@ test('a removal affects only the additions that it has seen', () => {
   expect(set.has(set.merge(removed, addedAgain), 'milk')).toBe(true)
 })
 
-describe('a map keeps every change that no removal has seen', () => {
+describe('a map keeps changes that are concurrent with a removal', () => {
   const tallies = mapOf(tally)
   const balances = mapOf(balance)
   const deep = mapOf(tallies)
@@ -176,7 +176,7 @@ describe('a map keeps every change that no removal has seen', () => {
       (map, n) => hasBit(tally.value(tallies.get(deep.get(map, 'a')!, 'b')!), n),
     ))
 
-  test('and a set that is filled again keeps all its new items', () => {
+  test('of sets that are filled again after their removal', () => {
     const add = (map: typeof nested.empty, writer: string, ...items: string[]) =>
       nested.change(map, writer, 'a', (of) => items.reduce((all, item) => set.add(all, writer, item), of))
     const common = add(nested.empty, 'ann', 'red', 'green', 'blue')

@@ -133,7 +133,7 @@ test.each([1_900_000_000, new Date(1_900_000_000), 60_000])(
   },
 )
 
-test('statistics() refuses sums that no samples can have', async () => {
+test('statistics() refuses sums that no set of samples could produce', async () => {
   const suite = suites.bfv4096
   const { keyset } = await world.operator.createKeyset({ suite, readers: [world.keyring] })
   const vector = { length: 2, maxAbs: 100, maxCount: 10 }

@@ -54,7 +54,7 @@ test('decodeContent() reads strings and bytes as the general decoder does, also 
   }
 })
 
-test('decodeContent() gives back what encodeContent() was given', () => {
+test('decodeContent() returns what encodeContent() was given', () => {
   fc.assert(
     fc.property(fc.string({ unit: 'grapheme' }), value, fc.string({ unit: 'grapheme' }), (name, given, partition) => {
       expect(decodeContent(encodeContent(name, given))).toEqual({ name, value: given })
@@ -87,7 +87,7 @@ describe('encodeContent()', () => {
     expect(() => encodeContent('n', sparse)).toThrow('value[0] is undefined')
   })
 
-  test('under rules 2 an integer comes back as a number where a number can hold it, and a Date is refused', () => {
+  test('under rules 2, an integer is decoded as a number if it fits, and a Date is refused', () => {
     const back = (value: Value) => decodeContent(encodeUnderRules2('n', value)).value
     expect([5n, 2n ** 60n, -(2n ** 53n), -(2n ** 53n) - 1n].map(back)).toEqual([
       5,
@@ -150,7 +150,7 @@ describe('encodeContent()', () => {
     expect(() => encodeContent('x', given as Value)).toThrow(advice)
   })
 
-  test('refuses integers beyond 64 bits, and nesting beyond 64 levels, one past the bound', () => {
+  test('refuses integers just beyond 64 bits, and nesting just beyond 64 levels', () => {
     expect(() => encodeContent('x', 2n ** 64n)).toThrow(RangeError)
     expect(() => encodeContent('x', -(2n ** 64n) - 1n)).toThrow(RangeError)
     const nested = (depth: number): Value => (depth === 0 ? 1 : [nested(depth - 1)])
@@ -209,7 +209,7 @@ test('checkFits() accepts content that fits after padding, and its error names t
   expect(() => checkFits(new Uint8Array(most + 1), bodiesBytesMax)).toThrow(/ 8257533 bytes .* at most 8257532;/)
 })
 
-test('values of another realm are sealed like those of this one, and its classes are refused', () => {
+test('values from another JavaScript realm are encoded like local ones, and its class instances are refused', () => {
   const source = '({ at: new Date(5), bytes: Uint8Array.of(1), list: [{ deep: Object.create(null) }] })'
   const value = { at: new Date(5), bytes: Uint8Array.of(1), list: [{ deep: {} }] }
   expect(encodeContent('x', runInNewContext(source) as Value)).toEqual(encodeContent('x', value))

@@ -60,7 +60,7 @@ describe('a write that ends before its answer', () => {
     expect(await valuesOf()).toEqual(['before', 'sent'])
   })
 
-  test('was never sent if it still waited for its turn', async () => {
+  test('is never sent if it was still queued', async () => {
     await log.log('audit').append('before')
     const { taken, release } = holdProposals()
     const first = log.log('audit').append('first')

@@ -14,7 +14,7 @@ interface Order {
   history?: readonly { at: Date; by?: string | undefined }[]
 }
 
-test('a handle accepts and returns the types of an application, including interfaces', () => {
+test('a handle accepts and returns application types, including interfaces', () => {
   expectTypeOf<Cipherlog['kv']>().toBeCallableWith('orders')
   expectTypeOf<Kv<Order>['put']>().parameter(1).toEqualTypeOf<Order | (Order & Value)>()
   expectTypeOf<AppendLog<Order>['append']>().parameter(0).toEqualTypeOf<Order | (Order & Value)>()
@@ -29,7 +29,7 @@ test('a field that cannot be sealed is refused by the compiler', () => {
   expectTypeOf<{ by: Map<string, string> }>().not.toExtend<Put<{ by: Map<string, string> }>>()
 })
 
-test('without a type a handle takes every value', () => {
+test('an untyped handle accepts any value', () => {
   expectTypeOf<Kv['put']>().parameter(1).toEqualTypeOf<Value>()
   expectTypeOf<AppendLog['append']>().parameter(0).toEqualTypeOf<Value>()
 })

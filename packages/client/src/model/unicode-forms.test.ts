@@ -41,7 +41,7 @@ describe('names of values', () => {
     expect([await read(typed), await read(fromMacOs)]).toEqual([undefined, undefined])
   })
 
-  test('names that paths, URLs and objects would mix up are kept apart', async () => {
+  test('names that paths, URLs or object keys would confuse stay distinct', async () => {
     const names = [
       'a/b',
       '/a/b',

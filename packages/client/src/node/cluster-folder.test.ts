@@ -51,7 +51,7 @@ function writeProfile(client: Uint8Array, file = 'cipherlog.toml'): Promise<void
   return writeFile(join(folder, file), profile)
 }
 
-test('Cipherlog.open() needs a folder and a passphrase, and no more', async () => {
+test('Cipherlog.open() needs only a folder and a passphrase', async () => {
   const log = await Cipherlog.open(folder, { passphrase })
   const done = await log.kv('orders').put('order-42', { total: 1999 })
   const { bytes, bundle } = await done.receipt()
@@ -63,7 +63,7 @@ test('Cipherlog.open() needs a folder and a passphrase, and no more', async () =
   expect((await readdir(folder)).filter((name) => name.includes('memory'))).toEqual(['application.memory'])
 })
 
-test('Cipherlog.open() takes both from the environment, and options in place of what the folder says', async () => {
+test("Cipherlog.open() reads folder and passphrase from the environment, and options override the folder's settings", async () => {
   vi.stubEnv('CIPHERLOG_DIR', folder)
   vi.stubEnv('CIPHERLOG_PASSPHRASE', passphrase)
   const log = await Cipherlog.open()
@@ -84,7 +84,7 @@ test.each([
   expect(error).toMatchObject({ code, message: expect.stringMatching(message) as string })
 })
 
-test('a keyring without the key of the client that the profile names is refused, with its id', async () => {
+test("a keyring that lacks the key of the profile's client is refused, and the error names the client id", async () => {
   const profile = await readFile(join(folder, 'cipherlog.toml'))
   const other = systemRandom.bytes(16)
   await writeProfile(other)
@@ -93,7 +93,7 @@ test('a keyring without the key of the client that the profile names is refused,
   expect(error).toMatchObject({ code: 'ERR_KEY_MISSING', message: expect.stringContaining(toHex(other)) as string })
 })
 
-test('a trust policy that is gone or damaged is named', async () => {
+test('a missing or damaged trust policy is named in the error', async () => {
   const path = join(folder, 'trust-policy.cbor')
   const policy = await readFile(path)
   await writeFile(path, policy.subarray(1))
@@ -106,7 +106,7 @@ test('a trust policy that is gone or damaged is named', async () => {
   }
 })
 
-test('an application begins with what the commands have seen, and writes a file of its own', async () => {
+test('an application starts from the trusted state of the CLI, and saves its own state to a separate file', async () => {
   const commands = fileMemory(join(folder, 'me.memory'))
   await commands.save('a.example/log', Uint8Array.of(1))
   const { memory } = await openFolder(folder, passphrase)

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { fileMemory, replaceFile } from './file-memory.ts'
 
-test('several memories of one process save to the same file at once', async () => {
+test('several fileMemory() stores in one process can save to the same file concurrently', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'memory-'))
   const memories = Array.from({ length: 4 }, () => fileMemory(join(folder, 'memory')))
   for (let round = 1; round < 20; round++) {
@@ -15,7 +15,7 @@ test('several memories of one process save to the same file at once', async () =
   await rm(folder, { recursive: true })
 })
 
-test('concurrent replacements of one file, as by several threads, leave one whole content and nothing else', async () => {
+test('concurrent replacements of a file leave one complete version and no temporary files', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'memory-'))
   const contents = Array.from({ length: 8 }, (_, i) => new Uint8Array(1000 * (i + 1)).fill(i))
   await Promise.all(contents.map((content) => replaceFile(join(folder, 'file'), content)))
@@ -24,7 +24,7 @@ test('concurrent replacements of one file, as by several threads, leave one whol
   await rm(folder, { recursive: true })
 })
 
-test('a memory that meets more logs than its file holds keeps the root log and the newest groups', async () => {
+test('a full trusted-state file keeps the root log and the newest groups', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'memory-'))
   const originOf = (n: number) => `example.test/a/0123/${n.toString(16).padStart(32, '0')}/${n}`
   const memory = fileMemory(join(folder, 'memory'))

@@ -7,7 +7,7 @@ import { expect, test, vi } from 'vitest'
 import { cert, key } from '../fixtures/test-tls.fixture.ts'
 import { Http2Session } from './http2-session.ts'
 
-test('a connection that refuses a stream as too much is left for a new one, and closes after its last stream', async () => {
+test('a connection that refuses a stream with ENHANCE_YOUR_CALM is replaced, and closes after its last stream', async () => {
   const connections: ServerHttp2Session[] = []
   const running: ServerHttp2Stream[] = []
   const server = createSecureServer({ cert, key })
@@ -51,7 +51,7 @@ async function serve(onSession: (session: ServerHttp2Session) => void) {
   return { server, session: new Http2Session(`https://127.0.0.1:${port}`, { kind: 'pinned' }, () => undefined) }
 }
 
-test('a stream may be sent as far ahead of being read as the connection', async () => {
+test('the client announces a flow-control window of 4 MiB for each stream', async () => {
   const windows: (number | undefined)[] = []
   const { server, session } = await serve((connection) => {
     connection.on('remoteSettings', ({ initialWindowSize }) => windows.push(initialWindowSize))
@@ -62,7 +62,7 @@ test('a stream may be sent as far ahead of being read as the connection', async 
   server.close()
 })
 
-test('the socket of a replica that says it goes, and never ends its side, is closed after a while', async () => {
+test('the client eventually closes the socket of a replica that sends GOAWAY but never closes its side', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
   const settings = [0, 0, 0, 4, 0, 0, 0, 0, 0]
   const goaway = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]

@@ -10,7 +10,7 @@ let directory: string
 beforeAll(async () => (directory = await mkdtemp(join(tmpdir(), 'cipherlog-lock-'))))
 afterAll(() => rm(directory, { recursive: true }))
 
-test('withLock() lets one in at a time, and leaves nothing behind', async () => {
+test('withLock() admits one holder at a time, and leaves no file behind', async () => {
   const path = join(directory, 'a')
   let [inside, most] = [0, 0]
   await Promise.all(
@@ -26,32 +26,32 @@ test('withLock() lets one in at a time, and leaves nothing behind', async () => 
   expect(await readdir(directory)).toEqual([])
 })
 
-test('withLock() lets go when the action throws', async () => {
+test('withLock() releases the lock when the action throws', async () => {
   const path = join(directory, 'b')
   await expect(withLock(path, () => Promise.reject(new Error('inside')))).rejects.toThrow('inside')
   expect(await withLock(path, () => Promise.resolve('again'))).toBe('again')
 })
 
-test('withLock() takes over from a process that is gone', async () => {
+test('withLock() takes over the lock of a process that has exited', async () => {
   const path = join(directory, 'c')
   await writeFile(path, `${spawnSync('true').pid}\n`)
   expect(await withLock(path, () => Promise.resolve('mine'))).toBe('mine')
 })
 
-test('withLock() takes over from an earlier process that had the same id, as in a container', async () => {
+test('withLock() takes over the lock of an earlier process with the same pid, as in a container', async () => {
   const path = join(directory, 'g')
   await writeFile(path, `${process.pid}\n`)
   expect(await withLock(path, () => Promise.resolve('mine'))).toBe('mine')
 })
 
-test('withLock() leaves the lock of another process alone when it ends', async () => {
+test('withLock() does not remove the lock of another process on release', async () => {
   const path = join(directory, 'h')
   await withLock(path, () => writeFile(path, `${process.ppid}\n`))
   expect(await readFile(path, 'utf8')).toBe(`${process.ppid}\n`)
   await rm(path)
 })
 
-test('withLock() takes over an empty lock, which a full disk has left, once nobody can be writing it any more', async () => {
+test('withLock() takes over an empty lock file left by a full disk, once it is too old to be in use', async () => {
   const path = join(directory, 'd')
   await writeFile(path, '')
   const writtenIn = (ms: number) => utimes(path, new Date(), new Date(Date.now() + ms))
@@ -62,7 +62,7 @@ test('withLock() takes over an empty lock, which a full disk has left, once nobo
   expect(await taken).toBe('mine')
 })
 
-test('withLock() lets one in at a time, also when several take over from a process that is gone', async () => {
+test('withLock() admits one holder at a time, even if several callers take over a stale lock', async () => {
   const path = join(directory, 'e')
   const { pid } = spawnSync('true')
   let [inside, most] = [0, 0]
@@ -79,7 +79,7 @@ test('withLock() lets one in at a time, also when several take over from a proce
   expect(await readdir(directory)).toEqual([])
 })
 
-test('withLock() leaves no lock behind that it could not write', () => {
+test('withLock() removes the lock file if writing it fails', () => {
   // A limit on file sizes stands for a full disk. Its signal would end the process.
   const program = `
     import { existsSync } from 'node:fs'

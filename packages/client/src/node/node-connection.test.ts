@@ -23,7 +23,7 @@ const dialled = (dial = nodeDial({ kind: 'pinned' }), endpoints = cluster.endpoi
   new Replicas({ endpoints, dial, clock: systemClock, random: systemRandom, readMsMax: 300 })
 
 describe('a replica over HTTP/2', () => {
-  test('is known by the key in its certificate, which the cosigner set lists', async () => {
+  test('is identified by the key in its certificate, which the cosigner set lists', async () => {
     const replicas = dialled()
     const status = await replicas.connection().status()
     expect(status).toMatchObject({ role: 'leader', peerId: expect.stringMatching(/^[0-9a-f]{32}$/) })
@@ -31,7 +31,7 @@ describe('a replica over HTTP/2', () => {
     replicas.close()
   })
 
-  test('whose key is not listed is not spoken to', async () => {
+  test('is refused if its key is not listed', async () => {
     const replicas = dialled()
     await replicas.connection().status()
     replicas.pin([new Uint8Array(32).fill(7)])
@@ -42,7 +42,7 @@ describe('a replica over HTTP/2', () => {
     replicas.close()
   })
 
-  test('that answers no ping is connected to again', async () => {
+  test('gets a new connection if it stops answering pings', async () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
     const replicas = dialled()
     try {
@@ -56,13 +56,13 @@ describe('a replica over HTTP/2', () => {
     }
   })
 
-  test('without a certificate of a CA is refused where one is asked for', async () => {
+  test('is refused without a CA certificate if the client requires one', async () => {
     const replicas = dialled(nodeDial({ kind: 'ca' }))
     await expect(replicas.connection().status()).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
     replicas.close()
   })
 
-  test('answers what its errors say, and has no tile that is not there', async () => {
+  test('returns its error codes to the client, and undefined for a missing tile', async () => {
     const replicas = dialled()
     const connection = replicas.connection()
     await expect(connection.leaf(999)).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
@@ -72,7 +72,7 @@ describe('a replica over HTTP/2', () => {
     replicas.close()
   })
 
-  test('that nobody listens for is unavailable, and one that says nothing too', async () => {
+  test('is unavailable if its port is closed, or if it closes the connection without an answer', async () => {
     const silent: Server = createServer()
     await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve))
     const { port } = silent.address() as { port: number }
@@ -88,7 +88,7 @@ describe('a replica over HTTP/2', () => {
   })
 })
 
-test('proposals in flight, a watch and reads share one connection; a watch ends with it, and a new one continues', async () => {
+test('serves proposals, a watch and reads on one connection, and the watch continues on a new one after a disconnect', async () => {
   const keyring = new Keyring()
   const { endpoints, trustPolicy } = cluster
   keyring.addNameKey(trustPolicy.cluster, systemRandom)
@@ -113,7 +113,7 @@ test('proposals in flight, a watch and reads share one connection; a watch ends 
   expect(watched.slice(0, 3)).toEqual(['a', 'b', 'c'])
 })
 
-test('a keyset that nobody but its reader may read is rewrapped', async () => {
+test('lets a reader rewrap a keyset whose namespace requires a read grant', async () => {
   const keyring = new Keyring()
   const { endpoints, trustPolicy } = cluster
   keyring.addNameKey(trustPolicy.cluster, systemRandom)
@@ -137,7 +137,7 @@ test('a keyset that nobody but its reader may read is rewrapped', async () => {
   await admin.close()
 })
 
-test('each answer about a group says which key event the group follows', async () => {
+test('reports in each answer about a group which key event the group has synced', async () => {
   const keyring = new Keyring()
   const { endpoints, trustPolicy } = cluster
   keyring.addNameKey(trustPolicy.cluster, systemRandom)

@@ -18,7 +18,7 @@ client = "00112233445566778899aabbccddeeff"
 `
 
 describe('readProfile()', () => {
-  test('reads back what was formatted, with paths beside the file', async () => {
+  test('parses a formatted profile, and resolves paths relative to the file', async () => {
     await write(good)
     const profile = await readProfile(directory)
     expect(profile.keyringFile).toBe(join(directory, 'me.keyring'))
@@ -41,7 +41,7 @@ describe('readProfile()', () => {
     await expect(tlsWith('ca = "cipherlog.toml"\n')).rejects.toThrow('has no PEM certificate')
   })
 
-  test('says how to make a cluster where there is none', async () => {
+  test('says how to create a cluster if the folder has none', async () => {
     await expect(readProfile(join(directory, 'nowhere'))).rejects.toThrow(/cipherlog init/)
   })
 
@@ -52,21 +52,21 @@ describe('readProfile()', () => {
     ['an upper-case id', good.replace('aabb', 'AABB'), /: client: a client id has 32 lowercase/],
     ['no TOML', 'name =', /:1:\d+ is not valid TOML here: /],
     ['a copied space', good.replace('keyring =', 'keyring\u00a0='), /:4:\d+ is not valid TOML here: .* no-break space/],
-  ])('refuses %s, naming file and fault', async (_what, text, fault) => {
+  ])('refuses %s, and names the file and the problem', async (_what, text, fault) => {
     await write(text)
     const error = await readProfile(directory).catch((caught: unknown) => caught)
     expect(error).toMatchObject({ code: 'ERR_DIRECTORY' })
     expect((error as Error).message).toMatch(new RegExp(`/cipherlog\\.toml${fault.source}`))
   })
 
-  test('reads what an editor of Windows has saved', async () => {
+  test('reads a file saved by a Windows editor', async () => {
     await write(good)
     const profile = await readProfile(directory)
     await writeFile(join(directory, 'cipherlog.toml'), `\ufeff${good.replaceAll('\n', '\r\n')}`, 'utf16le')
     expect(await readProfile(directory)).toEqual(profile)
   })
 
-  test('a file that cannot be read is no missing cluster', async () => {
+  test('reports an unreadable file as a read error, not as a missing cluster', async () => {
     const other = join(directory, 'other')
     await mkdir(join(other, 'cipherlog.toml'), { recursive: true })
     await expect(readProfile(other)).rejects.toThrow(/cipherlog\.toml cannot be read: EISDIR/)

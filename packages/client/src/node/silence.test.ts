@@ -54,13 +54,13 @@ describe('watchForSilence()', () => {
     ['idle', 0],
     ['in use', 3_000],
     ['full', 8_000],
-  ])('leaves a slow link alone that is %s', (_what, bytes) => {
+  ])('does not report a slow link that is %s', (_what, bytes) => {
     const link = new Link(8_192)
     link.run(500, bytes)
     expect(link.gone).not.toHaveBeenCalled()
   })
 
-  test('leaves a slow link alone that carries a large proposal', () => {
+  test('does not report a slow link that carries a large proposal', () => {
     const link = new Link(30_000)
     link.run(3)
     link.write(1_000_000)
@@ -72,7 +72,7 @@ describe('watchForSilence()', () => {
     ['idle', 0, 0],
     ['in use', 2_000, 2_000],
     ['carrying much', 5_000_000, 100_000],
-  ])('notices that a link is gone that was %s', (_what, before, after) => {
+  ])('detects the loss of a link that was %s', (_what, before, after) => {
     const link = new Link(20_000_000)
     link.run(40, before)
     link.bytesPerTick = 0
@@ -81,7 +81,7 @@ describe('watchForSilence()', () => {
     expect(link.gone).toHaveBeenCalledOnce()
   })
 
-  test('takes less time for a proposal without an answer than for an idle link', () => {
+  test('detects a dead link sooner with an unanswered proposal than when idle', () => {
     const ticksUntilGone = (bytes: number): number => {
       const link = new Link(1_000_000)
       link.run(30)
@@ -94,7 +94,7 @@ describe('watchForSilence()', () => {
     expect(ticksUntilGone(500)).toBeLessThan(ticksUntilGone(0))
   })
 
-  test.each(['closed', 'destroyed'] as const)('ends one that is %s and stays open', (state) => {
+  test.each(['closed', 'destroyed'] as const)('ends a session that is %s but whose socket stays open', (state) => {
     const link = new Link(1_000_000)
     link.run(3)
     link.session[state] = true

@@ -27,7 +27,7 @@ async function openStream() {
   return { stream, send, writes }
 }
 
-test('the requests of one tick leave in one write', async () => {
+test('the requests of one tick are sent in one write', async () => {
   const { send, writes } = await openStream()
   for (const requests of [3, 1]) {
     for (let i = 0; i < requests; i++) send()
@@ -36,7 +36,7 @@ test('the requests of one tick leave in one write', async () => {
   expect(writes).toEqual([[1, 2, 3], [4]])
 })
 
-test('a request leaves although the stream is closed in the same tick', async () => {
+test('a request is sent even if the stream is closed in the same tick', async () => {
   const { stream, send, writes } = await openStream()
   send()
   stream.close()

@@ -88,7 +88,7 @@ const query = { namespace: 'orders', keys: [Uint8Array.of(1)], linearizable: tru
 const read = async (from = connection) => (await from.values!(query)).appliedLeafCount
 const untilOnStream = () => eventually(async () => expect(await read()).toBe(onStream))
 
-test('the first read is a call, and later ones of all logs share one stream', async () => {
+test('the first read uses a unary call, and later reads of all logs share one stream', async () => {
   expect(await read()).toBe(byCall)
   await untilOnStream()
   const answering = vi.spyOn(replica, 'answer')
@@ -97,7 +97,7 @@ test('the first read is a call, and later ones of all logs share one stream', as
   expect(replica.opened).toHaveLength(1)
 })
 
-test('a replica that takes a list on the stream for a probe gets a call, and still serves values on the stream', async () => {
+test('lists fall back to unary calls if the replica cannot serve them on the stream, and values stay on the stream', async () => {
   await untilOnStream()
   const list = { namespace: 'orders', prefix: new Uint8Array(0), after: new Uint8Array(0), max: 1, linearizable: true }
   for (let i = 0; i < 3; i++) expect((await connection.list!(list)).appliedLeafCount).toBe(byCall)
@@ -105,16 +105,19 @@ test('a replica that takes a list on the stream for a probe gets a call, and sti
   expect(await read()).toBe(onStream)
 })
 
-test.each([404, 405])('a replica that answers %i gets calls, and a stream once it is upgraded', async (status) => {
-  replica.streams = status
-  for (let i = 0; i < 5; i++) expect(await read()).toBe(byCall)
-  expect(replica.opened).toHaveLength(1)
-  replica.streams = 200
-  vi.spyOn(systemClock, 'monotonic').mockImplementation(() => performance.now() + retryMs)
-  await untilOnStream()
-})
+test.each([404, 405])(
+  'reads use unary calls while the replica answers the stream with %i, and the stream after its upgrade',
+  async (status) => {
+    replica.streams = status
+    for (let i = 0; i < 5; i++) expect(await read()).toBe(byCall)
+    expect(replica.opened).toHaveLength(1)
+    replica.streams = 200
+    vi.spyOn(systemClock, 'monotonic').mockImplementation(() => performance.now() + retryMs)
+    await untilOnStream()
+  },
+)
 
-test('a proxy that passes the headers of the stream but no message holds up no read', async () => {
+test('reads are not delayed by a proxy that forwards the headers of the stream but no messages', async () => {
   replica.streams = 'buffered'
   for (let i = 0; i < 5; i++) expect(await read()).toBe(byCall)
   expect(replica.opened).toHaveLength(1)
@@ -125,7 +128,7 @@ test.each([
   ['resets the stream', (stream: ServerHttp2Stream) => stream.destroy(new Error('reset'))],
   ['loses the connection', (stream: ServerHttp2Stream) => stream.session!.destroy()],
   ['sends bytes that are no message', (stream: ServerHttp2Stream) => stream.write(Uint8Array.of(0, 0, 0, 0, 1, 0))],
-])('a read is repeated as a call if the replica %s and is downgraded', async (_what, fail) => {
+])('a read is retried as a unary call if the replica %s and is downgraded', async (_what, fail) => {
   await untilOnStream()
   replica.streams = 404
   replica.answer = (stream) => void fail(stream)
@@ -133,7 +136,7 @@ test.each([
   expect(replica.opened).toHaveLength(2)
 })
 
-test('an error on the stream is the error of the read, and the stream stays open', async () => {
+test('an error response on the stream fails the read, and the stream stays open', async () => {
   await untilOnStream()
   const outcome = { case: 'error', value: toErrorDetail(new NotLeaderError('00ff')) } as const
   vi.spyOn(replica, 'answer').mockImplementationOnce((stream, { tag }) => {
@@ -143,7 +146,7 @@ test('an error on the stream is the error of the read, and the stream stays open
   expect(await read()).toBe(onStream)
 })
 
-test('a read without an answer times out, and reads that find the stream full are calls', async () => {
+test('an unanswered read times out, and reads use unary calls while the stream is full', async () => {
   await untilOnStream()
   replica.answer = () => undefined
   const timers = vi.spyOn(systemClock, 'after')
@@ -169,7 +172,7 @@ test('an idle stream is closed, and opened again for later reads', async () => {
   expect(replica.opened).toHaveLength(2)
 })
 
-test('the stream leaves a connection that the replica wants to close', async () => {
+test('the stream moves to a new connection when the replica closes the old one gracefully', async () => {
   await untilOnStream()
   replica.sessions[0]!.close()
   await eventually(async () => {

@@ -15,7 +15,7 @@ const outcomes = async (list: readonly ListedClient[]) =>
   (await world.operator.addClients(list, { grants })).map(({ outcome }) => outcome)
 const labels = async () => (await world.connect()).view.current.registry.clients().flatMap(({ label }) => label ?? [])
 
-test('a list that is interrupted and sent again adds each client once, and a revoked client stays revoked', async () => {
+test('an interrupted client list can be sent again without duplicates, and a revoked client stays revoked', async () => {
   const list = Array.from({ length: 270 }, (_, i) => listed(`voter ${i}`))
   const stop = new AbortController()
   const first = world.operator.addClients(list, {

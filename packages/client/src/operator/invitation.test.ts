@@ -29,7 +29,7 @@ test.each([
   expect(await acceptInvitation(alice, changed(invitation))).toMatchObject({ name: 'test.example/client' })
 })
 
-test('the request is the same every time, and holds no secret', async () => {
+test('a join request is the same every time, and contains no secret', async () => {
   expect(await requestToJoin(alice, cluster)).toBe(request)
   const text = request
     .split('cipherlog-request:')

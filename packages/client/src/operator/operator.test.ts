@@ -39,7 +39,7 @@ describe('createGenesis()', () => {
     expect(genesis.limits).toMatchObject({ batchIntervalMs: 10, sessionsPerClientMax: 16 })
   })
 
-  test('refuses what a replica would refuse: a bad proof of possession, a minority, a bad name', async () => {
+  test('refuses a genesis that a replica would refuse: a bad proof of possession, a minority quorum, a bad name', async () => {
     const answerPossession = () => new Uint8Array(64)
     await expect(createGenesis({ ...options, answerPossession })).rejects.toMatchObject({
       code: 'ERR_VERIFY_GENESIS_POSSESSION',
@@ -103,7 +103,7 @@ describe('Operator', () => {
     expect(numbers[1]).toBe(numbers[0]! + 1)
   })
 
-  test('operators at different machines sign the same bytes, and anybody proposes them', async () => {
+  test('operators on different machines sign the same event, and anybody can propose it', async () => {
     const { testLog, operator, keyset } = world
     const bytes = await operator.build({
       type: 'createNamespace',
@@ -119,7 +119,7 @@ describe('Operator', () => {
     expect(testLog.ledger.registry.head).toMatchObject({ number: event.number })
   })
 
-  test('a reader that is left out of a rotation reads what was written before, and nothing after', async () => {
+  test('a reader that is left out of a rotation can read earlier values, but not later ones', async () => {
     const { testLog, operator, connect } = world
     const { cluster } = testLog.trustPolicy
     const [staying, leaving] = [new Keyring(), new Keyring()]

@@ -116,7 +116,7 @@ test.each<[Partial<NewPoll>, string]>([
   await expect(pollWith([], changes)).rejects.toThrow(text)
 })
 
-test('a poll with too few ballots is not opened, also if a quorum cosigns that it may be', async () => {
+test('a poll with too few ballots is not opened, even if a quorum cosigns a tally that allows it', async () => {
   const { name, leaves, close } = await pollWith(threeBallots)
   const lonely = await pollWith([['pasta']])
   close()
@@ -135,7 +135,7 @@ test('a poll with too few ballots is not opened, also if a quorum cosigns that i
   expect(ana.keyring.of('openedPoll', ana.cluster).map(({ poll }) => poll)).not.toContain(name)
 })
 
-test('a replica that hides a ballot gets no shares, and changes no result', async () => {
+test('a replica that hides a ballot gets no shares, and cannot change the result', async () => {
   const { name, leaves, close } = await pollWith(threeBallots)
   close()
   hide([leaves[0]!])
@@ -164,7 +164,7 @@ test('a trustee sends no shares unless its keyring has the share and was saved',
   expect(sharesSent(testLog, name)).toBe(0)
 })
 
-test('a process whose save has failed respects the tally that another process has opened since', async () => {
+test('a trustee process whose save has failed still respects a tally that another process has opened since', async () => {
   const { name, closesAt, close } = await pollWith(threeBallots.slice(0, 2))
   const restored = await testLog.restored()
   await cy.poll(name).vote(['curry'])
@@ -197,7 +197,7 @@ test('after a restore has lost a ballot, a trustee does not open the poll a seco
   expect(sharesSent(restored, name)).toBe(1)
 })
 
-test('options and choices match if they look the same', async () => {
+test('options and choices that look the same are treated as equal', async () => {
   const { name } = await pollWith([['tea'], [' coffee\t']], { options: ['\ufefftea ', 'coffee\r\n'] })
   expect((await guest.poll(name).info()).options).toEqual(['tea', 'coffee'])
   await expect(pollWith([], { options: ['tea', 'tea '] })).rejects.toThrow(/option/)
@@ -215,7 +215,7 @@ test('revoked trustees are marked, and a key with too many of them gets no new p
   await expect(own.operator.createPoll({ ...poll, name: 'second' })).rejects.toThrow('have revoked 2')
 })
 
-test('a key or a grant counts for a poll only if it ended after the poll was created', async () => {
+test('an ended key or grant counts for a poll only if it ended after the poll was created', async () => {
   const keyring = new Keyring()
   const { client } = await operator.addClient({ grants: [{ namespaces: '*', operations: ['vote'] }], keyring })
   const voter = await testLog.connect({ keyring })

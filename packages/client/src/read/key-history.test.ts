@@ -71,7 +71,7 @@ test('a value is read as of any position', async () => {
   expect(values[3]).toMatchObject({ position: at[2], client: world.identity.client })
 })
 
-test('a version that cannot be opened says why, and does not hide the others', async () => {
+test('a version that cannot be opened reports why, and does not hide other versions', async () => {
   const { cluster } = world.testLog.trustPolicy
   const keyring = new Keyring([...world.keyring.of('nameKey', cluster)])
   const stranger = await world.connect({ keyring, dial: dialManyValues(world.testLog) })

@@ -67,7 +67,7 @@ test('reads that arrive while two requests are in flight wait for one of them, a
   expect(requests).toEqual([1, 1, 18])
 })
 
-test('the first callers of a large answer send their next reads before the others have their values', async () => {
+test('the first callers served by a large answer send their next reads before the remaining callers are served', async () => {
   const finishedAtRequest: number[] = []
   let finished = 0
   await connect((...args) => {
@@ -189,7 +189,7 @@ test('a read lists only the leaves that were read for its namespace, in ascendin
   expect(listed).toEqual([])
 })
 
-test('a replica that omits a leaf which the client has not cached is rejected', async () => {
+test('a replica is rejected if it omits a leaf that the client has not cached', async () => {
   await connect((...args) => {
     const connection = dialManyValues(world.testLog, requests)(...args)
     const values = connection.values!

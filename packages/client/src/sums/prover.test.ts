@@ -10,7 +10,7 @@ test('a counter says what to install if the prover is missing, or another packag
   await expect(other.get()).rejects.toMatchObject({ code: 'ERR_PROVER_MISSING' })
 })
 
-test('a prover is made once, on first use', async () => {
+test('the prover is created once, on first use', async () => {
   const lazy = new LazyProver(undefined)
   expect(await lazy.get()).toBe(await lazy.get())
   await lazy.close()

@@ -53,7 +53,7 @@ test('a counter of 16 bits accepts only proofs for 16 bits', async () => {
   expect(await log.counter('small').read()).toMatchObject({ value: -32_768n, count: 1 })
 })
 
-test('a position that the log has not reached gives no sum and no list', async () => {
+test('a read or list of sums at a position beyond the end of the log fails', async () => {
   const { create, connect, testLog } = await worldOf(4)
   await create('usage')
   const log = await connect({ dial: dialManyValues(testLog) })
@@ -66,7 +66,7 @@ test('a position that the log has not reached gives no sum and no list', async (
   await expect(allOf(usage.contributions({ until: future }))).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
 })
 
-test('contributions that one replica lacks come from another, and fail only if all lack them', async () => {
+test('contributions that one replica lacks are fetched from another, and a read fails only if all replicas lack them', async () => {
   const { create, connect, testLog } = await worldOf(4, 3)
   await create('usage', 'range-16')
   const log = await connect({ dial: dialManyValues(testLog), readMsMax: 60_000 })

@@ -70,7 +70,7 @@ describe('rekey()', () => {
     expect(await log.rekey(keyset)).toMatchObject({ moved: 3, left: [] })
   })
 
-  test('names the sums to which others add under the old key meanwhile', async () => {
+  test('reports the sums that others add to under the old key during the rekey', async () => {
     const counter = log.counter('revenue')
     for (const cell of ['busy', 'quiet']) await counter.add(1n, { cell })
     // Sealed before the rotation, and sent while sums move.
@@ -95,7 +95,7 @@ describe('rekey()', () => {
     expect(await counter.read({ cell: 'busy' })).toMatchObject({ value: 31n, count: 4 })
   })
 
-  test('refuses to compute the shift of a forged sum, which would let a replica open amounts', async () => {
+  test('refuses to rekey a forged sum, which would let a replica decrypt amounts', async () => {
     await log.counter('revenue').add(5n)
     await rotate()
     const victim = generateElgamalKey(systemRandom).publicKey

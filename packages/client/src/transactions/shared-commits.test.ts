@@ -50,7 +50,7 @@ const valuesOf = (name: string) =>
   Promise.all([world.other.ada, world.other.bob].map(async (account) => (await account.get(name))?.value))
 const allValues = async () => (await Promise.all(names.map(valuesOf))).flat()
 
-test('concurrent transactions share one part in each group, and each finds its own writes', async () => {
+test('concurrent transactions share one part in each group, and each gets its own write results', async () => {
   const { ada, bob, testLog } = world
   const order = (name: string) => (name === 'b' ? [bob, ada] : [ada, bob])
   const done = await Promise.all(
@@ -80,7 +80,7 @@ test('transactions that use the same name commit one after the other', async () 
   expect(await allValues()).toEqual([2, 2, 1, 1, 1, 1])
 })
 
-test('after the conflict of one transaction, each runs again and is applied once', async () => {
+test('after one transaction has a conflict, all of them run again and are applied once', async () => {
   const done = await Promise.all(together(addToEach, { between: () => world.other.bob.put('b', 10) }))
   expect(new Set(done.map(({ id }) => id)).size).toBe(3)
   expect(await allValues()).toEqual([1, 1, 1, 11, 1, 1])
@@ -99,7 +99,7 @@ test('a rejection that one transaction may have caused does not fail the others'
   expect(await allValues()).toEqual([1, 1, 1, 1, 1, 1])
 })
 
-test('a false answer fails all transactions of its commit', async () => {
+test('a false answer fails all transactions that share the commit', async () => {
   reportVerdict(world.testLog, entryKinds.decide, 'notAfter')
   const results = await Promise.allSettled(together(addToEach))
   expect(results).toMatchObject(names.map(() => ({ reason: { code: 'ERR_VERIFY_ANSWER' } })))
@@ -117,7 +117,7 @@ test.each([
   expect(await allValues()).toEqual([1, 1, value, value, 1, 1])
 })
 
-test('transactions that do not fit into one bundle together commit apart', async () => {
+test('transactions that do not fit into one bundle commit separately', async () => {
   const many = (prefix: string) => (tx: Transaction) => {
     const options = { subject: null, expiresAt: null }
     for (let i = 0; i < 140; i++) tx.put(i === 0 ? world.ada : world.bob, `${prefix}${i}`, i, options)

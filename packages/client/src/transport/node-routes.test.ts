@@ -51,7 +51,7 @@ test('a node that is cut off is reached through another one, until it answers di
   expect(await all()).toEqual([a, b, c])
 })
 
-test('an alias of a node forwards only if the advertised addresses fail', async () => {
+test("requests are forwarded through a node's alias only if the advertised addresses fail", async () => {
   expect(await (await network([alias])).all()).toEqual([a, b, c])
   expect(await (await network([alias], [a, b, c])).all()).toEqual(nodes.map(({ peerId }) => `${alias}#${peerId}`))
 })

@@ -77,7 +77,7 @@ describe.each(['ERR_UNAVAILABLE', 'ERR_NOT_PUBLISHED', 'ERR_TRAIL_NOT_HERE', 'ER
     expect(failures()).toBe(3)
   })
 
-  test('does not end a watch that is looking for its start', async () => {
+  test('does not end a watch while it searches for its start position', async () => {
     let failures = 0
     fault = (method) => (method === 'receipt' && failures++ < 2 ? code : undefined)
     const watching = reader.watch({ namespace: 'orders', since: 1 })

@@ -30,7 +30,7 @@ async function ask(replicas: Replicas, errors: readonly unknown[]): Promise<stri
 }
 
 describe('read()', () => {
-  test('stays with a replica that answers', async () => {
+  test('keeps using a replica that answers', async () => {
     const replicas = replicasOf()
     expect(await ask(replicas, [])).toEqual([first])
     expect(await ask(replicas, [])).toEqual([first])
@@ -43,11 +43,11 @@ describe('read()', () => {
     ['has not applied what is asked for', new CipherlogError('ERR_NOT_FOUND', 'x')],
     ['hands out what does not decode', new DecodeError('ERR_DECODE_VALUE', 'x')],
     ['hands out what does not verify', new VerificationError('ERR_VERIFY_INCLUSION', 'x')],
-  ])('leaves a replica that %s for the next', async (_what, error) => {
+  ])('tries the next replica after one that %s', async (_what, error) => {
     expect(await ask(replicasOf(), [error])).toEqual([first, second])
   })
 
-  test('finds a log that has left its known nodes, if one was replaced and the first look-up is stale', async () => {
+  test('finds a log that has moved off its known nodes, even if a node was replaced and the first look-up is stale', async () => {
     const lookUps = [[first], [third]]
     const replicas: Replicas = new Replicas({
       endpoints: [first, second],
@@ -142,7 +142,7 @@ describe('read() of a call that older versions do not implement', () => {
   test.each([
     ['that all are of one', () => unknown],
     ['that one is, while the others are down', (address: string) => (address === third ? unknown : down)],
-  ])('says at once %s', async (_what, errorAt) => {
+  ])('reports at once %s', async (_what, errorAt) => {
     const asked: string[] = []
     const ask = (_connection: Connection, address: string) => {
       asked.push(address)
@@ -215,7 +215,7 @@ describe('pin()', () => {
     expect(replicas.addresses).toEqual(testLog.endpoints)
   })
 
-  test('accepts no more addresses from one replica than there are keys', async () => {
+  test('accepts at most one address per pinned key from a single replica', async () => {
     const replicas = replicasOf([first])
     const peers = Array.from({ length: 100 }, (_, i) => ({ peerId: `${i}`, apiAddress: `https://nobody-${i}.test` }))
     testLog.intercept = async (_call, next) => ({ ...((await next()) as object), peers })
@@ -236,7 +236,7 @@ test("backoff() follows the replica's retry delay within bounds, and otherwise g
   expect(replicas.backoff(300)).toBeLessThanOrEqual(1_000)
 })
 
-test('close() ends everything', () => {
+test('close() makes later requests for a connection fail with ERR_CLOSED', () => {
   const replicas = replicasOf()
   replicas.close()
   expect(() => replicas.connection()).toThrow(expect.objectContaining({ code: 'ERR_CLOSED' }))

@@ -15,7 +15,7 @@ afterEach(() => log.close())
 const bank = (handle = log, partition = 'bank-1') => handle.kv<number>('orders', { partition })
 
 describe('a partition', () => {
-  test('has names of its own, which share the beginning of their stored keys', async () => {
+  test('has its own names, whose stored keys share a prefix', async () => {
     await log.kv('orders').put('ada', 1)
     await bank().put('ada', 2)
     await bank(log, 'bank-2').put('ada', 3)
@@ -105,7 +105,7 @@ describe('log.atomic()', () => {
     expect(await Promise.all(['a', 'b', 'c'].map(async (name) => (await accounts.get(name))!.value))).toEqual([4, 3, 5])
   })
 
-  test('refuses in advance writes that no single log could decide', async () => {
+  test('refuses, before sending, writes that do not all belong to one log', async () => {
     const [accounts, others, plain] = [bank(), bank(log, 'bank-2'), log.kv('orders')]
     world.testLog.calls.length = 0
     const wrong = [

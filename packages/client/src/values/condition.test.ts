@@ -14,7 +14,7 @@ afterEach(() => log.close())
 const changed = { code: 'ERR_REJECTED_CHANGED' }
 
 describe('a conditional write', () => {
-  test('replaces the value that was read, and nothing newer', async () => {
+  test('replaces the value that was read, but not a newer one', async () => {
     const orders = log.kv('orders')
     const first = await orders.put('order-1', { total: 5 })
     const read = (await orders.get('order-1'))!
@@ -39,7 +39,7 @@ describe('a conditional write', () => {
     expect([(await orders.get('a'))!.value, (await orders.get('b'))!.value]).toEqual([1, 3])
   })
 
-  test('says that the name exists if it had to be absent, also in an atomic call', async () => {
+  test('reports that the name exists if it had to be absent, also in an atomic call', async () => {
     const orders = log.kv('orders', { partition: 'web' })
     await orders.put('a', 1)
     const exists = { ...changed, message: expect.stringContaining('The name already exists (ifAbsent)') }
@@ -61,7 +61,7 @@ describe('a conditional write', () => {
     await Promise.all(handles.map((handle) => handle.close()))
   })
 
-  test('with an idempotency key gives a job that runs again its first result', async () => {
+  test('with an idempotency key returns the first result to a job that runs again', async () => {
     const run = async (handle: Cipherlog) => {
       const read = await handle.kv('orders').get('stock')
       const left = ((read?.value ?? 10) as number) - 1
@@ -84,7 +84,7 @@ describe('a conditional write', () => {
     expect((await orders.get('a'))!.value).toBe(2)
   })
 
-  test('sees a value that an earlier version stored under another spelling, as a read does', async () => {
+  test('finds a value that an earlier version stored under another Unicode form, as a read does', async () => {
     const orders = log.kv('orders')
     const name = 'Köln'.normalize('NFD')
     const normalize = vi.spyOn(String.prototype, 'normalize').mockImplementation(function (this: string) {

@@ -25,7 +25,7 @@ afterEach(() => Promise.all([ada!.close(), ben!.close()]))
 
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-test('nothing is written under the new name key until no group accepts writes under the earlier one', async () => {
+test('writes under a new name key wait until every group has stopped accepting the old one', async () => {
   const [a, b] = [ada!.kv('orders'), ben!.kv('orders')]
   await a.put('x', 'old')
   const replaced = world.operator.replaceNameKey()

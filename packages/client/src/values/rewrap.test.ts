@@ -35,7 +35,7 @@ async function person(): Promise<Keyring> {
   return keyring
 }
 
-test('a key version of values is destroyed once they are rewrapped, and they still open', async () => {
+test('a key version can be destroyed once its values are rewrapped, and the values still open', async () => {
   const { keyset, keyring, testLog } = world
   const log = await connect(keyring)
   const operator = new Operator(log, { signers: [testLog.genesis.operator] })

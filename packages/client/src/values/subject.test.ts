@@ -19,7 +19,7 @@ async function started(rulesVersion: number) {
 const subject = 'customer-5'
 
 describe.each([3, 4, 5])('under rules %i', (rulesVersion) => {
-  test('an erased value is absent at once, and later writes stay, also of a handle that has the old envelope', async () => {
+  test('an erased value is absent at once, and later writes survive, even from a handle with the old envelope', async () => {
     const { testLog, shop, dpo, connect } = await started(rulesVersion)
     await shop.kv('orders').put('1', 'old', { subject })
     testLog.closeAtOnce = false
@@ -82,7 +82,7 @@ test('a value whose subject is erased while it is read counts as absent, unless 
   expect(await readDuring(() => shop.kv('orders').put('1', 'anonymous'))).toBe('anonymous')
 })
 
-test('a client that may not erase everywhere is told which right it needs, and where', async () => {
+test('a client that lacks the erase right in some namespace is told which right it needs, and where', async () => {
   const { operator, identity, dpo } = await started(4)
   await operator.setGrants(identity.client, [{ ...everything, namespaces: 'orders' }])
   await expect(dpo.eraseSubject(subject)).rejects.toMatchObject({
@@ -132,7 +132,7 @@ describe('with a keyset whose version is revoked', () => {
     await expect(dpo.kv('leaked').put('3', 'z')).rejects.toMatchObject({ code: 'ERR_POLICY_KEYSET' })
   })
 
-  test('under rules 4, the erasure fails before it has erased anything, and works once they are raised', async () => {
+  test('under rules 4, the erasure fails before it erases anything, and succeeds once the rules are raised', async () => {
     const { operator, dpo, left } = await revoked(4)
     await expect(dpo.eraseSubject(subject)).rejects.toThrow('cipherlog cluster rules 5')
     expect(await left()).toBe(3)

@@ -70,7 +70,7 @@ test('concurrent updates of a name put one command each on the log, also if one 
   expect((await log.read({ namespace: 'orders' })).entries).toHaveLength(24)
 })
 
-test('an update does not deadlock with a change that waits for it', async () => {
+test('a nested update of the same name does not deadlock', async () => {
   const orders = log.kv<number>('orders')
   await orders.update('n', async (n) => {
     if (n === undefined) await orders.update('n', () => 10)

@@ -6,7 +6,7 @@ import { testWorld } from '../fixtures/test-world.fixture.ts'
 
 const day = 86_400_000
 
-test('onKeyDue tells a writer that a key is due, each hour until it is replaced, and that it has ended', async () => {
+test('onKeyDue warns a writer each hour while a key is due, and again when the key has ended', async () => {
   const { operator, keyring, keyset, testLog, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
   const begun = testLog.clock.time
   const told: { readonly day: number; readonly key: KeyAge }[] = []

@@ -31,7 +31,7 @@ test('concurrent reads of a new leaf share one request for its receipt', async (
   expect(testLog.calls.filter(({ method }) => method === 'receipt')).toHaveLength(1)
 })
 
-test('small bundles do not displace a large one from the leaves that a get lists', async () => {
+test('small bundles do not evict a large one from the known leaves that a get sends', async () => {
   const { view, connection, fetchLeaves } = await withBundles([20, 8, 8, 8])
   const verifier = new LeafVerifier({ view }, undefined, 2)
   const leaves = await fetchLeaves()

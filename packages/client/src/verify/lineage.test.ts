@@ -24,7 +24,7 @@ function group(origin: string, sizes: Readonly<Record<string, number>>): GroupOf
 const sizesOf = (lineage: Lineage) =>
   Promise.all(lineage.generations.map(async (generation) => (await lineage.endOf(generation))?.treeSize))
 
-test('a group that began before a restore succeeds the root log as it was then', async () => {
+test('a group that began before a restore descends from the root log generation of that time', async () => {
   const root = new RootLineage(rootAfter(20, 30), 1)
   const first = new GroupLineage(root, [group('first/2', { 'root/1': 12 })])
   expect(first.generations).toEqual([0, 1, 2])
@@ -42,7 +42,7 @@ test('a group of a cluster that was not restored succeeds the newest root log', 
   expect(await sizesOf(first)).toEqual([12, undefined])
 })
 
-test('each of two merged groups ends where their successor says', async () => {
+test('each of two merged groups ends at the size that their successor records', async () => {
   const merged = new GroupLineage(new RootLineage(rootAfter(), 0), [
     group('first/1', { 'root/0': 12 }),
     group('right/2', { 'first/1': 7 }),

@@ -87,7 +87,7 @@ describe('connecting', () => {
     expect(staleAnswers).toBeLessThan(0)
   })
 
-  test('an entry is found although a proof that began before it was published is still running', async () => {
+  test('a new registry entry is found even while an older registry refresh is still running', async () => {
     const { testLog, operator, connect, keyset } = await testWorld(await testGenesis({ replicas: 1 }))
     const { view } = await connect()
     const [answered, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
@@ -165,7 +165,7 @@ describe('rollback protection', () => {
     expect(testLog.calls.filter(({ method }) => method === 'checkpoint')).toHaveLength(1)
   })
 
-  test('a log that grew is shown to extend what was seen, over tile boundaries', async () => {
+  test('a grown log is verified to extend the trusted checkpoint, across tile boundaries', async () => {
     const { testLog, connect } = await testWorld()
     const memory = inMemory()
     const log = await connect({ memory })

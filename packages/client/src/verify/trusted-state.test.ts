@@ -107,7 +107,7 @@ describe('TrustedState', () => {
 })
 
 describe('fileMemory()', () => {
-  test('is readable by its owner alone and leaves nothing beside it', async () => {
+  test('creates a file that only its owner can read, and leaves no temporary file', async () => {
     const path = join(folder, 'owner')
     await fileMemory(path).save(origin, new Uint8Array([1]))
     expect((await stat(path)).mode & 0o777).toBe(0o600)
@@ -121,7 +121,7 @@ describe('fileMemory()', () => {
     expect(await fileMemory(path).load(origin)).toEqual(new Uint8Array([4]))
   })
 
-  test('a damaged file is an error, not a fresh start', async () => {
+  test('a damaged file is an error, and is not treated as empty', async () => {
     const path = join(folder, 'damaged')
     await writeFile(path, new Uint8Array([0xff, 0x00]))
     await expect(fileMemory(path).load(origin)).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_DECODE_/) })

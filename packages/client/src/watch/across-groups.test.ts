@@ -40,7 +40,7 @@ async function merge(): Promise<void> {
   await lower!.record()
 }
 
-test('the first call of a new client takes no more requests after many splits and merges than after one', async () => {
+test('the first call of a new client needs no more requests after many splits and merges than after one', async () => {
   const change = async (): Promise<void> => {
     const ending = testLog.groups.at(-1)!
     await ending.split(routingKeyOf('rates'))
@@ -82,7 +82,7 @@ test('the first call of a new client takes no more requests after many splits an
   expect(await requests()).toEqual(afterOne)
 })
 
-test('a position of a group that a handle does not know yet works as a condition and in a read', async () => {
+test('a position in a group that the handle does not know yet can be used in conditions and reads', async () => {
   const rates = (handle: Cipherlog) => handle.kv('rates', { partition: 'fx' })
   const stale = [await connect(), await connect(), await connect(), await connect()] as const
   for (const handle of stale) await rates(handle).get('chf')
@@ -101,7 +101,7 @@ test('a condition that names a group which the cluster does not have is refused,
   await expect(log.kv('rates').put('chf', 2, { ifPosition })).rejects.toMatchObject({ code: 'ERR_POLICY_ORIGIN' })
 })
 
-test('a name is read at the position of a write in another group, before and after both are merged', async () => {
+test('a read at the position of a write in another group returns the value of that time, before and after a merge', async () => {
   const write = async (rate: number) => {
     await log.kv('orders').put('last rate', rate)
     await log.kv('rates').put('chf', rate, { expiresIn: '1h' })
@@ -139,7 +139,7 @@ test('a value is opened although its group ends between the page and the request
 })
 
 test.each([new CipherlogError('ERR_TRAIL_NOT_HERE', 'Ask another one.'), new NotLeaderError(undefined)])(
-  'a read leaves an ended group although its last replica keeps answering $code',
+  'a read moves on from an ended group, even if its last replica keeps answering $code',
   async (error) => {
     await log.kv('rates').put('chf', 1)
     await split()
@@ -217,7 +217,7 @@ describe('an idempotency key in a namespace with two groups', () => {
     expect(await log.atomic([lower!], once)).toMatchObject([{ duplicate: true, position: first!.position }])
   })
 
-  test('gives the first command although the group ends just after it has rejected the repetition', async () => {
+  test('returns the first result even if the group ends just after rejecting the repetition', async () => {
     const { position } = await log.kv('seats').put('x', 1, once)
     let asked = 0
     testLog.intercept = async ({ method }, next) => {

@@ -82,7 +82,7 @@ describe('read()', () => {
     expect(valuesOf(await log.read({ namespace, after: wholeLeaf, backwards: true }))).toEqual(numbers(12, 5))
   })
 
-  test('begins and ends at times: the end is not part of the range', async () => {
+  test('begins and ends at given times, and excludes the end time', async () => {
     const range = { namespace, since: new Date(times[1]!), until: times[3]! }
     expect(valuesOf(await log.read(range))).toEqual(numbers(3, 6))
     expect(valuesOf(await log.read({ ...range, backwards: true }))).toEqual(numbers(6, 3))
@@ -113,7 +113,7 @@ describe('read()', () => {
     expect(probes).toBeLessThanOrEqual(Math.ceil(Math.log2(testLog.size)) + 1)
   })
 
-  test('sees what was written a moment ago', async () => {
+  test('includes a command that was just written', async () => {
     const other = await world.connect()
     const { position } = await other.log('audit').append(13)
     expect((await log.read({ namespace, backwards: true, limit: 1 })).entries[0]).toMatchObject({ position, value: 13 })
@@ -207,7 +207,7 @@ describe('watch()', () => {
   })
 
   test.each(['a new replica', 'a replica of the released version'])(
-    'says once that it has caught up, and where: %s',
+    'reports once that it has caught up, and at which position: %s',
     async (version) => {
       const { testLog } = world
       testLog.intercept = ({ method }, next) =>
@@ -239,7 +239,7 @@ describe('watch()', () => {
     },
   )
 
-  test('has caught up at once in a namespace without commands, and on a log without new ones', async () => {
+  test('is caught up at once in an empty namespace, and on a log without new commands', async () => {
     const { operator, keyset } = world
     await operator.createNamespace({ name: 'empty', machine: 'log', suite: suites.hpkeXwing, keyset })
     const first = async (options: WatchOptions): Promise<unknown> => {

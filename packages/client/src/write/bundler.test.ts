@@ -78,7 +78,7 @@ describe('bundles', () => {
     expect(await log.kv('orders').get('same')).toMatchObject({ value: 59 })
   })
 
-  test('a write that fails while it waits lets no later write overtake an earlier one', async () => {
+  test('a queued write that fails does not let later writes overtake earlier ones', async () => {
     await connect()
     await log.kv('orders').put('warm', 0)
     const first = log.kv('orders').put('same', 1, { subject: 'somebody' })
@@ -88,7 +88,7 @@ describe('bundles', () => {
     expect(256 * earlier.leaf + earlier.command).toBeLessThan(256 * later.leaf + later.command)
   })
 
-  test('commands that wait for their context under a new registry share a bundle', async () => {
+  test('commands that wait together after a registry refresh share a bundle', async () => {
     const { testLog } = world
     await connect()
     await log.view.refresh()
@@ -96,14 +96,14 @@ describe('bundles', () => {
     expect(testLog.proposals(3).map((proposal) => bundleOf(proposal).heads.length)).toEqual([16])
   })
 
-  test('a bundle takes 256 commands and no more', async () => {
+  test('a bundle holds at most 256 commands', async () => {
     const { testLog } = world
     await connect()
     await Promise.all(Array.from({ length: 300 }, (_, n) => log.log('audit').append(n)))
     expect(testLog.proposals(3).map((proposal) => bundleOf(proposal).heads.length)).toEqual([256, 44])
   })
 
-  test('a bundle takes bodies up to the cluster’s limit and no more', async () => {
+  test('the bodies of a bundle never exceed the cluster’s limit', async () => {
     const { testLog } = world
     await connect()
     const large = new Uint8Array(3_000_000)
@@ -245,7 +245,7 @@ describe('sessions', () => {
     await two[1].close()
   })
 
-  test('many handles that write for the first time together get a session each', async () => {
+  test('many handles that make their first write concurrently each get their own session', async () => {
     const { testLog } = world
     const { clock } = testLog
     // Clocks that differ by a millisecond, and a network: each opening is another, by a mark that is old when it comes.
@@ -273,7 +273,7 @@ describe('sessions', () => {
     await two[1].close()
   })
 
-  test('opening a session names the newest verified checkpoint', async () => {
+  test('a session opening names the newest verified checkpoint', async () => {
     const { testLog } = world
     log = await world.connect()
     const { treeSize, rootHash } = log.view.trusted.head!
@@ -309,7 +309,7 @@ describe('answers', () => {
     expect(done).toMatchObject({ verdict: 'applied', duplicate: true })
   })
 
-  test('an answer about other bytes is rejected', async () => {
+  test('an answer for a different bundle is rejected', async () => {
     const { testLog } = world
     await connect()
     let earlier: unknown

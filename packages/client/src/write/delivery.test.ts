@@ -21,7 +21,7 @@ async function errorOf(errorAt: (address: string) => CipherlogError): Promise<un
   )
 }
 
-test('without a quorum a writer is told so, whichever replica was asked last', async () => {
+test('without a quorum a writer is told that there is no leader, whichever replica was asked last', async () => {
   for (const up of endpoints) {
     expect(await errorOf((address) => (address === up ? new NotLeaderError(undefined) : down()))).toMatchObject({
       code: 'ERR_UNAVAILABLE',
@@ -31,7 +31,7 @@ test('without a quorum a writer is told so, whichever replica was asked last', a
   expect(await errorOf(down)).toMatchObject({ message: 'connect ECONNREFUSED' })
 })
 
-test('without a quorum, the outcome of bytes that may have been appended is unknown all the same', async () => {
+test('without a quorum, a proposal that may have been appended still has an unknown outcome', async () => {
   const errorAt = (address: string) =>
     address === endpoints[0] ? new CipherlogError('ERR_TIMEOUT', 'x') : new NotLeaderError(undefined)
   expect(await errorOf(errorAt)).toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN' })

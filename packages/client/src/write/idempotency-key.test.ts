@@ -17,7 +17,7 @@ beforeEach(async () => {
 afterEach(() => log.close())
 
 describe('an idempotency key', () => {
-  test('answers a second run, by another process too, with the first command and its receipt', async () => {
+  test('gives a second run, also in another process, the result and receipt of the first command', async () => {
     const readings = [
       { meter: 'A-7', kWh: 3.5, at: '2026-03-01T10:00:00Z' },
       { meter: 'A-7', kWh: 3.5, at: '2026-03-01T11:00:00Z' },
@@ -44,7 +44,7 @@ describe('an idempotency key', () => {
     await again.close()
   })
 
-  test('used by several processes at once applies one of their commands, and all of them get that one', async () => {
+  test('used by several processes at once applies one of their commands, and all of them get its result', async () => {
     const many = await Promise.all(Array.from({ length: 5 }, () => world.connect()))
     const done = await Promise.all(
       many.map((each) => each.log('audit').append('shift 4', { idempotencyKey: 'shift 4' })),
@@ -83,7 +83,7 @@ describe('an idempotency key', () => {
     await again.close()
   })
 
-  test('is no longer looked up after hundreds of new keys, and a repetition still counts once', async () => {
+  test('is not looked up in advance after hundreds of new keys in a row, and a repetition is still applied once', async () => {
     const asked = () => world.testLog.calls.filter(({ method }) => method === 'findCommand').length
     const append = (from: number, to: number) =>
       Promise.all(
@@ -151,7 +151,7 @@ describe('an idempotency key', () => {
     expect(await append(undefined)).toMatchObject({ duplicate: false })
   })
 
-  test('counts as used only if the client has signed it at the claimed position', async () => {
+  test("counts as used only if the command at the claimed position carries it under the client's signature", async () => {
     await log.log('audit').append('a', { idempotencyKey: 'k' })
     const other = await log.log('audit').append('b')
     world.testLog.intercept = async (call, next) =>
@@ -175,7 +175,7 @@ describe('an idempotency key', () => {
     await later.close()
   })
 
-  test('continues after a restore, with a receipt from before it', async () => {
+  test('still deduplicates after a restore, and returns the receipt from before the restore', async () => {
     const first = await log.log('audit').append('17 EUR', { idempotencyKey: 'evt' })
     await first.receipt()
     const restored = await world.testLog.restored()
@@ -234,7 +234,7 @@ describe('the content hash of a command with an idempotency key', () => {
   })
 })
 
-test('under older rules a key is refused before anything is sent, with the command that raises them', async () => {
+test('under older rules an idempotency key is refused before sending, and the error says how to raise the rules', async () => {
   const old = await testWorld(await testGenesis({ rulesVersion: 2 }))
   const handle = await old.connect()
   await expect(handle.log('audit').append(1, { idempotencyKey: 'k' })).rejects.toMatchObject({

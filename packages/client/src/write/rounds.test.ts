@@ -21,14 +21,14 @@ describe('Rounds', () => {
     return second
   }
 
-  test('holds nothing back after a single bundle, or after few commands', () => {
+  test('delays no bundle after a round with a single bundle or few commands', () => {
     rounds.sent(256)()
     expect(rounds.next).toBeUndefined()
     firstOfTwoAnswered(roundCommandsMin - 1, 5)
     expect(rounds.next).toBeUndefined()
   })
 
-  test('holds bundles back from the first answer until the turn after the last', async () => {
+  test('delays new bundles from the first answer of a round until just after its last answer', async () => {
     const answerLast = firstOfTwoAnswered(roundCommandsMin, 5)
     answerLast()
     const { next } = rounds
@@ -42,7 +42,7 @@ describe('Rounds', () => {
   test.each([
     [5, 5 * holdFactor],
     [2_000, holdMsMax],
-  ])('waits only once for a silent log, after a first answer in %i ms', (firstMs, heldMs) => {
+  ])('waits only once for an unresponsive log, if the first answer took %i ms', (firstMs, heldMs) => {
     const answerLate = firstOfTwoAnswered(roundCommandsMin, firstMs)
     vi.advanceTimersByTime(heldMs - 1)
     expect(rounds.next).toBeDefined()

@@ -39,7 +39,7 @@ const commands = fc.array(
   { minLength: 1, maxLength: 6 },
 )
 
-test('sealTogether() gives the heads and bodies of commands that are sealed one by one and encoded by the codec', () => {
+test('sealTogether() gives the same heads and bodies as sealing and encoding each command separately', () => {
   fc.assert(
     fc.property(commands, (all) => {
       const together: Command[] = []

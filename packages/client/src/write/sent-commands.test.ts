@@ -49,7 +49,7 @@ describe('a command without an answer', () => {
     expect((await log.kv('orders').get('order-7'))?.position).toBe(done.position)
   })
 
-  test('is sent again after its handle was closed, and by another process from the bytes', async () => {
+  test('can be resent after its handle was closed, also by another process that has its bytes', async () => {
     const error = await unanswered(false, (handle) => handle.log('audit').append('17 EUR'))
     await log.close()
     const done = await error.resend()
@@ -71,7 +71,7 @@ describe('a command without an answer', () => {
     expect(new Set(done.map(({ leaf }) => leaf)).size).toBe(1)
   })
 
-  test('whose session has ended meanwhile was not applied, and never will be', async () => {
+  test('is never applied once its session has ended', async () => {
     const error = await unanswered(false, (handle) => handle.log('audit').append('17 EUR'))
     const { sessionsPerClientMax } = world.testLog.ledger.registry.genesis.limits
     const others = await Promise.all(Array.from({ length: sessionsPerClientMax }, () => world.connect()))
@@ -92,7 +92,7 @@ describe('a command without an answer', () => {
     },
   )
 
-  test('keeps its error if nobody answers the second time either', async () => {
+  test('keeps its error if the resend gets no answer either', async () => {
     const error = await unanswered(true, (handle) => handle.log('audit').append('17 EUR'))
     world.testLog.intercept = mute(true)
     const again: unknown = await error.resend().catch((thrown: unknown) => thrown)

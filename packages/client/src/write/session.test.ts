@@ -6,7 +6,7 @@ const refused = new CipherlogError('ERR_UNAVAILABLE', 'No process listens.', {
   cause: Object.assign(new Error('connect'), { code: 'ECONNREFUSED' }),
 })
 
-test('the first write outlasts a restart that a read would not wait for', async () => {
+test('the first write keeps retrying through a restart that lasts longer than the read timeout', async () => {
   const { testLog, connect } = await testWorld()
   const log = await connect({ readMsMax: 1 })
   let refusals = 3

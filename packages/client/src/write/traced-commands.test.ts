@@ -26,7 +26,7 @@ test('unsampled work has a trace header for its requests, but no traceparent for
   expect(seen).toEqual([expect.stringMatching(/-00$/), undefined])
 })
 
-test('a write stays in the trace of its caller, behind other writes and when another caller delivers its answer', async () => {
+test("a write stays in its caller's trace, even when it is queued or another caller delivers its answer", async () => {
   const trace = tracing()!
   const backlog = new Backlog()
   const own: unknown[] = []

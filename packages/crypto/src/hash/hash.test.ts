@@ -19,7 +19,7 @@ describe('SHA-256 and HMAC', () => {
     )
   })
 
-  test('hmacSha256() is that of OpenSSL for every length of key and message around the block size', () => {
+  test('hmacSha256() matches OpenSSL for every key and message length around the block size', () => {
     for (let length = 0; length <= 130; length++) {
       const bytes = Uint8Array.from({ length }, (_, i) => (i * 11 + length) & 255)
       expect(hmacSha256(bytes, bytes)).toEqual(new Uint8Array(createHmac('sha256', bytes).update(bytes).digest()))
@@ -56,7 +56,7 @@ describe('SHA-256 and HMAC', () => {
   })
 })
 
-test('blake2b256() has 32 bytes of output as a parameter, not a cut BLAKE2b-512', () => {
+test('blake2b256() is BLAKE2b with a 32-byte output, not a truncated BLAKE2b-512', () => {
   expect(toHex(blake2b256(utf8('abc')))).toBe('bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c068d52319')
 })
 
@@ -68,7 +68,7 @@ describe('labels', () => {
     for (const label of all) expect(label).toMatch(/^cipherlog\/v1\/[a-z-]+$/)
   })
 
-  test('labelledHash() and labelledMac() put label and a zero byte in front', () => {
+  test('labelledHash() and labelledMac() prefix the input with the label and a zero byte', () => {
     const input = concatBytes(utf8('cipherlog/v1/cell'), fromHex('00'), utf8('xy'))
     expect(labelledHash(labels.cell, utf8('x'), utf8('y'))).toEqual(sha256(input))
     expect(labelledMac(utf8('k'), labels.cell, utf8('xy'))).toEqual(hmacSha256(utf8('k'), input))
@@ -86,11 +86,11 @@ describe('poseidon', () => {
     [4, 18821383157269793795438455681495246036402687001665670618754263018637548127333n],
     [6, 20400040500897583745843009878988256314335038853985262692600694741116813247201n],
     [16, 9989051620750914585850546081941653841776809718687451684622678807385399211877n],
-  ])("poseidon() of 1 to %i is circomlib's", (n, expected) => {
+  ])('poseidon() of the numbers 1 to %i matches circomlib', (n, expected) => {
     expect(poseidon(Array.from({ length: n }, (_, i) => BigInt(i + 1)))).toBe(expected)
   })
 
-  test('poseidon() takes the largest field element and refuses the next number, negative ones and 0 or 17 inputs', () => {
+  test('poseidon() accepts the largest field element, and refuses larger or negative numbers and 0 or 17 inputs', () => {
     expect(poseidon([bn254ScalarOrder - 1n])).not.toBe(poseidon([0n]))
     expect(() => poseidon([bn254ScalarOrder])).toThrow(RangeError)
     expect(() => poseidon([-1n])).toThrow(RangeError)

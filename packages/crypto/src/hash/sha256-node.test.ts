@@ -7,14 +7,14 @@ import * as nodeTwin from './sha256-node.ts'
 
 const native = nodeTwin.loadNativeSha256()
 
-test('there is a binary for Linux on x64, built from the source as it is', () => {
+test('the binary for Linux on x64 was built from the current source', () => {
   // On failure: npm run native.
   if (process.platform === 'linux' && process.arch === 'x64') expect(native).toBeDefined()
   const source = readFileSync(new URL('../../native/sha256.c', import.meta.url))
   if (native !== undefined) expect(native.source).toBe(hash('sha256', source))
 })
 
-test('digests are those of node:crypto before and after the binary is loaded, at every length around its limit', async () => {
+test('digests match node:crypto before and after the binary is loaded, at every length around its limit', async () => {
   // The query gives a new instance of the module, because other tests in this process may have hashed already.
   const fresh = new URL('./sha256-node.ts?fresh', import.meta.url)
   const { digestsBeforeLoading, sha256, sha256Into } = (await import(fresh.href)) as typeof nodeTwin

@@ -158,7 +158,7 @@ function wordsIn(key: Uint8Array, component: number, prime: number, components: 
   return wordsOf(new DataView(key.buffer, key.byteOffset + start, 8 * n))
 }
 
-test('the maker of a key-switching key can add 500 to every slot of a sum, and no check of form notices', async () => {
+test('the maker of a key-switching key can add 500 to every slot of a sum without failing any format check', async () => {
   const next = client.generateKey()
   const evaluator = await loadBfvEvaluator(suite)
   const sum = encrypt([1, -2, 3])

@@ -16,7 +16,7 @@ const codeOf = (action: () => unknown) => {
 }
 
 describe('BfvClient', () => {
-  test('opens what it encrypted, all n slots, the unused ones 0', () => {
+  test('decrypts all n slots of its own ciphertext, with zeros in the unused slots', () => {
     const slotMax = (t - 1) / 2
     const values = [0, 1, -1, slotMax, -slotMax]
     const ciphertext = client.encrypt({ publicKey: key.publicKey, values })
@@ -45,7 +45,7 @@ describe('BfvClient', () => {
     expect(encrypt()).not.toEqual(encrypt())
   })
 
-  test('decrypt() goes through the gate first, and a malformed key is a typed error', () => {
+  test('decrypt() validates the ciphertext first, and a malformed key is a typed error', () => {
     const ciphertext = client.encrypt({ publicKey: key.publicKey, values: [1] })
     const { secretKey } = key
     expect(codeOf(() => client.decrypt({ secretKey, ciphertext: ciphertext.subarray(1) }))).toBe('ERR_GATE_LENGTH')
@@ -56,7 +56,7 @@ describe('BfvClient', () => {
     expect(codeOf(() => client.encrypt({ publicKey: ciphertext, values: [1] }))).toBe('ERR_GATE_LENGTH')
   })
 
-  test('another key opens to noise', () => {
+  test('decrypting with another key does not give the plaintext', () => {
     const ciphertext = client.encrypt({ publicKey: key.publicKey, values: [1, 2, 3] })
     const opened = client.decrypt({ secretKey: client.generateKey().secretKey, ciphertext })
     expect([...opened.subarray(0, 3)]).not.toEqual([1n, 2n, 3n])

@@ -41,7 +41,7 @@ test('the bytes are those that docs/reference/formats describes', () => {
   expect(plaintext).toEqual(concatBytes(utf8('north'), new Uint8Array(59).fill(0xff)))
 })
 
-test('a name opens at its own cell and for the readers only', () => {
+test("a sealed name opens only for its own cell, and only with a reader's key", () => {
   const sealed = sealCellName(writer, key, 'north')
   expect(openCellName(reader, key.with(5, 2), sealed)).toBeUndefined()
   const other = generateElgamalKey(systemRandom)
@@ -51,7 +51,7 @@ test('a name opens at its own cell and for the readers only', () => {
   expect(openCellName(reader, key, aesGcmSeal(keyOfName, nonce, aad, new Uint8Array(64).fill(0x80)))).toBeUndefined()
 })
 
-test('a client has one key for all names that it seals to a key version', () => {
+test('a client uses one ephemeral key for all names that it seals to a key version', () => {
   expect(agreeWithReaders(publicKey, clientKey)).toEqual(writer)
   const others = [
     agreeWithReaders(publicKey, systemRandom.bytes(32)),
@@ -70,7 +70,7 @@ describe('agreeWithWriter()', () => {
     ['a point of order 2', concatBytes(new Uint8Array(32), publicKeyOfOrderTwo())],
     ['other bytes', new Uint8Array(64).fill(7)],
     ['too few bytes', new Uint8Array(63)],
-  ])('refuses %s, which would show something of the secret key', (_what, ephemeral) => {
+  ])('refuses %s, which would leak information about the secret key', (_what, ephemeral) => {
     expect(() => agreeWithWriter(secretKey, ephemeral)).toThrow(
       expect.objectContaining({ name: 'DecodeError' }) as Error,
     )

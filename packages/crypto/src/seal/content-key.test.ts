@@ -20,7 +20,7 @@ describe('commitContentKey()', () => {
     expect(commitContentKey({ ...input, subject: new Uint8Array(0) })).toEqual(expected)
   })
 
-  test('every input changes it', () => {
+  test('changes if any input changes', () => {
     const commits = [
       input,
       { ...input, contentKey: new Uint8Array(32) },
@@ -66,7 +66,7 @@ describe('blindName()', () => {
     }
   })
 
-  test('moving a character between namespace and name changes it', () => {
+  test('changes if a character moves from the namespace to the name', () => {
     expect(blindName({ ...input, namespace: 'orderso', name: 'rder-42' })).not.toEqual(blindName(input))
   })
 

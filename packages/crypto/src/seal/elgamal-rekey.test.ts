@@ -50,7 +50,7 @@ test('rekeyed sums open to the same values under the new key, and no longer unde
   }
 })
 
-test('a cell that has become the identity is moved too', () => {
+test('a sum that equals the identity can be rekeyed too', () => {
   const moved = rekeyElgamal({
     from: before.secretKey,
     to: after.secretKey,
@@ -96,7 +96,7 @@ describe('verifyElgamalRekey() rejects', () => {
   })
 })
 
-test('points of order 2 in two shifts, which cancel in the proof, do not reach the sums', async () => {
+test('points of order 2 that cancel in the proof of two shifts do not corrupt the sums', async () => {
   const poisoned = changed([0, 1], (e) => e.add(order2))
   for (const [i, amount] of amounts.entries()) {
     const ciphertext = shiftElgamal(sums[i]!, shiftOf(poisoned, i))

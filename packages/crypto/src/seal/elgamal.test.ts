@@ -31,7 +31,7 @@ describe('generateElgamalKey()', () => {
     expect(checkElgamalPublicKey(publicKey)).toEqual(babyjubjub.Point.BASE.multiply(scalar).toAffine())
   })
 
-  test('rejects 0 and L instead of reducing, so scalars are uniform', () => {
+  test('draws again on 0 and L instead of reducing, so scalars are uniform', () => {
     const outputs = [0n, babyJubjubOrder, 5n].map((value) => bigintToBytes(value, 32))
     const scripted: Random = { bytes: () => outputs.shift()! }
     expect(generateElgamalKey(scripted).secretKey).toEqual(bigintToBytes(5n, 32))
@@ -40,7 +40,7 @@ describe('generateElgamalKey()', () => {
 })
 
 describe('encryptElgamal()', () => {
-  test('c1 = r·G with the r it returns, 1 ≤ r < 2^250', () => {
+  test('returns an r with c1 = r·G and 1 ≤ r < 2^250', () => {
     const { ciphertext, randomness } = encryptElgamal({ publicKey, amount: 7n, random })
     const c1 = babyjubjub.Point.BASE.multiply(randomness).toAffine()
     expect(ciphertext.subarray(0, 32)).toEqual(bigintToBytes(c1.x, 32))
@@ -118,7 +118,7 @@ describe('openElgamal()', () => {
     expect(await openElgamal({ secretKey, ciphertext: encryptSum(sum), from, max: from + 2n ** 40n })).toBe(sum)
   })
 
-  test('searches at the same time do not disturb each other', async () => {
+  test('concurrent searches do not affect each other', async () => {
     const sums = [3n, 70_000_000_000n, 12_345n, -5n]
     const open = (sum: bigint) =>
       openElgamal({ secretKey, ciphertext: encryptSum(sum), from: -10n, max: sum < 2n ** 32n ? 20_000n : 2n ** 37n })
@@ -136,7 +136,7 @@ describe('openElgamal()', () => {
     expect(source).toBe(createHash('sha256').update(file).digest('hex'))
   })
 
-  test('another key opens nothing', async () => {
+  test('a wrong key does not open a sum', async () => {
     const stranger = generateElgamalKey(random)
     const opening = openElgamal({ secretKey: stranger.secretKey, ciphertext: encrypt(5n), max: 5000n })
     expect(await codeOf(opening)).toBe('ERR_OPEN_OUT_OF_RANGE')
@@ -169,7 +169,7 @@ describe('openElgamal()', () => {
   })
 })
 
-test('elgamalPop() passes verifyElgamalPop() for its key version only', () => {
+test('elgamalPop() passes verifyElgamalPop() only for its own key version', () => {
   const version = { cluster: new Uint8Array(32).fill(1), keyset: new Uint8Array(16).fill(2), keyEpoch: 1 }
   const pop = elgamalPop({ secretKey, ...version, random })
   expect(pop).toHaveLength(96)

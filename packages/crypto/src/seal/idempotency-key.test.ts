@@ -64,7 +64,7 @@ describe('privateContentHash()', () => {
     expect(privateContentHash(secret, 'job 4', content)).toEqual(hmacSha256(secret, labelled('private-content', cbor)))
   })
 
-  test('takes the secret of a key in a token from a signature, because its reference is public', () => {
+  test('derives the secret of a token key from a signature, because the key reference is public', () => {
     const reference = useExternalKey({ publicKey: publicKeyOf(seed), sign: (message) => sign(seed, message) })
     const signature = sign(seed, labelled('content-secret', sha256(ofCluster)))
     expect(contentSecretOf(reference, input.cluster)).toEqual(sha256(signature))

@@ -76,7 +76,7 @@ describe.each<[string, Seal | undefined]>([
   ['the native one', native?.sealValues],
   ['the one in JavaScript', sealValuesInJavaScript],
 ])('sealing many values, %s', (_name, seal = sealValuesInJavaScript) => {
-  test('gives the bytes of sealValue() for each, their digests, and touches nothing between', () => {
+  test('gives the same bytes as sealValue() for each value, with its digest, and leaves the bytes between values unchanged', () => {
     fc.assert(
       fc.property(values, fc.nat(255), (all, seed) => {
         const entropy = Uint8Array.from({ length: 32 * all.length }, (_, i) => (i * 7 + seed) & 255)
@@ -108,7 +108,7 @@ describe.each<[string, Seal | undefined]>([
     expect(body).toEqual(new Uint8Array(200).fill(7))
   })
 
-  test('refuses arrays for another number of values, and contexts that are not there', () => {
+  test('refuses arrays of mismatched lengths, and contexts that are out of bounds', () => {
     const [one, two, contexts] = [new Uint8Array(32), new Uint8Array(64), new Uint8Array(10)]
     const body = new Uint8Array(200)
     const place = new Uint32Array([10, 0, 1, 1])
@@ -149,7 +149,7 @@ test('sealValues() draws new randomness for each value, and matches both referen
 })
 
 testUnless(needs('the native addon', native !== undefined))(
-  'the native openValue() gives what its twin gives, for sealed values and for those with a changed byte',
+  'the native openValue() agrees with the TypeScript one, for sealed values and for those with a changed byte',
   () => {
     const arrays = fc.tuple(bytesOf(fc.constant(32)), bytesOf(fc.constant(32)), bytesOf(contentBytes), format)
     fc.assert(

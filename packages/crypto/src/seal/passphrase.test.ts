@@ -27,7 +27,7 @@ describe('sealWithPassphrase()', () => {
     }
   })
 
-  test('the cost is in the bytes and is bounded before anything is derived', async () => {
+  test('the cost is stored in the sealed bytes, and is bounded before any key is derived', async () => {
     // map(4), key 0: version 1, key 1: logN
     expect([...sealed.subarray(0, 5)]).toEqual([0xa4, 0, 1, 1, 14])
     // 2^23 would need 8 GiB: that it is refused at once shows that nothing was derived.

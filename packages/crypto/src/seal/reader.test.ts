@@ -22,13 +22,13 @@ describe('HPKE with X-Wing', () => {
     expect(toHex(publicKey.subarray(1184))).toBe('859edb06eff389b27dce59844570216223593d4ba32d9abac8cd049040ef6534')
   })
 
-  test('round trip: 1,120 bytes of enc, 16 bytes more of ciphertext', async () => {
+  test('round-trips, with a 1,120-byte enc and a ciphertext 16 bytes longer than the plaintext', async () => {
     expect(sealed.enc).toHaveLength(1120)
     expect(sealed.ciphertext).toHaveLength(48)
     expect(await openFromSender({ secretKey: pair.secretKey, info, ...sealed })).toEqual(plaintext)
   })
 
-  test('is HPKE as the library computes it with WebCrypto, in both directions', async () => {
+  test("interoperates with the library's WebCrypto HPKE, in both directions", async () => {
     const kem = new XWing()
     const suite = new CipherSuite({ kem, kdf: new HkdfSha256(), aead: new Aes256Gcm() })
     const buffer = (bytes: Uint8Array) => new Uint8Array(bytes).buffer
@@ -44,7 +44,7 @@ describe('HPKE with X-Wing', () => {
     expect(await openFromSender({ secretKey: pair.secretKey, info, ...theirs })).toEqual(plaintext)
   })
 
-  test('the same randomness seals to the same bytes, in microtasks only', async () => {
+  test('sealing is deterministic for given randomness, and never waits for a turn of the event loop', async () => {
     const random: Random = { bytes: (length) => new Uint8Array(length).fill(5) }
     const seal = () => sealToReader({ publicKey: pair.publicKey, info, plaintext, random })
     const first = await seal()
@@ -73,7 +73,7 @@ describe('HPKE with X-Wing', () => {
     expect(opened).toEqual(plaintext)
   })
 
-  test('any tampering is ERR_OPEN_FAILED without detail', async () => {
+  test('any tampering gives ERR_OPEN_FAILED without details', async () => {
     const flip = (bytes: Uint8Array, at: number) => {
       const bad = bytes.slice()
       bad[at]! ^= 1

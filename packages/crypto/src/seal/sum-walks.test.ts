@@ -18,7 +18,7 @@ const find = (sum: bigint, range: SumRange) =>
 /** Some walks take ten seconds. */
 
 describe('SumWalks', patient, () => {
-  test('an error in onProgress ends a search, and harms no other', async () => {
+  test('an error in onProgress ends only its own search', async () => {
     const stopped = walks.find(
       timesG(5n),
       { from: 0n, max: reach },
@@ -44,7 +44,7 @@ describe('SumWalks', patient, () => {
     expect(await find(sum, range)).toBe(sum)
   })
 
-  test('gives up on a point that is not a sum of the range', async () => {
+  test('gives up on a point whose sum is outside the range', async () => {
     // As if the table were better, so that it does not take half a minute.
     const impatient = await SumWalks.create({ entries: table.entries, covered: 100 * table.covered })
     const fractions: number[] = []

@@ -15,7 +15,7 @@ describe('AES-256-GCM and scrypt', () => {
     )
   })
 
-  test('aesGcmSeal() seals in place as it does elsewhere', () => {
+  test('aesGcmSeal() gives the same bytes in place as into a new array', () => {
     const text = Uint8Array.from({ length: 300 }, (_, i) => i & 255)
     const place = new Uint8Array(316)
     place.set(text)

@@ -36,7 +36,7 @@ const openedBy = (some: readonly number[], max = 10) =>
 describe('a dealing', () => {
   const [{ commitments: own, possession, shares: given }] = dealt as [(typeof dealt)[0]]
 
-  test('gives each trustee a share that fits no other trustee', () => {
+  test('gives each trustee a share that is valid for no other trustee', () => {
     expect(trustees.map((trustee) => fitsCommitments(given[1]!, own, trustee))).toEqual([
       false,
       true,
@@ -59,22 +59,22 @@ describe('decryption shares', () => {
     expect([[0, 1, 2], [4, 2, 0], [1, 3, 4], trustees].map((some) => openedBy(some))).toEqual([7, 7, 7, 7])
   })
 
-  test('of two trustees open nothing', () => {
+  test('of only two trustees do not open a sum', () => {
     expect(openedBy([1, 3], 100)).toBeUndefined()
   })
 
-  test('open a sum at its bound, and none above it', () => {
+  test('open a sum at its bound, but not above it', () => {
     expect([openedBy([0, 1, 2], 7), openedBy([0, 1, 2], 6)]).toEqual([7, undefined])
   })
 
-  test('are proven for several sums, also for the identity', () => {
+  test('can be proven for several sums, including the identity', () => {
     const statement = statementOf(0, concatBytes(sum, elgamalIdentity))
     const both = proveShares(statement, shares[0]!, random)
     expect(both.proof).toHaveLength(sharesProofBytes(2))
     expect(holds(statement, both)).toBe(true)
   })
 
-  test('do not hold for another secret, trustee, command or sum', () => {
+  test('fail verification for another secret, trustee, command or sum', () => {
     expect(holds(statementOf(0), made[0]!)).toBe(true)
     expect(holds(statementOf(0), proveShares(statementOf(0), shares[1]!, random))).toBe(false)
     expect(holds(statementOf(1), made[0]!)).toBe(false)
@@ -84,7 +84,7 @@ describe('decryption shares', () => {
     expect(holds(statementOf(0, otherC2), made[0]!)).toBe(false)
   })
 
-  test('do not hold with a changed or missing byte', () => {
+  test('fail verification with a changed or missing byte', () => {
     const { proof } = made[0]!
     const changed = [proof.subarray(1)]
     for (let at = proof.length - 1; at >= 0; at -= 32) changed.push(proof.with(at, proof[at]! ^ 1))

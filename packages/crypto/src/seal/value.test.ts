@@ -38,7 +38,7 @@ describe('values of format 2', () => {
     expect(plaintext?.subarray(4, 18)).toEqual(content)
   })
 
-  test('do not open after any byte has changed, or as the first format', () => {
+  test('do not open if any byte has changed, or when read as format 1', () => {
     const messageKey = messageKeyOf(input)
     for (const at of committing.keys()) {
       const changed = { ...input, sealed: committing.with(at, committing[at]! ^ 1) }
@@ -95,7 +95,7 @@ describe('sealValue() and openValue()', () => {
     expect(equal).toBeLessThan(60)
   })
 
-  test('a clone with the same random state reuses no key for another plaintext', () => {
+  test('a repeated random state does not reuse a key for a different plaintext', () => {
     const stuck: Random = { bytes: (length) => new Uint8Array(length) }
     const a = sealValue({ contentKey, context, content: utf8('a'), random: stuck })
     const b = sealValue({ contentKey, context, content: utf8('b'), random: stuck })
@@ -141,7 +141,7 @@ describe('sealValue() and openValue()', () => {
 })
 
 describe('padme()', () => {
-  test('gives the values of the paper and is monotone, idempotent and at most 12 % above', () => {
+  test('matches the values of the paper, is monotone and idempotent, and adds at most 12 %', () => {
     expect([0, 1, 2, 8, 9, 10, 15, 16, 17, 1000, 1025].map(padme)).toEqual([0, 1, 2, 8, 10, 10, 16, 16, 18, 1024, 1088])
     let last = 0
     for (let n = 0; n < 5000; n++) {
@@ -153,7 +153,7 @@ describe('padme()', () => {
     }
   })
 
-  test('works at the largest length and refuses the next, negative and fractional ones', () => {
+  test('accepts the largest length, and refuses larger, negative and fractional lengths', () => {
     expect(padme(0x8000_0000)).toBe(0x8000_0000)
     expect(padme(0x7fff_ffff)).toBe(0x8000_0000)
     for (const bad of [0x8000_0001, -1, 1.5, NaN]) expect(() => padme(bad)).toThrow(RangeError)

@@ -28,7 +28,7 @@ test('xwingDecapsulate() agrees with the library on valid and altered input, als
   }
 })
 
-test('xwingDecapsulate() leaves a point of low order and a wrong length to the library', () => {
+test('xwingDecapsulate() falls back to the library for a low-order point or a wrong length', () => {
   expect(xwingDecapsulate(derived('seed', 32), new Uint8Array(1120))).toBeUndefined()
   expect(xwingDecapsulate(derived('seed', 32), derived('enc', 1119))).toBeUndefined()
 })

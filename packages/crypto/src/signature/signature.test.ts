@@ -41,7 +41,7 @@ const keys = generateSigningKey(systemRandom)
 const scalar = ed25519.utils.getExtendedPublicKey(keys.secretKey).scalar % L
 
 describe('verify()', () => {
-  test('accepts what sign() made and nothing with one bit flipped', () => {
+  test('accepts a signature from sign(), and rejects it with any one bit flipped', () => {
     const signature = sign(keys.secretKey, message)
     expect(signature).toHaveLength(64)
     expect(verify(keys.publicKey, message, signature)).toBe(true)
@@ -53,7 +53,7 @@ describe('verify()', () => {
     expect(verify(keys.publicKey, utf8('another'), signature)).toBe(false)
   })
 
-  test('is false on lengths that are not 32 and 64, and takes Buffers', () => {
+  test('returns false for wrong key or signature lengths, and accepts Buffers', () => {
     const signature = sign(keys.secretKey, message)
     expect(verify(keys.publicKey.slice(1), message, signature)).toBe(false)
     expect(verify(keys.publicKey, message, signature.slice(1))).toBe(false)
@@ -102,11 +102,11 @@ describe('verify()', () => {
     expect(verify(keys.publicKey, message, signature)).toBe(false)
   })
 
-  test('the torsion vectors are real: with the cofactor they would hold', () => {
+  test('the torsion test vectors pass cofactored verification', () => {
     expect(ed25519.verify(signWithTorsion(scalar, keys.publicKey, 12345n, 3), message, keys.publicKey)).toBe(true)
   })
 
-  test('refuses a key of mixed order even for the messages a library accepts', () => {
+  test('refuses a key of mixed order, even for signatures that Node accepts', () => {
     const mixed = Point.fromBytes(keys.publicKey).add(torsion[4]!).toBytes()
     let acceptedByNode = 0
     for (let i = 0; i < 16; i++) {
@@ -164,7 +164,7 @@ describe('checkPublicKey()', () => {
 })
 
 describe('labelled signatures', () => {
-  test('verify under their own label only', () => {
+  test('verify only under their own label', () => {
     const signature = signLabelled(keys.secretKey, labels.bundle, message)
     expect(verifyLabelled(keys.publicKey, labels.bundle, message, signature)).toBe(true)
     expect(verifyLabelled(keys.publicKey, labels.applied, message, signature)).toBe(false)
@@ -184,7 +184,7 @@ describe('keys', () => {
     expect(() => publicKeyOf(new Uint8Array(33))).toThrow(RangeError)
   })
 
-  test('a seed array overwritten by its owner signs with its new content', () => {
+  test('sign() uses the new content of a seed array that the caller has overwritten', () => {
     const seed = new Uint8Array(32).fill(1)
     sign(seed, message)
     seed.fill(2)

@@ -7,7 +7,7 @@ import { besideByWebCrypto } from './web-crypto.ts'
 
 const { secretKey, publicKey } = generateSigningKey(systemRandom)
 
-test('WebCrypto in this Node version follows the same verification rule, and verifies ahead', async () => {
+test('WebCrypto in this Node version follows the same verification rule, and can verify signatures in advance', async () => {
   const beside = (await besideByWebCrypto(crypto.subtle))!
   const bytes = utf8('signed')
   const signature = signLabelled(secretKey, labels.bundle, bytes)
@@ -34,7 +34,7 @@ test('WebCrypto in this Node version follows the same verification rule, and ver
   expect(verifyLabelled(publicKey, labels.bundle, bytes, bad)).toBe(false)
 })
 
-test('a valid signature is still accepted if the library rejects it', async () => {
+test('a valid signature is still accepted if the advance verification rejects it', async () => {
   const bytes = utf8('signed too')
   const signature = signLabelled(secretKey, labels.bundle, bytes)
   await verifyAhead([{ publicKey, label: labels.bundle, bytes, signature }], () => Promise.resolve(false))

@@ -157,7 +157,7 @@ describe('a point of small order', () => {
     }
   })
 
-  test('in the points of a proof is cleared, so that batches decide as single checks do', () => {
+  test('in a proof is cleared by the cofactor, so batch and single verification agree', () => {
     for (const small of [order2, order4]) {
       const on: Group = { ...group, encodePoint: (point) => group.encodePoint(point.add(small)) }
       const { proof } = cheat({ on })
@@ -190,12 +190,12 @@ describe('the transcript', () => {
     expect(transcript.challenge('y')).toBe(expected % group.Fn.ORDER)
   })
 
-  test('of the verifier includes the kind and the statement, so a prover that omits either fails', () => {
+  test('of the verifier covers the kind and the statement, so a proof that omits either is rejected', () => {
     const mutants = [transcriptOf(group, '', ...parts), ...parts.map((part) => transcriptOf(group, 'range-32', part))]
     for (const transcript of mutants) expect(holds(cheat({ transcript }))).toBe(false)
   })
 
-  test('of the verifier includes every size and message, so a prover that omits any fails', () => {
+  test('of the verifier covers every size and message, so a proof that omits one is rejected', () => {
     const omitting = (omitted: number, names: string[] = []): Transcript => {
       const real = amountTranscript(group, statement)
       return {

@@ -28,7 +28,7 @@ function oneByOne(terms: readonly Term[]): Point {
   return terms.reduce((sum, [factor, point]) => sum.add(point.multiplyUnsafe(Fn.create(factor))), ZERO)
 }
 
-test('sums in WebAssembly, public and secret, are those of noble', () => {
+test('public and secret sums in WebAssembly match noble', () => {
   const agrees = (terms: readonly Term[]): void => {
     const secret = terms.map(([factor, point]): SecretTerm => [secrets.of(factor), point])
     const sums = [fast.sum(terms), fast.secretSum(secret), noble.secretSum(secret)]
@@ -40,7 +40,7 @@ test('sums in WebAssembly, public and secret, are those of noble', () => {
   fc.assert(property, { numRuns: byForm(10, 300) })
 })
 
-test('a factor that is marked as a bit gives the same sum', () => {
+test('a scalar that is marked as a single bit gives the same sum', () => {
   const bits = secrets.ofSmall(0b0110).bits(4)
   const terms = bits.map((bit, i): SecretTerm => [bit, g[i]!, 'bit'])
   expect(fast.secretSum([[secrets.of(-5n), H], ...terms]).equals(oneByOne([[-5n, H], [1n, g[1]!], [1n, g[2]!]]))).toBe(true) // prettier-ignore
@@ -57,7 +57,7 @@ function agreesFor(count: number): void {
   expect(fast.sum(terms).equals(oneByOne([[total, G]])), `${count} terms`).toBe(true)
 }
 
-test('sums are right for each width of the buckets', () => [7, 17, 41, 97, 225, 513].forEach(agreesFor))
+test('sums are correct for each bucket width', () => [7, 17, 41, 97, 225, 513].forEach(agreesFor))
 
 test('a secret sum is correct at its maximum number of terms', () => {
   const ones = (count: number) => Array.from({ length: count }, (): SecretTerm => [secrets.of(1n), G])

@@ -38,13 +38,13 @@ describe('a ballot', () => {
     expect(holds(ballot, statement)).toBe(isValid)
   })
 
-  test('encrypts its votes as amounts are encrypted', async () => {
+  test('encrypts its votes in the same way as amounts', async () => {
     const { ciphertext } = prove([0, 1])
     const open = (at: number) => openElgamal({ secretKey, ciphertext: ciphertext.subarray(at, at + 128), max: 2n })
     expect([await open(0), await open(128)]).toEqual([0n, 1n])
   })
 
-  test('gets the same answer on noble', () => {
+  test('gets the same verification result with noble', () => {
     expect([prove([0, 1]), prove([1, 1])].map((each) => holds(each, one, babyJubjubOnNoble))).toEqual([true, false])
   })
 
@@ -53,18 +53,18 @@ describe('a ballot', () => {
     ['another key', { publicKey: generateElgamalKey(random).publicKey }],
     ['other bounds of the same size', { least: 2, most: 2 }],
     ['bounds that allow nothing', { least: 2, most: 1 }],
-  ])('does not hold for %s', (_, other) => {
+  ])('fails verification for %s', (_, other) => {
     expect(holds(prove([0, 1]), { ...one, ...other })).toBe(false)
   })
 
-  test('does not hold with its options swapped', () => {
+  test('fails verification with its options swapped', () => {
     const { ciphertext, proof } = prove([0, 1])
     const swapped = (bytes: Uint8Array) =>
       concatBytes(bytes.subarray(128, 256), bytes.subarray(0, 128), bytes.subarray(256))
     expect(holds({ ciphertext: swapped(ciphertext), proof: swapped(proof) })).toBe(false)
   })
 
-  test('does not hold with a changed, missing or further byte', () => {
+  test('fails verification with a changed, missing or extra byte', () => {
     const ballot = prove([0, 1])
     for (const part of ['ciphertext', 'proof'] as const) {
       const bytes = ballot[part]
@@ -74,7 +74,7 @@ describe('a ballot', () => {
     }
   })
 
-  test('does not hold with a point of order 2 added to a ciphertext', () => {
+  test('fails verification with a point of order 2 added to a ciphertext', () => {
     const { Point } = babyjubjub
     const { ciphertext, proof } = prove([0, 1])
     const moved = Point.fromAffine(decodeElgamalPoint(ciphertext, 64)).add(
@@ -84,7 +84,7 @@ describe('a ballot', () => {
     expect(read({ ciphertext, proof })).toBeUndefined()
   })
 
-  test('fails the batch that it is in if it is invalid', () => {
+  test('fails its whole batch if it is invalid', () => {
     const [first, second, invalid] = [
       [1, 0],
       [0, 1],

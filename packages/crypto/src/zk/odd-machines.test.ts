@@ -25,12 +25,12 @@ test.each<[string, (n: number) => Uint8Array]>([
     'openings',
     (n) => proveShares({ publicShare: publicKey, context: filled(n), sums }, secretKey, random).proof.subarray(-96),
   ],
-])('two %s share no nonce, although the generator repeats itself', (_name, prove) => {
+])('two %s share no nonce, even if the random generator repeats its output', (_name, prove) => {
   const [first, again, second] = [0, 0, 1].map((n) => toHex(prove(n).subarray(0, 64)))
   expect([first === again, first === second]).toEqual([true, false])
 })
 
-test('without WebAssembly, proofs are verified alike, and a prover names the cause', async () => {
+test('without WebAssembly, verification gives the same results, and proving fails with the cause', async () => {
   const ballot = proveBallot(babyJubjub(), statement, [0, 1], systemRandom)
   vi.spyOn(WebAssembly, 'Module').mockImplementation(function () {
     throw new WebAssembly.CompileError('Wasm SIMD unsupported')

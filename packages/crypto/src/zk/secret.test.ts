@@ -15,7 +15,7 @@ describe.each([
   const number = fc.oneof(fc.constantFrom(...edges), fc.bigInt(0n, 2n ** 256n - 1n))
   const secretOf = (n: bigint) => field.fromBytes(bigintToBytes(n, 32))
 
-  test('have the sums, differences, products and bits of bigint', () => {
+  test('match bigint in addition, subtraction, multiplication and bit decomposition', () => {
     const agrees = (a: bigint, b: bigint): void => {
       const [x, y] = [secretOf(a), secretOf(b)]
       const results = [x.plus(y), x.minus(y), x.times(y), x.minus(y).isZero(), field.of(-a * b)]
@@ -36,7 +36,7 @@ describe.each([
     fc.assert(fc.property(fc.uint8Array({ minLength: 64, maxLength: 64 }), draws))
   })
 
-  test('take small numbers up to 2^32 - 1, and bytes of one length', () => {
+  test('accept numbers up to 2^32 - 1, and byte strings of one fixed length', () => {
     for (const n of [0, 1, 2 ** 31, 2 ** 32 - 1]) expect(field.ofSmall(n).reveal()).toBe(BigInt(n))
     expect(() => field.fromBytes(new Uint8Array(31))).toThrow(RangeError)
   })

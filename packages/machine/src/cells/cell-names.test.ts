@@ -48,7 +48,7 @@ describe('the name of a cell', () => {
     expect(names(next.ledger)).toEqual(expected)
   })
 
-  test('is kept once for each client, so a wrong name displaces no other', async () => {
+  test("is stored once per client, so a wrong name cannot replace another client's", async () => {
     const { driver, carol, dan, eve, add, names } = await started()
     await driver.apply(eve.bundle([add('a', named('wrong'), eve), add('a', named('wrong, too'), eve)]))
     await driver.apply(carol.bundle([add('a', named('a')), add('a', named('a'))]))
@@ -56,7 +56,7 @@ describe('the name of a cell', () => {
     expect(names()).toEqual({ [keyOf('a')]: [nameOf('wrong'), nameOf('a'), nameOf('a')] })
   })
 
-  test('has no effect if its command is rejected, or its atomic bundle', async () => {
+  test('has no effect if its command or its atomic bundle is rejected', async () => {
     const { driver, carol, add, names } = await started()
     await driver.apply(carol.bundle([add('a')]))
     const failing = add('b', { ...named('b'), namespace: 'nowhere' })
@@ -70,7 +70,7 @@ describe('the name of a cell', () => {
     expect(await contentsOf(driver.state)).not.toContain(toHex(nameOf('c')))
   })
 
-  test('is allowed on vectors, and neither on values nor under older rules', async () => {
+  test('is allowed on vectors, but not on values or under older rules', async () => {
     const { driver, cluster, carol, names } = await started(3, true)
     const add = carol.addVector('v', await vector(cluster, [1, 2]), named('v'))
     expect(await driver.apply(carol.bundle([add]))).toEqual([verdicts.applied])

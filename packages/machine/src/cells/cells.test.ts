@@ -139,7 +139,7 @@ describe('the state root', () => {
     expect(driver.ledger.newestBatch(driver.closed.at(-1)!.leaf.record).size).toBe(driver.ledger.treeSize)
   })
 
-  test('covers slices of several epochs, in order of epoch, also if the older one came later', async () => {
+  test('covers slices of several epochs in epoch order, even if the older epoch was written later', async () => {
     const own = await FixtureCluster.build()
     const { driver, alice } = await started(own)
     const version = own.elgamalVersion('amounts', 2, freshElgamalKey())
@@ -158,7 +158,7 @@ describe('the state root', () => {
 })
 
 describe('a cell', () => {
-  test('opens to the sum of what was added: amounts and vectors', async () => {
+  test('decrypts to the sum of its contributions, for amounts and vectors', async () => {
     const own = await FixtureCluster.build({ vectors: true })
     const { driver, alice } = await started(own)
     const amounts = [1n, 2n, 30n].map((value) => alice.add('x', amount(own, value)))
@@ -314,7 +314,7 @@ describe('Cells', () => {
     expect([opened.root(), opened.cellCount]).toEqual([cells.root(), 2])
   })
 
-  test('distinguish two keys whose names look alike', () => {
+  test('distinguish cells whose namespace and key look alike when concatenated', () => {
     const cells = new Cells(joining)
     const contribute = (name: string, key: readonly number[]) =>
       cells.contribute(
@@ -345,7 +345,7 @@ describe('Cells', () => {
     expect(cells.prove('latency', Uint8Array.of(1))!.cell.slices[0]!.sum).toEqual(Uint8Array.of(9))
   })
 
-  test('are never recorded before their sums are settled, nor settled in the middle of a bundle', async () => {
+  test('refuse record() before their sums are settled, and settle() in the middle of a bundle', async () => {
     const cells = new Cells(joining)
     cells.contribute(context, head(1), Uint8Array.of(1), { bound: 1 })
     await expect(cells.settle()).rejects.toThrow(/middle of a bundle/)

@@ -42,7 +42,7 @@ test('a backup ends the batch of the root log, and that of each group at the lea
   }
 })
 
-test('a group syncs a backup with a leaf of its own, without later events', async () => {
+test('a group refuses a leaf that syncs a backup event together with later events', async () => {
   const { cluster, root, group } = await firstGroup()
   const events = [cluster.event(backup), cluster.event(cluster.addClient('zoe', []))]
   for (const event of events) await root.apply(keyEvent(event))
@@ -59,7 +59,7 @@ test('no backup is announced while a group is about to end, because the group co
   expect(await root.commit(announcement)).toMatchObject(refused('ERR_GROUP_ORDER'))
 })
 
-test('there is no backup while a group is about to end, and none in a cluster with one log', async () => {
+test('a backup event is refused while a group is about to end, and in a cluster with one log', async () => {
   const { cluster, root, group } = await firstGroup()
   const { group: id } = group.ledger
   await root.apply(

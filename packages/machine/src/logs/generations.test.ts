@@ -48,7 +48,7 @@ describe('Ledger.startGeneration()', () => {
     signed = cluster.groupStart(old.ledger, endOf(old), newReplicas)
   })
 
-  test('begins a tree of its own with the group start, closed at size 2, under another origin', async () => {
+  test('starts a new tree under another origin, with the group start in a batch closed at size 2', async () => {
     const { ledger, leaves, closed } = await old.restored(signed)
     expect(ledger).toMatchObject({ generation: 1, treeSize: 2, appliedIndex: 0, openLeaves: 0 })
     expect(ledger.origin).toBe(old.ledger.origin.replace(/0$/, '1'))
@@ -63,7 +63,7 @@ describe('Ledger.startGeneration()', () => {
     expect(ledger.registry.setsFor(2)[0]!.members).toHaveLength(3)
   })
 
-  test('keeps the proofs of its replicas: a later cosigner set carries them again', async () => {
+  test('keeps the proofs of possession of its replicas, for use in later cosigner sets', async () => {
     const { registry } = (await old.restored(signed)).ledger
     const { cosigners, possessions } = openGroupStart(signed).start
     const proofs = cosigners.members.map(({ answerKey }) => registry.answerPossession(answerKey))
@@ -72,7 +72,7 @@ describe('Ledger.startGeneration()', () => {
     expect(registry.answerPossession(before!.members[0]!.answerKey)).toBeUndefined()
   })
 
-  test('ends sessions, keeps their highest number, values, sums and key events, and forgets the seen checkpoints', async () => {
+  test('ends sessions and forgets seen checkpoints, but keeps high-water marks, values, sums and key events', async () => {
     const driver = await old.restored(signed)
     const { ledger } = driver
     expect(old.ledger.reads.sessions(alice.id)).toMatchObject({ highWaterMark: 5, open: [{}, {}, {}] })

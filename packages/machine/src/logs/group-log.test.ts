@@ -19,7 +19,7 @@ import { registryProposal } from '../plan/root-sync.ts'
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
 
 describe('a group', () => {
-  test('begins with its start and a batch record, at log index 1, with the data of the log before it', async () => {
+  test('begins at log index 1 with a group start and a batch record, and inherits the data of its predecessor', async () => {
     const { root, group } = await firstGroup()
     const { ledger, leaves } = group
     expect(ledger).toMatchObject({ treeSize: 2, appliedIndex: 1, generation: 1, range: { from: new Uint8Array(0) } })
@@ -41,7 +41,7 @@ describe('a group', () => {
     expect(ledger.registry.groups).toBeDefined()
   })
 
-  test('accepts bundles of its own sessions, and answers for the bundles of its predecessor', async () => {
+  test('accepts only bundles of its own sessions, and returns the stored answers of its predecessor', async () => {
     const { cluster, root, alice, group, writer, envelope, last } = await firstGroup()
     expect(await group.commit(last)).toMatchObject(refused('ERR_OTHER_GROUP'))
     expect(group.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 0, open: [] })

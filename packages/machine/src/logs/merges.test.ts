@@ -65,7 +65,7 @@ const orderOf = (left: LedgerDriver, right: LedgerDriver, number: number) =>
 const answer = (accepted: boolean, order = 2) => handOverProposal({ version: 1, order, accepted })
 
 describe('a merge', () => {
-  test('makes one group of two neighbours, with the data and the answers of both', async () => {
+  test('joins two neighbours into one group, with the data and stored answers of both', async () => {
     const { cluster, root, left, right, names, last, envelope } = await halves()
     const merged = await merge(root, left, right)
     const group = successorId(cluster.id, 2, 0)
@@ -116,7 +116,7 @@ describe('a merge', () => {
     expect(usedAt('other')).toBeUndefined()
   })
 
-  test('ends the right group first, and the left one only once the directory shows that', async () => {
+  test('ends the right group first, and the left one only after the directory records that end', async () => {
     const { root, left, right, ordered } = await halves()
     await root.apply(ordered())
     expect(await root.commit(ordered(3))).toMatchObject(refused('ERR_GROUP_ORDER'))

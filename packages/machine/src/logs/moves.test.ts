@@ -14,7 +14,7 @@ const yes = { version: 1, order: 1, accepted: true } as const
 /** Who must sign the newest batch record. */
 const signersOf = ({ ledger, closed }: LedgerDriver) => ledger.signers.setsFor(closed.at(-1)!.size)
 
-test('a group moves: both memberships sign until the directory has the new one, and writing continues', async () => {
+test('during a move both memberships sign until the directory has the new one, and writes continue', async () => {
   const { root, group, writer, envelope, record, entry } = await orderedMove()
   const { group: id } = group.ledger
   expect(group.ledger.role.openOrder).toMatchObject({ number: 1, member: after.members[2] })

@@ -27,7 +27,7 @@ function stateOf(values: readonly (readonly [namespace: string, key: Uint8Array]
 const hidden = (count: number, partition: Uint8Array = new Uint8Array(0)) =>
   Array.from({ length: count }, (_, i) => ['orders', Uint8Array.of(...partition, ...opaque(`${i}`, 33))] as const)
 
-test('the split point has about as many values and cells before it as after it, however many there are', async () => {
+test('the split point divides values and cells roughly in half, however many there are', async () => {
   for (const count of [2, 100, 9000]) {
     const values = hidden(count)
     const { at, bytes } = (await findSplitPoint(stateOf(values, count / 2), everything, registry))!

@@ -20,7 +20,7 @@ async function started(cluster = shared) {
   return { cluster, driver, alice, bob, envelope: envelopes.alice.id, bobsEnvelope: envelopes.bob.id }
 }
 
-test('where readers come and go, a sum of amounts takes contributions under 256 key epochs', async () => {
+test('a sum of amounts accepts contributions under up to 256 key epochs', async () => {
   const { cluster, driver, alice } = await started(await FixtureCluster.build({ rulesVersion: 3 }))
   const verdictOf = async (keyEpoch: number) =>
     (await driver.apply(alice.bundle([alice.add('total', undefined, undefined, { keyEpoch })])))[0]

@@ -14,7 +14,7 @@ const step = { apply: vi.fn((count?: number) => (count === 2 ? { refuse: 'full' 
 const machine = machineOf({ name: 'steps', version: 1, refusals: ['full'], operations: { step } }, opaque('code', 32))
 const options = { ...ledgerOptions, machines: [machine] }
 
-test('a call runs only if it carries the present state, and a snapshot keeps that state', async () => {
+test('a call runs only if it carries the current state, and a snapshot keeps that state', async () => {
   const cluster = await FixtureCluster.build({ rulesVersion: 2, operations: ['envelope', 'step'] })
   const driver = await LedgerDriver.fromGenesis(cluster, options)
   for (const signed of cluster.setup) await driver.apply(keyEvent(signed))

@@ -78,7 +78,7 @@ describe('a ballot', () => {
     await cast(ed)
   })
 
-  test('counts from the opening until the millisecond before the close', async () => {
+  test('is accepted from the opening until one millisecond before the close', async () => {
     const { driver, di, ed, cast } = await running()
     driver.now = lunch.opensAt - 1
     expect(await send(driver, di, [poll.vote(di, [1, 0])])).toEqual([verdicts.pollClosed])
@@ -95,7 +95,7 @@ describe('a ballot', () => {
     await cast(di)
   })
 
-  test('of the wrong form, or of bytes that are no points, gets a verdict', async () => {
+  test('with a wrong form or invalid points is rejected with a verdict', async () => {
     const { driver, di } = await running()
     const { head, bodies } = poll.vote(di, [1, 0])
     const changes: Partial<CommandHead>[] = [
@@ -132,7 +132,7 @@ describe('a ballot', () => {
 })
 
 describe('an opening', () => {
-  test('needs the close, the whole tally and the right share', async () => {
+  test('needs a closed poll, the whole tally and a valid share', async () => {
     const { driver, di, ed, cast } = await running()
     const ballots = [await cast(di), await cast(ed)] as const
     const tally = tallyOf(...ballots)
@@ -154,7 +154,7 @@ describe('an opening', () => {
     )
   })
 
-  test('is rejected for ever if the poll has too few ballots', async () => {
+  test('is permanently rejected if the poll has too few ballots', async () => {
     const { driver, di, cast } = await running()
     const tally = tallyOf(await cast(di))
     driver.now = lunch.closesAt

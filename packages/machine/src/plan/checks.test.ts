@@ -108,7 +108,7 @@ test('each run of a bundle is applied as a whole or not at all, and the commands
   expect(written.join('')).toBe('abcfg')
 })
 
-test('a run fails if its first command is rejected before it is applied, and rules 3 know no runs', async () => {
+test('an atomic run fails if its first command is rejected early, and rules 3 do not support runs', async () => {
   for (const [rules, grants, expected] of [
     [4, ['put', 'envelope'], [grant, atomic]],
     [3, undefined, [command, applied]],

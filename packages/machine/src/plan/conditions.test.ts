@@ -32,7 +32,7 @@ async function started(rulesVersion = 3) {
 }
 
 describe('a condition', () => {
-  test('lets one of two writers win that have read the same value', async () => {
+  test('lets only one of two writers succeed if both have read the same value', async () => {
     const { driver, alice, put } = await started()
     const leaf = driver.ledger.treeSize
     expect(await driver.apply(alice.bundle([put('a', absent), put('a', absent)]))).toEqual([applied, changed])
@@ -63,7 +63,7 @@ describe('a condition', () => {
     expect(await driver.apply(alice.bundle([put('a', at(leaf, 1))]))).toEqual([applied])
   })
 
-  test('holds for deletions; a deleted name is absent', async () => {
+  test('also applies to deletions, and treats a deleted name as absent', async () => {
     const { driver, alice, put, remove } = await started()
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([put('a')]))
@@ -112,7 +112,7 @@ describe('a condition', () => {
     expect([before, await put(second!)]).toEqual([[applied], [applied]])
   })
 
-  test('of one command fails a whole atomic bundle, which may condition one write on another of its own', async () => {
+  test('that fails rejects its whole atomic bundle, and may refer to an earlier write of the same bundle', async () => {
     const { driver, alice, put, remove } = await started()
     const leaf = driver.ledger.treeSize
     expect(await driver.apply(alice.bundle([put('a', absent), put('b', at(3))], { atomic: true }))).toEqual([
@@ -124,7 +124,7 @@ describe('a condition', () => {
     expect(await driver.apply(alice.bundle(concatenated, { atomic: true }))).toEqual([applied, applied, applied])
   })
 
-  test('is checked after the idempotency key, so a rerun job is a repetition whatever it has read', async () => {
+  test('is checked after the idempotency key, so a rerun job counts as a repetition even if its condition fails', async () => {
     const { driver, alice, put } = await started()
     const idempotencyKey = { key: opaque('key', 32), content: opaque('content', 32) }
     const run = (condition: Condition) => driver.apply(alice.bundle([put('a', condition, { idempotencyKey })]))
@@ -133,7 +133,7 @@ describe('a condition', () => {
     expect(await run(absent)).toEqual([repeated])
   })
 
-  test('holds after a restore for values written before the restore', async () => {
+  test('still holds after a restore, for values written before it', async () => {
     const { cluster, driver, alice, put } = await started()
     const leaf = driver.ledger.treeSize
     await driver.apply(alice.bundle([put('a'), put('b')]))

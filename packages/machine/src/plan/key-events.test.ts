@@ -9,7 +9,7 @@ import { contentsOf, LedgerDriver } from '../fixtures/ledger-driver.fixture.ts'
 import { stateKeys } from '../state/state-keys.ts'
 
 describe('a key event', () => {
-  test('takes effect at its leaf, not at the batch record, and the batch record names it', async () => {
+  test('takes effect at its own leaf, before the batch record that names it', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const zoe = new Writer(cluster, 'zoe')
@@ -57,7 +57,7 @@ describe('a key event', () => {
     expect(driver.ledger.registry.head.number).toBe(cluster.setup.length + 1)
   })
 
-  test('that lost a race is refused, and the winner stays', async () => {
+  test('that loses a race is refused, and the winning event stays', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const rivals = ['zoe', 'zac'].map((name) => cluster.event(cluster.addClient(name, []), { keep: false }))

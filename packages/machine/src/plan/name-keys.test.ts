@@ -68,7 +68,7 @@ describe('once the name key is replaced', () => {
     expect([state(old), state(hidden('b', 1))]).toEqual(['gone', 'value'])
   })
 
-  test('a removed value leaves a record, so that no older one reappears', async () => {
+  test('a removed value leaves a tombstone, so that no older value reappears', async () => {
     const { driver, apply, put, remove, erase, replaceKey, state } = await started()
     await replaceKey()
     const [deleted, expired, erased, never] = ['deleted', 'expired', 'erased', 'never'].map((name) => hidden(name, 2))
@@ -94,7 +94,7 @@ describe('once the name key is replaced', () => {
     expect(await apply(put(deleted!, { condition: {} }), put(deleted!, { condition: {} }))).toEqual([applied, changed])
   })
 
-  test('a removed value is outdated in a namespace with retention, though its record stays', async () => {
+  test('a removed value counts as outdated in a namespace with retention, although its tombstone stays', async () => {
     const { cluster, driver, alice, put, remove, replaceKey } = await started()
     await driver.apply(keyEvent(cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })))
     await replaceKey()

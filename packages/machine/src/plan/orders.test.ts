@@ -33,7 +33,7 @@ function nameIn({ ledger }: LedgerDriver): string {
 }
 
 describe('an order', () => {
-  test('to split makes two groups of one, and the directory shows them', async () => {
+  test('to split divides a group in two, and the directory lists both', async () => {
     const { cluster, root, group, writer, envelope } = await firstGroup()
     await group.apply(opening(writer, group))
     await group.apply(writer.bundle([writer.put('a', envelope), writer.put('b', envelope)]))

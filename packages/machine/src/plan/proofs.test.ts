@@ -44,7 +44,7 @@ function proofsOf(driver: LedgerDriver, proposal: Proposal): readonly NeededProo
   return plan.proofs
 }
 
-test('a proof holds for its ciphertext, key and command, and for nothing else', async () => {
+test('a proof is valid only for its own ciphertext, key and command', async () => {
   const { driver, alice, bob } = await started()
   const verifier = createInlineVerifier()
   const good = proven(alice, amount(cluster, 1n))

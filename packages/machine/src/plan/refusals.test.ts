@@ -193,7 +193,7 @@ describe('a refused proposal leaves no leaf and no state, also when it was commi
     expect(await driver.apply(alice.bundle([alice.put('b', context.envelope)]))).toEqual([0])
   })
 
-  test('a proposal one past the limits of the genesis, but not one at the limit', async () => {
+  test('a proposal just above the limits of the genesis, but not one at the limit', async () => {
     const small = await FixtureCluster.build({ limits: { bodiesBytesMax: 1024, bundleBytesMax: 1024 } })
     const driver = await LedgerDriver.start(small)
     const writer = new Writer(small)
@@ -238,7 +238,7 @@ test('refusals are checked before verdicts, so a rejected command does not mask 
   expect(outcome).toMatchObject({ outcome: 'refused', error: { code: 'ERR_BODY_DIGEST', details: { command: 1 } } })
 })
 
-test('a plan changes nothing, however often it is made', async () => {
+test('planning changes no state, however often it is repeated', async () => {
   const { driver, alice, envelope } = await started()
   const proposal = alice.bundle([alice.put('a', envelope), alice.add('total')])
   const before = await contentsOf(driver.state)
@@ -250,7 +250,7 @@ test('a plan changes nothing, however often it is made', async () => {
   expect(await driver.apply(proposal)).toEqual([0, 0])
 })
 
-test('a replica with damaged records stops instead of refusing what other replicas apply', async () => {
+test('a replica with damaged records stops instead of refusing entries that other replicas apply', async () => {
   const { driver, alice, envelope } = await started()
   const damaged = driver.state
   const get = damaged.get.bind(damaged)

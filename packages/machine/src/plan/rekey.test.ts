@@ -88,7 +88,7 @@ async function rotated({ rulesVersion = 3 } = {}) {
 }
 
 describe('a rekey', () => {
-  test('joins the old slice of each cell to the new one, and a replay and a restart agree', async () => {
+  test('merges the old slice of each cell into the new one, with the same result after a replay and a restart', async () => {
     const { cluster, driver, alice, ria, rotate, shape, rekey, open, add } = await rotated()
     await driver.apply(alice.bundle([alice.add('x', amount(cluster, 5n)), alice.add('y', amount(cluster, 7n))]))
     await rotate(2)
@@ -130,7 +130,7 @@ describe('a rekey', () => {
     expect(await driver.apply(ria.bundle([first]), verified)).toEqual([changed])
   })
 
-  test('skips versions, and never goes back to an older one', async () => {
+  test('may skip key versions, but never goes back to an older one', async () => {
     const { cluster, driver, alice, ria, newer, rotate, slices, rekey } = await rotated()
     await driver.apply(alice.bundle([alice.add('x', amount(cluster, 5n))]))
     const third = freshElgamalKey()

@@ -32,7 +32,7 @@ async function started() {
 }
 
 describe('a namespace with a rule', () => {
-  test('applies a chain of proven puts, and only the first of two from one commitment', async () => {
+  test('applies a chain of proven puts, and only the first of two puts that start from the same commitment', async () => {
     const { apply, put } = await started()
     expect(await apply(put('a', undefined, 'v1'), put('a', 'v1', 'v2'))).toEqual([applied, applied])
     expect(await apply(put('a', 'v2', 'v3'), put('a', 'v2', 'other'))).toEqual([applied, changed])
@@ -98,7 +98,7 @@ describe('a namespace with a rule', () => {
     }
   })
 
-  test('keeps the commitment of an erased value, and restarts a name only after a deletion', async () => {
+  test('keeps the commitment of an erased value, and lets a name start over only after a deletion', async () => {
     const { driver, alice, apply, put, remove, erase } = await started()
     const ofAda = alice.envelope({ subject: 'ada' })
     await apply(ofAda, put('a', undefined, 'a1'), put('b', undefined, 'b1', { head: { envelope: ofAda.id } }))
@@ -122,7 +122,7 @@ describe('a namespace with a rule', () => {
     expect(await verified(next, alice, put('a', undefined, 'anew'), put('a', 'v1', 'v2'))).toEqual([changed, applied])
   })
 
-  test('stays under its first name key', async () => {
+  test('keeps using its first name key after a replacement', async () => {
     const { cluster, driver, apply, put } = await started()
     const under = (version: number) => ({ head: { key: concatBytes(Uint8Array.of(version), opaque('a', 32)) } })
     await apply(put('a', undefined, 'v1', under(1)))
@@ -174,7 +174,7 @@ describe('registration', () => {
     expect(await refusal(4, register({ verificationKey }))).toMatch(new RegExp(`^ERR_REGISTRY_CIRCUIT: .*${says}`))
   })
 
-  test('because with gamma equal to delta, the key alone is enough to forge any proof', () => {
+  test('must refuse gamma equal to delta, because such a key lets anybody forge a proof', () => {
     const key = changedKey(delta, pointAt(gamma))
     const { alpha, beta: b, ic } = decodeVerificationKey(key)
     const sum = ic.map((point) => bn254.G1.Point.fromAffine(point)).reduce((all, point) => all.add(point))

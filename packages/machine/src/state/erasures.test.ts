@@ -62,7 +62,7 @@ const eraseSubject = (writer: Writer, subject: string, namespace = 'orders') =>
   writer.command({ ...head, namespace, args: encode(commandArguments, { subject: utf8(subject) }) }, {})
 
 describe('an erased key', () => {
-  test('has no value, and all its earlier values are erased, but not later ones', async () => {
+  test('has no value, and its earlier values are erased, but later ones are not', async () => {
     const { driver, alice, dpo, envelope, write, erasedOf } = await started()
     const first = await write([alice.put('a', envelope), alice.put('b', envelope), alice.put('a', envelope)])
     const second = await write([alice.put('a', envelope, { op: 'delete' }), alice.append(envelope)])
@@ -96,7 +96,7 @@ describe('an erased key', () => {
     expect(driver.ledger.erasures.of(leaf, bundleOf(driver.leaves[leaf]!))).toEqual([1, 3, 4])
   })
 
-  test('needs the right `erase`, a kv namespace, nothing beside the key, and rules 3', async () => {
+  test('needs the right `erase`, a kv namespace, a command with only a key, and rules 3', async () => {
     const { driver, alice, dpo } = await started()
     const withBody = dpo.command({ ...head, namespace: 'orders', key: keyOf('a') }, { ciphertext: opaque('x', 80) })
     const commands = [
@@ -117,7 +117,7 @@ describe('an erased key', () => {
 })
 
 describe('an erased subject', () => {
-  test('loses the wraps of its envelopes and everything under them, in all namespaces of the keyset', async () => {
+  test('loses the wraps of its envelopes and all values under them, in all namespaces of the keyset', async () => {
     const { driver, alice, dpo, envelope, ofAda, write, erasedOf } = await started()
     const leaf = await write([alice.put('a', ofAda), alice.append(ofAda), alice.put('b', envelope)])
     expect(driver.ledger.reads.envelope(ofAda)!.wraps.length).toBeGreaterThan(1000)
@@ -219,7 +219,7 @@ test('a replica that opens its state again, one from a snapshot, and an audit co
   expect(driver.ledger.erasures.of(9, { generation: 0, heads: [] })).toEqual([])
 })
 
-test('a replay needs no body of what was erased, and the body of everything else', async () => {
+test('a replay needs all bodies except the erased ones', async () => {
   const { driver, alice, dpo, envelope, write } = await started()
   const leaf = await write([alice.put('a', envelope), alice.put('b', envelope)])
   await driver.apply(dpo.bundle([eraseKey(dpo, 'a')]))

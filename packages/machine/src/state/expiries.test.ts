@@ -64,7 +64,7 @@ describe('a value that expires', () => {
     expect(valueAt(driver.now + 1000)).toBeUndefined()
   })
 
-  test('expires as the newest write specifies', async () => {
+  test('uses the expiry of the newest write', async () => {
     const { driver, alice, put, isThere } = await started()
     const writes = [
       put('longer', after(10)),
@@ -83,7 +83,7 @@ describe('a value that expires', () => {
     expect(names.map(isThere)).toEqual([false, false, true, true, true])
   })
 
-  test('can be deleted from the state once it has expired, unless a newer one is there', async () => {
+  test('can be deleted from the state once it has expired, unless a newer value has replaced it', async () => {
     const { driver, alice, put, isThere } = await started()
     const before = await valuesIn(driver)
     const writes = Array.from({ length: 30 }, (_, i) => put(`${i}`, after(100)))

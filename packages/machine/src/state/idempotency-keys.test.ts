@@ -51,7 +51,7 @@ describe('an idempotency key', () => {
     expect(changed.map((line) => String.fromCharCode(Number.parseInt(line.slice(0, 2), 16)))).toEqual(['q', 's'])
   })
 
-  test('holds for sums too, and equal commands without a key are two commands', async () => {
+  test('also works for sums, and equal commands without a key are both applied', async () => {
     const { cluster, driver, alice, append } = await started()
     const add = (key?: string) =>
       alice.add('total', amount(cluster, 5n), opaque('proof', 128), key === undefined ? {} : { args: keyed(key) })

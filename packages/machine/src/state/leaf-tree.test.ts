@@ -29,7 +29,7 @@ test('a snapshot is due after many bytes in few leaves, even at the start of a t
   expect(grow(new LeafTree(), 140, 2_000_000)).toEqual([258])
 })
 
-test('only leaves count before rules 3, and bytes count from the switch to rules 3', () => {
+test('before rules 3 only the leaf count makes a snapshot due, and bytes count from the switch to rules 3 on', () => {
   expect(grow(new LeafTree(), 520, 100_000, 2)).toEqual([1_000])
   const tree = new LeafTree()
   expect(grow(tree, 100, 100_000, 2)).toEqual([])

@@ -38,7 +38,7 @@ describe('an entry that operators have quarantined', () => {
     return outcome.outcome === 'refused' ? outcome.error.code : undefined
   }
 
-  test('is rejected whole, with a leaf, and changes nothing but its session; a retry gets that answer', async () => {
+  test('is rejected as a whole with a leaf, changes only its session, and a retry gets the same answer', async () => {
     const bundle = alice.bundle([alice.put('a', envelope), alice.add('total')])
     const quarantine = setAside(bundle)
     const before = await contentsOf(driver.state)
@@ -53,7 +53,7 @@ describe('an entry that operators have quarantined', () => {
     expect(await driver.apply(alice.bundle([alice.put('b', envelope)]))).toEqual([verdicts.applied])
   })
 
-  test('can be a session opening, which then opens no session, or a key event, which operators then sign anew', async () => {
+  test('opens no session if it is a session opening, and must be signed again if it is a key event', async () => {
     const opening = alice.open()
     setAside(opening)
     expect(await driver.apply(opening)).toEqual([verdicts.quarantined])
@@ -69,7 +69,7 @@ describe('an entry that operators have quarantined', () => {
     expect(driver.ledger.registry.head.number).toBe(head.number + 1)
   })
 
-  test('is the same on a restart in between, for an auditor, and at every batch record', async () => {
+  test('gives the same records after a restart, for an auditor, and on a fresh replica', async () => {
     const bundle = alice.bundle([alice.put('a', envelope)])
     const quarantine = setAside(bundle)
     await driver.apply(bundle)
@@ -97,7 +97,7 @@ describe('an entry that operators have quarantined', () => {
     expect(await contentsOf(fresh.state)).toBe(state)
   })
 
-  test('is the same for an auditor and a replica that catches up, after the operators have changed', async () => {
+  test('gives the same records for an auditor and a replica that catches up, after the operators have changed', async () => {
     const early = await copyOf(driver.state)
     await driver.apply(keyEvent(cluster.event({ type: 'setRules', rulesVersion: 3 })))
     for (const threshold of [1, 2]) {
@@ -199,7 +199,7 @@ describe('an entry that operators have quarantined', () => {
     await expect(driver.commit(quarantine)).rejects.toMatchObject({ code: 'ERR_QUARANTINE_APPLIED' })
   })
 
-  test('must be named exactly, by k operators of this log, in a later entry', async () => {
+  test('must be named exactly, in a later entry signed by k operators of this log', async () => {
     const bundle = alice.bundle([alice.put('a', envelope)])
     const entry = nameOf(bundle)
     const at = driver.nextIndex + 1
@@ -224,7 +224,7 @@ describe('an entry that operators have quarantined', () => {
 })
 
 describe('a plan for admission', () => {
-  test('lists the proofs of commands whose grant or key version may be under way, and refuses what nobody can check', async () => {
+  test('lists the proofs of commands whose grant or key version may still arrive, and refuses proofs that cannot be checked', async () => {
     const cluster = await FixtureCluster.build()
     const driver = await LedgerDriver.start(cluster)
     const grants = [{ namespaces: 'orders', operations: ['put'] }]
@@ -310,7 +310,7 @@ describe.each(['order', 'registry', 'handOver'] as const)('a quarantine of an en
   })
 })
 
-test('a group honours a quarantine whose operators it learns of later through an attestation', async () => {
+test('a group honours a quarantine signed by operators that it only learns of later, from an attestation', async () => {
   const { root, group, cluster } = await firstGroup()
   const { group: id, generation } = group.ledger
   const operators = { ...root.ledger.registry.operators, threshold: 1 }

@@ -25,7 +25,7 @@ async function duplicateOf(driver: LedgerDriver, proposal: Proposal) {
 }
 
 describe('a session', () => {
-  test('begins with its opening as sequence 0 and continues at 1, bundle by bundle', async () => {
+  test('starts with its opening at sequence 0, and its bundles continue from 1', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open())
     const envelope = alice.envelope()
@@ -36,7 +36,7 @@ describe('a session', () => {
     expect(driver.ledger.reads.sessions(alice.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 4 }] })
   })
 
-  test('answers the same bytes with the first answer and no leaf, for a bundle and for an opening', async () => {
+  test('gives a resent bundle or opening its first answer, without a new leaf', async () => {
     const { driver, alice } = await started()
     const opening = alice.open()
     const first = await driver.commit(opening)
@@ -84,7 +84,7 @@ describe('a session', () => {
     expect(await at(5)).toBe('applied')
   })
 
-  test('refuses a bundle before the last one even if its bytes are those that were applied then', async () => {
+  test('refuses a bundle older than its last one, even if the same bytes were applied earlier', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open())
     const first = alice.bundle([alice.add('x')])
@@ -103,7 +103,7 @@ describe('a session', () => {
 })
 
 describe('an opening', () => {
-  test('takes any number above the high-water mark and none at or below it', async () => {
+  test('accepts only a session number above the high-water mark', async () => {
     const { driver, alice } = await started()
     expect(await driver.apply(alice.open({ number: 5 }))).toEqual([0])
     expect(await driver.apply(alice.open({ number: 1000 }))).toEqual([0])
@@ -124,7 +124,7 @@ describe('an opening', () => {
     expect(await driver.commit(opening)).toMatchObject(used)
   })
 
-  test('that was rejected opens no session: a resend has expired, and bundles for it are refused', async () => {
+  test('that was rejected opens no session, so its resend and its bundles fail with ERR_SESSION_EXPIRED', async () => {
     const { driver, alice } = await started()
     const rejected = alice.open({ seen: { treeSize: 2, rootHash: opaque('another', 32) } })
     expect(await driver.apply(rejected)).toEqual([6])
@@ -160,7 +160,7 @@ describe('an opening', () => {
     expect(driver.ledger.reads.sessions(bob.id)).toEqual({ highWaterMark: 1, open: [{ number: 1, lastSequence: 0 }] })
   })
 
-  test('leaves the high-water mark behind in the persisted state', async () => {
+  test('persists the high-water mark, so a lower number is refused after a restart', async () => {
     const { driver, alice } = await started()
     await driver.apply(alice.open({ number: 9 }))
     await driver.mark()

@@ -52,7 +52,7 @@ test('each applied command with a ciphertext is counted under the key version in
   expect(useIn(driver)).toEqual(used(0))
 })
 
-test('a version ends by its use, for replicas that restart or begin late and for auditors too', async () => {
+test('a version ends at its usage limit, also for auditors and for replicas that restart or join late', async () => {
   const { driver, write, change } = await started()
   await write(1)
   await change(rulesOf({ rotateAfterEntries: 3, endAfterEntries: 2 }))
@@ -119,7 +119,7 @@ test('a version ends at its byte limit, and the next version starts at zero', as
   expect(useIn(driver)).toEqual(used(1))
 })
 
-test('rules that are set late leave the same allowance as if the version became due at that moment', async () => {
+test('key rules that are set late count the remaining allowance from the moment they are set', async () => {
   const { driver, write, change } = await started()
   await write(9)
   await change(rulesOf({ rotateAfterEntries: 3, endAfterEntries: 2 }))
@@ -129,7 +129,7 @@ test('rules that are set late leave the same allowance as if the version became 
   expect([await write(1), await write(1)], 'other rules').toEqual([[applied], [epoch]])
 })
 
-test('older rules count nothing', async () => {
+test('older rules do not count the use of key versions', async () => {
   const { driver, write } = await started(2)
   await write(3)
   await driver.mark()

@@ -8,7 +8,7 @@ import { refused, transacting } from '../fixtures/transactions.fixture.ts'
 
 const { aborted, applied, notAfter, overtaken, quarantined } = verdicts
 
-test('a transaction commits only in the ten seconds before its deadline', async () => {
+test('a transaction can commit only in the ten seconds before its deadline', async () => {
   const { root, begin, request, decide } = await transacting()
   const until = (ms: number) => begin({ deadline: root.now + ms })
   expect(await root.commit(request(until(10_001)))).toMatchObject(refused('ERR_DECISION_EARLY'))
@@ -46,7 +46,7 @@ test('a transaction gets one verdict, also after a restart and after the root lo
   expect(await root.commit(abort)).toMatchObject(refused('ERR_DECISION'))
 })
 
-test('a request needs the signature of a client that may transact, and goes to its root log', async () => {
+test('a decision request must be signed by a client that may transact, and sent to its own root log', async () => {
   const { cluster, root, group, begin, request } = await transacting()
   for (const [proposal, code] of [
     [request(begin(), {}, 'bob'), 'ERR_DECISION'],

@@ -59,7 +59,7 @@ test('a newer key event ends a lock, but the leaf neither syncs the event nor re
   expect([group.ledger.registry.head.number, group.ledger.role.attestedAt]).toEqual([descriptor.registry, attestedAt])
 })
 
-test('links that begin after a commit end no lock, even if the commit came at the earliest time', async () => {
+test('decision links that start after a commit release no lock, even if the commit came at the earliest possible time', async () => {
   const { root, group, alice, begin, decide, rootBatchAt, learn } = await transacting()
   const descriptor = begin({ deadline: root.now + 10_000 })
   await alice.prepare([alice.put('a')], descriptor)
@@ -82,7 +82,7 @@ test('the decision chain can be learned in several leaves if each continues wher
   expect(locks()).toEqual([])
 })
 
-test('links from before the time span of a transaction may be omitted', async () => {
+test('decision links from before the time span of a transaction may be omitted', async () => {
   const { root, group, alice, begin, decide, rootBatchAt, learn } = await transacting()
   await decide(begin())
   const descriptor = begin({ deadline: root.now + 10_001 })
@@ -93,7 +93,7 @@ test('links from before the time span of a transaction may be omitted', async ()
   expect(group.ledger.locks.size).toBe(0)
 })
 
-test('a leaf is refused unless a quorum has signed exactly its links', async () => {
+test('a decision leaf is refused unless a quorum has signed exactly its links', async () => {
   const { root, group, descriptor, decide, rootBatchAt, decisions, locks } = await withLock()
   await decide(descriptor)
   await rootBatchAt(descriptor.deadline + 1)

@@ -13,7 +13,7 @@ import { decisionsProposal } from './decisions.ts'
 
 const { applied, atomic, locked, prepared } = verdicts
 
-test('a write lock rejects every command on its key, and no other', async () => {
+test('a write lock rejects every command on its key, but not on other keys', async () => {
   const { alice } = await transacting()
   await alice.prepare([alice.put('a')])
   const commands = [alice.put('a'), alice.remove('a'), alice.erase('a'), alice.check('a'), alice.put('b')]
@@ -42,7 +42,7 @@ test('a check for absence of an expired value is blocked by earlier checks that 
   expect(await alice.write(alice.check('a', absent))).toEqual([locked])
 })
 
-test('a key that a part checks and writes has a write lock, and a condition locks its other key', async () => {
+test('a part takes a write lock on a key that it checks and writes, and also locks the other key of a condition', async () => {
   const { alice } = await transacting()
   await alice.prepare([alice.check('a'), alice.put('a'), alice.put('b', { condition: { otherKey: storedKeyOf('c') } })])
   expect(await alice.write(alice.check('a'), alice.put('c'))).toEqual([locked, locked])
@@ -63,7 +63,7 @@ test('a rejected write blocks new check locks on its key for a second, or until 
   expect(await alice.prepare([alice.check('a')])).toEqual([prepared])
 })
 
-test('the erasure of a subject waits for all locks, and keeps new ones out meanwhile', async () => {
+test('the erasure of a subject waits for all locks, and blocks new locks meanwhile', async () => {
   const { alice, begin, decide, learn } = await transacting()
   const holder = begin()
   await alice.prepare([alice.check('a')], holder)

@@ -10,7 +10,7 @@ const { applied, atomic, changed, command, grant, limit, locked, notAfter, overt
 const names = ['c1', 'c2', 'c3', 'c4', 'c5']
 const clients = Object.fromEntries(names.map((name) => [name, { namespaces: '*', operations }]))
 
-test('a part changes no value, and locks nothing unless all of its commands pass', async () => {
+test('a prepared part changes no value, and takes no locks unless all of its commands pass', async () => {
   const { group, alice, stored } = await transacting()
   await alice.write(alice.put('old'))
   const old = stored('old')
@@ -46,7 +46,7 @@ test('a group prepares at most one part of each transaction', async () => {
   expect(await alice.prepare([alice.put('b')], descriptor)).toEqual([command])
 })
 
-test('a cluster with one log takes no part', async () => {
+test('a cluster with one log refuses transaction parts', async () => {
   const cluster = await FixtureCluster.build({ rulesVersion: 4, operations })
   const driver = await LedgerDriver.start(cluster)
   const alice = new Writer(cluster)
@@ -98,7 +98,7 @@ test('each command of a part counts 1 KiB against the quota', async () => {
 test.each([
   { what: 'parts', share: 256, puts: 0 },
   { what: 'bytes', share: 4, puts: 63 },
-])('a client may fill a quarter of the $what that a group holds', async ({ share, puts }) => {
+])('one client may use at most a quarter of the $what that a group holds', async ({ share, puts }) => {
   const { client } = await transacting({ clients, limits: { bodiesBytesMax: preparedBytesMax } })
   const ciphertext = new Uint8Array(65_536)
   for (const name of names) {
@@ -115,7 +115,7 @@ test.each([
   }
 })
 
-test('a part has at most 4 MiB with its heads', async () => {
+test('a part is limited to 4 MiB, including its heads', async () => {
   const { alice } = await transacting({ limits: { bodiesBytesMax: preparedBytesMax } })
   const ciphertext = new Uint8Array(65_500)
   const values = Array.from({ length: 64 }, (_, i) => alice.writer.put(`k${i}`, alice.envelope, {}, ciphertext))

@@ -32,7 +32,7 @@ test('a part is applied once, after the group has learned of its commit', async 
   expect(await alice.write(alice.put('a'))).toEqual([applied])
 })
 
-test('a part is applied although its value has expired, and its own expiry counts from then', async () => {
+test('a part is applied even if the old value has expired, and the new expiry counts from that moment', async () => {
   const { group, part, learn, stored } = await committed()
   group.now += 200
   await learn()
@@ -40,7 +40,7 @@ test('a part is applied although its value has expired, and its own expiry count
   expect(stored('a')).toMatchObject({ expiresAt: group.now + 500 })
 })
 
-test('a part is applied in a stale group, after later bundles of its session', async () => {
+test('a committed part is applied even in a stale group, and after later bundles of its session', async () => {
   const { group, alice, part, learn } = await committed()
   await alice.write(alice.put('c'))
   group.now += groups.registryAgeMsMax + 1
@@ -49,7 +49,7 @@ test('a part is applied in a stale group, after later bundles of its session', a
   expect(await group.apply(part)).toEqual([applied, applied])
 })
 
-test('a second leaf needs the signed bodies', async () => {
+test('the leaf that applies a committed part needs the signed bodies', async () => {
   const { group, part, learn } = await committed()
   await learn()
   const body = part.body.map((byte, i) => (i === part.body.length - 1 ? byte ^ 1 : byte))

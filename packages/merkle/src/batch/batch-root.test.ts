@@ -17,7 +17,7 @@ describe('batch roots', () => {
     }
   })
 
-  test('of no leaves are the SHA-256 of empty input, not the empty result of merkletreejs', () => {
+  test('of zero leaves are the SHA-256 of empty input, not the empty result of merkletreejs', () => {
     expect(batchRoot([])).toEqual(emptyRoot)
     expect(batchRoot([])).not.toBe(emptyRoot)
   })
@@ -34,12 +34,12 @@ describe('batch roots', () => {
     expect(new Set(roots).size).toBe(5)
   })
 
-  test(`take ${batchLeavesMax} leaves of 32 bytes and not one more`, () => {
+  test(`accept at most ${batchLeavesMax} leaves of 32 bytes`, () => {
     expect(() => batchRoot(leaves.slice(0, 257))).toThrow(RangeError)
     expect(() => batchRoot([leaves[0]!, leaves[1]!.subarray(1)])).toThrow(RangeError)
   })
 
-  test('are plain Uint8Arrays, and leave the leaves alone, Buffers and views alike', () => {
+  test('are plain Uint8Arrays, and do not modify the input leaves', () => {
     const pool = new Uint8Array(100).fill(7)
     const view = pool.subarray(33, 65)
     const batch = [view, Buffer.from(leaves[1]!)]
@@ -50,12 +50,12 @@ describe('batch roots', () => {
     expect(leaves[0]).toEqual(leafHashes(1)[0])
   })
 
-  test('of a leaf that spells hex are taken as bytes', () => {
+  test('treat a leaf that looks like hex text as raw bytes', () => {
     const hex = new TextEncoder().encode('deadbeef'.repeat(4))
     expect(batchRoot([hex])).toEqual(hex)
   })
 
-  test('of a full tile are the log’s hash one tile level above', () => {
+  test('of a full tile equal the hash in the next tile level', () => {
     const log = buildLog(512)
     for (const tile of [0, 1]) {
       const hashes = log.tiles.get(`0/${tile}`)!
@@ -79,7 +79,7 @@ describe('batch roots', () => {
     }
   })
 
-  test('that differ from the second computation stop the replica, with both as evidence', () => {
+  test('that differ from an independent computation stop the replica, with both roots as evidence', () => {
     const batch = leaves.slice(0, 9)
     assertBatchRoot(batch, recursiveRoot(batch))
     const other = recursiveRoot(leaves.slice(0, 10))

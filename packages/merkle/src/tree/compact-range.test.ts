@@ -36,7 +36,7 @@ describe('CompactRange', () => {
     expect(visited.size).toBe(count)
   })
 
-  test('folds its peaks below level 8 to merkletreejs’s root of the leaves since the last multiple of 256', () => {
+  test('tailRoot() equals merkletreejs’s root of the leaves since the last multiple of 256', () => {
     const range = new CompactRange()
     for (let size = 1; size <= 1000; size++) {
       range.append(leaves[size - 1]!)
@@ -78,14 +78,14 @@ describe('CompactRange', () => {
     expect(code(new Uint8Array(8).fill(255))).toBe('ERR_DECODE_LIMIT')
   })
 
-  test('refuses peaks that are not those of the size', () => {
+  test('refuses peaks that do not match the size', () => {
     expect(() => CompactRange.fromPeaks(3, [leaves[0]!])).toThrow(RangeError)
     expect(() => CompactRange.fromPeaks(1, [leaves[0]!.subarray(1)])).toThrow(RangeError)
     for (const size of [-1, 0.5, 2 ** 53]) expect(() => CompactRange.fromPeaks(size, [])).toThrow(RangeError)
     expect(() => new CompactRange().append(new Uint8Array(31))).toThrow(RangeError)
   })
 
-  test('counts past 32 bits', () => {
+  test('supports sizes beyond 32 bits', () => {
     const range = CompactRange.fromPeaks(2 ** 40, [leaves[0]!])
     const visited: number[] = []
     range.append(leaves[1]!, (level, index) => visited.push(level, index))

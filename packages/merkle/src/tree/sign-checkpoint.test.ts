@@ -8,7 +8,7 @@ const text = formatCheckpoint(buildLog(9).checkpointAt(9))
 const notCheckpoint = expect.objectContaining({ code: 'ERR_DECODE_CHECKPOINT' })
 
 describe('signing checkpoints', () => {
-  test('makes lines that are valid in any order', () => {
+  test('makes signature lines that are valid in any order', () => {
     const log = signCheckpoint(text, logKey)
     const cosignature = cosignCheckpoint(text, { ...cosigners[1]!, timeSeconds })
     for (const lines of [
@@ -30,7 +30,7 @@ describe('signing checkpoints', () => {
     expect(() => cosignCheckpoint(text.slice(0, -1), { ...cosigners[0]!, timeSeconds })).toThrow(notCheckpoint)
   })
 
-  test('refuses to sign another origin than the key is named after', () => {
+  test('refuses to sign for an origin that does not match the name of the key', () => {
     expect(() => signCheckpoint(text, { ...logKey, name: 'other.example/log' })).toThrow(RangeError)
   })
 

@@ -17,7 +17,7 @@ describe('tiles', () => {
     ])
   })
 
-  test('of size 70,000 are 273 full and 112 wide, 256 and 17, and 1', () => {
+  test('of a tree of 70,000 leaves: 273 full and one of width 112, then widths 256 and 17, then width 1', () => {
     const widths = (level: number, count: number) =>
       Array.from({ length: count }, (_, index) => tileWidth(level, index, 70_000))
     expect(widths(0, 275)).toEqual([...Array.from({ length: 273 }, () => 256), 112, 0])
@@ -26,7 +26,7 @@ describe('tiles', () => {
     expect(widths(3, 1)).toEqual([0])
   })
 
-  test('filled by a compact range are exactly as wide as the size says', () => {
+  test('filled by a compact range have exactly the width that the tree size implies', () => {
     for (const size of [1, 255, 256, 257, 700]) {
       const { tiles } = buildLog(size)
       for (const [key, hashes] of tiles) {

@@ -53,7 +53,7 @@ describe('proofs from tiles', () => {
     expect(await rootFromTiles(0, readTile)).toEqual(emptyRoot)
   })
 
-  test('read every tile once and ask for its width at the proof’s size', async () => {
+  test('read each tile once, with the width that it has at the tree size of the proof', async () => {
     const reads: string[] = []
     const logged: ReadTile = (level, index, width) => {
       reads.push(`${level}/${index} ${width}`)
@@ -75,11 +75,11 @@ describe('proofs from tiles', () => {
     expect(error).toMatchObject({ code: 'ERR_DECODE_TILE', details: { level: 0, index: 0, width: 130 } })
   })
 
-  test('pass on what the reader throws', async () => {
+  test('rethrow the errors of the tile reader', async () => {
     await expect(consistencyProof(100, 701, readTile)).rejects.toThrow('no tile')
   })
 
-  test('do not exist outside the tree', async () => {
+  test('cannot be built for positions outside the tree', async () => {
     for (const [index, size] of [
       [0, 0],
       [7, 7],
@@ -99,7 +99,7 @@ describe('proofs from tiles', () => {
     await expect(rootFromTiles(-1, readTile)).rejects.toThrow(RangeError)
   })
 
-  test('of a tree beyond 32 bits: one made of equal leaves, whose nodes are known by level', async () => {
+  test('work beyond 32 bits, in a tree of equal leaves', async () => {
     const nodes = [leaves[0]!]
     for (let level = 1; level <= 53; level++) nodes.push(nodeHash(nodes[level - 1]!, nodes[level - 1]!))
     const equal: ReadTile = (level, _index, width) =>

@@ -13,7 +13,7 @@ describe('parseCheckpoint()', () => {
     expect(formatCheckpoint(parseCheckpoint(golden))).toBe(golden)
   })
 
-  test('keeps extension lines, and origins with spaces as the Go checksum database has', () => {
+  test('keeps extension lines, and accepts origins with spaces, as in the Go checksum database', () => {
     const text = `go.sum database tree\n4\n${root}\none\ntwo\n`
     expect(parseCheckpoint(text)).toEqual({
       origin: 'go.sum database tree',
@@ -24,7 +24,7 @@ describe('parseCheckpoint()', () => {
     expect(formatCheckpoint(parseCheckpoint(text))).toBe(text)
   })
 
-  test('reads the empty tree with its one root', () => {
+  test('accepts size 0 with the root of the empty tree', () => {
     const text = `a\n0\n47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=\n`
     expect(parseCheckpoint(text).rootHash).toEqual(emptyRoot)
     expect(formatCheckpoint({ origin: 'a', size: 0, rootHash: emptyRoot })).toBe(text)
@@ -76,7 +76,7 @@ describe('parseCheckpoint()', () => {
     expect(code).toBe('ERR_DECODE_CHECKPOINT')
   })
 
-  test('formatCheckpoint() refuses what it could not read back', () => {
+  test('formatCheckpoint() refuses values that could not be parsed again', () => {
     const checkpoint = { origin: 'a', size: 4, rootHash }
     expect(() => formatCheckpoint({ ...checkpoint, origin: '' })).toThrow(RangeError)
     expect(() => formatCheckpoint({ ...checkpoint, origin: 'a\nb' })).toThrow(RangeError)

@@ -28,7 +28,7 @@ describe('verifyConsistency()', () => {
     }
   })
 
-  test('accepts anything as an extension of the empty tree, with an empty proof and its own root only', () => {
+  test('accepts any tree as an extension of the empty tree, but only with an empty proof and the empty root', () => {
     const claim = { size1: 0, root1: emptyRoot, size2: 5, root2: roots[5]!, proof: [] }
     expect(codeOf(claim)).toBe('verified')
     expect(codeOf({ ...claim, size2: 0, root2: emptyRoot })).toBe('verified')
@@ -71,7 +71,7 @@ describe('verifyConsistency()', () => {
     }
   })
 
-  test('rejects a fork and hands out both sizes and roots as evidence', () => {
+  test('rejects a fork, and returns both sizes and roots as evidence', () => {
     const forked = recursiveRoot([...leaves.slice(0, 9), ...leafHashes(1, 1000)])
     const error = thrownBy(() => verifyConsistency({ ...claimOf(9, 20), size1: 10, root1: forked }))
     expect(error.code).toBe('ERR_VERIFY_CONSISTENCY')

@@ -16,7 +16,7 @@ describe('cosignature/v1', () => {
     )
   })
 
-  test('is u64 time, big-endian, then 64 bytes', () => {
+  test('consists of a big-endian u64 time and a 64-byte signature', () => {
     const { signature } = parseSignatureLine(cosignCheckpoint(text, { ...cosigners[0]!, timeSeconds }))
     expect(signature).toHaveLength(72)
     expect([...signature.subarray(0, 8)]).toEqual([0, 0, 0, 0, 0x65, 0x53, 0xf1, 0])

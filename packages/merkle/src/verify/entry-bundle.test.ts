@@ -13,7 +13,7 @@ function codeOf(bytes: Uint8Array): string | undefined {
 }
 
 describe('entry bundles', () => {
-  test('are u16 big-endian length and bytes, an empty entry being 0000', () => {
+  test('encode each entry as a big-endian u16 length and its bytes, so an empty entry is 0000', () => {
     const bundle = formatEntryBundle([utf8('entry 0\n'), new Uint8Array(0)])
     expect(toHex(bundle)).toBe('0008' + '656e74727920300a' + '0000')
     expect(parseEntryBundle(bundle)).toEqual([utf8('entry 0\n'), new Uint8Array(0)])
@@ -21,7 +21,7 @@ describe('entry bundles', () => {
     expect(toHex(leafHash(new Uint8Array(0)))).toMatch(/^6e340b9c.*a01d$/)
   })
 
-  test('take entries of 65,535 bytes and not one more', () => {
+  test('accept entries of at most 65,535 bytes', () => {
     const largest = new Uint8Array(65_535).fill(7)
     expect(parseEntryBundle(formatEntryBundle([largest]))).toEqual([largest])
     expect(() => formatEntryBundle([new Uint8Array(65_536)])).toThrow(RangeError)
@@ -37,11 +37,11 @@ describe('entry bundles', () => {
     expect(codeOf(new Uint8Array(2 * 257))).toBe('ERR_DECODE_ENTRY_BUNDLE')
   })
 
-  test.each(['00', '0001', '000200', '0001ff00', 'ffff00'])('refuse %s: it ends too early', (hex) => {
+  test.each(['00', '0001', '000200', '0001ff00', 'ffff00'])('refuse %s as truncated', (hex) => {
     expect(codeOf(fromHex(hex))).toBe('ERR_DECODE_ENTRY_BUNDLE')
   })
 
-  test('of fewer leaves are prefixes of those of more', () => {
+  test('with fewer leaves are prefixes of those with more leaves', () => {
     const entries = ['a', 'bc', ''].map(utf8)
     const full = formatEntryBundle(entries)
     const partial = formatEntryBundle(entries.slice(0, 2))

@@ -11,13 +11,13 @@ const log = {
 }
 
 describe('names', () => {
-  test('an origin is name, 16 hex of the cluster, 32 hex of the group, generation', () => {
+  test('an origin consists of the name, 16 hex digits of the cluster, 32 of the group, and the generation', () => {
     expect(origin(log)).toBe('orders.example/eu/0011223344556677/00000000000000000000000000000000/0')
     expect(origin({ ...log, generation: 12 }).endsWith('/12')).toBe(true)
     expect(isKeyName(origin(log))).toBe(true)
   })
 
-  test('a cosigner is the cluster’s name, replica, peer id', () => {
+  test('a cosigner name consists of the cluster’s name, "replica" and the peer id', () => {
     const peer = '000102030405060708090a0b00000001'
     expect(cosignerName('orders', peer)).toBe(`orders/replica/${peer}`)
     for (const bad of ['', peer.toUpperCase(), peer.slice(1), peer + '0']) {
@@ -25,7 +25,7 @@ describe('names', () => {
     }
   })
 
-  test('a cluster’s name is lower case segments, at most 128 bytes', () => {
+  test('a cluster’s name consists of lowercase segments, and has at most 128 bytes', () => {
     for (const name of ['a', 'a-b.c/d', 'a'.repeat(128)]) expect(isClusterName(name)).toBe(true)
     for (const name of ['', '/', 'a/', '/a', 'a//b', 'A', 'a b', 'a+b', 'a\n', 'é', 'a'.repeat(129)]) {
       expect(isClusterName(name)).toBe(false)

@@ -21,14 +21,14 @@ function codeOf(note: string | Uint8Array): string | undefined {
 }
 
 describe('parseNote()', () => {
-  test('splits at the last blank line, so a text may have its own', () => {
+  test('splits at the last blank line, so the text may contain blank lines', () => {
     expect(parseNote(text + '\n' + line)).toEqual({ text, signatures: [signature] })
     expect(parseNote(utf8(text + '\n' + line))).toEqual({ text, signatures: [signature] })
     expect(parseNote('\n\n' + line).text).toBe('\n')
     expect(parseNote('a\n\n\n' + line).text).toBe('a\n\n')
   })
 
-  test('keeps all lines in order, equal ones too', () => {
+  test('keeps all lines in order, including duplicates', () => {
     const other = { ...signature, name: 'b' }
     expect(parseNote(text + '\n' + line + formatSignatureLine(other) + line).signatures).toEqual([
       signature,
@@ -74,12 +74,12 @@ describe('parseNote()', () => {
     expect(codeOf(note)).toBe('ERR_DECODE_NOTE')
   })
 
-  test(`reads ${noteSignaturesMax} signatures and refuses one more`, () => {
+  test(`accepts at most ${noteSignaturesMax} signatures`, () => {
     expect(codeOf(text + '\n' + line.repeat(16))).toBe('parsed')
     expect(codeOf(text + '\n' + line.repeat(17))).toBe('ERR_DECODE_LIMIT')
   })
 
-  test('reads 65,536 bytes and refuses one more, counted in UTF-8', () => {
+  test('accepts at most 65,536 bytes of UTF-8', () => {
     const fill = (bytes: number) => 'x'.repeat(bytes - utf8('\n\n' + line).length) + '\n\n' + line
     expect(codeOf(fill(65_536))).toBe('parsed')
     expect(codeOf(fill(65_537))).toBe('ERR_DECODE_LIMIT')
@@ -89,13 +89,13 @@ describe('parseNote()', () => {
 })
 
 describe('formatNote()', () => {
-  test('is what parseNote() reads', () => {
+  test('writes a note that parseNote() reads back', () => {
     const note = formatNote(text, [signature])
     expect(note).toBe(text + '\n' + line)
     expect(parseNote(note)).toEqual({ text, signatures: [signature] })
   })
 
-  test('refuses what parseNote() would refuse or read differently', () => {
+  test('refuses a note that parseNote() would refuse or read differently', () => {
     expect(() => formatNote('no newline', [signature])).toThrow(RangeError)
     expect(() => formatNote('tab\t\n', [signature])).toThrow(RangeError)
     expect(() => formatNote(text, [])).toThrow(RangeError)

@@ -29,7 +29,7 @@ function codeOf(note: string, by: CheckpointKeys = keys): string | undefined {
 }
 
 describe('openCheckpoint()', () => {
-  test('opens a checkpoint that other software signed, its cosignature unknown to us', () => {
+  test('opens a checkpoint that other software signed, despite an unknown cosignature', () => {
     const opened = openCheckpoint(golden, { log: [goldenKey], cosigners: [] })
     expect(opened.checkpoint).toMatchObject({ origin: 'golden.example/log', size: 4 })
     expect(opened.logSignatures).toEqual([{ key: goldenKey }])

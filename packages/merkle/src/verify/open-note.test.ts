@@ -29,7 +29,7 @@ function outcomeOf(lines: NoteSignature[], noteText = text): string | undefined 
 }
 
 describe('openNote()', () => {
-  test('opens the note of the Go documentation of x/mod/sumdb/note, signed by one and by two', () => {
+  test("opens the example note of Go's x/mod/sumdb/note, with one and with two signatures", () => {
     const note =
       'If you think cryptography is the answer to your problem,\n' +
       "then you don't know what your problem is.\n\n" +
@@ -104,7 +104,7 @@ describe('openNote()', () => {
     }
   })
 
-  test('does not take a log signature for a cosignature, or the other way round', () => {
+  test('does not mistake a log signature for a cosignature, or vice versa', () => {
     const asLog = keyPair(logKey.name, ed25519KeyType, 5)
     const asCosigner = keyPair(logKey.name, cosignatureKeyType, 5)
     expect(keyId(asLog.key)).not.toBe(keyId(asCosigner.key))
@@ -121,7 +121,7 @@ describe('openNote()', () => {
     )
   })
 
-  test('gives the same result for a single line, which a replica checks before adding the line of a peer', () => {
+  test('verifyNoteSignature() applies the same checks to a single signature line', () => {
     expect(verifyNoteSignature(text, cosignatureLine, cosigners[0]!.key).timeSeconds).toBe(timeSeconds)
     expect(() => verifyNoteSignature(text, cosignatureLine, cosigners[1]!.key)).toThrow('is by')
     expect(() => verifyNoteSignature(text, { ...logLine, keyId: '00000000' }, logKey.key)).toThrow('is by')

@@ -19,7 +19,7 @@ function codeOf(run: () => unknown): string | undefined {
 }
 
 describe('.tlog-proof', () => {
-  test('is header, index, hashes, blank line, checkpoint verbatim', () => {
+  test('consists of header, index, hashes, a blank line and the verbatim checkpoint', () => {
     expect(file).toBe(
       `c2sp.org/tlog-proof@v1\nindex 5\n${proof.proof.map((h) => toBase64(h) + '\n').join('')}\n${checkpoint}`,
     )
@@ -68,7 +68,7 @@ describe('.tlog-proof', () => {
     expect(codeOf(() => formatTlogProof({ ...proof, checkpoint: 'x' }))).toBe('ERR_DECODE_NOTE')
   })
 
-  test('takes 63 hashes and 64 KiB of extra, and not one more', () => {
+  test('accepts at most 63 hashes and 64 KiB of extra data', () => {
     const hash = new Uint8Array(32)
     const extra = new Uint8Array(proofExtraBytesMax)
     const largest = { extra, index: 5, proof: Array.from({ length: 63 }, () => hash), checkpoint }

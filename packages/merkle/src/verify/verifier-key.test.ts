@@ -6,20 +6,20 @@ const example = 'example.com/foo+530d903a+AekyeRrm56hApGFkyQR4ZCbV54Id2LKaANYcrn
 const publicKey = fromHex('e932791ae6e7a840a46164c904786426d5e7821dd8b29a00d61cae72afdd4da4')
 
 describe('vkeys', () => {
-  test('the published example.com/foo key, both ways', () => {
+  test('the published example.com/foo key survives a round trip', () => {
     const key = parseVkey(example)
     expect(key).toEqual({ name: 'example.com/foo', type: ed25519KeyType, publicKey })
     expect(keyId(key)).toBe('530d903a')
     expect(formatVkey(key)).toBe(example)
   })
 
-  test('the type is part of the id', () => {
+  test('the key id depends on the key type', () => {
     const key = { name: 'example.com/foo', type: cosignatureKeyType, publicKey } as const
     expect(keyId(key)).not.toBe('530d903a')
     expect(parseVkey(formatVkey(key))).toEqual(key)
   })
 
-  test('a key whose base64 contains a plus', () => {
+  test('a key whose base64 contains a plus sign is parsed', () => {
     const key = { name: 'a', type: ed25519KeyType, publicKey: new Uint8Array(32).fill(0xfb) } as const
     expect(formatVkey(key).split('+').length).toBeGreaterThan(3)
     expect(parseVkey(formatVkey(key))).toEqual(key)
@@ -53,7 +53,7 @@ describe('vkeys', () => {
     expect(code).toBe('ERR_DECODE_VKEY')
   })
 
-  test('refuses to name or write what could not be read back', () => {
+  test('names and keys that could not be parsed again are refused', () => {
     expect(() => keyId({ name: 'a b', type: ed25519KeyType, publicKey })).toThrow(RangeError)
     expect(() => formatVkey({ name: 'a+b', type: ed25519KeyType, publicKey })).toThrow(RangeError)
     expect(() => formatVkey({ name: 'a', type: ed25519KeyType, publicKey: publicKey.subarray(1) })).toThrow(RangeError)
@@ -64,7 +64,7 @@ describe('vkeys', () => {
     expect(() => parseVkey(`witness.example+00000000+${key}`)).toThrow('is an ML-DSA key')
   })
 
-  test('the id is that of the worked example in bytes', () => {
+  test('the key id matches the bytes of the worked example', () => {
     expect(toHex(utf8('example.com/foo\n'))).toBe('6578616d706c652e636f6d2f666f6f0a')
   })
 })

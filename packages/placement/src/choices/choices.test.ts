@@ -69,7 +69,7 @@ describe.each(choices)('%s', (name, choice) => {
     )
   })
 
-  test('shares are even', () => {
+  test('spreads keys evenly over the nodes', () => {
     const counts = new Map<string, number>()
     const choose = chooser(nodesOf(10), choice)
     for (const key of keys) {
@@ -91,7 +91,7 @@ describe.each(choices)('%s', (name, choice) => {
 })
 
 describe.each(choices.filter(([name]) => name !== 'jump hash'))('%s', (_, choice) => {
-  test('a key changes at most one node when a node joins or leaves, with or without zones', () => {
+  test('the nodes of a key change by at most one when a node joins or leaves, with or without zones', () => {
     fc.assert(
       fc.property(someNodes, fc.nat(), fc.string(), fc.integer({ min: 1, max: 7 }), (nodes, at, key, count) => {
         const goes = nodes[at % nodes.length]!

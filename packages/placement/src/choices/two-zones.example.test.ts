@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { expect, test, vi } from 'vitest'
 
-test('the example of the README does what it says', async () => {
+test('the README example works as described', async () => {
   const log = vi.spyOn(console, 'log').mockImplementation(() => {})
   await import('./two-zones.example.ts')
   expect(log.mock.calls).toEqual([[['cleo', 'ben']]])

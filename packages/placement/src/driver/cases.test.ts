@@ -71,4 +71,4 @@ test.each(files.map((file) => [basename(file, '.json'), file]))('%s', async (_, 
   expect(answer).toEqual((JSON.parse(readFileSync(file, 'utf8')) as Case).plan)
 })
 
-test('there are cases', () => expect(files.length).toBeGreaterThan(15))
+test('the list of cases is not empty', () => expect(files.length).toBeGreaterThan(15))

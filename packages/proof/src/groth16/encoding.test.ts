@@ -28,7 +28,7 @@ function refusal(run: () => unknown): string | undefined {
 }
 
 describe('the compressed form of gnark-crypto', () => {
-  it('of the generators: G1 (1, 2) has the smaller y, so its flags are 10', () => {
+  it('of the G1 generator (1, 2) has the flags 10, because it has the smaller y', () => {
     const { x, y } = bn254.G2.Point.BASE.toAffine()
     const generators: Groth16Proof = { a: { x: 1n, y: 2n }, b: { x, y }, c: { x: 1n, y: baseFieldOrder - 2n } }
     const bytes = toHex(encodeProof(generators))

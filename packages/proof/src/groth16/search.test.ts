@@ -39,7 +39,7 @@ const run = (proofs: readonly number[], stopAtFirstFailure = false) => {
 describe('checkEach()', () => {
   const proofs = fc.array(fc.constantFrom(1, 1, 1, 1, 0, 2), { maxLength: 40 })
 
-  it('answers each proof as it would be answered alone, and confirms each failure once', () => {
+  it('gives each proof the same result as a single check, and confirms each failure once', () => {
     fc.assert(
       fc.property(proofs, (list) => {
         const { answers, confirmed } = run(list)
@@ -70,7 +70,7 @@ describe('checkEach()', () => {
     expect(run(list, true).answers.length).toBe(batchProofsMax + 1)
   })
 
-  it('finds one bad proof of 256 for three times the work of a batch, twice if it may stop there', () => {
+  it('finds one bad proof in 256 with three times the work of a batch, or twice the work with stopAtFirstFailure', () => {
     for (const place of [0, 100, 255]) {
       const list = new Array<number>(256).fill(1)
       list[place] = 0
@@ -79,7 +79,7 @@ describe('checkEach()', () => {
     }
   })
 
-  it('a flood of bad proofs costs n·log n, and one search with stopAtFirstFailure', () => {
+  it('n bad proofs cost n·log n pairings, or a single search with stopAtFirstFailure', () => {
     const flood = new Array<number>(256).fill(0)
     expect(run(flood).pairings).toBeLessThan(256 * 9 + 3 * 512)
     expect(run(flood, true).pairings).toBeLessThan(2 * 256 + 3 * 9)
@@ -118,7 +118,7 @@ describe('the weights of a batch', () => {
     expect(() => batchWeights(digest, new Array(257).fill(items[0]))).toThrow(RangeError)
   })
 
-  it('an engine that rejects a valid proof is stopped by the second engine', () => {
+  it('a second engine detects an engine that rejects a valid proof', () => {
     const lying = { ...nobleEngine, holds: () => false }
     const check = () =>
       checkEach(lying, key.verificationKey, items.slice(0, 1), {

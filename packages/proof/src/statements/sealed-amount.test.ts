@@ -15,7 +15,7 @@ const publicKey = encode(5n)
 const context = Uint8Array.from({ length: 32 }, (_, i) => 255 - i)
 const inputs = { ciphertext, publicKey, context }
 
-it('is Poseidon of the seven values, the context cut to its first 31 bytes', () => {
+it('is the Poseidon hash of the seven values, with the context truncated to 31 bytes', () => {
   const coordinates = [ciphertext, publicKey].flatMap((bytes) =>
     Array.from({ length: bytes.length / 32 }, (_, i) => bytesToBigint(bytes.slice(32 * i, 32 * i + 32))),
   )
@@ -53,7 +53,7 @@ it('refuses other encodings of the same points, points off the curve, and c1 = t
   expect(() => sealedAmountStatement({ ...inputs, context: context.slice(1) })).toThrow(RangeError)
 })
 
-it('the registry finds a circuit by its id and nothing else', () => {
+it('the registry finds a circuit only by its id', () => {
   for (const [id, circuit] of Object.entries(circuits)) expect(findCircuit(id)).toBe(circuit)
   expect(circuits['sealed-amount-32'].statement(inputs)).toEqual(sealedAmountStatement(inputs))
   for (const id of ['', 'toString', '__proto__', 'sealed-amount-64']) expect(findCircuit(id)).toBeUndefined()

@@ -3,7 +3,7 @@ import { roles } from '@cipherlog/format'
 import { provesPossession } from '../model/claims.ts'
 import { cosignerSetEvent, ExampleCluster, keyOf } from '../example-cluster.fixture.ts'
 
-test('the proof of an answer key is found in the genesis or in the set that first listed it, and holds in later sets', () => {
+test('the proof of possession of an answer key comes from the genesis or the first set that lists it, and stays valid', () => {
   const example = new ExampleCluster()
   const { registry } = example
   const holds = (replica: string): boolean => {

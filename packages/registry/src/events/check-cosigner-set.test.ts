@@ -92,7 +92,7 @@ describe('cosignerSet', () => {
     expect(refusal(cosignerSetEvent(['r1', 'r2', 'r4']), example, true)).toBe('ERR_REGISTRY_TRANSITION')
   })
 
-  test('the key of a removed replica cannot be reused for anything else, but the replica may return', () => {
+  test('the key of a removed replica cannot be reused for another purpose, but the replica may return', () => {
     const example = new ExampleCluster()
     example.apply(four)
     example.closeBatch()
@@ -106,7 +106,7 @@ describe('cosignerSet', () => {
 describe('setsFor()', () => {
   const [old, young] = [cosignerSetOf(['r1', 'r2', 'r3']), four.set]
 
-  test('one set, then both up to the transition size, then the new one', () => {
+  test('returns the old set, then both sets up to the transition size, then the new set', () => {
     const example = new ExampleCluster()
     example.apply(four)
     const leaf = example.registry.cosignerSets[1]!.eventLeaf

@@ -19,7 +19,7 @@ const refusal = (operation: KeyOperation, { registry, logTime }: ExampleCluster)
   codeOf(() => registry.check(signedEvent(registry, operation), { logTime, knowsSeen: () => true }))
 
 describe('nodes', () => {
-  test('are listed with their zones, can move to another zone, and retire permanently', () => {
+  test('are listed with their zones, can change zone, and can retire permanently', () => {
     const example = after(rules3, nodesEvent({ r4: 'north', r1: 'south' }), nodesEvent({ r4: 'east' }, ['r1']))
     expect(example.registry.nodes().map(({ zone, retired }) => [zone, retired])).toEqual([
       ['east', false],
@@ -71,13 +71,13 @@ describe('groups', () => {
     expect(example.registry.groups).toEqual({ membersMin: 3, zonesMin: 1, registryAgeMsMax: 60_000 })
   })
 
-  test('begin with the replicas of the root log, which must be enough', () => {
+  test('start on the replicas of the root log, of which there must be enough', () => {
     expect(refusal(groups(4), after(rules3))).toBe('ERR_REGISTRY_COSIGNERS')
     expect(refusal(groups(3, 2), after(rules3))).toBe('ERR_REGISTRY_COSIGNERS')
     expect(refusal(groups(3, 2), after(rules3, nodesEvent({ r1: 'south' })))).toBeUndefined()
   })
 
-  test('accept later settings that the first group does not satisfy', () => {
+  test('accept later settings, even if the first group does not satisfy them', () => {
     expect(refusal(groups(5), after(rules3, groups()))).toBeUndefined()
   })
 })

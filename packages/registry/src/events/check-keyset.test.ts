@@ -262,7 +262,7 @@ describe('from rules 3 on, a version', () => {
   })
   const joined = shared('with carol', 'ada', 'bob', 'carol')
 
-  test('names other readers, who endorse the next one and say whether they are ready', () => {
+  test('can name new readers, who then endorse the next version and confirm their readiness', () => {
     const example = after(rules3, ...begun, addKeyVersion('orders', 2, joined))
     const { registry } = example
     expect(registry.keyset(idOf('orders'))?.members, 'while it is pending').toHaveLength(2)
@@ -365,7 +365,7 @@ describe('addReader', () => {
     expect(refusal(activate('orders', 1, first), example)).toBeUndefined()
   })
 
-  test('takes 64 readers and no more', () => {
+  test('accepts at most 64 readers', () => {
     const names = Array.from({ length: 62 }, (_, i) => `reader ${i}`)
     const example = after(rules3, ...begun, ...names.map((reader) => addReader('orders', 1, reader)))
     expect(refusal(addReader('orders', 1, 'carol'), example)).toBe('ERR_REGISTRY_KEY_VERSION')
@@ -450,7 +450,7 @@ describe('activateKeyVersion and compromiseKeyVersion', () => {
     expect(refusal(operation, after(...before))).toBe(code)
   })
 
-  test('a member that was left out of a version is not asked whether it is ready', () => {
+  test('a member that was left out of a version cannot confirm readiness for it', () => {
     const withoutBob = memberKeysVersion('orders 2', [0])
     const example = after(orders, addKeyVersion('orders', 2, withoutBob))
     expect(refusal(activate('orders', 2, withoutBob, 0, [[1, 'bob']]), example)).toBe('ERR_REGISTRY_READY')

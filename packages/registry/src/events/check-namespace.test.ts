@@ -104,7 +104,7 @@ describe('createNamespace', () => {
     }
   })
 
-  test('values and records of logs can be dropped, under rules 3, and a later event changes when', () => {
+  test('retention can be set for values and log records under rules 3, and changed by a later event', () => {
     const rules3 = new ExampleCluster()
     rules3.apply({ type: 'setRules', rulesVersion: 3 })
     rules3.apply(createKeyset('orders', suites.hpkeXwing, memberKeysVersion('orders 1', [0]), ['ada']))
@@ -177,7 +177,7 @@ describe('a BFV keyset is never shared by namespaces with different writers', ()
     expect(refusal(latency('latency/us'), own)).toBeUndefined()
   })
 
-  test('a grant for one of two namespaces is refused, for both it is accepted', () => {
+  test('a grant for only one of the two namespaces is refused, and a grant for both is accepted', () => {
     const own = cluster(latency('latency/eu'), latency('latency/us'), addClient('walter'))
     const one = [{ namespaces: 'latency/eu', operations }]
     const both = [{ namespaces: 'latency/*', operations }]

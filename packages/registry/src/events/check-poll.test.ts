@@ -102,7 +102,7 @@ describe('a key of trustees', () => {
 })
 
 describe('a poll', () => {
-  test('is created, and takes no retention later', () => {
+  test('is created, and cannot get a retention later', () => {
     const registry = after(withKey, createPoll)
     expect(registry.namespace('lunch')!.poll).toEqual(lunch)
     const keep: KeyOperation = { type: 'setRetention', namespace: 'lunch', retention: { keepMs: 1000 } }

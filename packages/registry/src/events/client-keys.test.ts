@@ -51,7 +51,7 @@ const byClient = ({ registry }: ExampleCluster, operation: KeyOperation, signer:
 const codeFor = ({ registry, logTime }: ExampleCluster, signed: Uint8Array, later = 0) =>
   codeOf(() => registry.check(signed, { logTime: logTime + later, knowsSeen: () => true }))
 
-test('a client alone replaces its key where one operator may sign alone', () => {
+test('a client can replace its key by itself if the operator threshold is one', () => {
   const example = exampleOf()
   const change = changeKey('wanda', 'wanda 2')
   expect(codeFor(example, byClient(example, change, 'walter'), 0), 'signed by another').toBe('ERR_REGISTRY_SIGNATURES')
@@ -64,7 +64,7 @@ test('a client alone replaces its key where one operator may sign alone', () => 
   expect(codeFor(early, signedEvent(early.registry, change))).toBe('ERR_REGISTRY_RULES')
 })
 
-test('a client signs no other event', () => {
+test('a client cannot sign any other event', () => {
   const example = exampleOf()
   for (const operation of [
     addClient('eve'),
@@ -75,7 +75,7 @@ test('a client signs no other event', () => {
   }
 })
 
-test('operators alone cannot name a key that they hold, and nobody can name a used key', () => {
+test("operators cannot replace a client's key without the client, and nobody can reuse a key", () => {
   const example = exampleOf({ threshold: 2 })
   const refusal = (operation: KeyOperation) => codeFor(example, signedEvent(example.registry, operation))
   expect(refusal(changeKey('wanda', 'eve', 'eve'))).toBe('ERR_REGISTRY_SIGNATURES')

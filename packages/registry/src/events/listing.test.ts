@@ -41,7 +41,7 @@ describe('openListing()', () => {
   })
 })
 
-test('a registry has listings for the replicas that an event listed last, but not for those that all nodes know', () => {
+test('a registry returns the newest event that lists a replica, and none for a genesis-only or unknown replica', () => {
   const example = new ExampleCluster()
   const first = example.apply(cosignerSetEvent(['r1', 'r2', 'r4']))
   example.closeBatch()

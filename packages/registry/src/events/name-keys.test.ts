@@ -28,7 +28,7 @@ function exampleOf(rulesVersion = 3) {
   return { example, registry, create, refusal }
 }
 
-test('a namespace has the name keys since its creation, and an older namespace also has the initial key', () => {
+test('a namespace uses the name keys from the one at its creation up to the current one', () => {
   const { example, registry, create } = exampleOf()
   create('old')
   expect([registry.nameKeys, registry.nameKeysOf('old')]).toEqual([[], undefined])

@@ -172,7 +172,7 @@ describe('the policy chain', () => {
     expect(view.cosignerSets[1]).toMatchObject({ operatorsChange: true, transitionSize: size })
   })
 
-  test('needs more than signatures: the log must have the event', () => {
+  test('is rejected without proof that the log contains the event, even with valid signatures', () => {
     const { end: _end, ...without } = links[0]!
     expect(codeOf(() => openPolicyChain(encode(policyChainCodec, [signedGenesis, [without]]), trustPolicyOf()))).toBe(
       'ERR_VERIFY_POLICY_CHAIN',

@@ -24,7 +24,7 @@ const byNode = ({ registry }: ExampleCluster, operation: KeyOperation, signer: s
 const codeFor = ({ registry, logTime }: ExampleCluster, signed: Uint8Array, later = 0) =>
   codeOf(() => registry.check(signed, { logTime: logTime + later, knowsSeen: () => true }))
 
-test('a node can sign a backup event alone if one operator may sign alone', () => {
+test('a node can sign a backup event by itself if the operator threshold is one', () => {
   const example = exampleOf()
   expect(codeFor(example, byNode(example, backupBy('r1'), 'r1'))).toBeUndefined()
   expect(codeFor(example, byNode(example, backupBy('r1'), 'r2')), 'signed by another').toBe('ERR_REGISTRY_SIGNATURES')
@@ -36,7 +36,7 @@ test('a node can sign a backup event alone if one operator may sign alone', () =
   expect(codeFor(several, byNode(several, backupBy('r1'), 'r1'))).toBe('ERR_REGISTRY_SIGNATURES')
 })
 
-test('a node signs no other event', () => {
+test('a node cannot sign any other event', () => {
   const example = exampleOf()
   for (const operation of [
     { type: 'backup' },

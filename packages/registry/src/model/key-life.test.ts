@@ -74,7 +74,7 @@ test('a version that is not replaced in time stops accepting commands, at the ex
   expect(states(1000 * day)[1], 'without rules').toBe('active')
 })
 
-test('rules for an old version do not end it at once', () => {
+test('key rules that are set for an old version do not end it at once', () => {
   const { example, states } = exampleOf()
   example.logTime += 400 * day
   example.apply(rules({ rotate: 90, end: 10 }))
@@ -108,7 +108,7 @@ test('an old version can be retired, reinstated, retired again and permanently d
   }
 })
 
-test('BFV: a version is destroyed after its successors, from which it can be derived', () => {
+test('BFV: a version can be destroyed only after its successors, because it can be derived from them', () => {
   const { example, refusal } = exampleOf()
   const bfv = (epoch: number) => ({ publicKey: opaque(`bfv ${epoch}`, 32_881) })
   const elgamal = (epoch: 1 | 2) => elgamalVersion('amounts', epoch, epoch)

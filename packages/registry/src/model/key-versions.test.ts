@@ -35,7 +35,7 @@ const withThree = () => {
 }
 
 describe('states of key versions', () => {
-  test('pending, active, grace until its log time, then decrypt-only', () => {
+  test('a version is pending, active, in grace until its log time, and then decrypt-only', () => {
     const { registry, example, states, ...act } = withThree()
     expect(states()).toEqual(['pending', 'pending', 'pending'])
     expect(registry.activeEpoch(id)).toBeUndefined()
@@ -70,7 +70,7 @@ describe('states of key versions', () => {
     expect(states(1000)).toEqual(['decrypt-only', 'grace', 'active'])
   })
 
-  test('compromised from any live state: no grace, and none active until its successor', () => {
+  test('a version can be compromised in any live state, gets no grace, and leaves no active version until its successor', () => {
     const { example, registry, states, ...act } = withThree()
     act.activate(1, 0)
     act.activate(2, 60_000)

@@ -11,7 +11,7 @@ const development: Circuit = {
 const ofCeremony: Circuit = { ...development, ceremony: opaque('transcript', 32) }
 
 /** Its maker could forge proofs, and let a rekey open what others have encrypted. */
-test('a production cluster takes no circuit with keys for development, in a later event either', () => {
+test('a production cluster refuses a circuit with development keys, also in a later event', () => {
   const refusal = (mode: Genesis['mode'], circuit: Circuit) => {
     const state = { genesis: { mode } as Genesis, rulesVersion: 3, circuits: [] }
     return codeOf(() => checkSetRules(state, { type: 'setRules', rulesVersion: 3, circuits: [circuit] }))

@@ -55,7 +55,7 @@ test('a replay counts the ballots of voters who have lost their grant or were re
   })
 })
 
-test('one trustee fewer than the threshold cannot open the tally, even with repeated shares', () => {
+test('fewer trustees than the threshold cannot open the tally, even with repeated shares', () => {
   expect(replayed(...ballots, opened(1), opened(1))).toMatchObject({ openedBy: [1], counts: undefined })
 })
 

@@ -103,7 +103,7 @@ const refusal = (receipt: Uint8Array, trustPolicy: TrustPolicy = trustPolicyOf()
   codeOf(() => verifyReceipt({ receipt, trustPolicy }))
 
 describe('the receipt of a group', () => {
-  test('is trusted on the attestation of the root log alone', () => {
+  test('is verified with only the attestation of the root log', () => {
     const { position, verdict, checkpoint } = verifyReceipt({
       receipt: receiptOf(),
       trustPolicy: trustPolicyOf(),
@@ -141,7 +141,7 @@ describe('the receipt of a group', () => {
   })
 })
 
-test('a range ends before its upper bound, and commands without a key have the empty one', () => {
+test('a range excludes its upper bound, and a command without a key is routed by the empty key', () => {
   const at = routingKeyOf('orders', Uint8Array.of(7))
   expect(rangeContains({ from: new Uint8Array(0) }, at)).toBe(true)
   expect(rangeContains({ from: at }, at)).toBe(true)
@@ -151,7 +151,7 @@ test('a range ends before its upper bound, and commands without a key have the e
   expect(rangeContains({ from: routingKeyOf('orders') }, routingKeyOf('order'))).toBe(false)
 })
 
-test('successors have ids of their own', () => {
+test('successor groups get their own ids', () => {
   const ids = [successorId(cluster, 0, 0), successorId(cluster, 1, 0), successorId(cluster, 1, 1)]
   expect(new Set(ids.map(String)).size).toBe(3)
   expect(ids.every(({ length }) => length === 16)).toBe(true)

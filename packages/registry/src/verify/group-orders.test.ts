@@ -67,7 +67,7 @@ describe('a checkpoint of a group', () => {
   })
   const answer = { leafRecord: leaves[7]!, signed, path: auditPath(leaves, 7) }
 
-  test('is recorded if its tree begins with the recorded one, with the answer at its end', () => {
+  test('is recorded if its tree extends the recorded one, together with the order answer in its last leaf', () => {
     const recorded = { treeSize: 9, rootHash: rootOf(leaves) }
     expect(checkGroupCheckpoint(root.registry, entry, checkpointOf())).toEqual({ recorded, answer: undefined })
     const checked = checkGroupCheckpoint(root.registry, entry, checkpointOf({ answer }))
@@ -203,7 +203,7 @@ describe('a move', () => {
     else expect(found).toMatch(problem)
   })
 
-  test('takes replicas of the root log that nobody has listed', () => {
+  test('accepts replicas of the root log that were never listed as nodes', () => {
     const example = new ExampleCluster()
     const [first] = example.registry.presentCosignerSets
     const there = { ...idle, members: cosignerSetOf(['r8', 'r9']) }

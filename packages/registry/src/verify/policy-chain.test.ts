@@ -46,7 +46,7 @@ const view = open()
 const noteRefusal = (note: string, by = view) => codeOf(() => by.verifyCheckpoint(note))
 
 describe('openPolicyChain()', () => {
-  test('derives the set of every size', () => {
+  test('derives the cosigner set for every tree size', () => {
     expect(view.origin).toBe(origin)
     expect(view.setsFor(sizeBefore)).toEqual([cosignerSetOf(old)])
     expect(view.setsFor(transition)).toEqual([cosignerSetOf(old), cosignerSetOf(young)])
@@ -130,7 +130,7 @@ describe('openPolicyChain()', () => {
     expect(chainRefusal(chainOf(...links))).toBe('ERR_VERIFY_POLICY_CHAIN')
   })
 
-  test('a transition note may come late in a batch of 255 leaves, and no later', () => {
+  test('a transition note may be at most 256 leaves after its event', () => {
     const at = (size: number) =>
       chainRefusal(chainOf({ ...withNote(note({ rootHash: new Uint8Array(32) }, size)), leafIndex: 2 }))
     expect(at(2 + 256)).toBeUndefined()
@@ -200,7 +200,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     })
   })
 
-  test('at a transition size both sets must hold, and the older time counts', () => {
+  test('at a transition size both sets must have signed, and the older time counts', () => {
     expect(view.verifyCheckpoint(example.notes.get(transition)!).cosignatures).toHaveLength(2)
     expect(noteRefusal(example.note(transition, { replicas: old }))).toBe('ERR_POLICY_LOG_KEY')
     expect(noteRefusal(example.note(transition, { replicas: young, logs: ['r4'] }))).toBe('ERR_POLICY_LOG_KEY')
@@ -233,7 +233,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     expect(noteRefusal(note)).toBe(code)
   })
 
-  test('one cosigner whose line appears twice counts once', () => {
+  test('a cosigner whose line appears twice counts once', () => {
     const lines = example
       .note(sizeBefore, { replicas: ['r1'] })
       .trimEnd()
@@ -285,7 +285,7 @@ describe('PolicyView.verifyCheckpoint()', () => {
     )
   })
 
-  test('a root that differs from that of the start or of a transition note is a split view', () => {
+  test('a root that conflicts with the starting checkpoint or a transition note is a split view', () => {
     const rootHash = new Uint8Array(32).fill(1)
     const forked = example.note(sizeBefore, { replicas: old, rootHash })
     expect(noteRefusal(forked)).toBeUndefined()

@@ -64,7 +64,7 @@ const refusal = (changes: Partial<typeof parts>, more: { bundle?: Uint8Array; co
   codeOf(() => verifyReceipt({ receipt: encodeReceipt({ ...parts, ...changes }), trustPolicy, ...more }))
 
 describe('verifyReceipt()', () => {
-  test('gives the position and the leaf under a checkpoint that counts', () => {
+  test('returns the position and the leaf under a trusted checkpoint', () => {
     const verified = verifyReceipt({ receipt, trustPolicy })
     expect(verified.position).toBe(`${origin}#${leafIndex}`)
     expect(verified.leafRecord.verdicts).toEqual([0, 3])
@@ -78,7 +78,7 @@ describe('verifyReceipt()', () => {
     expect(verifyReceipt({ receipt, trustPolicy, command: 0 })).toMatchObject({ verdict: 0 })
   })
 
-  test('refuses a bundle that the leaf is not about', () => {
+  test('refuses a bundle that does not belong to the leaf', () => {
     expect(refusal({}, { bundle: bundleOf(head('other')) })).toBe('ERR_VERIFY_BUNDLE')
     expect(refusal({}, { bundle: new Uint8Array(0) })).toBe('ERR_VERIFY_BUNDLE')
   })
@@ -87,7 +87,7 @@ describe('verifyReceipt()', () => {
     for (const command of [2, -1, 0.5]) expect(refusal({}, { command })).toBe('ERR_VERIFY_LEAF')
   })
 
-  test('refuses a leaf with another number of verdicts than its bundle has commands', () => {
+  test('refuses a leaf whose verdict count differs from the command count of its bundle', () => {
     const lying = new ExampleCluster()
     const index = lying.addLeaf(3, bundle, [0])
     const lyingSize = lying.closeBatch()
@@ -139,7 +139,7 @@ describe('verifyReceipt()', () => {
     )
   })
 
-  test('a receipt under a later cosigner set fails without the set’s event, and with its leaf raised', () => {
+  test('a receipt under a later cosigner set fails if the policy chain omits the set’s event or moves it to a later leaf', () => {
     const later = new ExampleCluster()
     const young = ['r3', 'r4', 'r5']
     later.apply(cosignerSetEvent(young))

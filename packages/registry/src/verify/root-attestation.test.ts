@@ -26,7 +26,7 @@ function after(...operations: readonly KeyOperation[]) {
 }
 
 describe('a group syncs with the root log', () => {
-  test('by its events and their head, and changes nothing until it adopts them', () => {
+  test('by checking key events against their head, and changes nothing until it adopts them', () => {
     const { root, events, group, logTime } = after(addClient('alice'), addClient('bob'))
     const followed = syncRegistry(group, leafOf(root), events, logTime)
     expect(followed.events.map(({ event }) => event.number)).toEqual([1, 2])
@@ -68,7 +68,7 @@ describe('a group syncs with the root log', () => {
     expect(syncRegistry(group, leafOf(root), [], logTime).registry).toBe(group)
   })
 
-  test('to another set of cosigners, with the policy chain', () => {
+  test('across a change of cosigners, but only with the policy chain', () => {
     const { root, events, group, logTime } = after(cosignerSetEvent(['r1', 'r2', 'r4']))
     const size = root.leaves.length
     const both = ['r1', 'r2', 'r4']
@@ -117,7 +117,7 @@ describe('a group syncs with the root log', () => {
       ({ root, events, group, logTime }) => syncRegistry(group, leafOf(root, ['r1']), events, logTime),
       'ERR_POLICY_QUORUM',
     ],
-  ])('not if %s', (_, follow, code) => {
+  ])('but not if %s', (_, follow, code) => {
     const parts = after(addClient('alice'), addClient('bob'))
     expect(codeOf(() => follow(parts))).toBe(code)
   })

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { hostClock } from './clock.ts'
 
 describe('hostClock()', () => {
-  it('runs timers without a delay together, before the work that they leave for the end of the tick', async () => {
+  it('runs zero-delay timers together, before the nextTick callbacks that they schedule', async () => {
     const clock = hostClock()
     const order: string[] = []
     for (const name of ['a', 'b']) {

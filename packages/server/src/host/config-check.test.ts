@@ -33,7 +33,7 @@ async function check(changes: Record<string, string> = {}, env: Record<string, s
   return { ...result, file, codes: result.problems.map(({ code }) => code) }
 }
 
-test('each setting comes with its value and its origin', async () => {
+test('each setting is reported with its value and its source', async () => {
   const { settings, file, codes, isRunning } = await check({}, { CIPHERLOG_TUNING_TICK_MS: '50' })
   expect([codes, isRunning]).toEqual([[], false])
   const of = (name: string) => settings.find(({ setting }) => setting === name)
@@ -48,7 +48,7 @@ test('each setting comes with its value and its origin', async () => {
   expect((await readdir(place.folder)).toSorted()).toEqual(['keys', 'node.toml'])
 })
 
-test('all wrong settings are named, not only the first', async () => {
+test('all invalid settings are reported, not only the first', async () => {
   const { problems, settings } = await check({ 'tuning.priority': '5000', 'log.levle': '"x"', 'log.colour': '1' })
   expect(problems.map(({ details }) => details['path']).toSorted()).toEqual([
     'log.colour',

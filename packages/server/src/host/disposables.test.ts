@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Disposables } from './disposables.ts'
 
-test('Disposables closes in the opposite order, once, and all parts although one fails', async () => {
+test('Disposables closes each part once, in reverse order, even if one part fails', async () => {
   const parts = new Disposables()
   const closed: string[] = []
   const part = (name: string, error?: Error) => ({

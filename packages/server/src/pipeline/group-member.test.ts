@@ -108,7 +108,7 @@ describe('a replica that is not participating', () => {
 })
 
 describe('a replica whose state is lost', () => {
-  it('begins with its newest snapshot, where the log does not begin with the genesis any more', async () => {
+  it('starts from its newest snapshot if the log no longer begins with the genesis', async () => {
     const cluster = await TestCluster.build(['r1'], 'values', 1, 8)
     const lone = new LoneMember(cluster)
     const before = await lone.start()
@@ -158,7 +158,7 @@ describe('a replica whose trail is lost', () => {
   })
 })
 
-it('a group elects its leader when it begins and when another member does, without waiting for a timeout', async () => {
+it('a new group holds an election as soon as a member starts, without waiting for a timeout', async () => {
   const lone = new LoneMember(await TestCluster.build(['r1', 'r2', 'r3'], 'values'))
   const asked = (): number => lone.sent.filter(({ type }) => type === 'preVote').length
   const { member, stop } = await lone.start({

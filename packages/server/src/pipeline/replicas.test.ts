@@ -144,7 +144,7 @@ describe('three replicas on Raft', () => {
     })
   })
 
-  it('each publish the same history, and any of them serves receipts', async () => {
+  it('all publish the same history, and any of them serves receipts', async () => {
     const writer = await setUp()
     let leaf = 0
     for (let i = 0; i < 10; i++) leaf = appliedOf(await propose(writer.bundle(writer.put(String(i))))).leaf
@@ -157,7 +157,7 @@ describe('three replicas on Raft', () => {
     }
   })
 
-  it('keep what was acknowledged when the leader dies, and answer a retry as it did', async () => {
+  it('keep acknowledged writes when the leader dies, and give a retry the original answer', async () => {
     const writer = await setUp()
     const bundle = writer.bundle(writer.put('a'))
     const answer = appliedOf(await propose(bundle))
@@ -246,7 +246,7 @@ describe('three replicas on Raft', () => {
     }
   })
 
-  it('publish a transition that nobody had published when all lost power, before anything larger', async () => {
+  it('publish a transition that was pending at a total power loss before any larger checkpoint', async () => {
     const writer = await setUp()
     const before = appliedOf(await propose(writer.bundle(writer.put('before'))))
     await allPublished(before.leaf + 1)
@@ -270,7 +270,7 @@ describe('three replicas on Raft', () => {
     }
   })
 
-  it('report an unknown outcome for what a deposed leader could not commit', async () => {
+  it('report an unknown outcome for proposals that a deposed leader could not commit', async () => {
     const writer = await setUp()
     const old = leader()
     const bundle = writer.bundle(writer.put('a'))

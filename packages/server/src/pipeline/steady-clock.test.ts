@@ -33,7 +33,7 @@ test('a clock jump is accepted once it has persisted', () => {
   expect([{ error: day }, { real: jumpLastsMs - 1 }, { real: jumpLastsMs }].map(errorAfter)).toEqual([0, 0, day])
 })
 
-test('a small step, a step back and the time of a suspended host count at once', () => {
+test('a small forward step, a backward step and time spent suspended take effect at once', () => {
   expect(host()({ error: jumpMsMin })).toBe(jumpMsMin)
   expect(host()({ error: -day })).toBe(-day)
   const errorAfter = host()

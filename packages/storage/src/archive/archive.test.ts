@@ -92,7 +92,10 @@ async function expectStore(): Promise<void> {
   await expect(s3Archive({ url: store.url, credentials, pausesMs: [] }).size('x')).rejects.toThrow('ECONNREFUSED')
 }
 
-test('an archive in a folder keeps whole files, and gives parts of them', () =>
+test('an archive in a folder stores whole files, and serves byte ranges', () =>
   expectArchive(folderArchive(createFileDisk(folder), folder)))
 
-testUnless(needs('minio', hasMinio))('an archive in an object store does the same, and leaves no versions', expectStore)
+testUnless(needs('minio', hasMinio))(
+  'an archive in an object store keeps whole files, serves ranges, and leaves no old versions',
+  expectStore,
+)

@@ -63,7 +63,7 @@ describe('old files of a trail in an archive', () => {
     await again.trail.close()
   })
 
-  it('stay local while the archive is silent, returns different bytes, or is the wrong archive', async () => {
+  it('stay local if the archive is unresponsive, returns different bytes, or is the wrong archive', async () => {
     const disk = await filled()
     const good = folderArchive(createMemoryDisk(), 'the folder')
     const away = (): Promise<never> => Promise.reject(new Error('away'))
@@ -127,7 +127,7 @@ describe('old files of a trail in an archive', () => {
     expect(await trail.readBody(5)).toEqual(leaves[5]!.body)
   })
 
-  it('hold up neither checkpoints nor closing while the archive is silent', async () => {
+  it('delay neither checkpoints nor closing while the archive is unresponsive', async () => {
     const { promise: asked, resolve } = Promise.withResolvers<void>()
     const good = folderArchive(createMemoryDisk(), 'the folder')
     const disk = await filled()
@@ -152,7 +152,7 @@ describe('old files of a trail in an archive', () => {
     ['other bytes', (bytes) => bytes.map((byte, at) => (at < 2048 ? byte : byte ^ 1))],
     ['a page of text', () => new Uint8Array(300).fill(0x3c)],
     ['nothing', () => new Uint8Array(0)],
-  ])('are unavailable, and not damaged, if the archive gives %s back', async (_, damage) => {
+  ])('count as unavailable, not as damaged, if the archive returns %s', async (_, damage) => {
     const [disk, folder] = [await filled(), createMemoryDisk()]
     const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
     while (await moving.moveOldest(place, 0)) continue
@@ -174,7 +174,7 @@ describe('old files of a trail in an archive', () => {
     }
   })
 
-  it('lose the copy that an interrupted move has left before a body is erased', async () => {
+  it('are deleted from the archive on erasure, even if an interrupted move left the copy there', async () => {
     const [disk, folder] = [await filled(), createMemoryDisk()]
     const good = folderArchive(folder, 'the folder')
     const size: Archive['size'] = (path) => (path === bodyPath(0) ? Promise.reject(new Error('away')) : good.size(path))
@@ -215,7 +215,7 @@ describe('old files of a trail in an archive', () => {
     expect(await again.read(3000, 3)).toEqual(Uint8Array.of(1, 2, 3))
   })
 
-  it('are whole after a power loss at any write while they move', async () => {
+  it('are intact after a power loss at any write of their move', async () => {
     for (let at = 1, operations = at; at <= operations; at++) {
       const disk = await filled()
       const archive = folderArchive(createMemoryDisk(), 'the folder')

@@ -5,7 +5,7 @@ import { createMemoryDisk } from '../disk/memory-disk.ts'
 import { folderArchive } from './archive.ts'
 import { timedMount } from './timed-archive.ts'
 
-test('a mount that hangs occupies two calls, fails all callers, and serves again when it answers', async () => {
+test('a hung mount blocks at most two calls, fails all callers, and works again once it responds', async () => {
   const timers = new Set<() => void>()
   const timed = timedMount({
     after(_ms, fire) {

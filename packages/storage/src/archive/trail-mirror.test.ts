@@ -65,7 +65,7 @@ async function expectWhole(): Promise<void> {
   expect(listed()).toEqual({ version: 1, root: { checkpoint: noteOf(600) }, older: [], groups: [] })
 }
 
-test('a mirror writes tiles, then the checkpoint, then the index, and neither a body nor a file twice', async () => {
+test('a mirror writes tiles, then the checkpoint, then the index, and writes no bodies and no file twice', async () => {
   const mirror = new TrailMirror(bucket)
   await update(mirror, 600)
   await update(mirror, 600)

@@ -35,7 +35,7 @@ const files = fc
     ),
   )
 
-test('any part of any file comes back as it was written', async () => {
+test('any range of any file is read back unchanged', async () => {
   const property = fc.asyncProperty(
     files,
     fc.integer({ min: 3, max: 9_000 }),

@@ -94,7 +94,7 @@ describe('createMemoryDisk() at a crash', () => {
     return found
   }
 
-  it('keeps what was synced, name and bytes', async () => {
+  it('keeps synced names and bytes', async () => {
     const found = await outcomes(
       async (disk) => {
         await write(disk, 'f', 'synced')
@@ -105,7 +105,7 @@ describe('createMemoryDisk() at a crash', () => {
     expect([...found]).toEqual(['synced'])
   })
 
-  it('keeps, loses or tears bytes that were not synced, and never touches others', async () => {
+  it('keeps, loses or tears unsynced bytes, and never changes synced ones', async () => {
     const found = await outcomes(
       async (disk) => {
         await write(disk, 'f', 'old')
@@ -139,7 +139,7 @@ describe('createMemoryDisk() at a crash', () => {
     expect(renamed).toEqual(new Set(['old f,g', 'new f']))
   })
 
-  it('keeps all or nothing of what was not synced, if asked to', async () => {
+  it('keeps either all or none of the unsynced data on request', async () => {
     for (const [unsynced, expected] of [
       ['lost', { text: 'old', paths: ['f', 'h'] }],
       ['kept', { text: 'new', paths: ['f', 'g'] }],

@@ -104,7 +104,7 @@ it(`a joined state matches a reference model while it is changed, copied and reo
   await rm(directory, { recursive: true })
 })
 
-it('states that still read from other states can be copied and joined again', async () => {
+it('joined states that are still being copied can themselves be copied and joined', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'joined-'))
   const at = (name: string): string => path.join(directory, name)
   const contents = (letters: string, value: string): Contents =>
@@ -173,7 +173,7 @@ it('a snapshot replaces a joined state, and leaves nothing of the other state', 
   await rm(directory, { recursive: true })
 })
 
-it('nothing of the other state is left once everything is taken over, without a restart and despite concurrent readers', async () => {
+it('the joined state is deleted once all its data is copied, without a restart and despite concurrent readers', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'joined-'))
   const at = path.join(directory, 'state')
   const other = await createLevelStateStore(path.join(directory, 'right'))

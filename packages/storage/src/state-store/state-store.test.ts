@@ -52,7 +52,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       store = await place.open()
     }
 
-    it('reads the newest value through every layer', async () => {
+    it('reads the newest value across all layers', async () => {
       put(store, 'a', 'persisted')
       await store.persist(store.checkpoint())
       put(store, 'a', 'frozen')
@@ -67,7 +67,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(store.get(key('b'))).toBeUndefined()
     })
 
-    it('holds after a restart exactly what was persisted', async () => {
+    it('holds exactly the persisted data after a restart', async () => {
       put(store, 'a', '1')
       put(store, 'b', '1')
       await store.persist(store.checkpoint())
@@ -90,7 +90,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       for await (const pair of store.iterate(none)) for (const bytes of pair) expect(bytes.constructor).toBe(Uint8Array)
     })
 
-    it('iterates by prefix in order of bytes, layers merged', async () => {
+    it('iterates by prefix in byte order, across all layers', async () => {
       for (const text of ['b/2', 'a', 'b/1', 'c', 'b/4']) put(store, text, 'old')
       await store.persist(store.checkpoint())
       put(store, 'b/3', 'frozen')
@@ -127,7 +127,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(await dump(store, 'b')).toEqual(['b=old', 'b1=old'])
     })
 
-    it('iterates over the state as it was at the call', async () => {
+    it('iterates over the state as it was at the time of the call', async () => {
       put(store, 'a', '1')
       put(store, 'b', '1')
       await store.persist(store.checkpoint())
@@ -176,7 +176,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       expect(await keysAfter('Z')).toEqual(['a/1', 'a/2', 'a/3', 'a/6'])
     })
 
-    it('persists checkpoints in order only', async () => {
+    it('persists checkpoints only in order', async () => {
       put(store, 'a', '1')
       const first = store.checkpoint()
       put(store, 'a', '2')
@@ -189,7 +189,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       await store.persist(store.checkpoint())
     })
 
-    it('bounds keys: 1 and 4,096 bytes are taken, 0 and 4,097 are not', () => {
+    it('accepts keys of 1 to 4,096 bytes, and refuses 0 and 4,097', () => {
       for (const length of [1, 4096]) store.put(new Uint8Array(length), none)
       for (const length of [0, 4097]) expect(() => store.put(new Uint8Array(length), none)).toThrow(RangeError)
       expect(store.get(new Uint8Array(4096))).toEqual(none)
@@ -267,7 +267,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       await again.close()
     })
 
-    it('replaces an earlier copy, takes several at once, and takes none after close()', async () => {
+    it('replaces an earlier copy, allows several concurrent copies, and refuses to copy after close()', async () => {
       for (const value of ['1', '2']) {
         put(store, 'a', value)
         put(store, `only ${value}`, value)
@@ -341,7 +341,7 @@ compliance('createMemoryStateStore()', async () => {
 })
 
 describe('createLevelStateStore()', () => {
-  it('does not compress: what is stored can be searched for in the files', async () => {
+  it('does not compress, so stored values can be searched for in the files', async () => {
     const at = path.join(await makeDirectory(), 'state')
     // Snappy shortens repeats; enough data that LevelDB writes sorted tables.
     for (let round = 0; round < 3; round++) {
@@ -400,7 +400,7 @@ describe('createLevelStateStore()', () => {
     await rm(directory, { recursive: true })
   })
 
-  it('shares the tables of a copy, while LevelDB merges them, and neither state changes the other', async () => {
+  it('a copy shares table files with the original, and neither changes the other during compaction', async () => {
     const [at, other] = [path.join(await makeDirectory(), 'state'), path.join(directory, 'copy')]
     const store = await createLevelStateStore(at)
     const write = async (into: StateStore, value: string) => {
@@ -457,7 +457,7 @@ describe('createLevelStateStore()', () => {
     await rm(directory, { recursive: true })
   })
 
-  it('purge() leaves no byte of what was replaced or deleted, in the tables or the log of LevelDB', async () => {
+  it('purge() leaves no byte of replaced or deleted values in the tables or the log of LevelDB', async () => {
     const at = path.join(await makeDirectory(), 'state')
     let store = await createLevelStateStore(at)
     const holds = (text: string): Promise<boolean> => holdsIn(at, text)
@@ -513,7 +513,7 @@ describe('createLevelStateStore()', () => {
 })
 
 describe('a state store on a failing disk', () => {
-  it('keeps what it could not persist readable, and persists nothing ever again', async () => {
+  it('keeps unpersisted data readable, and never writes again', async () => {
     let writes = 0
     const store = new OverlayStateStore({
       get: () => undefined,

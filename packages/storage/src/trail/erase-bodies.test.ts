@@ -63,7 +63,7 @@ describe('TrailStore.erase()', () => {
     await again.close()
   })
 
-  it('erases what is not written yet', async () => {
+  it('erases bodies that are not flushed yet', async () => {
     const disk = createMemoryDisk()
     const trail = await written(disk, 20)
     await trail.erase([{ leaf: 10, commands: [0] }])
@@ -79,7 +79,7 @@ describe('TrailStore.erase()', () => {
     await trail.close()
   })
 
-  it('fills a trail without the bodies that are erased, whether the source has them or not', async () => {
+  it('backfills a trail without erased bodies, whether or not the source has them', async () => {
     const disk = createMemoryDisk()
     const original = await written(disk)
     await original.publish({ checkpoint: note(700), size: 700, policyChain: emptyBytes })

@@ -105,7 +105,7 @@ describe('beginTrail()', () => {
     expect(await filesOn(disk)).toEqual(await filesOn(await publishedTrail(700)))
   })
 
-  it('continues from an earlier end of the same log', async () => {
+  it('reuses the files of a shorter trail of the same log', async () => {
     const disk = await publishedTrail(300)
     const [original, asked] = [diskSource(await publishedTrail(700)), [] as string[]]
     const trail = await beginTrail(disk, treeOf(700), original)

@@ -95,7 +95,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(contents.repairs).toEqual({ bytesCut: 0, recordsRepaired: 0, refsRepaired: 0 })
     })
 
-    it('returns after a restart what was appended, with payloads', async () => {
+    it('returns the appended entries and their payloads after a restart', async () => {
       await wal.open()
       await wal.append({ ...entries(1, 1, 3), hardState: { term: 1, votedFor: peer, commit: 0 } })
       await wal.append({ group, hardState: { term: 2, votedFor: undefined, commit: 3 }, entries: [], fencingTerm: 2 })
@@ -127,7 +127,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(contents.group(group).hardState).toBeUndefined()
     })
 
-    it('read() stops at bytesMax but always brings the first entry', async () => {
+    it('read() stops at bytesMax, but always returns the first entry', async () => {
       await wal.open()
       const list = [1, 2, 3].map((index) => entry(index, 1, new Uint8Array(100).fill(index)))
       await wal.append({ group, entries: list, fencingTerm: 1 })
@@ -140,7 +140,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       }
     })
 
-    it('reads entries on disk and entries on their way there in one go', async () => {
+    it('reads durable entries and entries that are still being written in one call', async () => {
       await wal.open()
       const list = [1, 2, 3, 4].map((index) => entry(index, 1, new Uint8Array(100).fill(index)))
       await wal.append({ group, entries: list.slice(0, 2), fencingTerm: 1 })
@@ -171,7 +171,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect((await wal.read(group, 31, 31, 1)).length).toBe(1)
     })
 
-    it('compacts nothing that another group needs, and everything once it does not', async () => {
+    it('keeps segments that another group needs, and compacts them once it no longer needs them', async () => {
       const other = new Uint8Array(16).fill(1)
       await reopen({ segmentBytes: 600 })
       await wal.append({ ...entries(1, 1, 1), group: other })
@@ -216,7 +216,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(listOf(contents).at(-1) ?? `2/${base}`).toBe('2/20')
     })
 
-    it('refuses an append that does not continue the log, and takes the right one afterwards', async () => {
+    it('refuses an append that does not continue the log, and accepts a correct one afterwards', async () => {
       await wal.open()
       await wal.append(entries(2, 1, 2))
       const wrong: WalAppend[] = [
@@ -244,7 +244,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(await codeOf(wal.append({ ...append, areHashed: true }))).toBeUndefined()
     })
 
-    it('refuses a batch of an older leadership than the newest, up to the last of 32 bits', async () => {
+    it('refuses a batch with a stale fencing term, for terms up to 2^32 - 1', async () => {
       await wal.open()
       const last = 2 ** 32 - 1
       await wal.append(entries(last - 1, 1, 1))
@@ -261,7 +261,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       await wal.append(entries(last, 3, 3))
     })
 
-    it("starts after a snapshot, with the same batch's HardState and entries, and only in its group", async () => {
+    it('restarts the log of one group at a snapshot, with the HardState and entries of the same batch', async () => {
       const other = new Uint8Array(16).fill(1)
       await reopen({ segmentBytes: 600 })
       await wal.append({ ...entries(1, 1, 3), group: other })
@@ -288,7 +288,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect((await reopen()).group(group)).toMatchObject({ baseIndex: base, baseTerm: 5, baseTime: 1000 + base })
     })
 
-    it('compactionIndex() keeps what retention allows, and nothing above the index given', async () => {
+    it('compactionIndex() respects retention, and never exceeds the given index', async () => {
       await wal.open()
       const list = [1, 2, 3, 4, 5].map((index) => entry(index, 1, new Uint8Array(100).fill(index)))
       await wal.append({ group, entries: list, fencingTerm: 1 })
@@ -313,7 +313,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(wal.bytesAbove(other, 8) * 9).toBe(wal.bytesAbove(other, 0))
     })
 
-    it('renew() lets old segments go that only a silent group needs, and keeps all of its entries', async () => {
+    it('renew() frees old segments that only an idle group needs, and keeps all entries of that group', async () => {
       const other = new Uint8Array(16).fill(1)
       const hardState = { term: 3, votedFor: peer, commit: 4 }
       await reopen({ segmentBytes: 600 })
@@ -334,7 +334,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(listOf((await reopen()).group(other))).toEqual(['3/3', '3/4', '3/5', '3/6'])
     })
 
-    it('renew() loses nothing that is appended meanwhile', async () => {
+    it('renew() loses no concurrent append', async () => {
       const other = new Uint8Array(16).fill(1)
       await reopen({ segmentBytes: 600 })
       await wal.append({ ...entries(1, 1, 3), group: other })
@@ -367,7 +367,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect(listOf(contents.group(other))).toEqual(['3/1', '3/2', '3/3', '3/4'])
     })
 
-    it('takes an append of nothing, which resolves after those before it', async () => {
+    it('accepts an empty append, which resolves after earlier appends', async () => {
       await wal.open()
       const order: string[] = []
       await Promise.all([
@@ -379,7 +379,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       await wal.append(entries(1, 2, 2))
     })
 
-    it('opens with a hole for each damaged payload, reads around it, and fills it from a peer', async () => {
+    it('opens with a hole for each damaged payload, reads the other entries, and fills the hole from a peer', async () => {
       await wal.open()
       await wal.append({ ...entries(2, 1, 4), hardState: { term: 2, votedFor: peer, commit: 0 } })
       await wal.close()
@@ -427,7 +427,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect((await reopen({ segmentBytes: 600 })).group(group).holes).toEqual([])
     })
 
-    it('does about damage what the policy says, and changes nothing where it must not', async () => {
+    it('handles damage as the onDamage policy says, and writes nothing in read-only mode', async () => {
       await wal.open()
       await wal.append({ ...entries(2, 1, 3), hardState: { term: 2, votedFor: peer, commit: 2 } })
       await wal.close()
@@ -472,7 +472,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       })
     })
 
-    it('in doubt after a lost header: keeps what is known, learns the rest again, and continues once settled', async () => {
+    it('enters recovery after a lost header, keeps the known entries, and continues once the rest is fetched again', async () => {
       await wal.open()
       await wal.append({ ...entries(2, 1, 5), hardState: { term: 2, votedFor: peer, commit: 1 } })
       await wal.append({ ...entries(2, 6, 6), hardState: { term: 3, votedFor: peer, commit: 1 }, fencingTerm: 3 })
@@ -523,7 +523,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       }
     })
 
-    it('in doubt after a lost tail: its term is unknown, in groups that nobody has heard of too', async () => {
+    it('enters recovery with an unknown term after a lost tail, also for groups without any record', async () => {
       await wal.open()
       await wal.append({ ...entries(2, 1, 2), hardState: { term: 2, votedFor: peer, commit: 1 } })
       await wal.append({ group, entries: [], hardState: { term: 9, votedFor: peer, commit: 1 }, fencingTerm: 9 })
@@ -564,7 +564,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       })
     })
 
-    it('distrust() gives up what follows, and the doubt survives a restart until it is settled', async () => {
+    it('distrust() discards entries from an index on, and the recovery state survives restarts until it is finished', async () => {
       await wal.open()
       const hardState = { term: 2, votedFor: peer, commit: 4 }
       await wal.append({ ...entries(2, 1, 5), hardState })
@@ -582,7 +582,7 @@ export function walCompliance(name: string, makePlace: () => Promise<WalPlace>):
       expect((await reopen()).group(group)).toEqual(settled)
     })
 
-    it('scrub() finds what was damaged in cold segments, repairs headers, and names holes once', async () => {
+    it('scrub() finds damage in cold segments, repairs headers, and reports each hole once', async () => {
       await reopen({ segmentBytes: 1000 })
       for (let index = 1; index <= 12; index++) await wal.append(entries(1, index, index))
       await wal.close()

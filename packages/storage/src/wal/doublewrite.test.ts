@@ -136,7 +136,7 @@ describe('damage to the newest entries before the refs file has their headers', 
     }
   })
 
-  it('is repaired in any append of a flush that holds several', async () => {
+  it('is repaired in each append of a flush with several appends', async () => {
     const disk = createMemoryDisk()
     const wal = createMemoryWal({ identity, clock: manualClock() }, disk)
     await wal.open()
@@ -186,7 +186,7 @@ describe('the headers of short flushes', () => {
 })
 
 describe('the doublewrite file', () => {
-  it('adds nothing to a log that has continued without it', async () => {
+  it('is ignored if an older version has since written the log without it', async () => {
     const disk = createMemoryDisk()
     const wal = createMemoryWal({ identity }, disk)
     await wal.open()

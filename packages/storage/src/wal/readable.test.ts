@@ -27,7 +27,7 @@ describe('readingAhead()', () => {
     expect(await read(10, 600)).toEqual(content.slice(10, 610))
   })
 
-  it('gives ff only for a read that meets an unreadable byte, and stops reading ahead', async () => {
+  it('returns ff bytes only for a read that hits an unreadable byte, and stops reading ahead', async () => {
     const { file, reads } = fileOf(100)
     const read = readingAhead(file, 400)
     expect(await read(0, 90)).toEqual(content.slice(0, 90))

@@ -63,7 +63,7 @@ async function atEachPowerLoss(
 }
 
 describe('a power loss at any write or sync', () => {
-  it('of a repair leaves the hole or the payload', async () => {
+  it('during a repair leaves either the hole or the repaired payload', async () => {
     const steps = await atEachPowerLoss(
       async () => {
         const disk = await written()
@@ -85,7 +85,7 @@ describe('a power loss at any write or sync', () => {
     expect(steps).toBeGreaterThan(3)
   })
 
-  it('of the installation of a snapshot leaves the whole old log or the whole new one', async () => {
+  it('while a snapshot is installed leaves either the whole old log or the whole new one', async () => {
     const hardState = { term: 3, votedFor: undefined, commit: 9 }
     const steps = await atEachPowerLoss(
       written,
@@ -105,7 +105,7 @@ describe('a power loss at any write or sync', () => {
     expect(steps).toBeGreaterThan(2)
   })
 
-  it('of relearning and completing recovery leaves the replica either recovering or fully recovered', async () => {
+  it('while recovery completes leaves the replica either recovering or fully recovered', async () => {
     const hardState = { term: 5, votedFor: undefined, commit: 2 }
     const lose = async () => {
       const disk = await written()
@@ -141,7 +141,7 @@ describe('a power loss at any write or sync', () => {
 })
 
 describe('a full disk', () => {
-  it('stops the log, and once there is space again everything acknowledged is there', async () => {
+  it('stops the log, and no acknowledged entry is missing once space is freed', async () => {
     for (let at = 1; at < 40; at++) {
       const disk = createMemoryDisk()
       let count = 0

@@ -15,7 +15,7 @@ function after(...commands: string[]): InteractionEnvironment {
 }
 
 describe('InteractionEnvironment', () => {
-  test('a machine appends what is applied to the content it began with', () => {
+  test('the state machine appends applied entries to its initial content', () => {
     const { nodes } = after(
       'add-nodes 3 voters=(1,2,3) index=3 content=begin',
       'campaign 1',
@@ -38,7 +38,7 @@ describe('InteractionEnvironment', () => {
     expect(history.at(-1)!.metadata.confState.voters).toEqual([1, 2])
   })
 
-  test('replicas can be configured otherwise', () => {
+  test('replicas can be given a different configuration', () => {
     const environment = new InteractionEnvironment({ onConfig: (config) => ({ ...config, electionTick: 7 }) })
     const [directive] = parseScenario('add-nodes 1 voters=(1) index=2\n----\n')
     environment.handle(directive!)
@@ -67,7 +67,7 @@ describe('InteractionEnvironment', () => {
     expect(() => environment.handle(directive!)).toThrow(expect.objectContaining({ code: 'ERR_INVARIANT' }))
   })
 
-  test('what a replica sends itself is not dropped', () => {
+  test('messages that a replica sends to itself are not dropped', () => {
     const environment = after(
       'add-nodes 1 voters=(1) index=2 async-storage-writes=true',
       'campaign 1',

@@ -11,7 +11,7 @@ describe('replayScenario()', () => {
     expect(files.length).toBeGreaterThanOrEqual(24)
   })
 
-  test.each(files)('%s says what it expects', (file) => {
+  test.each(files)('%s gives its expected output', (file) => {
     for (const { directive, actual } of replayScenario(readFileSync(join(folder, file), 'utf8'))) {
       expect(actual, `${basename(file)}:${directive.line} ${directive.name}`).toBe(directive.expected)
     }

@@ -64,14 +64,14 @@ function led(count: number, options: Partial<Config> = {}): Host[] {
 }
 
 describe('RawNode', () => {
-  test('a follower passes a proposal on, and everybody applies it', () => {
+  test('a follower forwards a proposal, and all replicas apply it', () => {
     const all = led(3)
     all[2]!.raw.propose(data('x'))
     expect(settle(all)).toContain('MsgProp')
     expect(all.map(({ applied }) => applied)).toEqual([['x'], ['x'], ['x']])
   })
 
-  test('a proposal that nobody would take is refused', () => {
+  test('a proposal that no replica would accept is refused', () => {
     const [alone] = hosts(3)
     const dropped = coded('ERR_RAFT_PROPOSAL_DROPPED')
     expect(() => alone!.raw.propose(data('x'))).toThrow(dropped)
@@ -100,7 +100,7 @@ describe('RawNode', () => {
     expect(all[0]!.reads).toEqual([['own', 3]])
   })
 
-  test('a lease-based leader answers reads alone', () => {
+  test('a lease-based leader answers reads without a heartbeat round', () => {
     const all = led(3, { checkQuorum: true, readOnlyOption: 'ReadOnlyLeaseBased' })
     all[0]!.raw.readIndex(data('own'))
     expect(settle(all)).toEqual([])
@@ -129,7 +129,7 @@ describe('RawNode', () => {
     ])
   })
 
-  test('a snapshot that does not name the receiver replaces nothing', () => {
+  test('a snapshot whose configuration omits the receiver is not installed', () => {
     const [, second] = led(3)
     const confState = { voters: [1, 3], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false }
     const snapshot = { data: data('other'), metadata: { confState, index: 50, term: 1 } }
@@ -158,7 +158,7 @@ describe('RawNode', () => {
     expect(handle(all[0]!).committedEntries.map(text)).toEqual(['cccc'])
   })
 
-  test('nothing is handed out twice, and advance() follows ready()', () => {
+  test('ready() returns nothing twice, and must alternate with advance()', () => {
     const all = hosts(3)
     const { raw } = all[0]!
     raw.campaign()
@@ -171,7 +171,7 @@ describe('RawNode', () => {
     }).toThrow(RangeError)
   })
 
-  test('a candidate leads only with its own vote on disk', () => {
+  test('a candidate becomes leader only once its own vote is on disk', () => {
     const { raw } = hosts(3, { asyncStorageWrites: true })[0]!
     raw.campaign()
     const write = raw.ready().messages.find(({ type }) => type === 'MsgStorageAppend')!
@@ -182,7 +182,7 @@ describe('RawNode', () => {
     expect(raw.basicStatus().raftState).toBe('StateLeader')
   })
 
-  test('a write of an earlier term acknowledges nothing, with or without what overwrote it', () => {
+  test('completing a write of an earlier term applies nothing, and completing the write that replaced it does', () => {
     const { raw } = hosts(3, { asyncStorageWrites: true })[2]!
     const append = (term: number, from: number): Message => {
       const entries: Entry[] = [{ term, index: 3, type: 'EntryNormal', data: data(`${term}`) }]
@@ -201,7 +201,7 @@ describe('RawNode', () => {
     expect(applied(second)).toEqual(['3'])
   })
 
-  test('a restart continues from what was written', () => {
+  test('a restarted node resumes from its storage', () => {
     const all = led(3)
     all[0]!.raw.propose(data('kept'))
     settle(all)

@@ -22,14 +22,14 @@ describe('Raft fig. 16: time without a leader', () => {
     expect(longest[2]! * 1.5).toBeLessThan(longest[0]!)
   })
 
-  it('shorter timeouts shorten it in proportion, down to a few broadcast times', () => {
+  it('shorter timeouts shorten the time without a leader, down to a few broadcast times', () => {
     const medians = [150, 100, 50].map((minMs) => median(times({ minMs, maxMs: 2 * minMs - 1 })))
     expect(medians).toEqual(medians.toSorted((a, b) => b - a))
     // At 12–23 ms a broadcast of 15 ms no longer fits, and split votes outweigh the gain.
     expect(median(times({ minMs: 12, maxMs: 23 }))).toBeGreaterThan(0.5 * median(times({ minMs: 25, maxMs: 49 })))
   })
 
-  it('with pre-vote, candidates that cannot win disturb nobody', () => {
+  it('with pre-vote, candidates that cannot win cause no disruption', () => {
     const plain = times({ minMs: 150, maxMs: 299 })
     const additions = times({ minMs: 150, maxMs: 299, additions: true })
     expect(additions.at(-1)!).toBeLessThan(plain.at(-1)!)

@@ -9,7 +9,7 @@ import { runRaftSeed } from './seed.ts'
 const seeds = byForm(81, 200)
 
 describe('a simulated Raft cluster', () => {
-  it(`keeps every promise under ${seeds} seeds of faults and changes of membership, and recovers`, () => {
+  it(`keeps every guarantee under ${seeds} seeds of faults and membership changes, and recovers`, () => {
     const total: RaftNetworkCounts = {}
     for (let seed = 1; seed <= seeds; seed++) {
       for (const [name, count] of Object.entries(runTraced(seed))) total[name] = (total[name] ?? 0) + count
@@ -39,7 +39,7 @@ const variants: readonly (readonly [string, Partial<RaftConfig>])[] = [
 ]
 
 describe.each(variants)('a cluster %s', (_, config) => {
-  it('keeps every promise, and recovers', () => {
+  it('keeps every guarantee, and recovers', () => {
     for (let seed = 1; seed <= 20; seed++) runRaftSeed(seed, 'short', { config })
   })
 

@@ -24,7 +24,7 @@ const plain = { preVote: false, checkQuorum: false }
 
 describe('Raft fig. 3.6 (paper fig. 7)', () => {
   it.each([1, 1 << 20])(
-    'a leader brings every kind of divergent log to its own (maxAppendBytes %i)',
+    'a leader makes every kind of divergent log match its own (maxAppendBytes %i)',
     (maxAppendBytes) => {
       const network = new RaftNetwork({
         seed: 7,
@@ -209,7 +209,7 @@ describe('a crash', () => {
     network.expectConvergence()
   })
 
-  it('what was committed survives the crash of any minority, in every role', () => {
+  it('committed entries survive the crash of any minority, in any role', () => {
     for (const down of [
       [0, 1],
       [1, 2],

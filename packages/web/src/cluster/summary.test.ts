@@ -134,7 +134,7 @@ test("findings use the page's names for nodes, and a node that is down is named 
   expect(findings).toMatchObject([{ says: 'node-1 hears nothing of node-3', action: 'start node-3' }])
 })
 
-test('a node that shows another history is critical, with both signed notes', () => {
+test('a node that serves a different history is a critical finding, with both signed notes', () => {
   const details = { smaller: 'note a', larger: 'note b' }
   const problem = new VerificationError('ERR_VERIFY_CONSISTENCY', 'The logs differ.', { details })
   const { level, findings } = summaryOf([nodeOf(1), nodeOf(2, { checked: { problem } }), nodeOf(3)])
@@ -180,7 +180,7 @@ test('a log that became shorter since the last visit is critical', () => {
   expect(summaryOf(nodes, 40).level).toBe('good')
 })
 
-test('no node can hide the findings of another', () => {
+test('no node can hide the findings of another node', () => {
   const worse = { ...finding, severity: 'critical' } as const
   const softer = { ...finding, severity: 'info', since: 0, says: 'nothing' } as const
   for (const [first, second] of [
@@ -192,7 +192,7 @@ test('no node can hide the findings of another', () => {
   }
 })
 
-test('one node of another cluster does not make the user trust that cluster', () => {
+test('a single node of another cluster does not make the user trust that cluster', () => {
   const details = { reason: 'checkpoint', cause: 'ERR_POLICY_GENESIS' }
   const problem = new PolicyError('ERR_KEY_UNPROVEN', 'The registry is not proven: it is another one.', { details })
   const checked = { checkpoint: { size: 40 } } as unknown as NonNullable<WatchedNode['checked']>

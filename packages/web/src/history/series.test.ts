@@ -23,7 +23,7 @@ test('with one log, a command counts once, also while a replica catches up', () 
   expect(points.at(-1)).toMatchObject({ applied: 5, rejected: 0, median: 0.001, walBytes: 9000, freeBytes: 7 })
 })
 
-test('with groups, the rates of the nodes add up, and the time before their start is a gap', () => {
+test('with groups, node rates are summed, and the time before the nodes started is shown as a gap', () => {
   const points = pointsOf([nodeWith(2, 10), nodeWith(2, 20)], { nodes: 6, replicas: 3 })
   expect(points.slice(-3).map(({ applied }) => applied)).toEqual([undefined, 30, 30])
 })

@@ -83,7 +83,7 @@ test.each<[Filter, (leaf: Leaf) => boolean]>([
   expect(await allOf(searchOf(filter))).toEqual(newestFirst([...a.leaves, ...b.leaves].filter(matches)))
 })
 
-test('a search reads only the tiles that it needs, and forgets pages that are far behind', async () => {
+test('a search reads only the tiles that it needs, and evicts pages that are far behind', async () => {
   const tilesRead = () => a.asked.splice(0).filter((path) => path.includes('entries')).length
   tilesRead()
   await searchOf({ until: timeText(100_000) }).resume()

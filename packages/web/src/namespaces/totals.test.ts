@@ -10,7 +10,7 @@ const log = (origin: string, uncountedLeaves: number, bytes: number) => ({
   namespaces: [{ name: 'orders', commands: 1, bytes, commandsPerSecond: 0.5 }],
 })
 
-test('each log counts once, from the node that has counted the most', () => {
+test('each log is counted once, from the node that has counted the most', () => {
   const { byName, ...rest } = totalsOf(parseNamespaces({ logs: [log('a', 5, 40), log('a', 0, 100), log('b', 0, 7)] }), [
     'a',
     'b',

@@ -18,7 +18,7 @@ test.each([
   expect(leadersOf(words)).toEqual(leaders)
 })
 
-test('a number counts if enough nodes have reached it', () => {
+test('reachedBy() returns the highest number that a given count of nodes has reached', () => {
   const numbers = [10n, 9n, 100n]
   expect([1, 2, 3, 4].map((count) => reachedBy(count, numbers))).toEqual([100n, 10n, 9n, 0n])
 })

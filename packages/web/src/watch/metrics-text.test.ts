@@ -40,7 +40,7 @@ test('a quantile is interpolated within its bucket, and not beyond the last boun
   expect(quantile(new Map([[Infinity, 0]]), 0.5)).toBeUndefined()
 })
 
-test('a node that has restarted counts from 0', () => {
+test('the counters of a restarted node count from 0', () => {
   const [old, young] = [new Map([[1, 50]]), new Map([[1, 3]])]
   expect(countOf(since(old, young))).toBe(3)
   expect(countOf(since(young, old))).toBe(47)

@@ -118,7 +118,7 @@ describe('a list of sums', () => {
 })
 
 describe('the name of a cell', () => {
-  test('is sent with the first applied contribution of a process, and with no later one', async () => {
+  test('is sent only with the first applied contribution of a process', async () => {
     const writer = await connect()
     const add = (cell?: string) =>
       writer.counter('costs').add(1n, cell === undefined ? {} : { cell, idempotencyKey: `${cell} ${i++}` })
@@ -172,7 +172,7 @@ describe('the name of a cell', () => {
   })
 })
 
-test('under older rules cells have no names, and get them from the first contribution after the rules were raised', async () => {
+test('under older rules cells have no names, and get one from their first contribution after the rules are raised', async () => {
   const older = await world(2)
   await older.log.counter('revenue').add(5n, { cell: 'Bern' })
   await older.log.counter('revenue').add(6n)

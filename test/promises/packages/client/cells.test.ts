@@ -63,7 +63,7 @@ async function provenCell(namespace: string, cell = ''): Promise<{ proof: Proven
 }
 
 describe('counters', () => {
-  test('amounts add up on the log, and only the readers learn the sum', async () => {
+  test('amounts are summed on the log, and only readers can decrypt the sum', async () => {
     const stages: string[] = []
     await log.counter('revenue').add(1999n, { cell: 'a', onProgress: (stage) => stages.push(stage) })
     await log.counter('revenue').add(2n ** 32n - 1n, { cell: 'a' })
@@ -160,7 +160,7 @@ describe('vectors', () => {
     },
   )
 
-  test('one with a hole is refused as no vector of integers, wherever the hole is', async () => {
+  test('a sparse array is refused as not a vector of integers, wherever its hole is', async () => {
     for (const [length, filled] of [
       [2, 1],
       [3, 0],
@@ -267,7 +267,7 @@ describe('what a replica says of a cell', () => {
     await expect(log.vector('latency').read({ cell: 'alone' })).rejects.toMatchObject({ code: 'ERR_VERIFY_CELL' })
   })
 
-  test('a state that is older than what this client wrote or read is not opened', async () => {
+  test('a state older than one that this client has written or read is not opened', async () => {
     await log.counter('revenue').add(1n, { cell: 'stale' })
     const { proof } = await provenCell('revenue', 'stale')
     await log.counter('revenue').add(1n, { cell: 'stale' })
@@ -308,7 +308,7 @@ describe('amounts that may be negative', () => {
     await expect(log.counter('costs').add(2n ** 31n, { hideSign: true })).rejects.toThrow('-2^31 to 2^31 - 1')
   })
 
-  test('total() adds cells up, each once, and leaves out those that do not exist', async () => {
+  test('total() sums each cell once, and skips cells that do not exist', async () => {
     const counter = log.counter('costs')
     await Promise.all([
       counter.add(10n, { cell: 'north' }),
@@ -320,7 +320,7 @@ describe('amounts that may be negative', () => {
   })
 })
 
-test('statistics() gives average and variance of what addSample() added', async () => {
+test('statistics() returns the average and variance of the samples from addSample()', async () => {
   const vector = log.vector('latency')
   const cell = 'samples'
   const samples = [

@@ -266,7 +266,7 @@ test('erased and expired values are absent', async () => {
   expect(await listOf(kv)).toEqual([])
 })
 
-test('a lying leader can fool a quorum read through a lagging follower, but not a read from all replicas or of seen data', async () => {
+test('a lying leader can fool a quorum read through a lagging follower, but not a read from all replicas or of data already seen', async () => {
   await written.put('a', 'old')
   const [ofQuorum, confirmedByQuorum, ofAll, confirmedByAll] = [
     await reader(),

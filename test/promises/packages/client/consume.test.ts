@@ -60,7 +60,7 @@ test('the deprecated option places means the same as offsets', async () => {
   expect(await log.kv('offsets').get('old')).toBeDefined()
 })
 
-test('a new consumer begins where it is told to, and later ones at the stored offset', async () => {
+test('a new consumer starts at the given position, and later ones start at the stored offset', async () => {
   await append(1, 2, 3)
   const [, second] = (await log.read({ namespace: 'audit' })).entries
   expect(await consumeTo(3, 'break', { after: second!.position })).toEqual([3])
@@ -90,7 +90,7 @@ test('consumers with different names are independent', async () => {
   await other.return(undefined)
 })
 
-test('of two processes with the same name, the later one continues and the other ends with an error', async () => {
+test('of two processes with the same consumer name, the later one continues and the earlier one fails', async () => {
   await append(1, 2)
   const first = (await world.connect()).consume('billing', options)
   expect((await first.next()).value).toMatchObject({ value: 1 })
@@ -133,7 +133,7 @@ test('a consumer of all namespaces does not see consumer offsets', async () => {
 
 const storedAfter = async () => (await log.kv<{ after?: string }>('offsets').get('billing'))?.value.after
 
-test('the first start counts although the process crashes before it reads anything', async () => {
+test('the start position is stored even if the process crashes before it reads anything', async () => {
   await append('too early')
   const since = (world.testLog.clock.time += 1_000)
   const own = await world.connect()
@@ -177,7 +177,7 @@ test('closing the log stores the offset of finished entries, not of the entry in
   expect(await consumeTo(3)).toEqual([3])
 })
 
-test('a consumer does not mistake its own save for that of another process if the answer was lost', async () => {
+test("a consumer whose save got no answer does not mistake that save for another process's", async () => {
   await append(1)
   const own = await world.connect({ proposeMsMax: 1 })
   const entries = own.consume('billing', options)

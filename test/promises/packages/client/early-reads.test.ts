@@ -93,7 +93,7 @@ const liar: Conduct = { lies: true }
 const old: Conduct = { calls: { confirmLeaves: () => Promise.reject(new CipherlogError('ERR_UNIMPLEMENTED', 'old')) } }
 
 describe.each([false, true])('with groups: %s', (hasGroups) => {
-  test('a leaf is signed once by a quorum, and a default get of it still waits for the checkpoint', async () => {
+  test('early reads ask a quorum to sign a leaf only once, and a default get still waits for the checkpoint', async () => {
     const { connect, asked, receipts } = await started(hasGroups)
     const log = await connect()
     const reads = [await get(log), await get(log), ...(await log.kv('orders').page(early)).entries]
@@ -221,7 +221,7 @@ describe.each([
         throw new Error('not allowed')
       },
     ],
-  ])('that %s does not end on the signatures of a lying majority', async (_, change) => {
+  ])('that %s fails with a fork error under a lying majority', async (_, change) => {
     await expect(run(await (await started()).connect([liar, liar]), change)).rejects.toMatchObject(fork)
   })
 })

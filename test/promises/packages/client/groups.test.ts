@@ -134,7 +134,7 @@ function switchAt(when: 'before' | 'after', then: () => Promise<void> = () => Pr
   }
 }
 
-test('a command goes to the next log if the ended log did not answer its session opening', async () => {
+test('a command goes to the successor log if the ended log did not answer its session opening', async () => {
   let isLost = false
   testLog.intercept = async (call, next) => {
     if (isLost || call.method !== 'propose') return next()
@@ -149,7 +149,7 @@ test('a command goes to the next log if the ended log did not answer its session
 describe('a bundle in flight when its log ends', () => {
   beforeEach(async () => void (await log.log('audit').append('first')))
 
-  test('goes to the next log if it came too late', async () => {
+  test('goes to the successor log if it arrived too late', async () => {
     switchAt('before')
     const done = await log.log('audit').append('17 EUR')
     expect(done).toMatchObject({ verdict: 'applied', duplicate: false })
@@ -306,7 +306,7 @@ describe('two groups', () => {
     await lower!.record()
   }
 
-  test('are written to by a new client without contacting any ended log', async () => {
+  test('can be written to by a new client without contacting any ended log', async () => {
     await log.kv('orders').put('one more', 'old')
     await world.operator.enableGroups()
     await log.log('audit').append('first')

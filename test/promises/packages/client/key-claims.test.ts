@@ -102,7 +102,7 @@ test('a write that was rejected does not use up its key', async () => {
 })
 
 test.each(['nothing else', 'a split', 'a merge'])(
-  'a write delayed after its claim has no effect once another write has taken the key, with %s in between',
+  'a write that is delayed after its claim has no effect once another write takes the key, with %s in between',
   async (between) => {
     const { testLog, connect, slowWorker, split, names } = await started()
     const [, lower, upper] = testLog.groups
@@ -147,7 +147,7 @@ test.each([
   expect([await names(), (await jobs.get('b'))?.value]).toEqual([['b', 'x'], 3])
 })
 
-test('a key holds across the replacement of the name key', async () => {
+test('an idempotency key stays valid across the replacement of the name key', async () => {
   const { synced, operator, connect, slowWorker, split, names } = await started({ isSplit: false })
   await split(routingKeyOf('orders', Uint8Array.of(2)))
   const slow = await slowWorker('put', async () => {
@@ -194,7 +194,7 @@ test('additions to cells in two groups use a key once, and need only the grant t
   expect(sums.map((sum) => sum?.value ?? 0n)).toEqual([0n, 5n])
 })
 
-test('a namespace in one group needs no claims', async () => {
+test('a namespace within one group needs no claims on idempotency keys', async () => {
   const { testLog, connect } = await started()
   await (await connect()).kv('orders').put('a', 1, { idempotencyKey })
   const bundles = testLog.proposals(entryKinds.commandBundle)

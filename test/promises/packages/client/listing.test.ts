@@ -25,14 +25,14 @@ async function listed(options?: ListOptions, from = log): Promise<Listed[]> {
 }
 const sorted = (entries: readonly Listed[]) => entries.map(({ name }) => name).sort()
 
-test('a list has every name once, with the same result as get()', async () => {
+test('a list has every name once, with the same value as get()', async () => {
   const entries = await listed()
   expect(sorted(entries)).toEqual(names.toSorted())
   const [{ name, cursor: _, ...read }] = entries as [Listed]
   expect(read).toEqual(await log.kv('orders').get(name))
 })
 
-test('a prefix is compared with names, in whatever form its letters are given', async () => {
+test('a prefix matches names in any Unicode normalization', async () => {
   const cafes = names.filter((name) => name.startsWith('café'))
   expect(sorted(await listed({ prefix: 'café/' }))).toEqual(cafes.toSorted())
   expect(sorted(await listed({ prefix: 'café/'.normalize('NFD') }))).toEqual(cafes.toSorted())
@@ -58,7 +58,7 @@ test('pages continue in another process, whatever is written and deleted in betw
   expect(found).toEqual(expect.arrayContaining(always))
 })
 
-test('a partition lists its own names, and the namespace those without one', async () => {
+test('a partition lists its own names, and the namespace lists the names without a partition', async () => {
   const tenants = ['a', 'b'].map((partition) => log.kv('orders', { partition }))
   for (const [i, tenant] of tenants.entries()) await tenant.put('bar/1', i)
   await tenants[0]!.put('only here', true)
@@ -183,7 +183,7 @@ describe('an ordered namespace', () => {
     expect(await names({ from: 'a', after: next })).toEqual(['berne', 'zürich', 'Ä', '水'])
   })
 
-  test('begins exactly at `from`, also where that ends in a null byte or is longer than any name', async () => {
+  test('begins exactly at `from`, even if it ends in a null byte or is longer than any name', async () => {
     const longest = 'b'.repeat(512)
     for (const name of ['a\0', 'a\0\0', longest]) await log.kv('cities').put(name, 0)
     expect(await names({ from: 'a\0', to: 'ab' })).toEqual(['a\0', 'a\0\0', 'aa'])

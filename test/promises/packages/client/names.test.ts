@@ -67,7 +67,7 @@ async function contentsOf(kv: Kv, limit: number): Promise<string[]> {
 }
 
 describe('once the name key is replaced', () => {
-  test('a former reader recognises nothing that is written from then on, under new names or old ones', async () => {
+  test('a former reader cannot recognise the names of later writes, whether the names are new or old', async () => {
     const { key: nameKey, version: nameKeyVersion } = keyrings[2]!.nameKey(cluster)!
     await ada!.kv('orders').put('alice', 1)
     await operator.replaceNameKey()
@@ -111,7 +111,7 @@ describe('once the name key is replaced', () => {
     expect((await ben!.kv('orders').get('deleted'))?.value).toBe('again')
   })
 
-  test('a condition holds for a value from before, for one writer', async () => {
+  test('a condition on a value from before the replacement succeeds for exactly one writer', async () => {
     const orders = ada!.kv('orders')
     const { position } = await orders.put('seat 7', 'free')
     await operator.replaceNameKey()
@@ -126,7 +126,7 @@ describe('once the name key is replaced', () => {
     await expect(orders.put('seat 7', 'late', { ifPosition: position })).rejects.toMatchObject(taken)
   })
 
-  test('names of a partition from before and new ones are written together', async () => {
+  test('old and new names of a partition can be written in one atomic call', async () => {
     const bank = (log: Cipherlog) => log.kv('orders', { partition: 'bank' })
     const { position } = await bank(ada!).put('a', 1)
     await operator.replaceNameKey()
@@ -350,7 +350,7 @@ test(`several writers match a plain map, whenever the name key is replaced (seed
   }
 })
 
-test('writers at the same time lose no change while the name key is replaced', async () => {
+test('concurrent writers lose no change while the name key is replaced', async () => {
   await ada!.kv('orders').put('count', 0)
   const add = async (log: Cipherlog, i: number) => {
     for (let n = 0; n < 10; n++) {

@@ -63,7 +63,7 @@ test('concurrent transactions share bundles, and lose no update', async () => {
   expect(bundlesSent() - before).toBeLessThan(all.reduce((sum, { attempts }) => sum + attempts, 0))
 })
 
-test('a transaction runs again if a name that it has written has changed, and its other writes wait for that', async () => {
+test('a transaction runs again if a name that it writes has changed, and the first attempt writes nothing', async () => {
   const done = await transferAround(() => world.other.bob.put('eur', 0))
   expect(done.attempts).toBe(2)
   expect(await world.balances()).toEqual([90, 10])
@@ -83,7 +83,7 @@ test.each([
   expect((await ada.get('copy'))?.value).toBe(expected)
 })
 
-test('a transaction reads its own writes, as they were at the call', async () => {
+test('a transaction reads its own writes, with the values that they had when put was called', async () => {
   const lists = log.kv<number[]>('orders')
   const { value } = await log.transaction(async (tx) => {
     const list = [1]
@@ -133,7 +133,7 @@ describe('the reads of a transaction form a consistent snapshot', () => {
     expect(await log.transaction(total(absent))).toMatchObject({ value: 200, attempts: 2 })
   })
 
-  test('if a name comes and goes between its reads', async () => {
+  test('if a name is created and deleted between its reads', async () => {
     let runs = 0
     const { bob: others } = world.other
     await others.put('b', 1)
@@ -163,7 +163,7 @@ describe('the reads of a transaction form a consistent snapshot', () => {
     expect([bundlesSent() - before, await done.writes()]).toEqual([0, []])
   })
 
-  test('before its exception is passed on', async () => {
+  test('even if the callback throws, so its exception is passed on only after consistent reads', async () => {
     const read = total()
     const seen: number[] = []
     const failing = log.transaction(async (tx) => {

@@ -43,7 +43,7 @@ function once(step: () => Promise<unknown>): () => Promise<unknown> {
 }
 
 describe('a put under a rule', () => {
-  test('is proven from the value before it, in the order of the calls', async () => {
+  test('is proven against the previous value, in call order', async () => {
     const { stock } = await started()
     await Promise.all([
       stock.put('a', { n: 40 }),
@@ -130,7 +130,7 @@ describe('a put under a rule', () => {
     })
   })
 
-  test('needs a deletion after an erasure, and continues from the old value after the name key is replaced', async () => {
+  test('needs a deletion first after an erasure, and continues from the old value after the name key is replaced', async () => {
     const { world, stock } = await started()
     await stock.put('søren', { n: 40 })
     await world.operator.replaceNameKey()

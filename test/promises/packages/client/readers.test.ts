@@ -30,7 +30,7 @@ describe('a colleague who is invited', () => {
     world = await testWorld(await testGenesis({ circuits }))
   })
 
-  test('reads old and new records, also after rotations, and after removal only those written before it', async () => {
+  test('reads old and new records across rotations, and after her removal only earlier records', async () => {
     const { operator, connect, keyset, keyring } = world
     const writer = await connect()
     const orders = writer.kv('orders')
@@ -88,7 +88,7 @@ describe('a colleague who is invited', () => {
     expect(keyring.keyVersion(testLog.trustPolicy.cluster, keyset, 1)).toBeDefined()
   })
 
-  test('gets the keys that her grants cover, with every suite, and the rest once she is invited again', async () => {
+  test('gets the keys that her grants cover, for every suite, and further keys when she is invited again', async () => {
     const { testLog, operator, keyring, connect } = world
     const { cluster } = testLog.trustPolicy
     const sums = await operator.createKeyset({ suite: suites.elgamalBjj, readers: [keyring] })
@@ -159,7 +159,7 @@ test('the next key of a keyset reaches the maximum number of readers', async () 
   })
 })
 
-test('a large key has no room for another reader', async () => {
+test('a bfv-8192 keyset is reported as full when another reader joins', async () => {
   const world = await testWorld()
   const { operator, keyring } = world
   const suite = suites.bfv8192

@@ -52,7 +52,7 @@ test('a program that has not seen the last rotation keeps its secret', async () 
   expect((await (await open()).kv('orders').get('a'))?.value).toBe('under version 2')
 })
 
-test('programs that rotate at the same time leave the secrets of all versions', async () => {
+test('concurrent rotations by several programs keep the secrets of all versions', async () => {
   const { open, rotate } = await sharedFile()
   const logs = [await open(), await open()]
   const made = await Promise.all(logs.map(rotate))
@@ -64,7 +64,7 @@ test('programs that rotate at the same time leave the secrets of all versions', 
   }
 })
 
-test('programs that save at the same time keep what each has added, and leave no other file', async () => {
+test('concurrent saves keep the additions of each program, and leave no temporary file', async () => {
   const { open, folder } = await sharedFile()
   const logs = [await open(), await open(), await open()]
   const { cluster } = logs[0]!
@@ -77,7 +77,7 @@ test('programs that save at the same time keep what each has added, and leave no
 })
 
 test.each(['hpkeXwing', 'elgamalBjj', 'bfv2048'] as const)(
-  'of three requests for the same version, the second can be sent: %s',
+  'the second of three drafts for the same key version can be submitted: %s',
   async (name) => {
     const { open, operatorOf, operatorKey } = await sharedFile()
     const log = await open()

@@ -93,7 +93,7 @@ describe('a replica that is busy', () => {
       world.testLog.calls.filter(({ endpoint, method }) => endpoint !== preferred && method === 'value').length
   }
 
-  test('is given time, and no second replica is asked', async () => {
+  test('is given more time, and no second replica is asked', async () => {
     const log = await world.connect({ readMsMax: 10_000 })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').get('a')
@@ -134,7 +134,7 @@ describe('a leader that does not answer a write', () => {
     await log.close()
   })
 
-  test('is not abandoned for an earlier leader that does not know of it', async () => {
+  test('is not abandoned for a stale leader of an earlier term', async () => {
     const { testLog } = world
     const log = await world.connect()
     await log.log('audit').append('before')
@@ -151,7 +151,7 @@ describe('a leader that does not answer a write', () => {
     await log.close()
   })
 
-  test('is waited for while no other one leads', async () => {
+  test('is waited for as long as no other replica leads', async () => {
     const { testLog } = world
     const log = await world.connect()
     await log.log('audit').append('before')
@@ -173,7 +173,7 @@ describe('on a clock that jumps, a replica that never answers', () => {
     return new Replicas({ endpoints, dial, clock, random: systemRandom, readMsMax: 15_000 })
   }
 
-  test('costs one read half a second, and the next one nothing', async () => {
+  test('delays the first read by half a second, and the next read not at all', async () => {
     const clock = new JumpingClock()
     const replicas = replicasOn(clock)
     const { preferred } = replicas
@@ -184,7 +184,7 @@ describe('on a clock that jumps, a replica that never answers', () => {
     }
   })
 
-  test('costs a write one second if another one leads', async () => {
+  test('delays a write by one second if another replica is the leader', async () => {
     const { testLog } = world
     const clock = new JumpingClock()
     const old = testLog.endpoints[(testLog.leader + 1) % 3]!

@@ -61,7 +61,7 @@ test('a transaction commits in both groups if a split separates its names after 
 describe('across two groups', () => {
   beforeEach(() => partAccounts(testLog.groups[0]!))
 
-  test('a transaction returns with its decision, and each write appears once, with its position and id', async () => {
+  test('a transaction returns once it is decided, and each write appears once, with its position and id', async () => {
     const done = await log.transaction(async (tx) => {
       await tx.get(bob, 'rate')
       await transfer(tx, ada, bob, 10)
@@ -125,7 +125,7 @@ describe('across two groups', () => {
     expect(await world.balances()).toEqual([90, 110])
   })
 
-  test('a refused commit is repeated only if the root log records an abort in its place', async () => {
+  test('a refused commit is retried only if the root log records an abort for it', async () => {
     const refusal = new RefusedError('ERR_DECISION', 'Refused.')
     onNextProposal(testLog, entryKinds.decide, () => Promise.reject(refusal))
     expect((await transferAround()).attempts).toBeGreaterThan(1)
@@ -194,7 +194,7 @@ describe('across two groups', () => {
       await transferAround()
     })
 
-    test('is applied after the transaction and before later writes of its name, and holds up no other name', async () => {
+    test('is applied after the transaction and before later writes of its name, and delays no other name', async () => {
       const later = new Array<Promise<unknown>>()
       // The locks end just after the first write was rejected, so the second one would pass.
       onNextProposal(testLog, entryKinds.commandBundle, async (propose) => {

@@ -115,13 +115,13 @@ describe('mcl and noble give the same, right answer', () => {
     expect(mclHolds([item])).toBe(expected)
   })
 
-  it.each(cases)('in a batch behind good ones: %s', (_, item, expected) => {
+  it.each(cases)('in a batch after valid proofs: %s', (_, item, expected) => {
     const batch = [...items.slice(1, 3), item]
     expect(mclHolds(batch)).toBe(expected)
     if (expected === true || expected === false) expect(nobleHolds(batch)).toBe(expected)
   })
 
-  it('a batch of eight, and one in which two proofs have changed places', () => {
+  it('for a batch of eight, and for one in which two proofs are swapped', () => {
     expect(mclHolds(items)).toBe(true)
     expect(nobleHolds(items)).toBe(true)
     const exchanged = [{ ...good, proof: second.proof }, { ...second, proof: good.proof }, ...items.slice(2)]
@@ -145,7 +145,7 @@ describe('mcl and noble give the same, right answer', () => {
     ).toBe(false)
   })
 
-  it('keys of 0 and 3 public signals', () => {
+  it('for keys with 0 and 3 public signals', () => {
     for (const count of [0, 3]) {
       const other = createTrapdoorKey(Uint8Array.of(9), count)
       const statement = concatBytes(...statements.slice(0, count))
@@ -156,7 +156,7 @@ describe('mcl and noble give the same, right answer', () => {
     }
   })
 
-  it('a valid proof with one bit flipped', () => {
+  it('for a valid proof with one bit flipped', () => {
     fc.assert(
       fc.property(fc.nat(8 * proofBytes - 1), (bit) => {
         const item = withProof((p) => void (p[bit >> 3]! ^= 0x80 >> (bit & 7)))
@@ -168,7 +168,7 @@ describe('mcl and noble give the same, right answer', () => {
     )
   })
 
-  it('arbitrary bytes: decoded or refused with the same code, and nothing else is thrown', () => {
+  it('for arbitrary proof bytes, which both decode or refuse with the same code', () => {
     const bytes = fc
       .tuple(
         fc.uint8Array({ minLength: 0, maxLength: 2 * proofBytes }),
@@ -189,7 +189,7 @@ describe('mcl and noble give the same, right answer', () => {
     )
   })
 
-  it('arbitrary bytes as a key', () => {
+  it('for arbitrary bytes as a key', () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 250, maxLength: 330 }), (bytes) => {
         for (let at = 0; at < bytes.length; at += 32) bytes[at] = (bytes[at]! & 0x1f) | 0x80
@@ -200,7 +200,7 @@ describe('mcl and noble give the same, right answer', () => {
   })
 })
 
-it('verifyGroth16Noble() takes the public signals one by one, 32 bytes each', () => {
+it('verifyGroth16Noble() takes each public signal as a separate 32-byte value', () => {
   const other = createTrapdoorKey(Uint8Array.of(9), 2)
   const proof = other.prove(concatBytes(...statements.slice(0, 2)), Uint8Array.of(1))
   expect(verifyGroth16Noble(other.verificationKey, statements.slice(0, 2), proof)).toBe(true)
@@ -212,7 +212,7 @@ it('verifyGroth16Noble() takes the public signals one by one, 32 bytes each', ()
   )
 })
 
-it('more keys than are kept decoded: an evicted one is decoded again', () => {
+it('a key that was evicted from the cache of decoded keys is decoded again', () => {
   for (let i = 0; i < 20; i++) {
     const other = createTrapdoorKey(Uint8Array.of(1, i))
     const item = { ...good, proof: other.prove(good.statement, Uint8Array.of(0)) }
@@ -235,7 +235,7 @@ it('loadMclEngine() refuses a thread in which mcl was started', async () => {
 })
 
 // Last: it spoils mcl for this thread.
-it('a second init by anyone is noticed: InvariantViolation instead of a wrong answer', async () => {
+it('a second init of mcl causes an InvariantViolation instead of a wrong answer', async () => {
   expect(mclHolds([good])).toBe(true)
   await mcl.init(mcl.BN_SNARK1)
   expect(() => mclHolds([good])).toThrow(InvariantViolation)

@@ -82,7 +82,7 @@ describe('a ceremony', () => {
     expect(ceremonyState(file, circuits).isComplete).toBe(true)
   })
 
-  it('continues where it was aborted', async () => {
+  it('resumes where it was aborted', async () => {
     expect(ceremonyState(prepared!, circuits).missing).toEqual(['Ana', 'Ben'])
     const [after, ...more] = await add(prepared!, 'Ben')
     expect(more).toEqual([])
@@ -120,7 +120,7 @@ describe('a ceremony from finished powers of tau', () => {
     await expect(verifyCeremony(file, { circuits })).rejects.toThrow('other circuits')
   })
 
-  it('is refused by everybody who does not trust exactly these powers', async () => {
+  it('is refused by anybody who does not trust exactly these powers', async () => {
     const [powersOfTau, untrusted] = [finished(), { code: 'ERR_CEREMONY_POWERS' }]
     await expect(beginCeremony(2, { circuits: own, powersOfTau })).rejects.toMatchObject(untrusted)
     const file = await beginCeremony(2, { circuits: own, powersOfTau, trustedPowers: hashOfPowers(powersOfTau) })
@@ -144,7 +144,7 @@ describe('a ceremony from finished powers of tau', () => {
 describe('a file of a ceremony is refused', () => {
   const refused = { code: 'ERR_CEREMONY_FILE' }
 
-  it('if somebody has replaced the contribution of the person who is to add the next one', async () => {
+  it('if the earlier contribution of the next contributor has been replaced', async () => {
     const forged = (await add((await add(begun!, 'Ben')).at(-1)!, 'Cem')).at(-1)!
     await expect(add(forged, 'Ben')).rejects.toMatchObject({
       ...refused,

@@ -51,7 +51,7 @@ function isDone(member: GroupMember | undefined, leaf = 0): boolean {
   return signed !== undefined && decode(erasureStatement, decode(signedErasureStatement, signed)[0]).leaf >= leaf
 }
 
-it('a value from before a group is erased on all nodes, also on one that has no part in the group', async () => {
+it('a value written before a group existed is erased on all nodes, including one outside the group', async () => {
   many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
   const fourth = many.nodes[3]!
   const alice = await many.writer()
@@ -188,7 +188,7 @@ async function indexOfBefore({ groups: { root } }: MemoryNode): Promise<number> 
   return leaf
 }
 
-it('a node without a group serves no value of the ended log, because it cannot know what is erased', async () => {
+it('a node outside a group serves no value of the ended log, because it cannot know what is erased', async () => {
   many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
   const [first, , , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]
   const { group } = (await many.group()).ledger

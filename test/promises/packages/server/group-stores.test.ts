@@ -26,7 +26,7 @@ const publishes = (node: RunningNode): boolean => (groupOf(node)?.replica.status
 
 const manyLogs: KeyOperation = { type: 'groups', membersMin: 1, zonesMin: 1, registryAgeMsMax: 60_000 }
 
-it('keeps a group in a folder of its own, with tables that it shares with the log before it', async () => {
+it('stores a group in its own folder, and shares table files with the predecessor log', async () => {
   cluster = await NodeCluster.create(2, {}, 3)
   await cluster.startAll()
   await cluster.addClient()

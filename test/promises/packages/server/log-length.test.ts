@@ -64,7 +64,7 @@ describe('the write-ahead log', () => {
     expect(await root.ownSnapshots.request()).toBe(false)
   })
 
-  it('returns even if its snapshot request never completes, as happens without a quorum', async () => {
+  it('a snapshot request returns even if its proposal never completes, as happens without a quorum', async () => {
     ;({ node } = await startLone())
     const { root } = node.groups
     await until(() => root.ledger.openLeaves === 0, 'the batch is closed')

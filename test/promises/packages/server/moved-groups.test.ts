@@ -67,7 +67,7 @@ const replicaOf = (node: MemoryNode, { group }: GroupEntry): GroupMember | undef
 const membersOf = (entry: GroupEntry): Set<string> => new Set(entry.members.members.map(({ peerId }) => toHex(peerId)))
 
 describe('a node joins a group', () => {
-  it('without ever having had a predecessor log, and proves what was written there', async () => {
+  it('without having had its predecessor log, and proves the values written there', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'], [3])
     const [first, , , fourth] = many.nodes as [MemoryNode, MemoryNode, MemoryNode, MemoryNode]
     const alice: Writer = await many.writer()
@@ -117,7 +117,7 @@ it('a node joins a group although most members from its last snapshot are gone',
 })
 
 describe('a node that has left a group', () => {
-  it('rejoins only on a later order, with its term and vote, and never signs two roots for one size', async () => {
+  it('rejoins only on a later order, keeps its term and vote, and never signs two roots for one size', async () => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
     const [first] = many.nodes as [MemoryNode]
     const alice = await many.writer()

@@ -24,7 +24,7 @@ describe('a node in a cluster with many logs', () => {
     many = undefined
   })
 
-  it('begins the successor of the root log, which continues with its data', async () => {
+  it('starts the successor of the root log, which inherits its data', async () => {
     many = await ManyLogs.start()
     const { alice, nodes, cluster } = many
     await expect(many.toRoot(alice.bundle(alice.put('late')))).rejects.toMatchObject({ code: 'ERR_GROUP_ENDED' })
@@ -52,7 +52,7 @@ describe('a node in a cluster with many logs', () => {
     expect(many.faults).toEqual([])
   })
 
-  it('gives the directory, and the answers that clients had before the end', async () => {
+  it('serves the group directory, and the session answers from before the root log ended', async () => {
     many = await ManyLogs.start(['r1'])
     const { ledger, replica } = await many.group()
     const { root } = many.nodes[0]!.groups
@@ -89,7 +89,7 @@ describe('a node in a cluster with many logs', () => {
     expect(await watched(replica, 0)).toEqual({ size })
   })
 
-  it('does not tell a reader of a range that an ended log has all commands', async () => {
+  it('fails with ERR_GROUP_ENDED for a range that reaches beyond the end of an ended log', async () => {
     many = await ManyLogs.start(['r1'])
     await many.group()
     const { root } = many.nodes[0]!.groups
@@ -121,7 +121,7 @@ describe('a node in a cluster with many logs', () => {
     expect(many.faults).toEqual([])
   })
 
-  it('takes a command after a pause in which the group did not sync with the root log', async () => {
+  it('accepts a command after a pause in which the group did not sync with the root log', async () => {
     many = await ManyLogs.start(['r1'])
     const alice = await many.writer()
     many.nodes[0]!.laterMs += 10 * 60_000

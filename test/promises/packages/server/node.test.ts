@@ -161,7 +161,7 @@ describe('startNode()', () => {
     expect(faults).toEqual([])
   })
 
-  it('closes everything that it opened when a later step fails', async () => {
+  it('closes everything that it has opened if a later step fails', async () => {
     await cluster(1)
     const taken = createServer()
     running.push({ stop: () => new Promise((resolve) => taken.close(() => resolve())) })
@@ -219,7 +219,7 @@ describe('startNode()', () => {
     expect(await failure()).toBeUndefined()
   })
 
-  it('repeats a first start that ended before it could vote, with or without the leftover files', async () => {
+  it('retries a first start that failed before the node could vote, with or without leftover files', async () => {
     await cluster(1)
     const mark = join(folder, `${toHex(keys[0]!.peerId)}.used`)
     // In the way of the mark, as a read-only folder would be.

@@ -86,7 +86,7 @@ async function setUp(name = 'alice'): Promise<Writer> {
 }
 
 describe('Replica, writing', () => {
-  it('answers with what it signed, and with a receipt that verifies offline', async () => {
+  it('returns a signed answer, and a receipt that verifies offline', async () => {
     await start()
     const writer = await setUp()
     const bundle = writer.bundle(writer.put('a'), writer.put('b'))
@@ -102,7 +102,7 @@ describe('Replica, writing', () => {
     expect(verified.position).toBe(`${bench.ledger.origin}#${statement.leaf}.1`)
   })
 
-  it('signs once for the answers that are ready together, except for a client that does not allow it', async () => {
+  it('signs answers that are ready together with one signature, unless a client opts out', async () => {
     await start()
     const writer = await setUp()
     const bundle = { ...writer.bundle(writer.put('a')), receipt: false }
@@ -158,7 +158,7 @@ describe('Replica, writing', () => {
     },
   )
 
-  it('admits nothing before it has applied what came before its term', async () => {
+  it('admits no proposal before it has applied all entries of earlier terms', async () => {
     await start()
     const writer = await setUp()
     const bundle = writer.bundle(writer.put('a'))
@@ -174,7 +174,7 @@ describe('Replica, writing', () => {
     expect(await first).toBe('ERR_OUTCOME_UNKNOWN')
   })
 
-  it('spends no log space on a bad proof, and names the command', async () => {
+  it('refuses a bad proof without appending it, and names the command', async () => {
     await start()
     const writer = await setUp()
     await bench.replica.receipt(bench.ledger.treeSize - 1, 5000)
@@ -207,7 +207,7 @@ describe('Replica, writing', () => {
     expect(admitted).toEqual([toHex(sha256(good.signed))])
   })
 
-  it('records a rejection in the trail for what a faulty leader admitted', async () => {
+  it('records a rejection in the trail for a proposal that a faulty leader admitted', async () => {
     await start({ admit: admitAnything })
     const writer = await setUp()
     const answer = await propose(writer.bundle(writer.add('a', 1n), writer.add('b', 2n, true), writer.put('c')))
@@ -215,7 +215,7 @@ describe('Replica, writing', () => {
     expect(bench.faults).toEqual([])
   })
 
-  it('refuses by cost per writer, so a refused writer does not block another', async () => {
+  it('limits the cost per writer, so a refused writer does not block another', async () => {
     await start({ unappliedCostMsMax: 20 })
     const alice = await setUp('alice')
     const bob = await setUp('bob')
@@ -284,7 +284,7 @@ describe('Replica, writing', () => {
 })
 
 describe('Replica, reading', () => {
-  it('proves a value, and reads what was written before', async () => {
+  it('proves a value, and reads earlier writes', async () => {
     await start()
     const writer = await setUp()
     const key = opaque('key a', 33)
@@ -428,7 +428,7 @@ describe('Replica, reading', () => {
     expect(await codeOf(bench.replica.envelope(new Uint8Array(32)))).toBe('ERR_NOT_FOUND')
   })
 
-  it('hands out nothing of a namespace that is not public', async () => {
+  it('serves nothing from a namespace that is not public', async () => {
     await start()
     const writer = await setUp()
     const open = appliedOf(await propose(writer.bundle(writer.put('a'))))
@@ -524,7 +524,7 @@ describe('Replica, its disk', () => {
     bench = await startAlone(cluster, log, disk)
   })
 
-  it('does not start on a trail that is not the one it signed', async () => {
+  it('does not start on a trail that differs from the one it signed', async () => {
     await start()
     await setUp()
     await bench.replica.receipt(bench.ledger.treeSize - 1, 5000)

@@ -21,7 +21,7 @@ async function bodiesIn({ groups }: MemoryNode): Promise<number[]> {
   return found
 }
 
-it('keeps the newest value of each name, drops the others, and continues with that after a restart', async () => {
+it('keeps the newest value of each name and drops the others, also after a restart', async () => {
   const cluster = await TestCluster.build(['r1'], 'values', 3, 256)
   node = new MemoryNode(cluster, 'r1', new Map())
   await node.start()
@@ -71,7 +71,7 @@ it('keeps the newest value of each name, drops the others, and continues with th
   expect(node.faults).toEqual([])
 })
 
-it('drops records of a log after their time, also where little is written', async () => {
+it('drops log records after their retention, even if little is written', async () => {
   const cluster = await TestCluster.build(['r1'], 'all', 3)
   node = new MemoryNode(cluster, 'r1', new Map())
   await node.start()

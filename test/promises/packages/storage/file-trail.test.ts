@@ -117,7 +117,7 @@ async function expectReadable(trail: TrailStore): Promise<void> {
 
 describe('the trail', () => {
   it.each([0, 1, 255, 256, 257, 511, 512, 600])(
-    'has the files of %i leaves, however they were flushed',
+    'has the same files for %i leaves, however they were flushed',
     async (size) => {
       for (const step of [1000, 200, 37]) {
         const disk = createMemoryDisk()
@@ -133,7 +133,7 @@ describe('the trail', () => {
     },
   )
 
-  it('answers for buffered leaves and for flushed ones alike', async () => {
+  it('serves buffered and flushed leaves alike', async () => {
     const trail = await openMemoryTrail(0)
     appendTo(trail, 300)
     await expectReadable(trail)
@@ -148,7 +148,7 @@ describe('the trail', () => {
     expect(await codeOf(trail.readEntry(0))).toBe('ERR_STORAGE_CLOSED')
   })
 
-  it('takes leaves while it flushes', async () => {
+  it('accepts leaves during a flush', async () => {
     const disk = createMemoryDisk()
     const trail = await openMemoryTrail(0, disk)
     appendTo(trail, 250)
@@ -292,7 +292,7 @@ describe('trail files for readers', () => {
 
 describe('the trail after a restart', () => {
   it.each([0, 1, 44, 255, 256, 257, 299, 300])(
-    'is cut to the %i leaves of the database and grows as before',
+    'is truncated to the %i leaves that the database has, and then grows as before',
     async (size) => {
       const disk = createMemoryDisk()
       const trail = await openMemoryTrail(0, disk)
@@ -532,7 +532,7 @@ describe('openFileTrail()', () => {
   })
 })
 
-it('a trail finds bytes in the signed part of leaves that are written, and of those that are not', async () => {
+it('searchSigned() finds bytes in both flushed and buffered leaves', async () => {
   const trail = await openMemoryTrail(0, createMemoryDisk())
   for (const [index, leaf] of leaves.entries()) {
     trail.append(leaf)

@@ -286,7 +286,7 @@ describe('a snapshot that is installed with the term of its leader', () => {
 })
 
 describe('compaction while a new segment is being created', () => {
-  it('waits until the new segment repeats what the old ones hold', async () => {
+  it('waits until the new segment has the state that the old segments hold', async () => {
     const disk = createMemoryDisk()
     let letGo = () => {}
     const gate = new Promise<void>((resolve) => (letGo = resolve))
@@ -344,7 +344,7 @@ describe('the write-ahead log on a failing disk', () => {
 })
 
 describe('the write-ahead log on a damaged disk', () => {
-  it('repairs every single bit flip, or reports a hole that a repair fills, and never loses an acknowledged append', async () => {
+  it('never loses an acknowledged append to a single bit flip, which it repairs or reports as a repairable hole', async () => {
     const outcomes = { same: 0, hole: 0, vote: 0 }
     const stride = byForm(3, 1)
     const disk = createMemoryDisk()
@@ -435,7 +435,7 @@ describe('the write-ahead log on a damaged disk', () => {
     expect(outcomes.holes).toBeGreaterThan(20)
   })
 
-  it('keeps what is known of a record that is damaged together with its copy', async () => {
+  it('keeps the known fields of a record that is damaged together with its copy', async () => {
     const disk = createMemoryDisk()
     const wal = createMemoryWal({ identity }, disk)
     await wal.open()
@@ -507,7 +507,7 @@ describe('the write-ahead log on a damaged disk', () => {
     expect((await again.read(group, 1, 1, 1)).length).toBe(1)
   })
 
-  it('votes for nobody else in a term whose vote is unreadable', async () => {
+  it('grants no other vote in a term whose vote record is unreadable', async () => {
     const disk = createMemoryDisk()
     const { wal } = await openOn(disk)
     await wal.append({ group, hardState: { term: 3, votedFor: undefined, commit: 0 }, entries: [], fencingTerm: 3 })
@@ -550,7 +550,7 @@ describe('the write-ahead log on a damaged disk', () => {
 })
 
 describe('group commit', () => {
-  it('puts appends that arrive during a write into the next one', async () => {
+  it('batches appends that arrive during a write into the next write', async () => {
     const disk = createMemoryDisk()
     const { wal } = await openOn(disk)
     await wal.append(entries(1, 1, 1))

@@ -105,7 +105,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
       }
     }
 
-    it('keeps what was written, whole, across a restart', () =>
+    it('keeps a written snapshot intact across a restart', () =>
       on(async (store, reopen) => {
         const written = await store.write(headOf(5), from(large))
         expect(written.manifest.chunks).toHaveLength(3)
@@ -146,7 +146,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         }),
     )
 
-    it('is the same for the same pairs, and stores it once', () =>
+    it('gives the same snapshot for the same pairs, and stores it once', () =>
       on(async (store) => {
         const first = await store.write(headOf(5), from(large))
         const second = await store.write(headOf(5), from(large))
@@ -214,7 +214,7 @@ function compliance(name: string, makePlace: () => Promise<Place>): void {
         expect(second).toBe(first)
       }))
 
-    it('fetches chunks in any order, continues after a restart, and refuses what the manifest does not name', () =>
+    it('fetches chunks in any order, resumes after a restart, and refuses chunks that the manifest does not list', () =>
       on(async (store, reopen) => {
         const source = await openMemorySnapshots()
         const snapshot = await source.write(headOf(5), from(large))
@@ -294,7 +294,7 @@ describe('a snapshot on a damaged disk', () => {
   })
   const pathOf = (name: string): string => `${toHex(snapshot.digest)}/${name}`
 
-  it('is never handed out with a flipped bit', async () => {
+  it('is never served with a flipped bit', async () => {
     disk.damage(pathOf('stream'), (bytes) =>
       bytes.fill(bytes[snapshotChunkBytes + 5]! ^ 1, snapshotChunkBytes + 5, snapshotChunkBytes + 6),
     )

@@ -74,7 +74,7 @@ async function fillAll(trail: TrailStore, source: TrailSource): Promise<void> {
 const sizes = [1, 2, 255, 256, 257, 300, 511, 512, 513, 768, 1000]
 
 describe('a trail that begins with a snapshot', () => {
-  it.each(sizes)('at %i leaves continues, publishes and proves, and knows which leaves it lacks', async (size) => {
+  it.each(sizes)('at %i leaves can append, publish and prove, and knows which leaves it lacks', async (size) => {
     const original = await wholeTrail(1300)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(size), from(await edgeOf(original.trail, size)))
@@ -113,37 +113,40 @@ describe('a trail that begins with a snapshot', () => {
     expect([again.trailFrom, again.checkpoint()]).toEqual([trailFromOf(size), note(1290)])
   })
 
-  it.each(sizes)('at %i leaves is the original byte for byte once it is backfilled, from any source', async (size) => {
-    const original = await wholeTrail(1300)
-    const disk = createMemoryDisk()
-    await installMemoryTrail(disk, manifestAt(size), from(await edgeOf(original.trail, size)))
-    let trail = await openMemoryTrail(size, disk)
-    appendTo(trail, 1300)
-    let steps = 0
-    while (trail.trailFrom > 0) {
-      const before = trail.trailFrom
-      const filling = trail.backfill(original.trail)
-      if (steps++ === 1) await trail.flush({ sync: true })
-      await filling
-      expect(trail.trailFrom).toBe(before - 256)
-      expect(await trail.readBody(before - 256)).toEqual(leaves[before - 256]!.body)
-      if (steps !== 2) continue
-      await trail.close()
-      trail = await openMemoryTrail(1300, disk)
-      expect(trail.trailFrom).toBe(before - 256)
-    }
-    await trail.flush({ sync: true })
-    await expectSameFiles(disk, original.disk)
-    await trail.backfill(original.trail)
-    // It can fill another one.
-    const third = createMemoryDisk()
-    await installMemoryTrail(third, manifestAt(size), from(await edgeOf(trail, size)))
-    const copy = await openMemoryTrail(size, third)
-    await fillAll(copy, trail)
-    appendTo(copy, 1300)
-    await copy.flush({ sync: true })
-    await expectSameFiles(third, original.disk)
-  })
+  it.each(sizes)(
+    'at %i leaves equals the original byte for byte once it is backfilled, from any source',
+    async (size) => {
+      const original = await wholeTrail(1300)
+      const disk = createMemoryDisk()
+      await installMemoryTrail(disk, manifestAt(size), from(await edgeOf(original.trail, size)))
+      let trail = await openMemoryTrail(size, disk)
+      appendTo(trail, 1300)
+      let steps = 0
+      while (trail.trailFrom > 0) {
+        const before = trail.trailFrom
+        const filling = trail.backfill(original.trail)
+        if (steps++ === 1) await trail.flush({ sync: true })
+        await filling
+        expect(trail.trailFrom).toBe(before - 256)
+        expect(await trail.readBody(before - 256)).toEqual(leaves[before - 256]!.body)
+        if (steps !== 2) continue
+        await trail.close()
+        trail = await openMemoryTrail(1300, disk)
+        expect(trail.trailFrom).toBe(before - 256)
+      }
+      await trail.flush({ sync: true })
+      await expectSameFiles(disk, original.disk)
+      await trail.backfill(original.trail)
+      // It can fill another one.
+      const third = createMemoryDisk()
+      await installMemoryTrail(third, manifestAt(size), from(await edgeOf(trail, size)))
+      const copy = await openMemoryTrail(size, third)
+      await fillAll(copy, trail)
+      appendTo(copy, 1300)
+      await copy.flush({ sync: true })
+      await expectSameFiles(third, original.disk)
+    },
+  )
 
   it('fills the upper levels of tiles too', async () => {
     const all = makeLeaves(66_100, [65_536, 65_537, 66_048, 66_100])
@@ -291,7 +294,7 @@ describe('a trail that begins with a snapshot', () => {
     await expectSameFiles(disk, original.disk)
   })
 
-  it('does not open at a size before its beginning, nor with an unreadable beginning', async () => {
+  it('does not open at a size before its first leaf, or with a damaged trail-from file', async () => {
     const original = await wholeTrail(600)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))
@@ -363,7 +366,7 @@ describe('a trail that begins with a snapshot', () => {
 })
 
 describe('the trail edge of a snapshot', () => {
-  it('is refused with any bit flipped, with a pair too few, too many or out of order', async () => {
+  it('is refused with any bit flipped, or with a missing, extra or misordered pair', async () => {
     const { trail } = await wholeTrail(600)
     for (const size of [300, 512]) {
       const pairs = (await edgeOf(trail, size)).slice(0, -1)

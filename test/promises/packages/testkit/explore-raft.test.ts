@@ -84,29 +84,32 @@ describe('exploreRaft()', () => {
     { nodes: 3, terms: 1, entries: 1, crashes: 0, disk: 'sync' },
     { nodes: 2, terms: 2, entries: byForm(1, 2), crashes: 1, disk: 'sync' },
     { nodes: 2, terms: 1, entries: 2, crashes: 1, disk: 'async' },
-  ])('leaves nothing out: $nodes nodes, $terms terms, $entries entries, $crashes crashes, $disk disk', (bounds) => {
-    const searched = new Map<string, Claims[]>()
-    const renamings = permutationsOf(Array.from({ length: bounds.nodes }, (_, at) => at))
-    const { violation, states } = exploreRaft(bounds, {
-      visit: (nodes, { leaders, committed }) => {
-        for (const to of renamings) {
-          const renamed = nodes.map((_, at) => nodes[to.indexOf(at)]!)
-          const claims = claimsOf(renamed, { leaders: leaders.map((at) => (at < 0 ? at : to[at]!)), committed })
-          const others = searched.get(claims.same)
-          if (others === undefined) searched.set(claims.same, [claims])
-          else if (!others.some((other) => claimsAtLeast(other, claims))) others.push(claims)
-        }
-      },
-    })
-    expect(violation).toBeUndefined()
-    const missing = new Set<string>()
-    const reachable = searchPlainly(bounds, (nodes, history) => {
-      const claims = claimsOf(nodes, history)
-      const covered = searched.get(claims.same)?.some((other) => claimsAtLeast(other, claims))
-      if (covered !== true) missing.add(JSON.stringify(claims))
-    })
-    expect([...missing]).toEqual([])
-    // Otherwise the comparison would show nothing.
-    expect(states).toBeLessThan(reachable / 10)
-  })
+  ])(
+    'finds every state that a plain search finds: $nodes nodes, $terms terms, $entries entries, $crashes crashes, $disk disk',
+    (bounds) => {
+      const searched = new Map<string, Claims[]>()
+      const renamings = permutationsOf(Array.from({ length: bounds.nodes }, (_, at) => at))
+      const { violation, states } = exploreRaft(bounds, {
+        visit: (nodes, { leaders, committed }) => {
+          for (const to of renamings) {
+            const renamed = nodes.map((_, at) => nodes[to.indexOf(at)]!)
+            const claims = claimsOf(renamed, { leaders: leaders.map((at) => (at < 0 ? at : to[at]!)), committed })
+            const others = searched.get(claims.same)
+            if (others === undefined) searched.set(claims.same, [claims])
+            else if (!others.some((other) => claimsAtLeast(other, claims))) others.push(claims)
+          }
+        },
+      })
+      expect(violation).toBeUndefined()
+      const missing = new Set<string>()
+      const reachable = searchPlainly(bounds, (nodes, history) => {
+        const claims = claimsOf(nodes, history)
+        const covered = searched.get(claims.same)?.some((other) => claimsAtLeast(other, claims))
+        if (covered !== true) missing.add(JSON.stringify(claims))
+      })
+      expect([...missing]).toEqual([])
+      // Otherwise the comparison would show nothing.
+      expect(states).toBeLessThan(reachable / 10)
+    },
+  )
 })

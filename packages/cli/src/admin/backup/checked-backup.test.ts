@@ -4,7 +4,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { expect, test, vi } from 'vitest'
 import { checkedBackup } from './checked-backup.ts'
 
-test('an encrypted backup removes the plain copy of a killed run for its own target only', async () => {
+test('an encrypted backup deletes the plaintext copy left by a killed run, but only for the same target', async () => {
   const end = Promise.withResolvers<never>()
   const runs: Promise<unknown>[] = []
   /** @returns the scratch folder of a run that gets no further. */

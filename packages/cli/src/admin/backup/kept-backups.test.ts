@@ -13,7 +13,7 @@ afterEach(() => rm(folder, { recursive: true }))
 
 const make = (to: string): Promise<void> => writeFile(join(to, 'genesis.cbor'), '')
 
-test('the newest backup is kept, and counts as the newest, after a fast clock was corrected', async () => {
+test('the newest backup is still kept and sorted last after a fast clock is corrected', async () => {
   await mkdir(join(folder, '2098-12-31T23-59-59Z'))
   const first = await addBackupTo(folder, 1, make)
   const second = await addBackupTo(folder, 1, make)
@@ -52,7 +52,7 @@ test('the folder of a single backup cannot hold further backups, which a restore
   expect([await readdir(single), await backupAt(single)]).toEqual([['genesis.cbor'], single])
 })
 
-test('two commands that make one backup do not mix their files', async () => {
+test('two commands that write the same backup do not mix their files', async () => {
   const to = join(folder, 'one')
   const makeAs = (name: string) => async (attempt: string) => {
     await mkdir(attempt)
@@ -72,7 +72,7 @@ const addWith = (manifest: object) =>
     writeFile(join(to, 'backup.json'), JSON.stringify({ version: 1, encryptedTo: [], logs: [], ...manifest })),
   )
 
-test('the last backup that was fully checked stays until another one is', async () => {
+test('the last fully checked backup is kept until a newer one is fully checked', async () => {
   const good = await addWith({ checked: 'restore' })
   const partly = await addWith({ checked: 'files' })
   const last = await addWith({ checked: 'files' })
@@ -85,7 +85,7 @@ test('a backup of an earlier version counts as fully checked', async () => {
   expect(await addWith({ checked: 'files' })).toMatchObject({ removed: [], spared: [{ path }] })
 })
 
-test('the backup from which the present generation was restored stays', async () => {
+test('the backup from which the current generation was restored is kept', async () => {
   const log = (name: string, generation: number, size: number) => ({ folder: name, origin: `log/${generation}`, size })
   const restored = await addWith({ checked: 'restore', logs: [log('trail', 0, 40)] })
   const later = await addWith({ checked: 'restore', logs: [log('trail-0', 0, 40), log('trail', 1, 8)] })

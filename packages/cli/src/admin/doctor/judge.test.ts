@@ -116,7 +116,7 @@ test('the plain-text warnings of an older replica become findings', () => {
   expect(codes([old, answer('b'), answer('c')])).toEqual(['warning warning: its disk is full'])
 })
 
-test('members that the folder does not name are asked too', () => {
+test('members that are not listed in the cluster folder are queried too', () => {
   expect(unasked([answer('a'), silent('b')])).toEqual([apiOf('c')])
   expect(peerPorts([answer('a'), silent('b')])).toEqual(['a:7543', 'b:7543', 'c:7543'])
 })

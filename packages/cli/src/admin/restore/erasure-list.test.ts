@@ -12,7 +12,7 @@ const erasures: Erasure[] = [
   { subject: Uint8Array.of(8, 9), position },
 ]
 
-test('a list of erasures is read as it was written, also with the line ends of Windows', () => {
+test('an erasure list survives a round trip, also with Windows line endings', () => {
   const text = formatErasures([...erasures, ...erasures])
   expect(text).toBe(`name customers 000aff ${position.origin}#17\nsubject 07\nsubject 0809 ${position.origin}#17\n`)
   for (const end of ['\n', '\r\n']) expect(parseErasures(text.replaceAll('\n', end))).toEqual(erasures)
@@ -30,11 +30,11 @@ test.each([
   'customers ada',
   'subject 07 08',
   'subject 07 a#',
-])('the line %j is refused by its number', (line) => {
+])('the invalid line %j is refused with its line number', (line) => {
   expect(() => parseErasures(`subject 07\n${line}\n`)).toThrow('Line 2 ')
 })
 
-test('what a group start has no room for is left for later, and nothing is lost', () => {
+test('erasures that do not fit into a group start are deferred, and none is lost', () => {
   const many = Array.from({ length: 20_000 }, (_, i): Erasure => {
     const key = new Uint8Array(33)
     new DataView(key.buffer).setUint32(0, i)
@@ -48,7 +48,7 @@ test('what a group start has no room for is left for later, and nothing is lost'
   expect(length).toBeGreaterThan(listedErasuresBytesMax * 0.9)
 })
 
-test('a policy chain never gets too long for clients, however often a cluster with full lists is restored', () => {
+test('the policy chain stays within the limit of clients, however many restores carry full erasure lists', () => {
   let chain = new Uint8Array(2000)
   const rooms: number[] = []
   for (let restores = 0; restores < 100; restores++) {

@@ -24,6 +24,6 @@ test.each<[string, Erasure, Erasure[], boolean[]]>([
   ['a list, which has no times', at('other', 80), [], [true, false]],
   ['a list that was written by hand', { name }, [], [true, true]],
   ['the name of another range', { name, position: { origin: 'other', leaf: 99 } }, [], [false, false]],
-])('erasedAfter() decides about an erasure in %s', (_, erasure, own, repeated) => {
+])('erasedAfter() decides whether to repeat an erasure found in %s', (_, erasure, own, repeated) => {
   expect([fromBackup, fromNode].map((copy) => erasedAfter(copy, [erasure], own).length === 1)).toEqual(repeated)
 })

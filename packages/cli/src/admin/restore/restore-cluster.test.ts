@@ -3,7 +3,7 @@ import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { expect, test } from 'vitest'
 import { operatorsOfBackup } from './restore-cluster.ts'
 
-test('who became an operator after the backup is told who has to sign its restore', () => {
+test('an operator who was added after the backup is told which operators must sign the restore', () => {
   const [then, now] = [1, 2].map((byte) => ({ index: 0, secretKey: new Uint8Array(32).fill(byte) }))
   const operators = { threshold: 1, keys: [publicKeyOf(then!.secretKey)] }
   expect(operatorsOfBackup(operators, [now!, then!])).toHaveLength(1)

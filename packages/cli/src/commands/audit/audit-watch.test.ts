@@ -9,7 +9,7 @@ const group = (id: string, size: number | undefined, problems = {}, ended = fals
   problems,
 })
 
-test('healthy groups share one line, and a silent node is named once', () => {
+test('healthy groups are summarised in one line, and an unreachable node is named once', () => {
   const silent = { [`${b}/trail/c/g/1`]: 'cannot be read' }
   const behind = { [`${a}/trail/c/g/1`]: 'shows 3 leaves, and 5 were seen before' }
   const replicas = [

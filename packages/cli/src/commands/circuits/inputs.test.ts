@@ -6,7 +6,7 @@ import { formatFields, parseFields } from './fields.ts'
 import { compareCircuits } from './registered-keys.ts'
 import { sha256 } from '@cipherlog/crypto/hash'
 
-test('fields are read as they are printed', () => {
+test('fields are parsed in the form in which they are printed', () => {
   expect(formatFields(parseFields('inStock:u32, is_open:u1,total:u64'))).toBe('inStock:u32,is_open:u1,total:u64')
 })
 
@@ -20,7 +20,7 @@ test.each([
   [Array.from({ length: 16 }, (_, i) => `f${i}:u8`).join(), 'at most 15'],
 ])('the fields %j are refused', (text, says) => expect(() => parseFields(text)).toThrow(says))
 
-test('a case keeps numbers of 64 bits, and has defaults', () => {
+test('a test case keeps 64-bit numbers exact, and gets defaults for omitted fields', () => {
   expect(parseCases('[{"value": {"n": 18446744073709551615}, "old": null, "expect": "refused"}]', 'f')).toEqual([
     { name: 'case 1', old: undefined, value: { n: 2n ** 64n - 1n }, parameter: 0, expect: 'refused' },
   ])
@@ -55,7 +55,7 @@ test('a circuit file with any byte changed, or truncated anywhere, is refused', 
   }
 })
 
-test('digits in quotes are a number, and a case that cannot reach the rule is an error', () => {
+test('a test case reads quoted digits as a number, and is an error if it cannot reach the rule', () => {
   const fields = [{ name: 'age', bits: 8 }]
   expect(numbersOf({ age: '300' }, fields, 'old')).toEqual({ age: 300n })
   for (const value of [{ Age: 3 }, { age: '3 years' }, { age: null }, null, 3])

@@ -59,7 +59,7 @@ describe('cipherlog up --detach', () => {
     return { code, err: io.err(), pid: await runningPid(nodeFiles(directory, 1)) }
   }
 
-  test('stops what it started when it is interrupted', async () => {
+  test('stops the nodes that it started when it is interrupted', async () => {
     const { code, err, pid } = await up('p', AbortSignal.abort())
     expect([code, pid]).toEqual([69, undefined])
     expect(err).toContain('ERR_CANCELED')

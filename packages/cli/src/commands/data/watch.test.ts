@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { formatEntry } from './watch.ts'
 
-test('only the line of a write across groups shows a transaction', () => {
+test('only a write across groups is printed with its transaction', () => {
   const entry = {
     logTime: 0,
     position: 'example.com/log/0#7.1',

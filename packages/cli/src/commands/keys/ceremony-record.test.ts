@@ -30,7 +30,7 @@ test('the record of a ceremony reveals a replaced contribution, in either part a
   expect(() => record.check(honest, [hash(9)])).toThrow('lacks the contribution 0909')
 })
 
-test('a contribution that was recorded and then repeated after a crash counts in its second form', async () => {
+test('a contribution that is repeated after a crash replaces the one that was recorded first', async () => {
   const again = { ...honest, provingKeys: [by('Jo', 3), by('Ida K.', 5)] }
   await (await CeremonyRecord.open(file)).add(again, 'Ida K.')
   const record = await CeremonyRecord.open(file)

@@ -127,7 +127,7 @@ test.each([
   expect([await sequences(), await sealed('new')]).toEqual([[1, 2, 3], stream.messages.slice(kept)])
 })
 
-test('a tail that is lost between two batches is noticed', async () => {
+test('messages that are lost from the end of the stream between two batches are detected', async () => {
   stream.add(6)
   const loseTail = (): void => {
     Object.assign(stream, { messages: stream.messages.slice(0, 3), lastSequence: 3 })
@@ -165,7 +165,7 @@ test('a deleted or overwritten offset causes no duplicates', async () => {
   expect(await sequences()).toEqual([1, 2])
 })
 
-test('a stream with a new creation time that begins right after the offset continues, with one warning', async () => {
+test('the bridge continues with one warning if a recreated stream begins right after its offset', async () => {
   stream.add(2)
   await seal()
   stream.created = 'tuesday'

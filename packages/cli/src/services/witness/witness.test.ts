@@ -129,7 +129,7 @@ describe('a witness (c2sp.org/tlog-witness)', () => {
     expect(answers.map(({ status }) => status).sort()).toEqual([200, 409, 409, 409])
   })
 
-  test('gives the same signature for ten seconds, without writing it again', async () => {
+  test('reuses its signature for ten seconds, without another disk write', async () => {
     let writes = 0
     const store = await folderStore()
     const witness = witnessOn({ read: (log) => store.read(log), write: (...args) => (writes++, store.write(...args)) })

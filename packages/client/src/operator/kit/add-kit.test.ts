@@ -18,7 +18,7 @@ async function gapsOnLog(world: TestWorld) {
   return gapsOfKits(registry, kitsOf(registry))
 }
 
-test('a kit that is never updated opens what was written before it, and after rotations of every kind', async () => {
+test('a kit that is never updated opens values from before its creation and from after every kind of rotation', async () => {
   const world = await testWorld()
   const { operator, keyring, keyset, connect } = world
   const rotation = { keyset, readers: [keyring], graceMs: 0 }
@@ -64,7 +64,7 @@ test('a kit that is never updated opens what was written before it, and after ro
   await new Operator(await connect({ keyring: kit })).rotateKey({ keyset, readers: [kit], graceMs: 0 })
 })
 
-test('a second call sends nothing, and a kit that cannot be saved never reaches the log', async () => {
+test('a second call sends nothing, and a kit that cannot be saved is never registered', async () => {
   const world = await testWorld()
   const full = new Keyring([], { save: () => Promise.reject(new Error('disk full')) })
   await expect(world.operator.addRecoveryKit(full)).rejects.toThrow('disk full')
@@ -109,7 +109,7 @@ test('a rotation does not give a key to the kit of an operator who is no reader 
   expect(missing?.keyEpochs).toContain(keyEpoch)
 })
 
-test('a kit leaves the readers only by its revocation, also within one request', async () => {
+test('a kit can be removed as a reader only after its revocation, which may be in the same request', async () => {
   const world = await testWorld()
   const { operator, keyset } = world
   const kit = new Keyring()
@@ -161,7 +161,7 @@ test('an operator key in a hardware token is reported as missing from the kit', 
   expect(gaps).toMatchObject([{ kind: 'token', isOutOfDate: false }])
 })
 
-test('a kit whose grants a restore has lost becomes a kit again, and rotates a key that it has only joined', async () => {
+test('a kit regains the grants that a restore has lost, and can rotate a key to which it was added as a reader', async () => {
   const world = await testWorld()
   const { operator, keyset, connect } = world
   const kit = new Keyring()

@@ -96,16 +96,19 @@ describe('bfvSuites', () => {
     [3, '03e7ed4d5fa957e90a5f1a6240cd4b5ab1347f6deea4c9ea15779dfb8aa2712d', 32_881],
     [4, 'df03725f88a479a78d3f7f3e4ff82d5a80d7d98befa8cd9667780fa8befec476', 131_185],
     [5, 'bfd4e330a000f8bba58daa5148f415700f5475f2c4a8ca2b45e4d98f494c6c41', 524_401],
-  ] as const)("suite %i: BLAKE2b gives the known parms_id, and it is SEAL's", (suite, parmsId, ciphertextBytes) => {
-    const { context, encrypt } = of(suite)
-    expect(toHex(bfvSuites[suite].parmsId)).toBe(parmsId)
-    expect(bfvSuites[suite].ciphertextBytes).toBe(ciphertextBytes)
-    const handle = context.firstParmsId()
-    const words = handle.values() as BigUint64Array
-    handle.delete()
-    expect(toHex(new Uint8Array(words.buffer, words.byteOffset, 32))).toBe(parmsId)
-    expect(encrypt([1])).toHaveLength(ciphertextBytes)
-  })
+  ] as const)(
+    "suite %i: the parms_id computed with BLAKE2b matches the known value and SEAL's",
+    (suite, parmsId, ciphertextBytes) => {
+      const { context, encrypt } = of(suite)
+      expect(toHex(bfvSuites[suite].parmsId)).toBe(parmsId)
+      expect(bfvSuites[suite].ciphertextBytes).toBe(ciphertextBytes)
+      const handle = context.firstParmsId()
+      const words = handle.values() as BigUint64Array
+      handle.delete()
+      expect(toHex(new Uint8Array(words.buffer, words.byteOffset, 32))).toBe(parmsId)
+      expect(encrypt([1])).toHaveLength(ciphertextBytes)
+    },
+  )
 
   test.each(numbers)('suite %i: q has the primes of the protocol and t ≡ 1 mod 2n, so slots exist', (suite) => {
     const { n, t, moduli, dataModuli, specialModulus } = bfvSuites[suite]
@@ -158,7 +161,7 @@ describe('inspectBfvCiphertext()', () => {
     ['coefficient-2^63', withCoefficient(good, n, 1n << 63n), 'ERR_GATE_COEFFICIENT', false],
     ['public-key-of-4096', key.publicKey, 'ERR_GATE_LENGTH', false],
     ['ciphertext-of-2048', of(3).encrypt([1]), 'ERR_GATE_LENGTH', false],
-  ])('refuses %s with its code; SEAL alone may load it', (_, bytes, expected, loads) => {
+  ])('refuses %s with its error code, although SEAL may load it', (_, bytes, expected, loads) => {
     expect(codeOf(() => inspectBfvCiphertext(4, bytes))).toBe(expected)
     expect(sealLoads(4, bytes)).toBe(loads)
   })
@@ -169,7 +172,7 @@ describe('inspectBfvCiphertext()', () => {
     expect(codeOf(() => inspectBfvCiphertext(3, of(3).key.publicKey))).toBe('ERR_GATE_HEADER')
   })
 
-  test('coefficients up to q − 1 of their own prime pass, in residue order', () => {
+  test('accepts each coefficient up to its own prime minus 1', () => {
     // Component 0: residues of prime 0, then of prime 1; component 1 the same.
     for (const [index, modulus] of [
       [0, dataModuli[0]!],
@@ -202,7 +205,7 @@ describe('inspectBfvCiphertext()', () => {
     }
   })
 
-  test('inspectBfvSum() accepts a transparent sum, but nothing else that the gate refuses', () => {
+  test('inspectBfvSum() accepts a transparent sum, and applies all other ciphertext checks', () => {
     const transparent = withC1(good, new Uint8Array(half))
     expect(codeOf(() => inspectBfvSum(4, transparent))).toBeUndefined()
     expect(codeOf(() => inspectBfvSum(4, withByte(transparent, 48, 1)))).toBe('ERR_GATE_HEADER')
@@ -234,7 +237,7 @@ describe('BfvEvaluator', () => {
     expect(codeOf(() => inspectBfvSum(suite, sum))).toBeUndefined()
   })
 
-  test.each(numbers)('suite %i: the sum opens to the sum of the plaintexts, slot by slot', async (suite) => {
+  test.each(numbers)('suite %i: the sum decrypts to the sum of the plaintexts, slot by slot', async (suite) => {
     const { encrypt, open } = of(suite)
     const evaluator = await loadBfvEvaluator(suite)
     const vectors = [
@@ -262,7 +265,7 @@ describe('BfvEvaluator', () => {
     expect(evaluator.add(first, ...others)).toEqual(sum)
   })
 
-  test('equal input gives equal bytes, in either order, on another instance of another build', async () => {
+  test('equal inputs give equal bytes, in either order and on another build of SEAL', async () => {
     const evaluator = await loadBfvEvaluator(4)
     const { context, encrypt } = of(4)
     const [a, b] = [encrypt([1]), encrypt([2])]
@@ -277,7 +280,7 @@ describe('BfvEvaluator', () => {
     other.delete()
   })
 
-  test('the first contribution becomes the sum as a copy, the same bytes as SEAL would save', async () => {
+  test('the first contribution is copied as the sum, in the same bytes that SEAL would save', async () => {
     const evaluator = await loadBfvEvaluator(3)
     const only = of(3).encrypt([4])
     const sum = evaluator.add(undefined, only)
@@ -286,7 +289,7 @@ describe('BfvEvaluator', () => {
     expect(remake(3, only, () => {})).toEqual(only)
   })
 
-  test('c1 = −cell.c1 makes the sum transparent; adding continues and the arguments stay as they were', async () => {
+  test('a contribution with c1 = −cell.c1 makes the sum transparent, without breaking later additions or changing the inputs', async () => {
     const evaluator = await loadBfvEvaluator(4)
     const { encrypt } = of(4)
     const cell = encrypt([1])
@@ -299,7 +302,7 @@ describe('BfvEvaluator', () => {
     expect(evaluator.add(sum, next)).toEqual(next)
   })
 
-  test('refuses what did not pass the gate, before SEAL sees it', async () => {
+  test('refuses an invalid ciphertext before SEAL loads it', async () => {
     const evaluator = await loadBfvEvaluator(4)
     const good = of(4).encrypt([1])
     const trailing = concatBytes(good, Uint8Array.of(0))

@@ -88,7 +88,7 @@ describe('decodeElgamalCiphertext()', () => {
     expect(code(() => decodeElgamalCiphertext(bytes, { allowIdentity: false }))).toBe(expected)
   })
 
-  test('takes identities in a cell, and c2 = identity in a contribution', () => {
+  test('accepts identity points in a cell, and c2 = identity in a contribution', () => {
     expect(decodeElgamalCiphertext(elgamalIdentity, { allowIdentity: true }).c1).toEqual({ x: 0n, y: 1n })
     const c2Identity = concatBytes(publicKey, pointBytes(0n, 1n))
     expect(code(() => decodeElgamalCiphertext(c2Identity, { allowIdentity: false }))).toBeUndefined()
@@ -161,7 +161,7 @@ describe('verifyElgamalPop()', () => {
   }
   const pop = prove(statement, 424242n)
 
-  test('accepts an honest proof for its statement only', () => {
+  test('accepts an honest proof only for its own statement', () => {
     expect(verifyElgamalPop(statement, pop)).toBe(true)
     expect(verifyElgamalPop({ ...statement, keyEpoch: 4 }, pop)).toBe(false)
     expect(verifyElgamalPop({ ...statement, cluster: new Uint8Array(32) }, pop)).toBe(false)

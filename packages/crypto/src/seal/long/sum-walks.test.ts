@@ -16,7 +16,7 @@ const find = (sum: bigint, range: SumRange) =>
   walks.find(timesG(sum), range, (near) => findByBabySteps(timesG(sum), near))
 
 describe('SumWalks', patient, () => {
-  test('finds what baby steps find, in a range that both can search', async () => {
+  test('finds the same sums as the baby-step search, in a range that both can cover', async () => {
     const seed = Number(process.env['SEED'] ?? Date.now() % 1_000_000)
     const range = { from: -(2n ** 37n), max: 2n ** 37n }
     const [sum = 0n] = fc.sample(fc.bigInt({ min: range.from, max: range.max }), { seed, numRuns: 1 })

@@ -125,7 +125,7 @@ describe('a table', () => {
 describe('OpenSSL', () => {
   const key = keyOf(1)
 
-  test('confirms every refusal, and a sample of acceptances', () => {
+  test('rechecks every rejection by a table, and a sample of its acceptances', () => {
     const { tables, signs, seen } = tablesFor(1)
     signs(key, signaturesToEarn + 100 * acceptancesPerSample)
     expect(seen.byOpenSsl).toBe(100)

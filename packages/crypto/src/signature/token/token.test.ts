@@ -23,7 +23,7 @@ const vault = 'pkcs11:token=vault?module-path=/memory.so'
 const message = utf8('a message')
 
 describe('a key in a token', () => {
-  it('signs wherever a seed does, also after a restart, and never leaves the token', () => {
+  it('can sign in place of a seed, also after a restart, and never leaves the token', () => {
     const key = open(vault).newSigningKey()
     const publicKey = publicKeyOf(key)
     expect(verify(publicKey, message, sign(key, message))).toBe(true)
@@ -82,7 +82,7 @@ describe('a token that fails', () => {
     }
   }
 
-  it('signs without an error after it has closed the session', () => {
+  it('recovers and signs after it has closed the session', () => {
     const { driver, answers, signs } = failing()
     answers.C_SignInit = refuse(0xb3)
     answers.C_OpenSession = (slot, flags) => {
@@ -106,7 +106,7 @@ describe('a token that fails', () => {
     expect(signs()).toBe(true)
   })
 
-  it('is given a wrong PIN only once', () => {
+  it('is not retried with a wrong PIN', () => {
     const { answers, calls, env, signs } = failing()
     answers.C_SignInit = refuse(0xb3)
     env.CIPHERLOG_PIN = 'outdated'
@@ -134,7 +134,7 @@ describe('a token that fails', () => {
 })
 
 describe('a file that is sealed to a token', () => {
-  it('opens with that token alone, also if it has no Ed25519', () => {
+  it('opens only with that token, even if the token lacks Ed25519', () => {
     const tpm = 'pkcs11:token=tpm?module-path=/memory.so'
     const sealed = open(tpm, '99').seal(message)
     expect([isSealedToToken(sealed), isSealedToToken(message)]).toEqual([true, false])

@@ -26,5 +26,5 @@ function agreesFor(count: number): void {
   }
   expect(fast.sum(terms).equals(oneByOne([[total, G]])), `${count} terms`).toBe(true)
 }
-test('sums are right for the widest buckets, and beyond the terms of one call', () =>
+test('sums are correct for the widest buckets, and for more terms than one call takes', () =>
   [1153, 2561, 4096, 4097].forEach(agreesFor))

@@ -64,7 +64,7 @@ test('a built circuit proves values that follow its rule, binds each signal, and
   })
 })
 
-test('the frame alone refuses a field out of range, a wrong opening, and an old value of a new name', async () => {
+test('a circuit with an empty rule still refuses a field out of range, a wrong opening, and an old value for a new name', async () => {
   const { wtns } = await import('snarkjs')
   const { r1cs, witnessProgram: honest } = await compile({ source: rule(''), fields })
   const witnessProgram = withoutChecks(honest)

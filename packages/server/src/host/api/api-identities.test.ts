@@ -17,7 +17,7 @@ for (const [kind, newKey] of [
   ['an RSA', ['rsa:2048']],
   ['an ECDSA', ['ec', '-pkeyopt', 'ec_paramgen_curve:P-384']],
 ] as const) {
-  test(`beside ${kind} certificate of the operator, a client that pins the replica's key still gets that key`, async () => {
+  test(`with ${kind} operator certificate configured, a client that pins the replica's key still gets that key`, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-tls-'))
     onTestFinished(() => rm(folder, { recursive: true }))
     const tls = { certFile: join(folder, 'api.crt'), keyFile: join(folder, 'api.key') }
@@ -50,7 +50,7 @@ for (const [kind, newKey] of [
   })
 }
 
-test("without a certificate of the operator, every client with Ed25519 gets the replica's key, and a browser another", async () => {
+test("without an operator certificate, Ed25519 clients get the replica's key, and browsers get a different one", async () => {
   const keys = generateNodeKeys()
   const any = { host: '127.0.0.1', port: 0 }
   const identities = await apiIdentities({ tls: undefined, listen: { api: any, peers: any } }, keys)

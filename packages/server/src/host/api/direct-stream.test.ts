@@ -50,7 +50,7 @@ async function answers(stream: ClientHttp2Stream) {
 }
 
 describe('proposals directly on an HTTP/2 stream', () => {
-  it('the stream ends once all that was sent has its answer', async () => {
+  it('the stream ends once every proposal has been answered', async () => {
     const { address, node } = await start()
     const stream = call(address.port)
     for (const [tag, signed] of ['hang', 'x', 'gap'].entries()) stream.write(propose(tag, signed))
@@ -61,7 +61,7 @@ describe('proposals directly on an HTTP/2 stream', () => {
     expect(await all).toEqual({ tags: [1, 2, 0], end: {} })
   })
 
-  it('a message above the limit ends it with an error, after the answers to those before it', async () => {
+  it('a message above the limit ends the stream with an error, after earlier messages are answered', async () => {
     const { address } = await start()
     const stream = call(address.port)
     stream.write(propose(7, 'x'))
@@ -71,7 +71,7 @@ describe('proposals directly on an HTTP/2 stream', () => {
     expect(end).toMatchObject({ error: { code: 'invalid_argument' } })
   })
 
-  it('a replica that stops answers what is in flight, and says that it stops', async () => {
+  it('a stopping replica answers the proposals in flight, and then reports that it is stopping', async () => {
     const { address, node, server } = await start({ closeMsMax: 5000 })
     const stream = call(address.port)
     stream.write(propose(1, 'hang'))

@@ -26,7 +26,7 @@ describe('FairLimiter', () => {
     ])
   })
 
-  it('refuses another connection from the client that holds the most', () => {
+  it('at the limit, refuses a new connection from the client that holds the most', () => {
     expect(left(3, ['10.0.0.2', '10.0.0.1', '10.0.0.1', '10.0.0.1'])).toEqual([
       '0 10.0.0.2',
       '1 10.0.0.1',

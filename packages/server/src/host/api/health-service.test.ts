@@ -47,7 +47,7 @@ describe('the health service', () => {
     await Promise.all(watching)
   })
 
-  it('tells watchers to go elsewhere when the server closes', async () => {
+  it('tells watchers to use another replica when the server closes', async () => {
     const { health, server } = await start({ closeMsMax: 5_000 })
     const stream = health.watch({})[Symbol.asyncIterator]()
     expect(await stream.next()).toMatchObject({ value: { status: SERVING } })

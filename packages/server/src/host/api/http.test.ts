@@ -39,7 +39,7 @@ describe('API server', () => {
     expect(got.headers['cache-control']).toBe('no-store')
   })
 
-  it('answers every call alike over Connect (HTTP/2, HTTP/1.1), gRPC and gRPC-Web', async () => {
+  it('gives the same answers over Connect (HTTP/2, HTTP/1.1), gRPC and gRPC-Web', async () => {
     const { client, client1, grpc, grpcWeb } = await start()
     const key = (last: number) => new Uint8Array(32).fill(last, 31)
     const callAll = async (api: Client<typeof CipherlogService>) => ({
@@ -174,7 +174,7 @@ describe('API server', () => {
     expect(new Set(codes)).toEqual(new Set(['ERR_REQUEST_INVALID']))
   })
 
-  it('takes a message of the largest bundle and refuses one above the limit of messages', async () => {
+  it('accepts a message with the largest bundle, and refuses one above the message limit', async () => {
     const { client } = await start()
     const body = new Uint8Array(8_388_608)
     const { outcome } = await client.propose({ kind: 3, signed: new Uint8Array(1_048_576), body })
@@ -224,7 +224,7 @@ describe('API server', () => {
     expect(lines.join('')).toContain('secret of /var/lib')
   })
 
-  it('answers 415 to another content type or none, and says which header it wants', async () => {
+  it('answers 415 to a wrong or missing content type, and names the expected one', async () => {
     const { http } = await start()
     const post = (method: string, headers: Record<string, string>) =>
       http(`${service}/${method}`, { method: 'POST', headers, body: '{}' })
@@ -250,7 +250,7 @@ describe('API server', () => {
     expect([status, (JSON.parse(text) as { message: string }).message]).toEqual([400, expect.stringContaining(field)])
   })
 
-  it('takes both spellings that protobuf gives a field in JSON', async () => {
+  it('accepts both protobuf spellings of a JSON field name', async () => {
     const { http } = await start()
     for (const body of ['{"leaf":"4","waitMs":9}', '{"leaf":4,"wait_ms":9}']) {
       const { text } = await http(`${service}/GetReceipt`, { ...json, body })
@@ -272,7 +272,7 @@ describe('API server', () => {
     expect(await codeOf(grpc.status({}))).toBe('no error')
   })
 
-  it('refuses compressed requests, so that nothing can expand', async () => {
+  it('refuses compressed requests, to rule out decompression bombs', async () => {
     const { http } = await start()
     const headers = { ...json.headers, 'content-encoding': 'gzip' }
     expect((await http(`${service}/Status`, { ...json, headers, body: '{}' })).status).toBe(501)
@@ -382,7 +382,7 @@ describe('API server', () => {
     expect(answer.headers['access-control-expose-headers']).toContain('cipherlog-followed')
   })
 
-  it('takes proposals only from pages of the allowed origins, and from programs', async () => {
+  it('accepts proposals only from allowed origins and from non-browser clients', async () => {
     let allowed: string[] | undefined = []
     const { client, node } = await start({ allowedOrigins: () => allowed })
     const propose = vi.spyOn(node, 'propose')
@@ -427,7 +427,7 @@ describe('API server', () => {
     }
   })
 
-  it('shows the pinned key to clients that ask for Ed25519 and P-256 to browsers', async () => {
+  it('presents the pinned key to Ed25519 clients, and a P-256 key to browsers', async () => {
     const { address } = await start()
     const options = { ...address, rejectUnauthorized: false }
     const pinning = connect({ ...options, sigalgs: 'ed25519' })
@@ -447,7 +447,7 @@ describe('API server', () => {
     await expect(start({ listen: address })).rejects.toMatchObject({ code: 'ERR_LISTEN_ADDRESS_IN_USE' })
   })
 
-  it('refuses requests as busy while it holds as many bytes as it may, and takes them again later', async () => {
+  it('refuses requests as busy while its byte budget is used up, and accepts them again later', async () => {
     const { client, node } = await start({ requestBytesMax: 100_000 })
     const hanging = client.propose({ kind: 3, signed: utf8('hang'), body: new Uint8Array(40_000) })
     await eventually(() => expect(node.hanging).toHaveLength(1))
@@ -460,7 +460,7 @@ describe('API server', () => {
   })
 })
 
-describe('API server, answers that nobody reads', () => {
+describe('API server, with clients that do not read', () => {
   const leaf = `${service}/GetLeaf?connect=v1&encoding=proto&message=`
   const sessions: ClientHttp2Session[] = []
   afterEach(() => {
@@ -498,7 +498,7 @@ describe('API server, answers that nobody reads', () => {
     expect((await ask(path)).status).toBe(200)
   })
 
-  it('disconnects the client that has not read for longest when its buffers are full', async () => {
+  it('disconnects the longest-stalled client when its buffers are full', async () => {
     const { address, client, node } = await start({
       answerLimits: { bytesMax: 1_000_000, connectionBytesMax: 600_000 },
     })
@@ -602,7 +602,7 @@ describe('API server, streams', () => {
     expect((await http(`${service}/ProposeStream`, { method: 'POST', headers })).status).toBe(505)
   })
 
-  it('watches from a leaf on, and stops when the client goes', async () => {
+  it('streams a watch from a given leaf, and stops when the client disconnects', async () => {
     const { client, node } = await start()
     const leaves: bigint[] = []
     const abort = new AbortController()
@@ -653,7 +653,7 @@ describe('API server, streams', () => {
     expect(new Set(codes)).toEqual(new Set(['no error']))
   })
 
-  it('ends watches when it closes, with an error that says to go elsewhere', async () => {
+  it('ends watches when it closes, with an error that tells clients to use another replica', async () => {
     const { client, server } = await start()
     const leaves: bigint[] = []
     const watched = (async () => {
@@ -665,7 +665,7 @@ describe('API server, streams', () => {
     expect(await code).toBe('ERR_UNAVAILABLE')
   })
 
-  it('answers what is in flight before it closes', async () => {
+  it('answers calls in flight before it closes', async () => {
     const { client, node, server } = await start({ closeMsMax: 5_000 })
     const proposed = client.propose({ kind: 3, signed: utf8('hang') })
     await eventually(() => expect(node.hanging).toHaveLength(1))

@@ -43,7 +43,7 @@ async function* endless(): AsyncGenerator<ProposeRequest> {
 }
 
 describe('proposeStream()', () => {
-  it('answers in the order in which answers are known, refusals too, and ends after the last', async () => {
+  it('sends answers and refusals as they become known, and ends after the last one', async () => {
     const { start, asked } = open()
     const { answers, ended } = start([request(1), request(2), request(3)])
     await eventually(() => expect(asked).toHaveLength(3))
@@ -61,7 +61,7 @@ describe('proposeStream()', () => {
     expect(answers[2]!.outcome.value).toMatchObject({ code: 'ERR_SEQUENCE_GAP', refused: true })
   })
 
-  it('stops reading at its bound of proposals in flight and continues when answers are taken', async () => {
+  it('stops reading at its limit of proposals in flight, and resumes when answers are consumed', async () => {
     const { start, asked, read, gone } = open()
     const { ended } = start(endless())
     await eventually(() => expect(read()).toBe(2048))
@@ -73,7 +73,7 @@ describe('proposeStream()', () => {
     await ended
   })
 
-  it('stops reading when the answers are not taken', async () => {
+  it('stops reading when answers are not consumed', async () => {
     const { requests, asked, read, options } = open()
     const stream = proposeStream(requests(endless()), options)
     const first = stream.next()
@@ -118,7 +118,7 @@ describe('proposeStream()', () => {
     expect(answers).toEqual([])
   })
 
-  it('answers what is in flight when the host stops, then says that it stops', async () => {
+  it('answers proposals in flight when the host stops, and then reports that it is stopping', async () => {
     const { start, asked, draining } = open()
     async function* one() {
       yield request(1)
@@ -133,7 +133,7 @@ describe('proposeStream()', () => {
     expect(answers).toHaveLength(1)
   })
 
-  it('passes on a broken request stream after the answers', async () => {
+  it('reports a broken request stream after the pending answers', async () => {
     const { start, asked } = open()
     async function* broken() {
       yield request(1)

@@ -85,7 +85,7 @@ describe('trailResponse()', () => {
   })
 
   it.each(['bytes=10-', 'bytes=10-20', 'bytes=-0'])(
-    'answers %s with 416 and the size, for no cache to keep',
+    'answers %s with an uncacheable 416 and the file size',
     async (range) => {
       const { status, headers, bytes } = await trailOf({ 'tile/bundle/000': digits }).get('tile/bundle/000', range)
       expect([status, headers['content-range'], bytes.length]).toEqual([416, 'bytes */10', 0])

@@ -91,7 +91,7 @@ describe.each([
   ['directly', {}],
   ['by the Connect library', { 'connect-timeout-ms': '600000' }],
 ])('GetValuesStream, served %s,', (_how, headers) => {
-  it('answers as GetValues does, and a request without a query with its tag alone', async () => {
+  it('answers like GetValues, and answers a request without a query with only its tag', async () => {
     const { address, client } = await start()
     const { send, finish } = open(address.port, headers)
     send({}, { query })
@@ -135,7 +135,7 @@ describe.each([
     }
   })
 
-  it('asks the log that a request or else the header names, and says which key event it follows', async () => {
+  it('routes each request to the group that it or the header names, and reports the key event that the group has synced', async () => {
     const [a, b, absent] = ['0a'.repeat(16), '0b'.repeat(16), '0c'.repeat(16)]
     const nodes = new Map([a, b].map((id, followed) => [id, Object.assign(new PlainNode(), { followed })]))
     const { address } = await start({ nodeOfGroup: (group) => nodes.get(group) })
@@ -232,7 +232,7 @@ describe.each([
     }
   })
 
-  it('is cut off if its client reads nothing while the node holds too many answers', async () => {
+  it('is closed if its client reads nothing while the node buffers too many answers', async () => {
     const { address, node } = await start({ answerLimits: { bytesMax: 1_000_000, connectionBytesMax: 700_000 } })
     const reading = answerWithBytes(node, 600_000)
     const [deaf, other] = [open(address.port, headers), open(address.port, headers)]
@@ -245,7 +245,7 @@ describe.each([
     expect(deaf.answers).toEqual([])
   })
 
-  it('answers what is in flight when the replica stops, and says that it stops', async () => {
+  it('answers reads in flight when the replica stops, and then reports that it is stopping', async () => {
     const { address, node, server } = await start({ closeMsMax: 5000 })
     const held = holdReads(node)
     const { send, listen, answers, session } = open(address.port, headers)

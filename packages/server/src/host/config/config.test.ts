@@ -53,7 +53,7 @@ describe('loadConfig()', () => {
     expect(config.listen).toEqual({ api: { host: 'localhost', port: 2 }, peers: { host: '::1', port: 7444 } })
   })
 
-  it('takes archive.place for archive.location, from every source', async () => {
+  it('accepts archive.place as an alias of archive.location, from every source', async () => {
     const locationOf = async (toml: string, env = {}, flags = {}) =>
       (await load(`${minimal}[archive]\n${toml}`, env, flags)).config.archive?.place
     expect(await locationOf('location = "/new"')).toBe('/new')
@@ -81,7 +81,7 @@ describe('loadConfig()', () => {
     expect(config.tuning.tickMs).toBe(7)
   })
 
-  it('takes paths of a file relative to that file', async () => {
+  it('resolves paths in a file relative to that file', async () => {
     const { config } = await load(minimal)
     expect([config.dataDir, config.genesisFile]).toEqual([join(folder, 'd'), '/g'])
   })
@@ -158,7 +158,7 @@ describe('loadConfig()', () => {
     expect((await failure(minimal + peer + peer)).message).toContain('twice')
   })
 
-  it('points to line and column of broken TOML, and to a file that is not there', async () => {
+  it('reports line and column of invalid TOML, and reports a missing file', async () => {
     expect((await failure('a = ')).message).toMatch(/node\.toml:1:\d+: is not valid TOML here: invalid value/)
     expect((await failure('a\u00a0= 1')).message).toMatch(
       /node\.toml:1:2: .* illegal character in key; .* no-break space/,
@@ -202,7 +202,7 @@ describe('addConfigFlags()', () => {
 })
 
 describe('parseAddress()', () => {
-  it('takes host:port with IPv6 in brackets and nothing else', () => {
+  it('accepts only host:port, with IPv6 addresses in brackets', () => {
     expect(parseAddress('[::1]:80')).toEqual({ host: '::1', port: 80 })
     for (const bad of ['', '80', ':80', 'h:', 'h:65536', '::1:80', 'h:80 ', 'http://h:80']) {
       expect(parseAddress(bad), bad).toBeUndefined()

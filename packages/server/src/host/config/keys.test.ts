@@ -31,7 +31,7 @@ describe('node keys', () => {
     expect((await readNodeKeys(file)).log.constructor).toBe(Uint8Array)
   })
 
-  it('of the next incarnation share only the node id', () => {
+  it('of the next incarnation share only the node id with the previous ones', () => {
     const lost = generateNodeKeys()
     const next = generateNodeKeys(undefined, { replaces: lost.peerId })
     expect(next.peerId.slice(0, 12)).toEqual(lost.peerId.slice(0, 12))
@@ -47,7 +47,7 @@ describe('node keys', () => {
     expect(await readFile(file)).toEqual(before)
   })
 
-  it('are refused when missing, cut off or followed by anything', async () => {
+  it('are refused if the file is missing, truncated or has trailing bytes', async () => {
     const file = join(folder, 'node.keys')
     expect(await codeOf(readNodeKeys(file))).toBe('ERR_KEYS_FILE')
     await writeNodeKeys(file, generateNodeKeys())
@@ -78,7 +78,7 @@ describe('node keys', () => {
     },
   )
 
-  it('have a fresh peer id of incarnation 0, and a key of its own for each purpose', () => {
+  it('have a fresh peer id of incarnation 0, and a separate key for each purpose', () => {
     const [a, b] = [generateNodeKeys(), generateNodeKeys()]
     expect([...a.peerId.subarray(12)]).toEqual([0, 0, 0, 0])
     expect(toHex(a.peerId)).not.toBe(toHex(b.peerId))

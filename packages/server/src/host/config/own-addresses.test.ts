@@ -40,7 +40,7 @@ describe('the address that a replica announces', () => {
   )
 })
 
-test('a host reaches its own wildcard by its loopback address', () => {
+test('a host connects to its own wildcard address through loopback', () => {
   expect(localUrl(at('0.0.0.0:7443'))).toBe('https://127.0.0.1:7443')
   expect(localUrl(at('[::]:7443'))).toBe('https://[::1]:7443')
   expect(localUrl(at('10.0.0.1:7443'))).toBe('https://10.0.0.1:7443')

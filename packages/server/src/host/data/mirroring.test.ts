@@ -3,7 +3,7 @@ import { aborted, silentLogger } from '@cipherlog/core'
 import { expect, test } from 'vitest'
 import { Mirroring } from './mirroring.ts'
 
-test('a failed update is a finding until one succeeds, and a silent bucket does not delay the stop', async () => {
+test('a failed mirror update is a finding until one succeeds, and an unresponsive bucket does not delay shutdown', async () => {
   const outcomes = [
     () => Promise.reject(new Error('outer', { cause: new Error('S3 returned 403.') })),
     () => Promise.resolve(),

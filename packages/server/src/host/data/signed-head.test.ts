@@ -33,7 +33,7 @@ describe('openSignedHead()', () => {
     expect((await stat(file)).mode & 0o777).toBe(0o600)
   })
 
-  it('is 72 bytes: u64 size, root, their SHA-256', async () => {
+  it('stores 72 bytes: the u64 size, the root, and their SHA-256', async () => {
     const head = await openSignedHead(file, { isNew: true })
     await head.write(258, root)
     const bytes = await readFile(file)
@@ -41,7 +41,7 @@ describe('openSignedHead()', () => {
     expect([...bytes.subarray(0, 9)]).toEqual([0, 0, 0, 0, 0, 0, 1, 2, 7])
   })
 
-  it('keeps what it has written, whatever the caller does with the array', async () => {
+  it('keeps its own copy of the root, even if the caller changes the array', async () => {
     const head = await openSignedHead(file, { isNew: true })
     const mine = root.slice()
     await head.write(2, mine)
@@ -49,7 +49,7 @@ describe('openSignedHead()', () => {
     expect(head.read()!.rootHash).toEqual(root)
   })
 
-  it('exists before the first signature, so that its loss is detected', async () => {
+  it('creates its file before the first signature, so that a lost file is detected', async () => {
     await openSignedHead(file, { isNew: true })
     expect((await openSignedHead(file, { isNew: false })).read()).toBeUndefined()
     await unlink(file)
@@ -84,7 +84,7 @@ describe('openSignedHead()', () => {
     expect((await openSignedHead(file, { isNew: false })).read()?.size).toBe(5)
   })
 
-  it('fails, and remembers nothing new, when the disk does', async () => {
+  it('fails on a disk error, and keeps the previous head', async () => {
     const head = await openSignedHead(file, { isNew: true })
     await head.write(2, root)
     await rm(folder, { recursive: true })

@@ -19,7 +19,7 @@ describe('createThreadedEvaluator()', () => {
   /** Copies, since the evaluator takes its arguments over. */
   const copies = (vectors: readonly Uint8Array[]) => vectors.map((vector) => new Uint8Array(vector))
 
-  it('adds like the library does in one thread, job after job, and opens to the sum', async () => {
+  it('gives the same sums as the single-threaded library, job after job', async () => {
     evaluator = createThreadedEvaluator()
     const client = await loadBfvClient(suite)
     const keys = client.generateKey()
@@ -34,7 +34,7 @@ describe('createThreadedEvaluator()', () => {
     expect(await whole).toEqual(expected)
   })
 
-  it('stays failed: waiting and later jobs get the same error', async () => {
+  it('fails waiting and later jobs with the same error after a failure', async () => {
     evaluator = createThreadedEvaluator()
     const bad = new Uint8Array(113 + 16 * 2 * 4096)
     const [first, second] = [0, 1].map(() => evaluator.add(suite, bad, copies([bad]))) as [

@@ -88,7 +88,7 @@ test('status and metrics say how fast the disk fills, and when it is full', asyn
   expect(await registry.metrics()).toMatch(/^cipherlog_disk_full_time_seconds 180000$/m)
 })
 
-test('the metrics say how large the disk of the data is and how much of it is free', async () => {
+test('metrics report the size and free space of the data disk', async () => {
   const registry = new Registry()
   new DiskSpaceMonitor({ selfId: 'a1', directory: tmpdir(), clock: systemClock }).observe(registry)
   const text = await registry.metrics()
@@ -100,7 +100,7 @@ test('the metrics say how large the disk of the data is and how much of it is fr
   expect(free).toBeLessThanOrEqual(size!)
 })
 
-test('a disk that is gone leaves the other series readable', async () => {
+test('other metrics stay readable if the disk is gone', async () => {
   const registry = new Registry()
   new DiskSpaceMonitor({ selfId: 'a1', directory: '/nobody/mounted/this', clock: systemClock }).observe(registry)
   expect(await registry.metrics()).toMatch(/^cipherlog_disk_free_bytes nan$/im)

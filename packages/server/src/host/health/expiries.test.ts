@@ -20,7 +20,7 @@ function testExpiries(clients: readonly object[] = [], keysets: readonly object[
   return { clock, expiries, certificate }
 }
 
-test('a certificate that ends within two weeks is a finding, and a critical one once it has ended', () => {
+test('a certificate that expires within two weeks is a finding, and a critical one once it has expired', () => {
   const { expiries, certificate } = testExpiries()
   certificate(15)
   expect(expiries.problems()).toEqual([])
@@ -38,7 +38,7 @@ test('a certificate that ends within two weeks is a finding, and a critical one 
   ])
 })
 
-test('grants that end within a week give one finding, and ended or revoked grants give none', () => {
+test('grants that expire within a week give one finding, and expired or revoked grants give none', () => {
   const client = (n: number, days: number | undefined, more: object = {}) => ({
     id: new Uint8Array(16).fill(n),
     grants: [{}, { notAfter: days === undefined ? undefined : now + days * day }],

@@ -68,7 +68,7 @@ test('an election makes a node unready, but is a finding only if it lasts; the w
   expect(findings.list()[0]).not.toHaveProperty('isUnready')
 })
 
-test('each finding is logged once, and its end once', () => {
+test('each finding is logged once when it starts, and once when it ends', () => {
   const { world, pass } = testFindings()
   world.problems = [clock, leader]
   pass(3)

@@ -21,7 +21,7 @@ test('host findings come only from values that the system reports', async () => 
 })
 
 testUnless(needs('Linux', process.platform === 'linux'))(
-  'Linux says how many files may be open, and the mode of the keys',
+  'on Linux, the open-file limit and the mode of the key file are read from the system',
   async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-host-'))
     const keys = join(folder, 'node.keys')

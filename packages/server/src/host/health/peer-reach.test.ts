@@ -39,7 +39,7 @@ function world() {
   return { cut, down, pass, found }
 }
 
-test('a replica that nobody reaches is down', () => {
+test('a replica that no peer can reach is reported as down', () => {
   const { down, pass, found } = world()
   expect(ids.map(found)).toEqual([[], [], []])
   down.add('c3')
@@ -47,14 +47,14 @@ test('a replica that nobody reaches is down', () => {
   expect([found('a1'), found('b2')]).toEqual([['node-down: replica c3'], ['node-down: replica c3']])
 })
 
-test('no link is blamed for a replica that is down, once the others have noticed it too', () => {
+test('no link is reported as cut if all replicas see a replica as down', () => {
   const { down, pass, found } = world()
   down.add('c3')
   pass(0.5)
   expect(found('a1')).toEqual(['node-down: replica c3'])
 })
 
-test('a link is cut if another replica reaches both ends; both name the same link', () => {
+test('a link is reported as cut, by both its ends, if a third replica reaches both', () => {
   const { cut, pass, found } = world()
   cut.add('a1 b2')
   pass(10)

@@ -70,7 +70,7 @@ describe('a replica', () => {
     expect(found('a')[0]?.subject).toBe(found('b')[0]?.subject)
   })
 
-  test('says nothing of clocks that differ by seconds', () => {
+  test('does not report clocks that differ by only seconds', () => {
     const { of, ok } = worldOf([0, 9_000, -900])
     expect([of('a'), of('b'), ok('b')]).toEqual([[], [], true])
   })
@@ -97,7 +97,7 @@ describe('in a cluster', () => {
   let cluster: NodeCluster | undefined
   afterAll(() => cluster?.stop())
 
-  test('every node says over its sockets which clock is wrong', async () => {
+  test('every node of a running cluster reports which clock is wrong', async () => {
     cluster = await NodeCluster.create(3)
     const [first, second, third] = cluster.places
     const nodes = [await cluster.start(first!), await cluster.start(second!)]

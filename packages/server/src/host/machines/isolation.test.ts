@@ -29,7 +29,7 @@ test.each([
   expect(call('depth')).toEqual(before)
 })
 
-test('no variable, global or prototype carries anything from one call to the next', async () => {
+test('no state leaks from one call to the next through variables, globals or prototypes', async () => {
   const call = await machineWith(
     'Array.prototype.n = ([].n ?? 0) + 1; globalThis.g = (globalThis.g ?? 0) + 1; return { state: [++calls, g, [].n] }',
     'let calls = 0',
@@ -58,7 +58,7 @@ test('a module that reads the clock when it is loaded fails in every call', asyn
 })
 
 /** These numbers decide verdicts. A new version of QuickJS that changes them needs new rules. */
-test('the limits of rules 5 are exact', async () => {
+test('rules 5 enforce exact limits on the execution budget and the call depth', async () => {
   const call = await machineWith('for (let i = 0; i < args; i++); return { state: 1 }')
   let most = 0
   for (let step = 2 ** 19; step >= 1; step /= 2) {

@@ -4,7 +4,7 @@ import { freePorts, portProblem } from './listen.ts'
 
 afterEach(() => void vi.unstubAllEnvs())
 
-test('freePorts() gives different ports that can be used, none that an outgoing connection could take', async () => {
+test('freePorts() returns distinct usable ports outside the range of outgoing connections', async () => {
   const ports = await freePorts(8)
   expect(new Set(ports).size).toBe(8)
   for (const port of ports) expect([port < 32_768, await portProblem(port)]).toEqual([true, undefined])

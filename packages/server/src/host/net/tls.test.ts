@@ -39,7 +39,7 @@ describe('pinnedTlsIdentity()', () => {
     expect(certificate.validToDate.getUTCFullYear()).toBe(9999)
   })
 
-  it('is a function of the seed, with the public key of RFC 8032 §7.1 test 1', () => {
+  it('is derived from the seed, and has the public key of RFC 8032 §7.1 test 1', () => {
     const rfcSeed = Uint8Array.from(
       Buffer.from('9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60', 'hex'),
     )
@@ -76,7 +76,7 @@ describe('browserTlsIdentity()', () => {
 })
 
 describe('peerTlsKey()', () => {
-  it('is the raw key of the other side, on both sides, over TLS 1.3', async () => {
+  it('is the raw key of the remote peer, at both ends of a TLS 1.3 connection', async () => {
     const [a, b] = [pinnedTlsIdentity(seed(1), 'a'), pinnedTlsIdentity(seed(2), 'b')]
     const seen = await handshake(a, peerTlsOptions(b))
     expect(seen).toEqual({ byServer: b.publicKey, byClient: a.publicKey, protocol: 'TLSv1.3' })

@@ -88,12 +88,12 @@ describe('introductions', () => {
     expect(introduce(known, {})).toBe(true)
   })
 
-  it('are ignored by a replica that has caught up, because its configuration decides', () => {
+  it('are ignored by a replica that has caught up, which uses its own configuration instead', () => {
     expect(introduce(newcomer, { commitIndex: 10, listing: listingOf([known, newcomer]) })).toBe(false)
     expect(introduce(known, { commitIndex: 10 })).toBe(false)
   })
 
-  it('from before a restore are not accepted, whatever was listed then', () => {
+  it('from before a restore are refused, even with a listing', () => {
     const restored = Object.create(registry, { generation: { value: 1 } }) as Registry
     const after = new Introductions({ registry: () => restored, commitIndex: () => 10, logger: silentLogger })
     const { tlsKey } = cosignerMemberOf(newcomer)
@@ -101,7 +101,7 @@ describe('introductions', () => {
     expect(after.introduce(toHex(newcomer.peerId), tlsKey, { ...said, generation: 0 })).toBe(false)
   })
 
-  it('need the key that operators signed for this id', () => {
+  it('need the key that operators signed for this peer id', () => {
     expect(introduce(newcomer, {})).toBe(false)
     expect(introduce(stranger, { listing: listingOf([known, newcomer]) })).toBe(false)
     const { tlsKey } = cosignerMemberOf(stranger)

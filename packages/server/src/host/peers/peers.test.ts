@@ -181,7 +181,7 @@ describe('peer transport', () => {
     })
   })
 
-  it('drops frames to peers that are unknown or not connected, and says so', async () => {
+  it('drops frames to unknown or disconnected peers, and reports the drop', async () => {
     const left = await start(a, () => [memberOf(b, nowhere)])
     expect(left.transport.send(b.peerId, heartbeat(1))).toBe(false)
     expect(left.transport.send(stranger.peerId, heartbeat(1))).toBe(false)
@@ -210,7 +210,7 @@ describe('peer transport', () => {
     expect(left.states.map(([, connected]) => connected)).toEqual([true, false, true])
   })
 
-  it('ends connections of a peer that is no longer a member, both ways', async () => {
+  it('ends inbound and outbound connections of a peer that is no longer a member', async () => {
     let addressA = nowhere
     let isMember = true
     const right = await start(b, () => (isMember ? [memberOf(a, addressA)] : []))
@@ -243,7 +243,7 @@ describe('peer transport and membership', () => {
     expect([received, states]).toEqual([[], []])
   })
 
-  it('tells a removed member of its removal, and never counts as connected for it again', async () => {
+  it('tells a removed member of its removal, and never again counts as connected to it', async () => {
     let isMember = true
     const said: unknown[] = []
     const right = await start(b, () => (isMember ? [{ ...memberOf(a, nowhere), address: undefined }] : []), {
@@ -292,7 +292,7 @@ describe('peer transport and membership', () => {
     expect([answers, received]).toEqual([[], []])
   })
 
-  it('takes frames of a member whose address it does not know', async () => {
+  it('accepts frames from a member whose address it does not know', async () => {
     const right = await start(b, () => [{ ...memberOf(a, nowhere), address: undefined }])
     const left = await start(a, () => [memberOf(b, right.address)])
     await eventually(() => expect(left.transport.send(b.peerId, heartbeat(1))).toBe(true))
@@ -300,7 +300,7 @@ describe('peer transport and membership', () => {
     expect(right.transport.send(a.peerId, heartbeat(2))).toBe(false)
   })
 
-  it('learns from the hello which rules a peer can apply, 1 if it says nothing', async () => {
+  it('learns the newest rules of a peer from its hello, and assumes 1 if the hello has none', async () => {
     const newer = await startListener({ rulesVersionMax: 3 })
     const left = await start(a, () => [memberOf(b, newer.address)])
     expect(left.transport.rulesVersionMax(b.peerId)).toBeUndefined()
@@ -313,7 +313,7 @@ describe('peer transport and membership', () => {
 })
 
 describe('peer transport, dialled', () => {
-  it('closes though a peer is about to connect', async () => {
+  it('closes even while a peer is connecting', async () => {
     const { address, close } = await startListener()
     const socket = connect({ ...peerTlsOptions(a.identity), ...address })
     closers.push(() => socket.destroy())
@@ -355,7 +355,7 @@ describe('peer transport, dialled', () => {
     expect([answers, received]).toEqual([[], []])
   })
 
-  it('ends the connection on a length above the limit, at once, and delivers what came before', async () => {
+  it('closes the connection at once on a frame length above the limit, and delivers earlier frames', async () => {
     const { dial, received } = await startListener()
     const { socket, answers, closed } = await dial()
     const length = new Uint8Array(4)
@@ -375,7 +375,7 @@ describe('peer transport, dialled', () => {
     expect(await metrics.registry.metrics()).toContain(`peer_unknown_frames_total{peer="${a.peerId}"} 1\n`)
   })
 
-  it('ends the connection, and only that, when a frame is not acceptable to its reader', async () => {
+  it('ends only the affected connection when its reader rejects a frame', async () => {
     const onFrame = () => {
       throw new CipherlogError('ERR_RAFT_MESSAGE', 'Impossible.')
     }
@@ -452,7 +452,7 @@ describe('peer transport, dialling', () => {
     expect(left.states).toEqual([])
   })
 
-  it('refuses a server that sends messages as answers', async () => {
+  it('disconnects from a server that sends Raft messages back on a dialled connection', async () => {
     const helloB = frame(helloOf(cluster, fromHex(b.peerId)))
     const raw = await startRaw(b, (socket) => socket.write(concatBytes(helloB, frame(heartbeat(1)))))
     const left = await start(a, () => [memberOf(b, raw.address)])
@@ -460,7 +460,7 @@ describe('peer transport, dialling', () => {
     expect(left.received).toEqual([])
   })
 
-  it('drops frames when its queue is full, takes one longer than the queue, and continues once there is space', async () => {
+  it('drops frames while its queue is full, accepts one frame larger than the queue, and resumes once there is space', async () => {
     const reader = new PeerFrameReader()
     const delivered: PeerFrame[] = []
     const raw = await startRaw(b, (socket) => {

@@ -16,7 +16,7 @@ function started() {
   return { metrics, history, tickAfter }
 }
 
-test('a sample has the work of its own interval', async () => {
+test('each sample counts only the work of its own interval', async () => {
   const { metrics, history, tickAfter } = started()
   const took = metrics.stageDuration.recorder({ stage: 'applied' })
   metrics.proposalsApplied.inc(500)

@@ -107,7 +107,7 @@ test.each([{ isArchived: (leaf: number) => leaf < 2 }, { trailFrom: 2 }])(
   },
 )
 
-test('counting continues at the leaf that could not be read', async () => {
+test('counting resumes at the leaf whose read failed', async () => {
   const { trail, askTwice } = logWith(...mixed)
   const readSigned = (index: number) => (index === 2 ? Promise.reject(new Error('closed')) : trail.readSigned(index))
   expect(await askTwice({ readSigned })).toMatchObject({ uncountedLeaves: 3 })

@@ -22,7 +22,7 @@ test('a full log is rotated and the oldest file is deleted, without splitting a 
   expect(await read('node.log')).toBe('line 30\n')
 })
 
-test('a line that is longer than a file is still written to one', async () => {
+test('a line longer than the file size limit is still written whole', async () => {
   const log = new LogFile(join(folder, 'node.log'), 20)
   log.write('a'.repeat(100))
   log.write('b')

@@ -21,7 +21,7 @@ describe('createLogger()', () => {
     expect(lines[0]!.endsWith('\n')).toBe(true)
   })
 
-  it('never prints a byte string, however deep, in errors too', () => {
+  it('never prints a byte string, even if it is nested or in an error', () => {
     const secret = new Uint8Array(32).fill(0xab)
     const error = new CipherlogError('ERR_X', 'Broken.', {
       details: { key: secret, ids: [secret] },
@@ -39,7 +39,7 @@ describe('createLogger()', () => {
     })
   })
 
-  it('continues in the file that is open if no new one can be opened', async () => {
+  it('keeps writing to the open file if a new one cannot be opened', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-logging-'))
     const [before, moved] = [join(folder, 'logs'), join(folder, 'moved')]
     try {
@@ -56,7 +56,7 @@ describe('createLogger()', () => {
     }
   })
 
-  it('says nothing below its level, which may change', () => {
+  it('prints nothing below its level, which can be changed', () => {
     const { logger, lines } = capture('warn')
     logger.info({}, 'one')
     logger.setLevel('debug')

@@ -36,7 +36,7 @@ describe('createMetrics()', () => {
     expect(missing).toEqual([])
   })
 
-  it('keeps several nodes of one process apart', async () => {
+  it('keeps the metrics of several nodes in one process separate', async () => {
     const [a, b] = [createMetrics({ process: true }), createMetrics({ process: false })]
     a.treeSize.set(7)
     expect(await b.registry.getSingleMetricAsString('cipherlog_tree_size')).toContain('cipherlog_tree_size 0')

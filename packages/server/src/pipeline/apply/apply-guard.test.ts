@@ -31,7 +31,7 @@ describe('ApplyGuard', () => {
     return guard
   }
 
-  it('refuses an entry after three faults at it, and no other entry', async () => {
+  it('refuses an entry after three faults at it, but no other entry', async () => {
     for (const stops of [0, 1, 2, 3]) {
       const guard = await begin()
       expect(guard.refuses(entry(9))).toBe(stops === 3)

@@ -95,7 +95,7 @@ describe('ApplyLoop', () => {
     return writer
   }
 
-  it('hands a batch record over in the step in which the ledger counts it', async () => {
+  it('emits a batch record in the same step in which the ledger adds it to the tree', async () => {
     await setUp()
     const handedOver = leaves.length
     const sizeBefore = ledger.treeSize
@@ -136,7 +136,7 @@ describe('ApplyLoop', () => {
     expect(events.slice(-4)).toEqual([`leaf ${2 + before}`, `leaf ${3 + before}`, 'applied', 'applied'])
   })
 
-  it('gives the stored answer to a second copy, and makes no leaf of it', async () => {
+  it('gives the stored answer to a duplicate proposal, without a new leaf', async () => {
     const writer = await setUp()
     const bundle = writer.bundle(writer.envelope(), writer.put('a'))
     const first = await propose(bundle)
@@ -147,7 +147,7 @@ describe('ApplyLoop', () => {
     expect(ledger.appliedIndex).toBe(log.entries.length)
   })
 
-  it('sends a refusal only to the refused copy, not to a later copy', async () => {
+  it('reports a refusal only for the refused copy of a proposal, not for a later copy', async () => {
     const writer = await setUp()
     const first = writer.bundle(writer.envelope(), writer.put('a'))
     const second = writer.bundle(writer.put('b'))
@@ -198,7 +198,7 @@ describe('ApplyLoop', () => {
     expect(ledger.appliedIndex).toBe(applied)
   })
 
-  it('closes a batch at its 255th leaf, without an entry, before the answer', async () => {
+  it('closes a batch at its 255th leaf without a mark, before it answers the proposal', async () => {
     const writer = await setUp()
     inject(writer.bundle(writer.envelope(), writer.put('a')))
     while (leaves.length < batchLeavesMax - 1) {
@@ -237,7 +237,7 @@ describe('ApplyLoop', () => {
     await answer.catch(() => 'nobody answers')
   })
 
-  it('lets readers wait for a position, and tells them when it will never come', async () => {
+  it('lets readers wait for a position, and fails them if it will never be reached', async () => {
     await setUp()
     const reached = loop.reached(log.entries.length + 1)
     const never = loop.reached(log.entries.length + 99).catch(errorCode)
@@ -248,7 +248,7 @@ describe('ApplyLoop', () => {
     expect(await loop.reached(log.entries.length + 99).catch(errorCode)).toBe('ERR_UNAVAILABLE')
   })
 
-  it('a position is reached once the replicator knows, not as soon as the ledger does', async () => {
+  it('reports a position as reached only after the replicator was told that it is applied', async () => {
     await setUp()
     const index = log.entries.length + 1
     const told: number[] = []

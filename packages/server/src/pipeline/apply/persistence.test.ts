@@ -74,7 +74,7 @@ describe('Persistence', () => {
     expect(persisted).toEqual([2])
   })
 
-  it('writes the state of the batch record, though more is applied meanwhile', async () => {
+  it('writes the state as of the batch record, even if more entries are applied meanwhile', async () => {
     const release = holdFlush()
     close(2)
     state.put(key, utf8('in the middle of a batch'))
@@ -137,7 +137,7 @@ describe('Persistence', () => {
     expect([onDisk(), persisted, faults.length]).toEqual([undefined, [], 1])
   })
 
-  it('begins nothing once it is stopped, and finishes what it began', async () => {
+  it('starts no write after it is stopped, and finishes the one in progress', async () => {
     const release = holdFlush()
     close(2)
     persistence.stop()

@@ -69,13 +69,13 @@ describe('committed entries reach their reader', () => {
     expect(pieces).toEqual([[1], [2]])
   })
 
-  it('at once with a mark', async () => {
+  it('at once if they include a mark', async () => {
     await commit()
     await commit(entryKinds.mark)
     expect(pieces).toEqual([[1], [2, 3]])
   })
 
-  it('at once for a read, also if the read knows its index before the commit', async () => {
+  it('at once for a read, even if the read gets its index before the commit', async () => {
     await commit()
     committed.wanted(3)
     await vi.advanceTimersByTimeAsync(0)

@@ -72,7 +72,7 @@ describe('checkMembershipChange()', () => {
     expect(codeOf(joint, change())).toBeUndefined()
   })
 
-  it('lets only replicas that operators have listed join, and any replica leave', () => {
+  it('lets only replicas that operators have listed join, but lets any replica leave', () => {
     expect(codeOf(view(), change(learn('f')))).toBe('ERR_MEMBERSHIP_UNLISTED')
     const cosigners = { peerIds: ['b', 'c', 'd', 'e'], quorum: 3 }
     expect(codeOf(view({ cosigners }), change(remove('a')))).toBeUndefined()
@@ -94,7 +94,7 @@ describe('checkMembershipChange()', () => {
     expect(codeOf(view({}, { b: { alive: false } }), change(add('d')))).toBeUndefined()
   })
 
-  it('refuses to lose the quorum of cosigners, learners counted', () => {
+  it('refuses a change that loses the quorum of cosigners, including learners', () => {
     const cosigners = { peerIds: ['a', 'b', 'c', 'd'], quorum: 4 }
     expect(codeOf(view({ cosigners }), change(remove('a')))).toBe('ERR_MEMBERSHIP_COSIGNERS')
     expect(codeOf(view({ cosigners: { ...cosigners, quorum: 3 } }), change(remove('a')))).toBeUndefined()

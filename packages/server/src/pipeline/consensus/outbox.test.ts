@@ -58,7 +58,7 @@ describe('Outbox', () => {
     ])
   })
 
-  it('holds each message for the whole time, although an earlier one was replaced', () => {
+  it('delays each notification for the full time, even if an earlier one was replaced', () => {
     for (let round = 0; round < 5; round++) {
       news('b', 4)
       vi.advanceTimersByTime(30)
@@ -173,7 +173,7 @@ describe('Outbox, with payloads that have left memory', () => {
     expect([reads, sent]).toEqual([['5-7'], ['after 4: 5 6 7']])
   })
 
-  it('drops the appends that wait when the leader goes back, or leads in another term', async () => {
+  it('drops queued appends when the leader resends from an earlier index, or in another term', async () => {
     const { append, answerAll, sent } = slowOutbox()
     for (const from of [4, 6, 8, 10]) append(from, from + 2)
     for (let i = 0; i < 1000; i++) append(8, 9)
@@ -206,7 +206,7 @@ describe('Outbox, with payloads that have left memory', () => {
     expect([reads, sent]).toEqual([['5-6', '8-9'], ['after 4: 5 6 7 8 9']])
   })
 
-  it('tells Raft of a read that fails, and sends nothing behind the gap', async () => {
+  it('reports a failed read to Raft, and sends none of the later appends', async () => {
     const { append, answerAll, sent, lost } = slowOutbox()
     for (const from of [4, 6]) append(from, from + 2)
     await answerAll(new Error('the disk fails'))

@@ -43,7 +43,7 @@ describe('RaftReplicator', () => {
     (await replicator.committed(1, 1 << 20)).map(({ payload }) => utf8ToString(payload))
   const others = (leader: RaftNode): string[] => [...raft.nodes.keys()].filter((name) => name !== leader.name)
 
-  it('acknowledges nothing that a quorum does not hold', async () => {
+  it('acknowledges no entry until a quorum holds it', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const leader = await raft.elect()
     await raft.settle()
@@ -111,7 +111,7 @@ describe('RaftReplicator', () => {
     expect(await proposed).toEqual({ outcome: 'committed', index: texts.indexOf('carried over') + 1 })
   })
 
-  it('confirms no read of a leader that was deposed without knowing it', async () => {
+  it('confirms no read on a leader that was deposed without knowing it', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const old = await raft.elect()
     await raft.settle()
@@ -131,7 +131,7 @@ describe('RaftReplicator', () => {
     expect(old.replicator.leadingSince()).toBeUndefined()
   })
 
-  it('leads from its own no-op on, which follows everything that earlier leaders committed', async () => {
+  it('leads from the index of its own no-op, which follows everything that earlier leaders committed', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const first = await raft.elect()
     const committed = await first.replicator.propose(kind, utf8('of the first term'))
@@ -173,7 +173,7 @@ describe('RaftReplicator', () => {
     expect(await textsOf(after.replicator)).toEqual(['', 'kept', ''])
   })
 
-  it('refuses payloads that are not those of their entries, and malformed messages, as the fault of the sender', async () => {
+  it('refuses mismatched payloads and malformed messages, and blames the sender', async () => {
     raft = await RaftCluster.start(['r1', 'r2'])
     const [{ replicator, faults, id }, from] = [raft.nodes.get('r1')!, raft.nodes.get('r2')!.id]
     const ref = { term: 1, index: 1, kind, time: createdAt, bytes: 3, digest: sha256(utf8('abc')) }
@@ -205,7 +205,7 @@ describe('RaftReplicator', () => {
     expect(faults).toEqual([])
   })
 
-  it('stops at a failed write, and acknowledges nothing of it', async () => {
+  it('stops at a failed write, and does not acknowledge that write', async () => {
     raft = await RaftCluster.start(['r1'])
     const node = await raft.elect()
     node.disk.fault = ({ kind: operation }) => (operation === 'write' ? 'fail' : undefined)
@@ -262,7 +262,7 @@ describe('RaftReplicator', () => {
     expect(outcomes).toEqual(['busy', 'busy'])
   })
 
-  it('sends entries that left its memory from the log, in order', async () => {
+  it('reads evicted entries from the log, and sends them in order', async () => {
     raft = await RaftCluster.start(['r1', 'r2', 'r3'])
     const leader = await raft.elect()
     await raft.settle()

@@ -53,7 +53,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       return outcome.index
     }
 
-    it('hands out every committed entry once, in order, without gaps, the same on all nodes', async () => {
+    it('delivers every committed entry once, in order and without gaps, identically on all nodes', async () => {
       const outcomes = await Promise.all(Array.from({ length: 50 }, (_, i) => propose(`entry ${i}`)))
       const last = Math.max(...outcomes.map(indexOf))
       expect(new Set(outcomes.map(indexOf)).size).toBe(50)
@@ -64,13 +64,13 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(await entriesOf(leader, last, last - 3)).toEqual(entries.slice(-4))
     })
 
-    it('never lets log time fall', async () => {
+    it('never lets log time decrease', async () => {
       const last = indexOf((await Promise.all([propose('a'), propose('b'), propose('c')]))[2]!)
       const times = (await entriesOf(leader, last)).map(({ time }) => time)
       expect(times).toEqual(times.toSorted((a, b) => a - b))
     })
 
-    it('keeps to the bytes that are asked for, and gives one entry however long', async () => {
+    it('respects the requested byte limit, but always returns at least one entry', async () => {
       const outcomes = await Promise.all(Array.from({ length: 8 }, (_, i) => propose('x'.repeat(100 + i))))
       const first = indexOf(outcomes[0]!)
       expect(await leader.committed(first, 1)).toHaveLength(1)
@@ -87,7 +87,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(utf8ToString((await waiting)[0]!.payload)).toBe('awaited')
     })
 
-    it('reports the index of a proposal before it hands out the entry', async () => {
+    it('reports the index of a proposal before it delivers the entry', async () => {
       const order: string[] = []
       let next = leader.status().commitIndex + 1
       const reading = (async () => {
@@ -103,12 +103,12 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       for (let i = 0; i < 20; i++) expect(order.indexOf(`outcome ${i}`)).toBeLessThan(order.indexOf(`entry ${i}`))
     })
 
-    it('covers with a read barrier everything acknowledged before', async () => {
+    it('gives the leader a read barrier that covers everything acknowledged before', async () => {
       const index = indexOf(await propose('written'))
       expect(await leader.readBarrier()).toBeGreaterThanOrEqual(index)
     })
 
-    it('leads since a position of its own, which comes after all earlier entries', async () => {
+    it('leadingSince() returns the index of the empty entry that began the leadership, and undefined on followers', async () => {
       const since = leader.leadingSince()!
       expect(since).toBeGreaterThan(0)
       const first = (await leader.committed(since, 1))[0]!
@@ -118,7 +118,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       for (const follower of cluster.followers) expect(follower.leadingSince()).toBeUndefined()
     })
 
-    it('drops proposals, changes and transfers where it does not lead', async () => {
+    it('drops proposals, membership changes and transfers on a replica that is not the leader', async () => {
       for (const follower of cluster.followers) {
         const dropped = { outcome: 'dropped', reason: 'not-leader', leaderId: leader.status().leaderId }
         expect(await follower.propose(kind, utf8('x'))).toEqual(dropped)
@@ -136,7 +136,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       }
     })
 
-    it('adds a learner by a change at a position of its own, and tells everybody with its address', async () => {
+    it('adds a learner with a log entry of its own, and announces the learner and its address to all replicas', async () => {
       const told: unknown[] = []
       for (const each of [leader, ...cluster.followers]) {
         each.onConfigurationChange((configuration, index, addresses) => {
@@ -168,12 +168,12 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(leader.status().lastIndex).toBe(lastIndex)
     })
 
-    it('hands leadership to nobody who does not vote', async () => {
+    it('refuses to transfer leadership to a non-voter', async () => {
       expect(await codeOf(leader.transferLeadership(newcomer))).toBe('ERR_TRANSFER_FAILED')
       expect(leader.leadingSince()).toBeDefined()
     })
 
-    it('forgets what is compacted, keeps what follows, and never forgets what is not applied', async () => {
+    it('discards compacted entries, keeps later ones, and never discards unapplied entries', async () => {
       const last = indexOf((await Promise.all([propose('a'), propose('b'), propose('c')]))[2]!)
       leader.appliedUpTo(last - 1)
       leader.offerSnapshot({ index: last - 1, digest: new Uint8Array(32) })
@@ -187,7 +187,7 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(() => leader.configurationAt(last - 3)).toThrow(RangeError)
     })
 
-    it('gives up waiting for entries when its caller does', async () => {
+    it('stops waiting for entries when the caller aborts', async () => {
       const abort = new AbortController()
       const waiting = leader.committed(leader.status().commitIndex + 1, 1024, abort.signal)
       abort.abort()
@@ -195,14 +195,14 @@ export function replicatorContract(name: string, start: () => Promise<ContractCl
       expect(indexOf(await propose('goes on'))).toBeGreaterThan(0)
     })
 
-    it('takes what is applied, in any steps', async () => {
+    it('accepts an applied index that advances by any amount', async () => {
       const last = indexOf(await propose('applied'))
       leader.appliedUpTo(1)
       leader.appliedUpTo(last)
       expect(indexOf(await propose('after'))).toBe(last + 1)
     })
 
-    it('settles everything that waits when it stops, and hands out nothing more', async () => {
+    it('settles all pending calls when it stops, and delivers no more entries', async () => {
       const waiting = leader.committed(leader.status().commitIndex + 2, 1024)
       const undecided = propose('undecided')
       // By now the entry is in the log, and committed if one replica is a quorum. The next entry was not handled yet.

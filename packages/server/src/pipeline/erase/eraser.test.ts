@@ -54,7 +54,7 @@ class Disks {
   }
 }
 
-it('no byte of an erased body or wrap stays on the disk of a replica, and after a restart everything else is there', async () => {
+it("no byte of an erased body or wrap stays on a replica's disk, and everything else survives a restart", async () => {
   const cluster = await TestCluster.build(['r1'], 'values', 3, 8)
   const disks = new Disks(cluster)
   const first = await disks.start()

@@ -6,7 +6,7 @@ import { OverwritePass, type SearchedTrail } from './overwrite-pass.ts'
 const ledger = {} as Pick<Ledger, 'erasures'>
 const upTo = { leaf: 700, command: 0 }
 
-test('a pass searches each pack once for erasures and once for bodies, although every second search fails', async () => {
+test('a pass searches each pack once for erasures and once for bodies, even if half of the search attempts fail', async () => {
   const searched: string[] = []
   let calls = 0
   const trailNamed = (name: string) => ({ checkpoint: () => name }) as TrailStore

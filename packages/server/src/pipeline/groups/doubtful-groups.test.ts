@@ -16,7 +16,7 @@ async function loseRecords(node: MemoryNode): Promise<void> {
   await until(isCertain, 'the others have settled the doubt')
 }
 
-test('a group starts even if most nodes once lost records that did not belong to it', async () => {
+test('a new group starts even if most nodes have previously lost log records of other groups', async () => {
   many = await ManyLogs.start()
   const writer = await many.writer()
   const [first, second] = many.nodes as [MemoryNode, MemoryNode]
@@ -40,7 +40,7 @@ test('a group starts even if most nodes once lost records that did not belong to
   expect(many.faults).toEqual([])
 })
 
-test('a node that may not write its damaged log stays up although a group is to begin on it', async () => {
+test('a node with a damaged, read-only log stays up when a group is due to start on it', async () => {
   many = await ManyLogs.start(['r1', 'r2', 'r3'], [2])
   const writer = await many.writer()
   const third = many.nodes[2]!

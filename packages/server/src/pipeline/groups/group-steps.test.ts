@@ -78,7 +78,7 @@ describe('the next step of a node', () => {
     expect(stepOf({ running: first, joining: new Set([nameOf(1)]) })).toBe('none')
   })
 
-  it('begins the successor of two logs from both', () => {
+  it('starts a merged group from both of its predecessors', () => {
     const merged = successor(3, all, 1, 2)
     const both = (size: number) => new Map([log(0), log(1, [merged]), log(2, [], size)])
     expect(stepOf({ running: both(10) })).toBe('begin 3 after log 1 and log 2')

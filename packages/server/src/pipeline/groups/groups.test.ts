@@ -120,7 +120,7 @@ describe('three groups over one connection per peer and one log', () => {
     for (const host of hosts.splice(0)) await host.stop()
   })
 
-  it('elect leaders of their own, keep their entries apart, and get no frames of a group that does not run', async () => {
+  it('elect their own leaders, keep their entries separate, and get no frames of a group that is not running', async () => {
     for (const name of names) hosts.push(await startHost(name, () => hosts.map(({ member }) => member)))
     for (const { transport } of hosts) transport.membersChanged()
     const leaderOf = (group: number): RaftReplicator | undefined =>

@@ -3,7 +3,7 @@ import { openMemoryTrail, type KnownTree } from '@cipherlog/storage'
 import { expect, test, vi } from 'vitest'
 import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 
-test('a reader of a trail that is being replaced by a longer one finds it closed', async () => {
+test('a trail is closed to readers while a longer one replaces it', async () => {
   const [shorter, longer] = [await openMemoryTrail(0), Promise.withResolvers<never>()]
   const files = { open: () => Promise.resolve(shorter), begin: vi.fn(() => longer.promise) }
   const answers = () => new Map([['peer', { treeSize: 5 }]])

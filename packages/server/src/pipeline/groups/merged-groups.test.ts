@@ -7,7 +7,7 @@ import { until } from '../replica.fixture.ts'
 
 const names = Array.from({ length: 12 }, (_, n) => `name ${n}`)
 
-describe('two groups of a node become one', () => {
+describe('two groups of a node merge', () => {
   let many: ManyLogs
   afterEach(() => many.stop())
 

@@ -44,7 +44,7 @@ describe('the search for data of other groups', () => {
     expect(await run(log)).toBe(0)
   })
 
-  it('continues after each snapshot, for the records that have expired', async () => {
+  it('runs again after each snapshot, to delete expired records', async () => {
     const log = logWith(0)
     const tidying = new RangeCleanup<typeof log>({ logger: silentLogger, markers: undefined, stopped: () => false })
     const calls: number[] = []

@@ -121,7 +121,7 @@ test('the group declines a move once the new node has been unreachable for half 
   expect([await after(29_000), await after(2_000)]).toEqual([undefined, false])
 })
 
-test('only the leader takes steps', async () => {
+test('only the leader advances a move', async () => {
   raft = await RaftCluster.start(['r1', 'r2', 'r3'])
   await lead('r1')
   const move = moveOf(raft.nodes.get('r2')!)

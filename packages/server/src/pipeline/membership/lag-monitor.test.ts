@@ -38,7 +38,7 @@ function testLog() {
   return { world, watch, pass }
 }
 
-test('a follower is behind once it lacks what was committed a minute ago', () => {
+test('a follower counts as behind once it lacks entries that were committed a minute ago', () => {
   const { world, pass } = testLog()
   expect(pass(200)).toEqual([])
   world.behind = 500
@@ -53,7 +53,7 @@ test('a follower is behind once it lacks what was committed a minute ago', () =>
   expect(pass(5)).toEqual([])
 })
 
-test('a replica that applies the log late says so, and is not ready if much waits', () => {
+test('a replica that lags in applying the log reports it, and is not ready if the backlog is large', () => {
   const { world, watch, pass } = testLog()
   pass(2_000)
   world.unapplied = 700
@@ -67,7 +67,7 @@ test('a replica that applies the log late says so, and is not ready if much wait
   expect(pass(5)).toEqual([])
 })
 
-test('a restarted replica is not ready from the beginning', () => {
+test('a restarted replica is not ready at first', () => {
   const { world, watch, pass } = testLog()
   world.ms = 2_000_000
   world.unapplied = 15_000

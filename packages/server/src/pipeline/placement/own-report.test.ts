@@ -44,7 +44,7 @@ class Node {
   }
 }
 
-test('a node reports its disk, its load, and what each group costs it', async () => {
+test('a node reports its disk, its load, and the cost of each group', async () => {
   const node = new Node()
   node.now = 10_000
   node.cpuMs = 5000

@@ -116,7 +116,7 @@ test('a node that leads all groups is told to hand one over, based on its own lo
   expect(leader.faults).toEqual([])
 })
 
-test('a large group is split where its leader says, but not while placement is paused', async () => {
+test('a large group is split at the point that its leader reports, but not while placement is paused', async () => {
   const leader = new Leader()
   const large = { name: 'g1', leads: 1, stateBytes: 3e9, splitAt: Uint8Array.of(1, 9) }
   const report = (): void => {
@@ -135,7 +135,7 @@ test('a large group is split where its leader says, but not while placement is p
   expect(leader.faults).toEqual([])
 })
 
-test('a node that never reports is lost ten minutes after the driver began, and then replaced', async () => {
+test('a node that never reports counts as lost ten minutes after the driver starts, and is then replaced', async () => {
   const leader = new Leader(['n1', 'n2', 'n3', 'n4'])
   const report = (): void => {
     for (const node of ['n1', 'n2', 'n4']) leader.report(node, 10, [])

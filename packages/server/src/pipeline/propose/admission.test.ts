@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { admit } from './admission.ts'
 import { ledgerOptions, TestCluster } from '../fixtures/cluster.fixture.ts'
 
-test('the leader admits new rules only once every voter has said that it knows them', async () => {
+test('the leader admits new rules only once every voter has reported that it supports them', async () => {
   const cluster = await TestCluster.build(['r1'])
   const { ledger } = await Ledger.create(createMemoryState(), cluster.signedGenesis, ledgerOptions)
   const fresh = await TestCluster.build(['r1'])

@@ -29,7 +29,7 @@ describe('Marks', () => {
   const reasons = (): number[] =>
     log.entries.filter(({ kind }) => kind === entryKinds.mark).map(({ payload }) => decode(mark, payload).reason)
 
-  it('closes at once for a receipt, then at most every interval', async () => {
+  it('closes a batch at once for a receipt, and then at most once per interval', async () => {
     marks.want()
     await vi.advanceTimersByTimeAsync(1)
     expect(reasons()).toEqual([markReasons.receipt])
@@ -44,7 +44,7 @@ describe('Marks', () => {
     expect(reasons()).toHaveLength(2)
   })
 
-  it('on a follower, asks the leader once in each interval, and passes no request on', async () => {
+  it('on a follower, asks the leader once per interval, and does not forward the requests of others', async () => {
     const follower = new MemoryReplicator({ log, id: 'other', now: () => createdAt })
     const status = { ...follower.status(), leaderId: 'me' }
     follower.status = () => status
@@ -71,7 +71,7 @@ describe('Marks', () => {
     following.stop()
   })
 
-  it('closes new leaves every idle interval, and writes nothing without them', async () => {
+  it('closes a batch of new leaves every idle interval, and writes no mark without new leaves', async () => {
     await vi.advanceTimersByTimeAsync(999)
     expect(reasons()).toEqual([])
     await vi.advanceTimersByTimeAsync(2)
@@ -94,7 +94,7 @@ describe('Marks', () => {
     expect(reasons()).toHaveLength(2)
   })
 
-  it('writes nothing where this replica does not lead, nor after it stopped', async () => {
+  it('writes no mark on a replica that is not the leader or has stopped', async () => {
     replicator.depose()
     marks.want()
     await vi.advanceTimersByTimeAsync(3000)

@@ -26,7 +26,7 @@ function throttled() {
   return { throttle, time, timers, check }
 }
 
-test('a client that sends only invalid proofs gets a tenth of the time, and others lose nothing', async () => {
+test('a client that sends only invalid proofs gets a tenth of the verification time, without affecting others', async () => {
   const { time, check } = throttled()
   let failed = 0
   while (time.ms < 100_000) {
@@ -38,7 +38,7 @@ test('a client that sends only invalid proofs gets a tenth of the time, and othe
   expect(failed).toBeLessThanOrEqual(211)
 })
 
-test('a few invalid proofs delay nothing, and many are forgiven with time', async () => {
+test('a few invalid proofs cause no throttling, and the throttling after many expires', async () => {
   const { time, check } = throttled()
   for (let i = 0; i < 10; i++) expect(await check('ana', false)).toBe(false)
   expect(await check('ana', true)).toBe(true)
@@ -55,7 +55,7 @@ test('of many invalid proofs that arrive at once, only the first are checked', a
   expect(answers.at(-1)).toBe('ERR_BUSY')
 })
 
-test('only the refusals of a throttled client are held back, up to a number of bytes', async () => {
+test('only refusals to a throttled client are delayed, up to a byte limit', async () => {
   const { throttle, timers, check } = throttled()
   while ((await check('flooder', false)) === false);
   await throttle.holdRefusal('honest', 100)

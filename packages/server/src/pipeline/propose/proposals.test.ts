@@ -64,7 +64,7 @@ describe('PendingProposals', () => {
     proposals.settle(digest, 1, applied)
   })
 
-  it('gives a joined retry its own timeout', async () => {
+  it('gives a retry that joins a pending proposal its own timeout', async () => {
     const proposals = new PendingProposals(systemClock)
     const first = proposals.start(digest, 1000).answer.catch(errorCode)
     await vi.advanceTimersByTimeAsync(600)
@@ -75,7 +75,7 @@ describe('PendingProposals', () => {
     expect(await second).toBe(applied)
   })
 
-  it('fails one copy without touching a later one of the same bytes', async () => {
+  it('fails one copy of a proposal without affecting a later copy', async () => {
     const proposals = new PendingProposals(systemClock)
     const first = proposals.start(digest, 1000)
     const code = first.answer.catch(errorCode)
@@ -88,7 +88,7 @@ describe('PendingProposals', () => {
     expect(await second.answer).toBe(applied)
   })
 
-  it('fails all at once, and leaves no timer behind', async () => {
+  it('fails all pending proposals at once, and leaves no timer behind', async () => {
     const proposals = new PendingProposals(systemClock)
     const answers = [
       proposals.start(digest, 1000).answer,

@@ -56,7 +56,7 @@ describe('a batch that closes because it is full', () => {
   })
   afterEach(() => bench.stop())
 
-  it('is written and signed at the next mark, which a receipt request for one of its leaves triggers', async () => {
+  it('is written and signed at the next mark, and a receipt request triggers that mark', async () => {
     await start()
     const first = bench.ledger.treeSize
     await put(batchLeavesMax + 3)

@@ -34,7 +34,7 @@ describe('Publisher, transition of cosigner sets', () => {
     expect(opened(after!, next).unknownLines).toEqual([])
   })
 
-  it('lets one log key that is in both sets sign once for both', async () => {
+  it('lets a log key that is in both sets sign once for both', async () => {
     const bench = new Bench('r1', { sets })
     await bench.close({ size: 7, transition: true })
     await bench.hear('r2', 7)
@@ -167,7 +167,7 @@ describe('Publisher, transition of cosigner sets', () => {
       expect(r5.sizes).toEqual([7])
     })
 
-    it('is taken with the lines that were verified and no others, each once', async () => {
+    it('is adopted with only its verified signature lines, without duplicates', async () => {
       const r4 = await left()
       const note = r4.transitions.get(7)!
       const stranger = r4.linesOf('r9', 7)

@@ -7,7 +7,7 @@ import { Cosignatures, noteOf, signLines, sizesPerPeerMax, type SignatureLines }
 import { names, rootOf, three, turns, Bench, opened } from './publisher.fixture.ts'
 
 describe('Publisher, signing', () => {
-  it('records what it signs before the signature leaves', async () => {
+  it('records a tree head on disk before it sends the signature', async () => {
     const bench = new Bench('r1')
     let release = (): void => {}
     bench.signedHead.before = () => new Promise((resolve) => (release = resolve))
@@ -19,7 +19,7 @@ describe('Publisher, signing', () => {
     expect(bench.signedHead.read()).toEqual({ size: 2, rootHash: rootOf(2) })
   })
 
-  it('signs nothing if it cannot record it, and stops', async () => {
+  it('stops without signing if it cannot record the tree head', async () => {
     const bench = new Bench('r1')
     bench.signedHead.before = () => Promise.reject(new Error('EIO'))
     await bench.close(2, 5)
@@ -58,7 +58,7 @@ describe('Publisher, signing', () => {
     expect(after.sent).toEqual([])
   })
 
-  it('signs no smaller size again during a replay, and continues where it was', async () => {
+  it('does not sign smaller sizes again during a replay, and resumes at its last signed size', async () => {
     const before = new Bench('r1')
     await before.close(2, 5, 9)
     const after = new Bench('r1', { signedHead: before.signedHead })
@@ -68,7 +68,7 @@ describe('Publisher, signing', () => {
     expect(after.signedSizes).toEqual([9, 11])
   })
 
-  it('signs only the newest size, and transition sizes, when more than 64 behind', async () => {
+  it('signs only the newest size and transition sizes when it is more than 64 behind', async () => {
     const bench = new Bench('r1')
     let release = (): void => {}
     bench.signedHead.before = () => new Promise((resolve) => (release = resolve))
@@ -127,7 +127,7 @@ describe('Publisher, signing', () => {
     expect(bench.signedSizes).toEqual([2, 5])
   })
 
-  it('dates the signature of an older size to when it was the newest (C2SP tlog-cosignature)', async () => {
+  it('dates the signature of an older size to the time when that size was the newest (C2SP tlog-cosignature)', async () => {
     const bench = new Bench('r1')
     const start = Math.floor(bench.clock.now() / 1000)
     let release = (): void => {}
@@ -147,7 +147,7 @@ describe('Publisher, signing', () => {
 })
 
 describe('Publisher, publishing', () => {
-  it('publishes with a quorum, a log signature and nothing that does not verify', async () => {
+  it('publishes only with a quorum and a log signature, and includes only verified lines', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     expect(bench.published).toEqual([])
@@ -162,7 +162,7 @@ describe('Publisher, publishing', () => {
     expect(note.unknownLines).toEqual([])
   })
 
-  it('puts the log lines of all signers into the note, its own first, for tools that know only one key', async () => {
+  it('includes the log signatures of all signers in the note, its own first, for tools that know only one key', async () => {
     const bench = new Bench('r2')
     bench.publisher.received(idOf('r1'), bench.linesOf('r1', 2))
     bench.publisher.received(idOf('r3'), bench.linesOf('r3', 2))
@@ -175,7 +175,7 @@ describe('Publisher, publishing', () => {
     }
   })
 
-  it('adds late log lines to a note in one more publication once the log is idle', async () => {
+  it('republishes a note once with late log signatures when the log is idle', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     await bench.hear('r2', 2)
@@ -217,7 +217,7 @@ describe('Publisher, publishing', () => {
     expect(bench.publisher.publishedSize).toBe(12)
   })
 
-  it('counts signatures that came before its own root was known', async () => {
+  it('counts signatures that arrived before it computed its own root', async () => {
     const bench = new Bench('r1')
     await bench.hear('r2', 2)
     await bench.hear('r3', 5)
@@ -227,7 +227,7 @@ describe('Publisher, publishing', () => {
     expect(bench.sizes).toEqual([2, 5])
   })
 
-  it('publishes nothing that is not in the database yet', async () => {
+  it('publishes no checkpoint before its state is in the database', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     await bench.hear('r2', 2)
@@ -239,7 +239,7 @@ describe('Publisher, publishing', () => {
     expect(bench.sizes).toEqual([2, 5])
   })
 
-  it('publishes an unchanged size again only with a newer q-th newest time', async () => {
+  it('republishes an unchanged size only if the q-th newest cosignature time has advanced', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     const start = Math.floor(bench.clock.now() / 1000)
@@ -257,7 +257,7 @@ describe('Publisher, publishing', () => {
     expect(bench.sizes).toEqual([2, 2])
   })
 
-  it('continues after a restart with the time that was published', async () => {
+  it('remembers the published cosignature time across a restart', async () => {
     const bench = new Bench('r1')
     await bench.close(2)
     await bench.hear('r2', 2)
@@ -427,7 +427,7 @@ describe('Publisher, hostile peers', () => {
     expect(sizes[8]).toBe(0)
   })
 
-  it('ignores sizes that it has passed without a batch record', async () => {
+  it('ignores signatures for a past size at which no batch ended', async () => {
     const bench = new Bench('r1')
     await bench.close(2, 5)
     await bench.hear('r2', 4)

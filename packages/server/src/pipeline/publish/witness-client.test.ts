@@ -148,7 +148,7 @@ class Bench {
 
 const some = (...all: string[]): Outside[] => all.map((name) => new Outside(name))
 
-test('a checkpoint is witnessed soon after it is published, and each next one extends it', async () => {
+test('a checkpoint is witnessed soon after it is published, and each later one extends it', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
   await bench.pass(1_000)
@@ -173,7 +173,7 @@ test('a continuously growing log asks a witness once a second', async () => {
   expect(bench.size).toBeGreaterThan(180)
 })
 
-test('a witness that hangs holds up nobody while enough others sign', async () => {
+test('a hanging witness causes no delay while enough others sign', async () => {
   const [ada, ben, cy] = some('ada', 'ben', 'cy') as [Outside, Outside, Outside]
   ben.answer = () => new Promise(() => {})
   const bench = new Bench([ada, ben, cy], 2)
@@ -199,7 +199,7 @@ test('no witnessed checkpoint is served until enough witnesses have signed the s
   expect([bench.size, bench.signers.sort()]).toEqual([20, ['ada', 'ben']])
 })
 
-test('a witness that knows a smaller or larger tree than expected is asked again from its own size', async () => {
+test('a witness that knows a different tree size than expected is asked again from that size', async () => {
   const [ada] = some('ada') as [Outside]
   const bench = new Bench([ada], 1)
   bench.published = noteAt(300)
@@ -290,7 +290,7 @@ test('an unchanged checkpoint stores new replica signatures at once, and new wit
   expect(ada.requests.length).toBeLessThan(7)
 })
 
-test('after a restart it continues from what is on the disk', async () => {
+test('after a restart, the witness client resumes from its stored checkpoint', async () => {
   const [ada] = some('ada') as [Outside]
   const before = new Bench([ada], 1)
   before.published = noteAt(100)
@@ -320,7 +320,7 @@ test('followers copy the witnessed checkpoint of the leader, and ask witnesses o
   expect([follower.size, ada.requests.length]).toEqual([60, 2])
 })
 
-test('a lying leader cannot make another replica show a tree that it does not have, or stop it', async () => {
+test('a lying leader can neither stop a follower nor make it serve a foreign tree', async () => {
   const [ada] = some('ada') as [Outside]
   const liar = new Bench([ada], 1)
   const otherTree = noteAt(80, tree.roots[79])

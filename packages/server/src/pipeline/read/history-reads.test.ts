@@ -62,7 +62,7 @@ async function readAll(query: object = {}) {
 
 const sealed = () => written.map(([leaf, command, value]) => [leaf, command, toHex(opaque(`value ${value}`, 80))])
 
-test('a history has every command that wrote the key, the newest first, each proven', async () => {
+test('a history has every command that wrote the key, newest first, each with its proof', async () => {
   const { values, next } = await history()
   expect(values.map(({ leaf, command }) => [leaf.leaf, command])).toEqual(written.map(([leaf, at]) => [leaf, at]))
   expect(next).toBeUndefined()
@@ -103,7 +103,7 @@ test('can start before any position, whether or not a command is at that positio
   })
 })
 
-test('leaves out the other commands in the leaves that the client has', async () => {
+test('omits the record and signed bytes of leaves that the client already has', async () => {
   const known = written[0]![0]
   const { values } = await history({ knownLeaves: [known] })
   expect(values.map(({ leaf }) => leaf.record.length + leaf.signed.length === 0)).toEqual(
@@ -111,7 +111,7 @@ test('leaves out the other commands in the leaves that the client has', async ()
   )
 })
 
-test('of a key that was never written is empty, and continues after a short time', async () => {
+test('is empty for a key that was never written', async () => {
   expect((await readAll({ key: keyOf('never') })).found).toEqual([])
   expect((await history({ namespace: 'revenue' })).values).toEqual([])
 })

@@ -96,7 +96,7 @@ describe('a value of a namespace that is not public', () => {
     ['tomorrow', () => signedBy('rita', valueAsked, { time: now + 86_400_000 }), 'time'],
     ['somebody else', () => ({ ...signedBy('alice', valueAsked), client: idOf('rita') }), 'signature'],
     ['a client that is none', () => signedBy('mallory', valueAsked), 'client'],
-  ])('asked for with a signature made for %s', async (_what, reader, reason) => {
+  ])('is refused to a request signed for %s', async (_what, reader, reason) => {
     expect(await refusalOf(bench.replica.value({ ...value, reader: reader() }))).toBe(reason)
   })
 

@@ -86,7 +86,7 @@ describe('Reads', () => {
     return writer
   }
 
-  it('shows no cell under the record of the batch before', async () => {
+  it('never pairs a cell with the record of the previous batch', async () => {
     const writer = await setUp()
     const namespace = 'revenue'
     const key = opaque('key a', 33)
@@ -112,7 +112,7 @@ describe('Reads', () => {
   })
   const appliedLeaves = (): number => bench.trail.size - 2
 
-  it('reads few leaves at once, however many are asked for', async () => {
+  it('limits concurrent leaf reads, however many leaves are requested', async () => {
     await setUp()
     const { trail } = bench
     const readSigned = trail.readSigned.bind(trail)
@@ -131,7 +131,7 @@ describe('Reads', () => {
     expect(await reads.leaf(0)).toEqual(leaves[0])
   })
 
-  it('shows a watcher no leaf that is not in the trail yet', async () => {
+  it('sends a watcher no leaf before it is in the trail', async () => {
     const writer = await setUp()
     const bundle = writer.bundle(writer.envelope())
     const { leaf } = appliedOf(await bench.replica.propose({ ...bundle, receipt: false }))
@@ -161,7 +161,7 @@ describe('Reads', () => {
       return Array.from({ length: Math.abs(to - from) + 1 }, (_, i) => String(from + i * step))
     }
 
-    it('ends at its last leaf or with the log, and says where to continue', async () => {
+    it('ends at its last leaf or at the end of the log, and reports where to continue', async () => {
       await setUp()
       const { size } = bench.trail
       expect(await leavesOf(2, 4)).toEqual([...numbers(2, 4), 'then 5'])

@@ -24,7 +24,7 @@ async function scene(bytesMax: number) {
   return { trail, cache, costOf }
 }
 
-test('while the cache has room, the first read of a leaf brings all its values', async () => {
+test('while the cache has room, the first read of a leaf caches all its values', async () => {
   expect(await (await scene(10_000_000)).costOf(3, 50)).toBe(0)
 })
 
@@ -52,7 +52,7 @@ test('each command of a leaf gives its own value, unless it is overwritten', asy
   )
 })
 
-test('the same position in two trails gives the value of each', async () => {
+test('values at the same position in two trails are cached separately', async () => {
   const { cache } = await scene(10_000_000)
   const other = await fill(await openMemoryTrail(0), leaves.slice(5, 6))
   expect(await cache.readValue(await cache.readLeaf(other, 0), 0)).toEqual(valueOf(5, 0))

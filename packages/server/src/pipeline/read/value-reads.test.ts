@@ -56,7 +56,7 @@ function verify({ leaf, record, proof }: ProvenLeaf): void {
 }
 
 describe('values()', () => {
-  test('gives the newest value of each key in the order of the keys, and each leaf once, proven', async () => {
+  test('returns the newest value of each key in request order, and sends each leaf once with its proof', async () => {
     const first = await write(writer.put('a'), writer.put('b'), writer.put('c'))
     const second = await write(writer.put('b', 'b again'))
     await until(() => bench.replica.status().publishedSize > second, 'both are published')
@@ -72,7 +72,7 @@ describe('values()', () => {
     for (const each of found) if (each !== undefined) verify(each.leaf)
   })
 
-  test('ends before the answer grows too large, and always answers a key', async () => {
+  test('truncates an answer before it grows too large, but always includes at least one key', async () => {
     for (const name of ['a', 'b', 'c']) await write(writer.put(name))
     const keys = ['a', 'b', 'none', 'c'].map(keyOf)
     const answered = async (bytesMax: number) =>
@@ -82,7 +82,7 @@ describe('values()', () => {
     expect(await Promise.all([1, bytes, 2 * bytes + 20, 10 * bytes].map(answered))).toEqual([1, 1, 3, 4])
   })
 
-  test('leaves out the other commands in the leaves that the client has', async () => {
+  test('omits the signed bytes of leaves that the client already has', async () => {
     const [known, other] = [await write(writer.put('a'), writer.put('b')), await write(writer.put('c'))]
     const keys = ['a', 'b', 'c'].map(keyOf)
     const { values } = await bench.replica.values({ ...wide, namespace: 'orders', keys, knownLeaves: [known, 12] })
@@ -94,7 +94,7 @@ describe('values()', () => {
     expect(values.map((value) => toHex(value!.ciphertext))).toEqual(['a', 'b', 'c'].map(sealedOf).map(toHex))
   })
 
-  test('says which values no checkpoint covers yet', async () => {
+  test('returns no proof for values that no checkpoint covers yet', async () => {
     const old = await write(writer.put('old'))
     await until(() => bench.replica.status().publishedSize > old, 'it is published')
     await bench.replica.propose({ ...writer.bundle(writer.put('new')), receipt: false })
@@ -108,7 +108,7 @@ describe('values()', () => {
   })
 })
 
-test('values of a namespace that is not public are for the signed request of a reader', async () => {
+test('values of a private namespace are served only for the signed request of a reader', async () => {
   const log = { namespace: 'secrets', linearizable: true }
   for (const event of [
     cluster.event(cluster.privateNamespace()),
@@ -185,7 +185,7 @@ describe('list()', () => {
     for (const name of names) expect(found).toContain(toHex(keyOf(name)))
   })
 
-  test('looks only at keys with a prefix, and at none of another namespace', async () => {
+  test('scans only keys with the prefix, and none of another namespace', async () => {
     await write(...names.map((name) => writer.put(name)))
     const [first] = keyOf('name 3')
     const wanted = names.map(keyOf).filter((key) => key[0] === first)
@@ -243,7 +243,7 @@ describe('confirm()', () => {
   })
 })
 
-test('cells() gives the stored keys of sums in order, in pages, those of the open batch too', async () => {
+test('cells() returns the stored keys of sums in ordered pages, including those of the open batch', async () => {
   await write(writer.add('b', 1n), writer.add('a', 2n), writer.add('b', 3n), writer.put('c'))
   const query = { namespace: 'revenue', linearizable: true }
   const keys = ['a', 'b'].map(keyOf).sort(compareBytes)

@@ -18,7 +18,7 @@ let folder: string
 beforeAll(async () => (folder = await mkdtemp(join(tmpdir(), 'cipherlog-older-'))))
 afterAll(() => rm(folder, { recursive: true }))
 
-it('a fetch that turns to the next peer after a stop fails instead of waiting', async () => {
+it('a fetch that tries the next peer after a stop fails instead of hanging', async () => {
   const exchange = new TrailExchange({ group: group0, trail: () => undefined, send: () => true, logger: silentLogger })
   const fetchFrom = (peer: string) => exchange.source(peer).file('tile/entries/000')
   const fetched = fetchFrom('first').catch(() => fetchFrom('second'))

@@ -34,7 +34,7 @@ function leaderOf(
 }
 
 describe('LostEntries', () => {
-  it('abandons an entry once the replicas that may have it are not a majority', () => {
+  it('abandons an entry once fewer than a majority of replicas can still have it', () => {
     const { abandoned, lacking } = leaderOf(['self', 'b', 'c', 'd', 'e'])
     lacking('b')
     lacking('b')

@@ -61,7 +61,7 @@ describe('PayloadRepair', () => {
     expect(indexes).toHaveLength(4 * 256)
   })
 
-  it('writes an answer at once, and asks for what comes next until nothing is missing', async () => {
+  it('writes a received payload at once, and requests the next until none is missing', async () => {
     const { repair, requests, writes, holes, answer } = setUp(3_000)
     repair.tick()
     for (let next = requests.shift(); next !== undefined; next = requests.shift()) await answer(next)

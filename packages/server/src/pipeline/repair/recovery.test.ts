@@ -88,13 +88,13 @@ describe('a committed entry that is damaged', () => {
     })
   })
 
-  it('does not cost the group a vote that it needs', () => {
+  it('is not replaced while the group needs the vote of this replica', () => {
     const { recovery, calls } = replicaWith({ connected: ['b'] })
     recovery.receive('b', compacted, emptyBytes)
     expect(calls).toEqual([])
   })
 
-  it('does not cost the group its leader, and is not repaired while there is no leader to ask', () => {
+  it('is not replaced on the leader, or while there is no leader', () => {
     for (const leaderId of ['self', undefined]) {
       const { recovery, calls } = replicaWith({ leader: { leaderId } })
       for (const peer of ['b', 'c']) recovery.receive(peer, compacted, emptyBytes)

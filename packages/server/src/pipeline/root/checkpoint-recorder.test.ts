@@ -173,7 +173,7 @@ test('another member is asked if the trail of this node does not reach back far 
   expect(leader.takeQuestions()).toMatchObject([{ to: 2, order: 1 }, { to: 2 }])
 })
 
-test('a member answers what it can prove, and is silent otherwise', async () => {
+test('a member answers only with a checkpoint that it can prove', async () => {
   const member = new Leader()
   const asked = async (question: { readonly treeSize: number; readonly order?: number }): Promise<object[]> => {
     member.recording.receive('02', { type: 'checkpointQuestion', group, ...question })

@@ -35,7 +35,7 @@ function published(directoryRoot: Uint8Array) {
   return { checkpoint: `${text}\n${signature}\n`, policyChain: bytes(0), lastLeaf, proof: [] }
 }
 
-it('a group gets its entry also while a change of the directory is not published yet', async () => {
+it('a group gets its directory entry even while a change of the directory is unpublished', async () => {
   const group = new Uint8Array(16).fill(7)
   const proven = { entry: bytes(1), entryCount: 2, path: [] }
   let attestation = published(bytes(1))

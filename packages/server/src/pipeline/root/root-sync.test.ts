@@ -183,7 +183,7 @@ it('a group leaves the joint configuration of its last move before it hands over
 })
 
 it.each([true, false])(
-  'a group whose attestation is refused after a backup makes the root log grow if the group is moving: %s',
+  'after a backup, a refused attestation triggers a new root log record only for a moving group (moving: %s)',
   async (isMoving) => {
     const group = new Uint8Array(16)
     const signers = { sets: [{ set: { members: [] } }] }

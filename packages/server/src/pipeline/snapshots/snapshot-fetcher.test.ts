@@ -128,7 +128,7 @@ describe('SnapshotFetcher', () => {
     })
   })
 
-  it('fetches what a majority of the voters names, chunk by chunk', async () => {
+  it('fetches, chunk by chunk, the snapshot that a majority of the voters report', async () => {
     const made = await peers({ a: 0, b: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(true)
     expect(store.list().map(({ digest }) => digest)).toEqual([made.get('a')!.digest])
@@ -137,7 +137,7 @@ describe('SnapshotFetcher', () => {
     expect([problems, faults]).toEqual([[], []])
   })
 
-  it('does not trust one voter of three, and asks that voter for a new snapshot', async () => {
+  it('does not trust a single voter out of three, and asks that voter for a new snapshot', async () => {
     const made = await peers({ a: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(false)
     expect(asked.filter(([, { type }]) => type !== 'snapshotQuery')).toEqual([['a', { type: 'snapshotWish', group }]])
@@ -181,7 +181,7 @@ describe('SnapshotFetcher', () => {
       },
     )
 
-    it('keeps the latest of the snapshots at one entry', async () => {
+    it('keeps the latest of several snapshots at the same log index', async () => {
       await snapshotIn(store, 0)
       const { digest } = await snapshotIn(store, 1)
       await store.prune(1)
@@ -216,7 +216,7 @@ describe('SnapshotFetcher', () => {
     expect(store.list()).toEqual([])
   })
 
-  it('prefers the snapshot of a majority to the offered one, and reports that', async () => {
+  it("fetches the majority's snapshot instead of a differing offered one, and reports the mismatch", async () => {
     const made = await peers({ a: 7, b: 0, c: 0 })
     expect(await outcome(fetcher.fetch(offerOf(made.get('a')!), 'a'))).toBe(true)
     expect(store.list().map(({ digest }) => digest)).toEqual([made.get('b')!.digest])
@@ -224,7 +224,7 @@ describe('SnapshotFetcher', () => {
     expect(asked.some(([to, request]) => to === 'a' && request.type === 'chunkRequest')).toBe(false)
   })
 
-  it('fetches a chunk with a wrong hash, or that is gone, from another peer', async () => {
+  it('fetches a corrupt or missing chunk from another peer', async () => {
     const made = await peers({ a: 0, b: 0, c: 0 })
     let spoiled = 0
     spoil = (from, reply, body) => {

@@ -52,7 +52,7 @@ async function read({
   return { ms, waits }
 }
 
-test('under load a snapshot works for one slice in each period', async () => {
+test('under load, a snapshot runs for one time slice in each period', async () => {
   const { waits } = await read({ items: 1_000, itemMs: sliceMs / 4 })
   expect(waits).toHaveLength(250 - unpacedMs / sliceMs + 1)
   expect(waits).toEqual(waits.map((_, i) => ({ atMs: unpacedMs + i * periodMs, waitMs: periodMs - sliceMs })))
@@ -74,7 +74,7 @@ test('a replica delays its snapshot only if it has many items, is under load, an
   expect(await delayOf({ items, urgentFromMs: 0 })).toBe(0)
 })
 
-test('the snapshots of a node share the slices', async () => {
+test('the snapshots of a node share its time slices', async () => {
   const { waits } = await read({ items: 100, others: 2 })
   expect(waits[0]!.waitMs).toBe(3 * periodMs - sliceMs)
 })

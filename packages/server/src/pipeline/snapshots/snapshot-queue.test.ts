@@ -21,7 +21,7 @@ function turnsOf() {
   return { turns, started, leftOut, errors, finish, finishNext }
 }
 
-it('of the snapshots that fall due while one is written, the newest is written too', async () => {
+it('writes only the newest of the snapshots that fall due while another is being written', async () => {
   const { turns, started, leftOut, finishNext } = turnsOf()
   for (const due of [1, 2, 3, 4]) turns.add(due)
   expect(started).toEqual([1])

@@ -16,7 +16,7 @@ test('term values never change within a version, because stored tables contain t
   expect([termsVersion, ...terms].join()).toMatchInlineSnapshot(`"1,1471399143,1394973420,3738297177,1938772063"`)
 })
 
-test('a search finds the same leaves as a full scan, with all, some or no tables', async () => {
+test('a search finds the same leaves as a full scan, with all, some or no index tables', async () => {
   const envelopeOf = (number: number) => new Uint8Array(32).fill(number)
   const leaves = Array.from({ length: 4096 + 256 + 37 }, (_, leaf) =>
     Array.from({ length: leaf % 97 === 0 ? 256 : leaf % 3 }, (_, command) => ({
@@ -115,7 +115,7 @@ test.each([
   await expect(find(index, trail, flags)).rejects.toMatchObject({ code })
 })
 
-test('archived packs are indexed, and a search that they do not concern then needs no archive', async () => {
+test('archived packs are indexed, so a search without matches in them does not need the archive', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'cipherlog-index-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const archive = join(folder, 'archive')

@@ -42,7 +42,7 @@ async function bucket(answers: readonly Answer[], options: Partial<S3Options> = 
   return { requests, archive: s3Archive({ url, credentials, pausesMs: [1, 1, 1], ...options }) }
 }
 
-test('the signature is that of the example "GET Object" in the documentation of S3', () => {
+test('the signature matches the "GET Object" example of the S3 documentation', () => {
   const headers = {
     range: 'bytes=0-9',
     'x-amz-content-sha256': 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855',
@@ -55,7 +55,7 @@ test('the signature is that of the example "GET Object" in the documentation of 
   expect(authorization).toContain('Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41')
 })
 
-test('many reads of a pack take one request for each megabyte, and a change is seen at once', async () => {
+test('reads of a pack take one request per megabyte, and see a change at once', async () => {
   const { archive: plain, requests } = await bucket([serve, serve, serve, serve, status(200), status(404)])
   const archive = withoutZeros(plain, 'the bucket')
   for (let start = 0; start < 2_400_000; start += 300_000) {
@@ -119,7 +119,7 @@ test('remove() fails if a version may not be deleted', async () => {
   await expect(archive.remove('a')).rejects.toThrow('returned 403 for DELETE')
 })
 
-test('each request has the credentials that the file holds then, and signs the session token', async () => {
+test('each request uses the current credentials from the file, and signs the session token', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'credentials-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const env = { AWS_SHARED_CREDENTIALS_FILE: join(folder, 'credentials'), AWS_PROFILE: 'node' }

@@ -40,7 +40,7 @@ function linearizableBySearch(operations: readonly Operation[], order: readonly 
 }
 
 describe('checkRegister()', () => {
-  it('accepts reads that see what was there', () => {
+  it('accepts reads that return the current value', () => {
     const history = [write('a', 1, 2), read('a', 3, 4), write('b', 5, 9), read('a', 6, 7), read('b', 6, 8)]
     expect(() => checkRegister('k', history, ['a', 'b'])).not.toThrow()
   })

@@ -51,7 +51,7 @@ test('check() finds a stale read, and an applied attempt that had failed', () =>
   expect(() => failed.check(logOf('a1', 'b1', 'a2'))).toThrow('said to have failed')
 })
 
-test('checkCopy() finds half of a transaction', () => {
+test('checkCopy() detects a partly applied transaction', () => {
   const log = logOf('a1', 'b1')
   expect([true, false].map((has) => started().checkCopy(log, () => has))).toEqual([1, 0])
   expect(() => started().checkCopy(log, (position) => position === 'a1')).toThrow('half of a transaction')

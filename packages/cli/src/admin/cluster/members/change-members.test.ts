@@ -28,11 +28,11 @@ describe('listCosigner()', () => {
   }
   const log = { view: { refresh: () => Promise.resolve(view) } } as unknown as Cipherlog
 
-  it('continues after an interruption although the list is not published yet', async () => {
+  it('resumes after an interruption, even if the cosigner set is not published yet', async () => {
     await expect(listCosigner(log, added, undefined)).resolves.toBeUndefined()
   })
 
-  it('names the replica that must join before the list can change again', async () => {
+  it('names the replica that must join before the cosigner set can change again', async () => {
     const error = { code: 'ERR_NOT_PUBLISHED', details: { coming: [address.peerId] } }
     await expect(listCosigner(log, undefined, member.peerId)).rejects.toMatchObject(error)
     const other = { ...added, member: { ...member, peerId: fromHex('0c'.repeat(16)) } }
