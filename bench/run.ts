@@ -38,6 +38,7 @@ import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
 import { growth } from './size/growth.ts'
+import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
 import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
@@ -65,6 +66,7 @@ const benches: readonly Bench[] = [
   etcd,
   ycsb,
   growth,
+  indexes,
   newValues,
   steady,
   idle,

@@ -81,6 +81,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['groups', 5],
     ['year', 1],
     ['new-values', 1],
+    ['indexes', 3],
     ['growth', 8, '--release', '46edb00b'],
   ]
   test.each(benches)(

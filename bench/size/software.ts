@@ -63,12 +63,14 @@ export class Deployment {
     directory: string,
     nodes: number,
     scope: AsyncDisposableStack,
+    genesis: { readonly rulesVersion?: number } = {},
   ): Promise<Deployment> {
     const profile = await software.cluster.createCluster(directory, {
       name: 'size.example',
       nodes,
       passphrase,
       logN: 14,
+      ...genesis,
     })
     const deployment = new Deployment(software, directory, profile)
     scope.defer(() => deployment.#stop())

@@ -56,6 +56,8 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
     'CBOR [cluster]: the content secret',
   ],
   privateContent: ['HMAC-SHA256, content secret', "CBOR [the caller's text, `idempotent-content` hash]"],
+  indexToken: ['HMAC-SHA256, index key', 'CBOR [partition or empty, values of the fields]'],
+  indexRecord: ['HMAC-SHA256, index key', 'CBOR [partition or empty, [name]]'],
   envelopeInfo: ['HPKE info', 'CBOR [label, envelope id, wrapEpoch, reader key id]'],
   dealtShare: ['HPKE info', 'CBOR [label, SHA-256 of the plan, dealer, recipient]'],
 }

@@ -4,8 +4,8 @@ import type { Command } from 'commander'
 import { createProgram } from '../../packages/cli/src/program.ts'
 
 const reasons: Readonly<Record<string, string>> = {
-  'It changes nothing on the log, in a keyring or on a node.': `get, list, history, read, log, watch, status, doctor, completion,
-    namespaces list, circuits build, circuits test, circuits list, cluster status, cluster groups, cluster groups explain,
+  'It changes nothing on the log, in a keyring or on a node.': `get, list, find, history, read, log, watch, status, doctor, completion,
+    namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups, cluster groups explain,
     cluster nodes, backup open, clients list, keys list, kit check, operators list, ceremony begin, ceremony contribute,
     ceremony verify, trustees begin, polls list, polls result, receipt verify, audit policy, audit watch, audit evidence, demo tamper`,
   'It only calls a method of the SDK or the operator, which has a step.': `put, delete, append, add, resume, namespaces keep,

@@ -10,6 +10,7 @@ import { backUp, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { checkRead, endWatches, resume } from './operations/following.ts'
+import { checkLookups } from './operations/indexes.ts'
 import { checkTickets } from './operations/machines.ts'
 import { cells, counters, kvNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
@@ -122,6 +123,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     model.restore(backup.model)
     const log = await cluster.open(directory)
     await checkValues(scene, log)
+    await checkLookups(scene, log)
     await checkSums(scene, log)
     await checkTickets(scene, log)
     await cluster.command('--dir', directory, 'keys', 'rotate', 'people')
@@ -144,6 +146,7 @@ async function checkReads(scene: Scene): Promise<void> {
     sharedSet !== undefined,
     'whether the merging set is there',
   )
+  await checkLookups(scene, log)
   await checkSums(scene, log)
   for (const namespace of counters)
     for (const cell of cells) await checkContributions(scene, 'veteran', { namespace, cell })

@@ -66,7 +66,14 @@ export interface Keyed {
 export type Verdict =
   | { readonly is: 'applied' }
   | { readonly is: 'duplicate'; readonly position: string }
-  | { readonly is: 'ERR_REJECTED_CHANGED' | 'ERR_REJECTED_REPEATED' | 'ERR_RULE_BROKEN' | 'ERR_RULE_ERASED' }
+  | {
+      readonly is:
+        | 'ERR_REJECTED_CHANGED'
+        | 'ERR_REJECTED_REPEATED'
+        | 'ERR_RULE_BROKEN'
+        | 'ERR_RULE_ERASED'
+        | 'ERR_NOT_UNIQUE'
+    }
 
 export interface Bounds {
   readonly prefix?: string | undefined
@@ -74,11 +81,15 @@ export interface Bounds {
   readonly to?: string | undefined
 }
 
+/** `mail` is unique. */
+export type IndexName = 'team' | 'mail' | 'tags'
+
 /** Everything that a backup holds. */
 interface Stored {
   readonly commands: Command[]
   readonly contributions: Contribution[]
   readonly idempotencyKeys: Map<string, { readonly content: string; readonly position: string; readonly hour: number }>
+  indexes: { readonly namespace: string; readonly name: IndexName }[]
   /** Hours for which a namespace keeps old content. */
   readonly retention: Map<string, number>
   /** Positions that each consumer is done with. */
@@ -130,6 +141,7 @@ export class Model {
       commands: [],
       contributions: [],
       idempotencyKeys: new Map(),
+      indexes: [],
       retention: new Map(Object.entries(retention)),
       consumed: new Map(),
       sharedSet: undefined,
@@ -150,7 +162,22 @@ export class Model {
     const holds = (write: Write): boolean =>
       write.ifPosition === undefined || write.ifPosition === (this.get(write)?.position ?? null)
     if (!writes.every(holds)) return { is: 'ERR_REJECTED_CHANGED' }
+    if (writes.some((write) => this.#takesMail(write, writes))) return { is: 'ERR_NOT_UNIQUE' }
     return { is: writes.map((write) => this.#breach(write)).find((code) => code !== undefined) ?? 'applied' }
+  }
+
+  /** Whether a record that the writes leave alone has the address of this write, in a namespace where that is unique. */
+  #takesMail(write: Write, writes: readonly Write[]): boolean {
+    const { namespace } = write
+    if (!this.stored.indexes.some((index) => index.namespace === namespace && index.name === 'mail')) return false
+    return this.values(namespace).some(
+      (other) => haveSameMail(other, write) && !writes.some((each) => isSameName(each, other)),
+    )
+  }
+
+  hasDuplicates(namespace: string): boolean {
+    const values = this.values(namespace)
+    return values.some((a) => values.some((b) => a !== b && haveSameMail(a, b)))
   }
 
   /** An erased value is still the one that the next put must follow, until the name is deleted. */
@@ -319,6 +346,11 @@ export function isSameName(a: Target, b: Target): boolean {
 
 export function targetOf({ namespace, partition, name }: Target): Target {
   return { namespace, partition, name }
+}
+
+function haveSameMail(a: Write, b: Write): boolean {
+  const mailOf = ({ value }: Write) => (value as { mail?: string } | undefined)?.mail
+  return mailOf(a) !== undefined && mailOf(a) === mailOf(b) && a.partition === b.partition
 }
 
 function isPresent({ op, isErased, expiresAt = Infinity }: Command, hour: number): boolean {

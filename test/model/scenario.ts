@@ -47,6 +47,20 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'traffic',
     'eraseSubject',
   ],
+  indexes: [
+    'createIndex',
+    'rebuildIndex',
+    'find',
+    'claim',
+    'touch',
+    'raceClaims',
+    'handOver',
+    'split',
+    'rotateNames',
+    'eraseSubject',
+    'erase',
+    'wait',
+  ],
   time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 
@@ -89,11 +103,17 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
         nodes,
         rules,
         smallCaches: seed % 4 === 0 || undefined,
-        steps: steps.filter(({ op }) => !except.includes(op)),
+        steps: indexesFirst(steps, seed).filter(({ op }) => !except.includes(op)),
       }))
     })
   // As JSON, so that a scenario that was printed runs the same.
   return JSON.parse(JSON.stringify(fc.sample(fc.noBias(scenario), { seed, numRuns: 1 })[0])) as Scenario
+}
+
+/** An index that comes late meets few other steps, so every second run with indexes begins with two. */
+function indexesFirst(steps: readonly Step[], seed: number): readonly Step[] {
+  if (seed % 2 === 0 || !steps.some(({ op }) => op === 'createIndex')) return steps
+  return [...['team', 'mail'].map((index) => ({ op: 'createIndex', namespace: 'people', index })), ...steps]
 }
 
 /**

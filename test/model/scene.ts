@@ -88,6 +88,13 @@ export class Scene {
     return ++this.#count
   }
 
+  /** A record that this run has not written. Its other fields have few values, so that lookups find several records. */
+  value(): { readonly n: number; readonly team: string; readonly tags: readonly number[] } {
+    const n = this.next()
+    // In the order in which a read gives the fields, because some checks compare JSON.
+    return { n, tags: [n % 2, n % 5], team: ['red', 'Red', 'blue'][n % 3]! }
+  }
+
   /** The name of the client behind a handle. */
   clientOf(handle: Handle): string {
     return (handle === 'guest' ? this.model.stored.guest : undefined) ?? 'me'

@@ -4,11 +4,13 @@ import type { Step } from './scenario.ts'
 const by = 'veteran'
 const ada = { by, namespace: 'people', name: 'ada' }
 const price = { namespace: 'prices', name: 'bob' }
+const mail = 'ada@example.org'
 const pair = { by, first: { namespace: 'people', name: 'ada' }, second: price }
 export const tour: readonly Step[] = [
   { op: 'raiseRules' },
   { op: 'watch' },
   { op: 'fill', by, namespace: 'people', subject: 'bob' },
+  { op: 'createIndex', namespace: 'people', index: 'team' },
   { op: 'put', ...ada, subject: 'ada', hours: 72, key: 'job-1' },
   { op: 'repeat' },
   { op: 'update', ...ada },
@@ -38,6 +40,14 @@ export const tour: readonly Step[] = [
   { op: 'rotateNames' },
   { op: 'split', at: 'prices' },
   { op: 'transaction', by, actions: [pair.first, price].map((each) => ({ ...each, does: 'change' })) },
+  { op: 'split', at: 'people.indexes' },
+  { op: 'createIndex', namespace: 'people', index: 'mail' },
+  { op: 'claim', ...ada, mail, subject: 'bob', key: 'job-2' },
+  { op: 'repeat' },
+  { op: 'raceClaims', index: 0, mail },
+  { op: 'touch', by, value: 0 },
+  { op: 'handOver', by, index: 0, name: 'bob', mail },
+  { op: 'find', by, index: 0, limit: 1 },
   ...['race', 'afterCommit'].map((op) => ({ op, ...pair })),
   { op: 'vote', by, voter: 'me', choice: 'curry' },
   { op: 'changeKey' },
@@ -90,6 +100,10 @@ export const operatorsTour: readonly Step[] = [
   { op: 'olderKeyring' },
   { op: 'split', at: 'prices' },
   { op: 'noDelete', name: 'ada', call: 'transaction' },
+  ...['team', 'tags'].map((index) => ({ op: 'createIndex', namespace: 'prices', index, killedAfter })),
+  { op: 'rebuildIndex', index: 0, killedAfter },
+  { op: 'dropIndex', index: 1 },
+  { op: 'checkIndexes', index: 0 },
   { op: 'mistake', namespace: 'sorted' },
   { op: 'raceUpdates', ...ada },
   ...['get', 'page'].map((op) => ({ op, ...ada, early: 'quorum' })),

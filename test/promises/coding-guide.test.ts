@@ -19,6 +19,7 @@ const pages = [
   'values',
   'transactions',
   'lists',
+  'indexes',
   'confirmed-reads',
   'sums',
   'amounts',

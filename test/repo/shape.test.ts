@@ -21,6 +21,7 @@ const sdkFolders = [
   'watch',
   'values',
   'transactions',
+  'indexes',
   'sums',
   'polls',
 ]

@@ -3,7 +3,7 @@
  * the body may be gone if its time was over under any period while that was active.
  */
 import type { BatchRecord, KeyOperation } from '@cipherlog/format'
-import { retentionFromEndSince } from '@cipherlog/registry'
+import { companionOf, retentionFromEndSince } from '@cipherlog/registry'
 
 /** A group keeps to a former retention until it has synced the root log. An audit allows this long for that. */
 const syncMsMax = 3_600_000
@@ -24,6 +24,8 @@ export interface Lifetime {
 export class RetentionPeriods {
   /** By namespace, in order of time. */
   readonly #periods = new Map<string, Period[]>()
+  /** The namespace of each companion, which has that namespace's retention. */
+  readonly #indexed = new Map<string, string>()
   /** The newest time that is known to have passed. */
   #now = 0
   /** Until then a replica may have run software that counted retention from the write. */
@@ -39,6 +41,7 @@ export class RetentionPeriods {
   }
 
   seeEvent(operation: KeyOperation, logTime: number): void {
+    if (operation.type === 'setIndexes') this.#indexed.set(companionOf(operation.namespace), operation.namespace)
     if (operation.type !== 'setRetention' && operation.type !== 'createNamespace') return
     const namespace = operation.type === 'setRetention' ? operation.namespace : operation.name
     const periods = [...(this.#periods.get(namespace) ?? []), { from: logTime, keepMs: operation.retention?.keepMs }]
@@ -47,13 +50,17 @@ export class RetentionPeriods {
     this.#periods.set(namespace, periods)
   }
 
+  #periodsOf(namespace: string): readonly Period[] {
+    return this.#periods.get(this.#indexed.get(namespace) ?? namespace) ?? []
+  }
+
   /** Whether the namespace has, or once had, a retention limit. */
   hasLimit(namespace: string): boolean {
-    return this.#periods.get(namespace)?.some(({ keepMs }) => keepMs !== undefined) === true
+    return this.#periodsOf(namespace).some(({ keepMs }) => keepMs !== undefined)
   }
 
   allowsDrop(namespace: string, { writtenAt, endedAt }: Lifetime, hasGroups: boolean): boolean {
-    const periods = this.#periods.get(namespace) ?? []
+    const periods = this.#periodsOf(namespace)
     return periods.some(({ from, keepMs }, at) => {
       if (keepMs === undefined) return false
       const until = Math.min(this.#now, (periods[at + 1]?.from ?? Infinity) + (hasGroups ? syncMsMax : 0))

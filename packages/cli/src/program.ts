@@ -14,6 +14,7 @@ import { addDown, addUp } from './commands/cluster/up.ts'
 import { addErase } from './commands/data/erase.ts'
 import { addExport } from './commands/data/export.ts'
 import { addImport } from './commands/data/import.ts'
+import { addFind, addIndexes } from './commands/data/indexes.ts'
 import { addInit } from './commands/cluster/init.ts'
 import { addJoin } from './commands/clients/join.ts'
 import { addKeys } from './commands/keys/keys.ts'
@@ -43,9 +44,11 @@ import { version } from './version.ts'
 
 const dataCommands = [
   addValues,
+  addFind,
   addSums,
   addWatch,
   addNamespaces,
+  addIndexes,
   addCircuits,
   addImport,
   addExport,

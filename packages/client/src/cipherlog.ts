@@ -8,6 +8,7 @@ import { findTracing } from '@cipherlog/api/tracing'
 import {
   errorCode,
   NotLeaderError,
+  PolicyError,
   systemClock,
   systemRandom,
   timed,
@@ -201,6 +202,7 @@ export class Cipherlog {
     this.#writer = new Writer({
       onWrite: soleReaderCheck(keyring, view, options.onKeyMissing),
       provePut: (put, contentKey, deadline) => provenPuts.seal(put, contentKey, deadline),
+      loadIndexes: async () => new (await import('./indexes/indexes.ts')).Indexes(this.#reader, this.#writer),
       identity,
       keyring,
       sent: this.#sent,
@@ -319,6 +321,11 @@ export class Cipherlog {
   kv<T = Value>(namespace: string, options: KvOptions = {}): Kv<T> {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('kv', options, kvOptionKinds)
+    const indexes = this.view.current.registry.indexesOf(namespace)
+    if (indexes?.companion === namespace) {
+      const message = `${namespace} holds the indexes of ${indexes.namespace}, and has no values of its own; use ${indexes.namespace}.`
+      throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
+    }
     return new Kv<T>(namespace, this.#reader, this.#writer, options)
   }
 

@@ -134,6 +134,8 @@ export const commandArguments = refine(
       claimed: [10, bytes(1, keyBytesMax)],
       /** Rules 5, only with `idempotencyKey`: the command is `unclaimed` if this other idempotency key is in use. */
       unlessUsed: [11, digest],
+      /** Rules 5, machine `kv`: the number of the key event whose indexes the command keeps or has used. */
+      indexes: [12, uint(Number.MAX_SAFE_INTEGER, 1)],
     },
   ),
   (value) => (Object.values(value).every((field) => field === undefined) ? 'there is no argument' : undefined),

@@ -27,6 +27,7 @@ import {
 } from './common.ts'
 import { changeClientKey } from './client-key.ts'
 import { circuit } from './genesis.ts'
+import { setIndexes } from './indexes.ts'
 import { endKeyVersion, setKeyRules } from './key-rules.ts'
 import { listedErasures } from './listed-erasures.ts'
 import { replaceNameKey } from './name-key.ts'
@@ -344,6 +345,8 @@ export const keyOperation = choice('key-operation', {
    * bundle, so that the backup is one moment for all clients. A node can sign this event alone, as it can a `backup`.
    */
   announceBackup: [27, record('announce-backup', {}, { node: [1, peerId] })],
+  /** Rules 5: changes the field indexes of a namespace. */
+  setIndexes: [28, setIndexes],
 })
 export type KeyOperation = TypeOf<typeof keyOperation>
 

@@ -103,6 +103,8 @@ export const verdicts = {
   aborted: 25,
   /** The command lacks the claim on its idempotency key, or has lost it (rules 5). */
   unclaimed: 26,
+  /** The command does not name the newest change of its namespace's indexes (rules 5). */
+  indexes: 27,
   /** The namespace's state machine does not accept such a command: wrong operation, key, arguments or bodies. */
   command: 64,
 } as const

@@ -9,6 +9,8 @@ import { decisionsPerRequestMax } from './transaction.ts'
 export const lockModes = { write: 1, present: 2, absent: 3 } as const
 export type LockMode = (typeof lockModes)[keyof typeof lockModes]
 
+export const lockedKeysMax = 2 * commandsPerBundleMax
+
 /** In a group: the locks of a prepared bundle, under the bundle's digest. The bundle itself is stored as a `log-entry`. */
 export const storedLock = record(
   'stored-lock',
@@ -19,11 +21,8 @@ export const storedLock = record(
     deadline: [3, timeMs],
     /** The size of the signed bundle and its bodies. */
     bytes: [4, uint()],
-    /** Routing keys. A condition may name a second key. */
-    keys: [
-      5,
-      array(record('locked-key', { key: [1, place], mode: [2, enumeration(lockModes)] }), 2 * commandsPerBundleMax),
-    ],
+    /** Routing keys. A condition may name a second key, and from rules 5 on an idempotency key is locked too. */
+    keys: [5, array(record('locked-key', { key: [1, place], mode: [2, enumeration(lockModes)] }), lockedKeysMax)],
     /** Whether the root log has committed the transaction. The bundle then waits for its second leaf. */
     committed: [6, boolean()],
   },

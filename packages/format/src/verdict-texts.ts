@@ -38,6 +38,7 @@ const texts: Readonly<Record<Exclude<keyof typeof verdicts, 'applied'>, Texts>> 
     'It did not have the claim on its idempotency key',
     'No action is needed: the SDK claims the key and writes again.',
   ],
+  indexes: ['The indexes of its namespace had changed', 'No action is needed: the SDK writes again.'],
   voted: ['Its client has already voted in the poll', 'No action is needed: the first ballot counts.'],
   pollClosed: ['The poll had not opened yet, or had closed', ''],
   pollRunning: ['A trustee tried to open a poll before its close', 'Open it after the close.'],

@@ -128,6 +128,7 @@ export {
   claimsSince,
   erasureWithoutKeySince,
   isolatedMachinesSince,
+  indexesSince,
   keyCommitmentsSince,
   noDeleteSince,
   retentionFromEndSince,
@@ -203,6 +204,7 @@ export {
   type PlaceRange,
   type RootWord,
 } from './deprecated.ts'
+export { companionOf, type NamespaceIndexes } from './events/indexes.ts'
 export { checkRuleOfNamespace, hasRule, ownCircuitsSince, problemOfOwnCircuitId } from './model/own-circuits.ts'
 export { claimOperation, grantsOfClaim, isClaim } from './model/idempotency-claims.ts'
 export { checkOperation, grantsOfCheck, isCheck, transactOperation } from './model/checks.ts'

@@ -21,6 +21,7 @@ import type {
 import { withGrants, withKey } from './events/check-client.ts'
 import type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 import type { CosignerSetEntry } from './model/cosigner-sets.ts'
+import { applySetIndexes, indexesInGroup, type NamespaceIndexes } from './events/indexes.ts'
 import type { NameKeyEntry } from './events/name-keys.ts'
 import { operatorsAfter, operatorsOfGenesis, addedKeys, type OperatorSet } from './events/operator-sets.ts'
 import { type KeyUse, useOfClient, useOfReader, usesOfCosignerSet, usesOfGenesis } from './model/key-uses.ts'
@@ -70,6 +71,8 @@ export interface RegistryState {
   /** By hex of the id. */
   readonly keysets: ReadonlyMap<string, KeysetEntry>
   readonly namespaces: ReadonlyMap<string, NamespaceDefinition>
+  /** By the name of the indexed namespace. */
+  readonly indexes: ReadonlyMap<string, NamespaceIndexes>
   /** The number of the event that created each poll. */
   readonly pollEvents: ReadonlyMap<string, number>
   /** The number of the event that ended each of a client's `earlierKeys`, by hex, and `earlierVoteGrants`, by client and index. */
@@ -102,6 +105,7 @@ export interface MutableRegistryState extends RegistryState {
   readonly clients: Map<string, ClientEntry>
   readonly keysets: Map<string, KeysetEntry>
   readonly namespaces: Map<string, NamespaceDefinition>
+  readonly indexes: Map<string, NamespaceIndexes>
   readonly pollEvents: Map<string, number>
   readonly endEvents: Map<string, number>
   operators: OperatorSet
@@ -126,6 +130,7 @@ export function stateOfGenesis(cluster: Uint8Array, genesis: Genesis): MutableRe
     clients: new Map(),
     keysets: new Map(),
     namespaces: new Map(),
+    indexes: new Map(),
     pollEvents: new Map(),
     endEvents: new Map(),
     operators: operatorsOfGenesis(genesis),
@@ -152,6 +157,7 @@ export function copyOfState(state: MutableRegistryState): MutableRegistryState {
     clients: new Map(state.clients),
     keysets: new Map(state.keysets),
     namespaces: new Map(state.namespaces),
+    indexes: new Map(state.indexes),
     pollEvents: new Map(state.pollEvents),
     endEvents: new Map(state.endEvents),
     circuits: [...state.circuits],
@@ -247,11 +253,11 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     }
     case 'createNamespace': {
       const { type: _, ...definition } = operation
-      state.namespaces.set(definition.name, definition)
-      if (definition.poll !== undefined) state.pollEvents.set(definition.name, stamp.number)
-      const nameKey = state.nameKeys.at(-1)
-      if (nameKey !== undefined) state.firstNameKeys.set(definition.name, nameKey.version)
-      return
+      return addNamespace(state, definition, stamp)
+    }
+    case 'setIndexes': {
+      const companion = applySetIndexes(state, operation, stamp.number)
+      return companion && addNamespace(state, companion, stamp)
     }
     case 'replaceNameKey': {
       const { type: _, ...nameKey } = operation
@@ -260,7 +266,9 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
     }
     case 'setRetention': {
       const { namespace, retention } = operation
-      state.namespaces.set(namespace, { ...state.namespaces.get(namespace)!, retention })
+      const companion = state.indexes.get(namespace)?.companion
+      for (const name of companion === undefined ? [namespace] : [namespace, companion])
+        state.namespaces.set(name, { ...state.namespaces.get(name)!, retention })
       return
     }
     case 'cosignerSet': {
@@ -301,10 +309,14 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       state.groups = settings
       return
     }
-    // These take effect in the root log's directory and in the new group, not in the registry.
+    // These take effect in the root log's directory and in the new group.
     case 'listErasures':
-    case 'restoreGroup':
       return
+    case 'restoreGroup': {
+      for (const each of indexesInGroup(state, operation))
+        state.indexes.set(each.namespace, { ...each, eventNumber: stamp.number, restoredBy: stamp.number })
+      return
+    }
     case 'announceBackup': {
       state.lastAnnouncement = stamp.number
       return
@@ -324,6 +336,13 @@ export function applyGroupStart(
   const eventNumber = registryHead.number
   state.cosignerSets.push({ set: cosigners, generation, first: true, eventNumber, eventLeaf: 0 })
   claimKeys(state, usesOfCosignerSet(cosigners))
+}
+
+function addNamespace(state: MutableRegistryState, definition: NamespaceDefinition, { number }: EventStamp): void {
+  state.namespaces.set(definition.name, definition)
+  if (definition.poll !== undefined) state.pollEvents.set(definition.name, number)
+  const nameKey = state.nameKeys.at(-1)
+  if (nameKey !== undefined) state.firstNameKeys.set(definition.name, nameKey.version)
 }
 
 function changeKeyset(state: MutableRegistryState, id: Uint8Array, change: (keyset: KeysetEntry) => KeysetEntry): void {

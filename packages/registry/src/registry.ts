@@ -35,6 +35,7 @@ import { type CosignerSetEntry, isTransitionSize, setsFor } from './model/cosign
 import { openGenesis, type OpenedGenesis } from './model/genesis.ts'
 import { findGrant } from './model/grants.ts'
 import { badStart, checkGroupStart, openGroupStart, type OpenedGroupStart } from './events/group-start.ts'
+import { grantsInIndexed, indexesOf, type NamespaceIndexes } from './events/indexes.ts'
 import { checkCluster, checkFollows, decodeKeyEvent, type OpenedKeyEvent } from './events/key-event.ts'
 import { activeVersion, type KeysetEntry, keyStateAt } from './model/key-versions.ts'
 import { type NameKeyEntry, type NameKeyVersions, nameKeyVersions } from './events/name-keys.ts'
@@ -344,7 +345,23 @@ export class Registry {
   grantFor(client: Uint8Array, namespace: string, operation: string, logTime: number): Grant | undefined {
     const entry = this.client(client)
     if (entry === undefined || entry.revoked !== undefined) return undefined
-    return findGrant(entry.grants, namespace, operation, logTime)
+    const indexes = indexesOf(this.#state, namespace)
+    if (indexes === undefined) return findGrant(entry.grants, namespace, operation, logTime)
+    return grantsInIndexed(indexes, namespace, operation)
+      .map((each) => findGrant(entry.grants, indexes.namespace, each, logTime))
+      .find((grant) => grant !== undefined)
+  }
+
+  /** The field indexes that a namespace has or had, or whose entries it holds. */
+  indexesOf(namespace: string): NamespaceIndexes | undefined {
+    return indexesOf(this.#state, namespace)
+  }
+
+  /** The number of the last event that changed or restored any indexes; 0 if there was none. */
+  get lastIndexEvent(): number {
+    let last = 0
+    for (const { eventNumber } of this.#state.indexes.values()) last = Math.max(last, eventNumber)
+    return last
   }
 
   namespace(name: string): NamespaceDefinition | undefined {

@@ -15,6 +15,7 @@ import { confState, memberAddress, membershipChange } from '@cipherlog/format/me
 import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherlog/format/peer-frame'
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
 import { claimSamples } from './claim-samples.ts'
+import { indexSamples } from './index-samples.ts'
 import { confirmationSamples } from './confirmation-samples.ts'
 import { groupSamples } from './group-samples.ts'
 import { operatorSamples, plainPolicy } from './operator-samples.ts'
@@ -523,6 +524,7 @@ export const samples: readonly Sample[] = [
   sample(format.commandArguments, { cellName: sealedName }, 'cell name'),
   sample(format.commandArguments, { subject: utf8('customer-7') }, 'subject'),
   ...claimSamples,
+  ...indexSamples,
   sample(format.sealedCellName, sealedName),
   sample(format.cellNameKeyInput, [sealedName.ephemeral, world.putHead.key!]),
   sample(format.idempotencyKeyInput, [cluster, 'usage', 'evt-1']),

@@ -14,7 +14,10 @@ export const cluster = {
   split: operation(
     'change',
     7,
-    { at: oneOf(undefined, undefined, undefined, 'notes', 'people', 'prices', 'sorted', 'stock'), group: pick },
+    {
+      at: oneOf(undefined, undefined, undefined, 'notes', 'people', 'people.indexes', 'prices', 'sorted', 'stock'),
+      group: pick,
+    },
     async (scene, { at, group }) => {
       await groupsOn(scene)
       const groups = await serving(scene)

@@ -5,6 +5,7 @@ import { cluster } from './cluster.ts'
 import { custody } from './custody.ts'
 import { erasing } from './erasing.ts'
 import { following } from './following.ts'
+import { indexes } from './indexes.ts'
 import { keys } from './keys.ts'
 import { machines } from './machines.ts'
 import { nodes } from './nodes.ts'
@@ -18,7 +19,7 @@ import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
-const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, machines, agent]
+const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, indexes, machines, agent]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(

@@ -14,6 +14,7 @@ import { groupsOn, serving } from './cluster.ts'
 import { erasing } from './erasing.ts'
 import { endWatches } from './following.ts'
 import { killedAfter, oneOf, operation, pick, picked, skipped } from './operation.ts'
+import { repairIndexes } from './indexes.ts'
 import { checkValues } from './reads.ts'
 import { writeEverywhere } from './writes.ts'
 
@@ -137,6 +138,7 @@ export const nodes = {
         assert.match(output, /may have returned/, 'the restore of a group does not announce what it could not repeat')
         await eraseAgain(scene, [step.erases])
       }
+      await repairIndexes(scene, output)
       await checkValues(scene, await scene.handle('fresh'))
     },
   ),

@@ -36,7 +36,7 @@ export const racing = {
         erased(scene, subject ?? targetOf(found), done)
         return send()
       })
-      const done = await kvOf(log, found).update(found.name, (value) => value && { n: scene.next() })
+      const done = await kvOf(log, found).update(found.name, (value) => value && scene.value())
       assert.equal(done?.position, undefined, 'an update writes an erased record back')
       await checkGet(scene, admin, found)
     },
@@ -46,7 +46,7 @@ export const racing = {
   raceUpdates: operation('write', 4, target, async (scene, step) => {
     const [log, admin] = [await scene.handle('veteran'), await scene.handle('admin')]
     const update = async (own: typeof log) => {
-      const value = { n: scene.next() }
+      const value = scene.value()
       let given: unknown
       const done = await kvOf(own, step).update(step.name, (before) => ((given = before), value))
       return { value, given: JSON.stringify(given), done: done! }
@@ -95,10 +95,15 @@ export const racing = {
         await Promise.all([hasTimedOut, arrived])
         return answer
       })
-      const outcome = await kv.put(step.name, write.value as Value, { timeoutMs }).catch((error: unknown) => error)
+      // A write that keeps indexes has no bytes to send again, so it is repeated under its idempotency key.
+      const isIndexed = scene.model.stored.indexes.some(({ namespace }) => namespace === step.namespace)
+      const idempotencyKey = isIndexed ? `late-${scene.next()}` : undefined
+      const put = (limits = {}) => kv.put(step.name, write.value as Value, { idempotencyKey, ...limits })
+      const first = await put({ timeoutMs }).catch((error: unknown) => error)
       wire.aroundNextBundle(undefined)
       onTimedOut()
       await arrived
+      const outcome = isIndexed && codeOf(first) === 'ERR_OUTCOME_UNKNOWN' ? await put() : first
       // The put was not sent, and never will be.
       if (codeOf(outcome) === 'ERR_TIMEOUT') return checkGet(scene, await scene.handle('fresh'), step)
       if (outcome instanceof Error && !(outcome instanceof CommandOutcomeUnknownError)) throw outcome

@@ -36,7 +36,7 @@ export const transactions = {
     if (isSameName(first, second) || !(await hasTransactions(scene, by))) return skipped
     const [own, admin] = [await scene.handle(by), await scene.handle('admin')]
     const change = async (log: Cipherlog, names: readonly Target[]) => {
-      const value = { n: scene.next() }
+      const value = scene.value()
       const done = await log.transaction(async (tx) => {
         const reads = await Promise.all(names.map((each) => tx.get(kvOf(log, each), each.name)))
         for (const each of names) tx.put(kvOf(log, each), each.name, value)
@@ -61,8 +61,8 @@ export const transactions = {
   afterCommit: operation('write', 4, { by, first: anyTarget, second: anyTarget, subject }, async (scene, step) => {
     const { first, second } = step
     if (isSameName(first, second) || !(await hasTransactions(scene, step.by))) return skipped
-    const inside = [first, second].map((each) => scene.model.updateOf(each, { n: scene.next() }))
-    const after = [1, 2].map((): Write => ({ ...first, op: 'put', value: { n: scene.next() }, subject: step.subject }))
+    const inside = [first, second].map((each) => scene.model.updateOf(each, scene.value()))
+    const after = [1, 2].map((): Write => ({ ...first, op: 'put', value: scene.value(), subject: step.subject }))
     await sendTogether(scene, step.by, [...inside, ...after], async (log) => {
       const done = await log.transaction((tx) => {
         for (const write of inside) tx.put(kvOf(log, write), write.name, write.value as Value)
@@ -137,7 +137,7 @@ function writeOf(scene: Scene, action: Action, before: Write | undefined): Write
   return {
     ...targetOf(action),
     op: 'put',
-    value: { n: scene.next() },
+    value: scene.value(),
     subject: action.subject ?? before?.subject,
     expiresAt: action.hours === undefined ? before?.expiresAt : scene.model.hour + action.hours,
   }

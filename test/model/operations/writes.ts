@@ -41,7 +41,7 @@ export const writes = {
 
   append: operation('write', 10, { by, namespace: oneOf('events', ...logNamespaces), subject, key }, (scene, step) => {
     const { namespace, subject, key: idempotencyKey } = step
-    const value = { n: scene.next() }
+    const value = scene.value()
     return send(scene, step, [{ namespace, name: '', op: 'append', value, subject }], async (log) => [
       await log.log(namespace).append(value, { subject, idempotencyKey }),
     ])
@@ -65,7 +65,7 @@ export const writes = {
 
   update: operation('write', 6, { by, ...target }, (scene, step) => {
     const before = scene.model.get(step)?.value
-    const write = scene.model.updateOf(step, { n: scene.next() })
+    const write = scene.model.updateOf(step, scene.value())
     const change = (value: unknown): Value => {
       assert.deepEqual(value, before, 'update is given another value than the newest')
       return write.value as Value
@@ -139,7 +139,7 @@ export function putOf(scene: Scene, step: Target & { subject?: string; hours?: n
   return {
     ...targetOf(step),
     op: 'put',
-    value: { n: scene.next() },
+    value: scene.value(),
     subject: step.subject,
     expiresAt: step.hours && scene.model.hour + step.hours,
     ifPosition: positionFor(scene, step, step.condition),
@@ -240,7 +240,8 @@ async function decide(
   try {
     done = await call(log)
   } catch (error) {
-    if (error instanceof CommandOutcomeUnknownError || !/^ERR_(REJECTED|RULE)_/.test(codeOf(error) ?? '')) throw error
+    if (error instanceof CommandOutcomeUnknownError || !/^ERR_(REJECTED_|RULE_|NOT_UNIQUE)/.test(codeOf(error) ?? ''))
+      throw error
     return assert.equal(codeOf(error), expected.is, `the write is rejected with ${codeOf(error)}, not ${expected.is}`)
   }
   const [{ position, duplicate }] = done as [Done]

@@ -109,7 +109,8 @@ export class Wire {
     for (const { envelope } of heads) if (envelope !== undefined) this.#envelopes.add(toHex(envelope))
     for (const [i, { ciphertext, wraps }] of splitBodies(heads, body).entries()) {
       const part = heads[i]!.op === 'envelope' ? wraps : ciphertext
-      if (part === undefined) continue
+      // An entry of an index holds nothing of its record, and its key belongs to no subject.
+      if (part === undefined || heads[i]!.namespace.endsWith('.indexes')) continue
       // The end of a part is a tag or a ciphertext, so it is random.
       const piece = Buffer.from(part.subarray(-16))
       if (this.#seen.has(toHex(piece))) continue

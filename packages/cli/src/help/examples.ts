@@ -16,6 +16,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   'cipherlog get': ['cipherlog get orders order-42', 'cipherlog get orders order-42 --at 17.0'],
   'cipherlog list': ['cipherlog list orders --prefix order-4 --limit 20', 'cipherlog list revenue'],
+  'cipherlog find': ['cipherlog find cars plate AB-123', 'cipherlog find cars model Volvo 2019 --limit 20'],
   'cipherlog history': ['cipherlog history orders order-42 --limit 5', 'cipherlog history revenue eu'],
   'cipherlog delete': ['cipherlog delete orders order-42'],
   'cipherlog append': [`cipherlog append audit '{"event":"login"}'`, 'cipherlog append audit --lines server.log'],
@@ -34,6 +35,15 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   'cipherlog namespaces keep': ['cipherlog namespaces keep orders 30d'],
   'cipherlog namespaces list': ['cipherlog namespaces list'],
+  'cipherlog indexes': ['cipherlog indexes list cars'],
+  'cipherlog indexes create': [
+    'cipherlog indexes create cars plate --field plate --unique',
+    'cipherlog indexes create cars model --field make --field year --ignore-case',
+  ],
+  'cipherlog indexes list': ['cipherlog indexes list cars'],
+  'cipherlog indexes check': ['cipherlog indexes check cars', 'cipherlog indexes check cars --repair'],
+  'cipherlog indexes rebuild': ['cipherlog indexes rebuild cars plate'],
+  'cipherlog indexes drop': ['cipherlog indexes drop cars plate'],
   'cipherlog import': [
     'cipherlog import audit cloudtrail.json --key-field eventID',
     'cipherlog import customers customers.csv --name-field id',

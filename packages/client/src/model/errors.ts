@@ -69,6 +69,7 @@ const advice: Readonly<Record<string, string>> = {
   overtaken: 'A key event came before its transaction could commit; run the transaction again.',
   aborted: 'Its client has aborted the transaction.',
   unclaimed: 'It does not have the claim on its idempotency key; write again.',
+  indexes: 'The indexes of its namespace have changed; write again, so that they are kept.',
   voted: 'This client has already voted, and its first ballot counts.',
   pollClosed: 'The poll has not opened yet, or has closed.',
   pollRunning: 'The poll has not closed by log time; try again after its close.',

@@ -37,6 +37,8 @@ export const keyRulesFields: OptionKinds<SetKeyRules> = {
 
 const limits: OptionKinds<CallOptions> = { timeoutMs: ['number'], signal: ['object'] }
 
+const indexWork = { ...limits, onProgress: ['function'] } as const
+
 /** Options of the methods that decide who gets which keys and rights. */
 export const optionsOf = {
   addClient: { ...limits, grants: ['Array'], label: ['string'], keyring: ['object'] },
@@ -74,6 +76,16 @@ export const optionsOf = {
     ballotsMin: ['number'],
     event: ['object'],
   },
+  createIndex: {
+    ...indexWork,
+    fields: ['Array'],
+    unique: ['boolean'],
+    ignoreCase: ['boolean'],
+    lockOutWriters: ['boolean'],
+  },
+  rebuildIndex: indexWork,
+  dropIndex: indexWork,
+  checkIndexes: { ...indexWork, repair: ['boolean'] },
   registerCircuit: { ...limits, upload: ['boolean'], onUpload: ['function'] },
   enableGroups: { ...limits, membersMin: ['number'], zonesMin: ['number'], registryAgeMsMax: ['number'] },
   setOperators: { threshold: ['number'], add: ['Array'], remove: ['Array'], recovery: ['object'] },

@@ -64,6 +64,15 @@ export class EventSender {
     return this.#signers
   }
 
+  get isDraft(): boolean {
+    return this.#draft !== undefined
+  }
+
+  /** Stops the work of a call that has ended. */
+  throwIfEnded(): void {
+    this.#ended?.throwIfAborted()
+  }
+
   /** The registry as the next event will find it. In a draft, that includes the events drafted so far. */
   get registry(): Registry {
     return this.#draft?.registry ?? this.log.view.current.registry

@@ -22,6 +22,8 @@ export {
 } from './readers.ts'
 export type { AddedKit } from './kit/add-kit.ts'
 export type { KitGap } from './kit/coverage.ts'
+export type { IndexProgress, IndexReport, IndexWorkOptions, NewIndex } from './indexes.ts'
+export type { Duplicate } from '../indexes/scan.ts'
 export type { NewPoll } from './polls.ts'
 export { beginTrusteesKey, contributeToTrusteesKey, type TrusteesOptions, type TrusteesProgress } from './trustees.ts'
 export type { ReplacedNameKey } from './name-key.ts'

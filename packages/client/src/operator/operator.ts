@@ -21,6 +21,7 @@ import type { Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { hasLimits, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { Kv } from '../values/kv.ts'
 import type { FollowingGroup } from '../verify/following.ts'
 import type { KeyAge } from '../verify/key-ages.ts'
 import { defaultCircuit } from '../verify/namespaces.ts'
@@ -30,6 +31,7 @@ import { addClients, type AddClientsOptions, type ListedClient, type RegisteredC
 import { EventSender } from './event-sender.ts'
 import type { GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
+import { IndexAdmin, type IndexReport, type IndexWorkOptions, type NewIndex } from './indexes.ts'
 import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { addRecoveryKit, type AddedKit } from './kit/add-kit.ts'
@@ -438,6 +440,63 @@ export class Operator {
   setRetention(namespace: string, keepMs: number | undefined, options: CallOptions = {}): Promise<AppliedEvent> {
     const retention = keepMs === undefined ? {} : { keepMs }
     return this.submit({ type: 'setRetention', namespace, retention }, options)
+  }
+
+  /**
+   * Adds an index to a `kv` namespace, and gives the existing records their entries while others write. If the call ends
+   * early, repeat it: it continues. The log's client must be able to read and write the namespace. Requires rules 5.
+   * In a draft, the call ends at the first event that it needs.
+   * @throws CipherlogError `ERR_NOT_UNIQUE` with `details.duplicates` if existing records break a unique index;
+   *   `ERR_INDEX_EXISTS`, `ERR_INDEX_WRITERS`.
+   */
+  async createIndex(
+    namespace: string,
+    name: string,
+    options: NewIndex & IndexWorkOptions & CallOptions,
+  ): Promise<IndexReport> {
+    checkArgument('the name of the index', name, 'string')
+    checkOptions('createIndex', options, optionsOf.createIndex)
+    return this.#withIndexes(namespace, options, (admin) => admin.create(name, options))
+  }
+
+  /**
+   * Builds an index again under a new key, which former readers do not have. Lookups work meanwhile. Throws as
+   * {@link Operator.createIndex}.
+   */
+  async rebuildIndex(
+    namespace: string,
+    name: string,
+    options: IndexWorkOptions & CallOptions = {},
+  ): Promise<IndexReport> {
+    checkOptions('rebuildIndex', options, optionsOf.rebuildIndex)
+    return this.#withIndexes(namespace, options, (admin) => admin.rebuild(name))
+  }
+
+  /** Removes an index, and deletes its entries. @throws CipherlogError `ERR_INDEX_UNKNOWN` */
+  async dropIndex(namespace: string, name: string, options: IndexWorkOptions & CallOptions = {}): Promise<IndexReport> {
+    checkOptions('dropIndex', options, optionsOf.dropIndex)
+    return this.#withIndexes(namespace, options, (admin) => admin.drop(name))
+  }
+
+  /**
+   * Compares the indexes of a namespace with its records. It needs no operator key.
+   * @param options.repair - writes the missing entries and deletes the stale ones. Each index without duplicates is then ready.
+   */
+  async checkIndexes(
+    namespace: string,
+    options: IndexWorkOptions & CallOptions & { readonly repair?: boolean | undefined } = {},
+  ): Promise<IndexReport> {
+    checkOptions('checkIndexes', options, optionsOf.checkIndexes)
+    return this.#withIndexes(namespace, options, (admin) => admin.check(options.repair === true))
+  }
+
+  async #withIndexes(
+    namespace: string,
+    options: IndexWorkOptions & CallOptions,
+    work: (admin: IndexAdmin) => Promise<IndexReport>,
+  ): Promise<IndexReport> {
+    const indexes = await Kv.indexesOf(this.#log.kv(namespace))
+    return this.#within(options, (operator) => work(new IndexAdmin(operator.#events, indexes, namespace, options)))
   }
 
   /**

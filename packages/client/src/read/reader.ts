@@ -76,7 +76,7 @@ export interface Read<T = Value> {
 /** An opened value, with the subject that its envelope names. */
 export interface OpenedContent extends Content, Pick<Read, 'subjectId'> {}
 
-interface HowAsked {
+export interface HowAsked {
   readonly linearizable: boolean
   readonly replicas: ReplicasAsked
   /** Whether a quorum, or all members if `replicas` says so, must sign the answer. Implies `linearizable`. */
@@ -228,6 +228,11 @@ export class Reader {
     }
     const found = reads.length === 1 ? [await reads[0]] : await Promise.all(reads)
     return found.filter((command) => command !== undefined)
+  }
+
+  /** The newest command of a stored key whose name the caller does not know. */
+  newestOfKey(namespace: string, key: Uint8Array, asked: HowAsked): Promise<NewestCommand | undefined> {
+    return this.at(namespace, key, (there) => there.#newestAt(namespace, '', { key, version: 0 }, asked))
   }
 
   /**

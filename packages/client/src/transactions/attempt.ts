@@ -5,7 +5,9 @@
  * Invariant: a name is read at most once in an attempt, so the callback sees one value of it, and then its own writes.
  */
 import { commandsPerBundleMax } from '@cipherlog/format'
-import { checkOptions } from '../model/arguments.ts'
+import { companionOf } from '@cipherlog/registry'
+import type { LookupValue } from '../indexes/field-index.ts'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import type { CallOptions } from '../model/deadline.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
@@ -36,6 +38,11 @@ export interface TransactionRead<T = Value> {
   readonly subjectId?: string
 }
 
+/** A record that a transaction has found by an index. */
+export interface TransactionFound<T = Value> extends TransactionRead<T> {
+  readonly name: string
+}
+
 /**
  * The reads and writes of `log.transaction`. Each method takes a `kv` handle of the same log, of any namespace and
  * partition, and throws a RangeError if the transaction would have more than 256 names.
@@ -43,6 +50,11 @@ export interface TransactionRead<T = Value> {
 export interface Transaction {
   /** Reads the value of a name, or the one that this transaction has written. Returns undefined if there is none. */
   get<T>(kv: Kv<T>, name: string): Promise<TransactionRead<T> | undefined>
+  /**
+   * Finds the record with a value in a unique index, also among the transaction's own writes. The commit fails if another
+   * record gets or loses the value meanwhile.
+   */
+  findOne<T>(kv: Kv<T>, index: string, value: LookupValue): Promise<TransactionFound<T> | undefined>
   /**
    * Writes a value when the transaction commits. The name is read for its subject and expiry, unless `options` gives both.
    * @throws TypeError, RangeError on a name or value that cannot be sealed.
@@ -80,6 +92,8 @@ export class Attempt {
   #reading = 0
   /** The error of a `get` that failed before it had an entry. */
   #wrongRead: Error | undefined
+  /** For each companion in which the attempt has looked, the number of the key event whose index it first used. */
+  readonly #indexEvents = new Map<string, number>()
 
   /** The argument of the callback. Its methods need no `this`. */
   readonly transaction: Transaction = {
@@ -103,6 +117,7 @@ export class Attempt {
         this.#reading--
       }
     },
+    findOne: (kv, index, value) => this.#findOne(kv, index, value),
     put: (kv, name, value, options = {}) => {
       checkOptions('put', options, replacingOptionKinds)
       this.#write(kv, name, 'put', value as Value, options)
@@ -154,6 +169,11 @@ export class Attempt {
    * @returns undefined if reads cannot tell, because several names are absent.
    */
   async readsHold(): Promise<boolean | undefined> {
+    const { view } = this.#writer
+    if (this.#indexEvents.size > 0) await view.catchUp()
+    for (const [companion, number] of this.#indexEvents) {
+      if (view.current.registry.indexesOf(companion)?.eventNumber !== number) return false
+    }
     const read = [...this.#entries.values()].filter((entry) => entry.read !== undefined)
     if (read.length < 2) return true
     const absent = read.filter(({ found }) => found === undefined)
@@ -204,7 +224,34 @@ export class Attempt {
   #checksOf(entries: readonly Entry[]): Promise<AtomicWrite>[] {
     return entries
       .filter(({ read }) => read !== undefined)
-      .map(({ kv, name, found }) => Kv.commandOf(kv, 'check', name, noContent, { ifPosition: found?.position }))
+      .map(async ({ kv, name, found }) => {
+        const check = await Kv.commandOf(kv, 'check', name, noContent, { ifPosition: found?.position })
+        // Writers no longer keep the entry once its index is dropped or rebuilt.
+        const indexes = this.#indexEvents.get(kv.namespace)
+        return indexes === undefined ? check : { ...check, args: { ...check.args, indexes } }
+      })
+  }
+
+  async #findOne<T>(kv: Kv<T>, index: string, value: LookupValue): Promise<TransactionFound<T> | undefined> {
+    this.#reading++
+    try {
+      this.#checkHandle(kv)
+      checkArgument('the name of the index', index, 'string')
+      const { namespace, partition } = kv
+      const written = [...this.#written].flatMap((entry) =>
+        entry.kv.namespace === namespace && entry.kv.partition === partition ? [entry.name] : [],
+      )
+      const lookup = { namespace, partition, index, value, mustBeUnique: true }
+      const { found, eventNumber } = await (await this.#writer.indexes).findOneIn(this.transaction, kv, lookup, written)
+      const companion = companionOf(namespace)
+      this.#indexEvents.set(companion, Math.min(eventNumber, this.#indexEvents.get(companion) ?? Infinity))
+      return found
+    } catch (error) {
+      this.#wrongRead ??= error as Error
+      throw error
+    } finally {
+      this.#reading--
+    }
   }
 
   #read(entry: Entry): Promise<Read<unknown> | undefined> {
@@ -233,12 +280,16 @@ export class Attempt {
     }
   }
 
-  #entryOf<T>(kv: Kv<T>, name: string): Entry {
+  #checkHandle<T>(kv: Kv<T>): void {
     if (this.#isOver)
       throw new TypeError('the transaction has ended; await everything that uses it inside its callback')
     if (!Kv.isOf(kv, this.#writer)) {
       throw new TypeError('a transaction takes a handle from kv() of the same log as its first argument')
     }
+  }
+
+  #entryOf<T>(kv: Kv<T>, name: string): Entry {
+    this.#checkHandle(kv)
     const id = JSON.stringify([kv.namespace, kv.partition, checkedName(name)])
     let entry = this.#entries.get(id)
     if (entry === undefined) {

@@ -15,6 +15,7 @@ import type { OpenLog } from '../verify/logs.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
 import { doneOf, provenReceipt } from '../write/done.ts'
 import { sizeOf } from '../write/seal-bundle.ts'
+import { isIndexed } from '../write/seal-context.ts'
 import type { Writer } from '../write/writer.ts'
 import { namesMax, tooManyNames, type Commands } from './attempt.ts'
 import { Conflict, conflictOf, outcomeUnknown, withoutEffect, type Committed, type Part } from './outcomes.ts'
@@ -33,15 +34,16 @@ export class Committer {
   }
 
   /**
+   * Adds the commands that keep indexes, and commits all.
    * @param mayShare - as in {@link SharedCommits.commit}.
-   * @throws RangeError if the commands are too many or too large, before anything is sent.
+   * @throws RangeError if the commands are too many or too large, CipherlogError `ERR_NOT_UNIQUE`: before anything is sent.
    */
-  async commit(
-    { all, writeCount }: Commands,
-    deadline: Deadline | undefined,
-    mayShare = false,
-  ): Promise<Committed | Conflict> {
-    if (all.length > namesMax) throw tooManyNames()
+  async commit(own: Commands, deadline: Deadline | undefined, mayShare = false): Promise<Committed | Conflict> {
+    if (own.all.length > namesMax) throw tooManyNames()
+    const { registry } = this.#writer.view.current
+    const { all, writeCount } = own.all.some(({ place }) => isIndexed(registry, place))
+      ? await (await this.#writer.indexes).withEntries(own, deadline)
+      : own
     const indexesByLog = await this.#divide(all, deadline)
     const isOneLog = indexesByLog.size === 1
     const parts = await Promise.all(

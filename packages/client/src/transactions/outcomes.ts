@@ -29,15 +29,25 @@ export class Conflict {
   /** The name of a verdict, or `ended` if a log has ended. */
   readonly reason: string
   readonly write: Pick<AtomicWrite, 'namespace' | 'name'> | undefined
+  /** The rejection, with the index of its command among those of the transaction. */
+  readonly rejected: (CommandOutcome & { readonly index: number }) | undefined
 
-  constructor(reason: string, write?: AtomicWrite) {
+  constructor(reason: string, write?: AtomicWrite, rejected?: Conflict['rejected']) {
     this.reason = reason
     this.write = write
+    this.rejected = rejected
   }
 }
 
-/** These depend on other transactions or on time. */
-const passing: readonly number[] = [verdicts.changed, verdicts.locked, verdicts.notAfter, verdicts.aborted]
+/** These depend on other transactions or on time. The last two come only to an indexed write with an idempotency key. */
+const passing: readonly number[] = [
+  verdicts.changed,
+  verdicts.locked,
+  verdicts.notAfter,
+  verdicts.aborted,
+  verdicts.repeated,
+  verdicts.unclaimed,
+]
 
 /**
  * Prepares the next attempt after a log has rejected a part.
@@ -57,7 +67,7 @@ export async function conflictOf(
       const failed = { index: indexes[i]!, op: write.place.op, name: write.name }
       throw new RejectedError(verdict, `${log.trusted.origin}#${leaf}.${command}`, undefined, failed)
     }
-    conflict ??= new Conflict(verdictName(verdict), write)
+    conflict ??= new Conflict(verdictName(verdict), write, { ...outcome, index: indexes[i]! })
   }
   return conflict ?? new Conflict(verdictName(verdicts.atomic))
 }

@@ -18,7 +18,7 @@ import { Committer } from './commit.ts'
 import { Conflict, type Committed } from './outcomes.ts'
 
 /** The maximum number of runs of a callback. */
-const attemptsMax = 100
+export const attemptsMax = 100
 
 /** The result of a transaction that has committed. */
 export interface TransactionDone<T = void> {
@@ -127,7 +127,7 @@ export class Transactions {
     } catch (error) {
       // Under a circuit, a put is proven from the name's newest value, and may fail before anything is sent.
       if (errorCode(error) === 'ERR_REJECTED_CHANGED') return changedValue
-      if (errorCode(error)?.startsWith('ERR_RULE_') !== true) throw error
+      if (errorCode(error)?.startsWith('ERR_RULE_') !== true && errorCode(error) !== 'ERR_NOT_UNIQUE') throw error
       return (await this.#conflictOfReads(attempt, deadline)) ?? Promise.reject(error as Error)
     }
   }
@@ -170,11 +170,11 @@ function endless(ms: number): CipherlogError {
   return error
 }
 
-function gaveUp(attempts: number, { reason, write }: Conflict): CipherlogError {
+export function gaveUp(attempts: number, { reason, write }: Conflict, what = 'transaction'): CipherlogError {
   const where = write === undefined ? '' : ` at ${JSON.stringify(write.name)}`
   return new CipherlogError(
     'ERR_TRANSACTION_CONFLICT',
-    `The transaction met a conflict in each of its ${attempts} attempts, the last one${where} (${reason}); nothing was written. Try again, or let fewer callers write the same names.`,
+    `The ${what} met a conflict in each of its ${attempts} attempts, the last one${where} (${reason}); nothing was written. Try again, or let fewer callers write the same names.`,
     { details: { attempts, reason, ...(write && { namespace: write.namespace, name: write.name }) } },
   )
 }

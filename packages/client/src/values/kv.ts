@@ -2,6 +2,9 @@
 import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
 import { erasuresSince, hasRule } from '@cipherlog/registry'
+import type { IndexInfo, LookupValue } from '../indexes/field-index.ts'
+import type { FindOptions } from '../indexes/find.ts'
+import type { Indexes } from '../indexes/indexes.ts'
 import type { StoredName } from '../keys/names.ts'
 import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedName, checkedPartition, type WrittenValue, type Value } from '../model/content.ts'
@@ -102,6 +105,13 @@ const putOptionKinds: OptionKinds<PutOptions> = { ...nameWriteOptionKinds, ...ex
 
 const toPutOptionKinds: OptionKinds<ValueOptions & ExpiryOptions> = { ...valueOptionKinds, ...expiryOptionKinds }
 
+const findOneOptionKinds: OptionKinds<Omit<FindOptions, 'after' | 'limit'>> = {
+  ...callOptionKinds,
+  confirmed: ['boolean'],
+}
+
+const findOptionKinds: OptionKinds<FindOptions> = { ...findOneOptionKinds, after: ['string'], limit: ['number'] }
+
 type KvOperation = 'put' | 'delete' | 'check'
 
 /** The options of a write, with the look-up of a deletion's subject if they name none. */
@@ -148,6 +158,7 @@ export class Kv<T = Value> {
    * @throws TypeError, RangeError on a name or value that cannot be sealed, before anything is sent.
    * @throws CipherlogError `ERR_RULE_BROKEN`, `ERR_RULE_ERASED`, `ERR_PROVER_MISSING` in a namespace with a circuit, before
    *   anything is sent.
+   * @throws CipherlogError `ERR_NOT_UNIQUE` if another record has the value of a unique index. Nothing is written then.
    * @throws RejectedError `ERR_REJECTED_CHANGED` if a condition does not hold, `ERR_REJECTED_*`; RefusedError; PolicyError;
    *   CommandOutcomeUnknownError after the deadline, which can send the same bytes again.
    */
@@ -215,6 +226,60 @@ export class Kv<T = Value> {
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       pageOf(options.limit, (limit) => listNames(this.#reader.context, this, options, { after: options.after, limit })),
     ) as Promise<ListPage<T>>
+  }
+
+  /**
+   * Yields the records of this handle's partition that have a value in an index, in a stable but arbitrary order. Each
+   * record is proven. That none is missing is one replica's claim, unless the lookup is `confirmed`.
+   * @param value - for an index of several fields, a list with one value for each.
+   * @throws CipherlogError `ERR_INDEX_UNKNOWN`, `ERR_INDEX_NOT_READY`; otherwise as {@link Kv.list}.
+   */
+  find(index: string, value: LookupValue, options: FindOptions = {}): AsyncGenerator<Listed<T>> {
+    checkOptions('find', options, findOptionKinds)
+    return this.#found(index, value, options)
+  }
+
+  /** Returns one page of {@link Kv.find}. `limit` defaults to 256. */
+  async findPage(index: string, value: LookupValue, options: FindOptions = {}): Promise<ListPage<T>> {
+    checkOptions('findPage', options, findOptionKinds)
+    const { after, confirmed, timeoutMs, signal } = options
+    return withDeadline(this.#writer.clock, options, () =>
+      pageOf(options.limit, (limit) => this.#found(index, value, { after, limit, confirmed, timeoutMs, signal })),
+    )
+  }
+
+  /** Returns the record that has a value in a unique index, or undefined. Throws as {@link Kv.find}. */
+  async findOne(
+    index: string,
+    value: LookupValue,
+    options: Omit<FindOptions, 'after' | 'limit'> = {},
+  ): Promise<Listed<T> | undefined> {
+    checkOptions('findOne', options, findOneOptionKinds)
+    for await (const found of this.#found(index, value, options, true)) return found
+    return undefined
+  }
+
+  #found(index: string, value: LookupValue, options: FindOptions, mustBeUnique = false): AsyncGenerator<Listed<T>> {
+    checkArgument('the name of the index', index, 'string')
+    const { namespace, partition } = this
+    const writer = this.#writer
+    return readEachWithDeadline<Listed>(this.#reader.context.replicas, options, async function* ({ last, limit }) {
+      const slice = { after: last?.cursor ?? options.after, limit, confirmed: options.confirmed }
+      yield* (await writer.indexes).find({ namespace, partition, index, value, mustBeUnique }, slice)
+    }) as AsyncGenerator<Listed<T>>
+  }
+
+  /** Lists the indexes of the namespace. One that is being rebuilt appears twice. */
+  async indexes(options: CallOptions = {}): Promise<IndexInfo[]> {
+    checkOptions('indexes', options, callOptionKinds)
+    const { definitions } = await this.#writer.indexes
+    const read = () => definitions.newest(this.namespace)
+    return (await readWithDeadline(this.#reader.context.replicas, options, read)).indexes.map(({ info }) => info)
+  }
+
+  /** For the operator's calls. */
+  static indexesOf(kv: Kv): Promise<Indexes> {
+    return kv.#writer.indexes
   }
 
   /**
@@ -329,9 +394,13 @@ export class Kv<T = Value> {
         current.push(newest!)
         earlier.push(...others)
       }
-      // Earlier keys go first. Otherwise an older value would be visible for a moment.
-      await Promise.all(earlier.map(erase))
-      return (await Promise.all(current.map(erase)))[0]!
+      const eraseAll = async () => {
+        // Earlier keys go first. Otherwise an older value would be visible for a moment.
+        await Promise.all(earlier.map(erase))
+        return (await Promise.all(current.map(erase)))[0]!
+      }
+      if (this.#writer.view.current.registry.indexesOf(namespace)?.definitions === undefined) return eraseAll()
+      return (await this.#writer.indexes).erasing(this, name, eraseAll)
     })
   }
 

@@ -4,7 +4,7 @@
  */
 import { CipherlogError, encode, toHex, type Random } from '@cipherlog/core'
 import { commandArguments, type NamespaceDefinition } from '@cipherlog/format'
-import { conditionsSince, erasuresSince, expiriesSince, partitionsSince } from '@cipherlog/registry'
+import { conditionsSince, erasuresSince, expiriesSince, partitionsSince, type Registry } from '@cipherlog/registry'
 import type { ContentKey } from '../keys/envelopes.ts'
 import { checkMayWrite, requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Names } from '../keys/names.ts'
@@ -35,8 +35,10 @@ export interface SealContext {
   readonly proven: ProvenView
   readonly namespace: NamespaceDefinition
   readonly active: ActiveVersion
-  /** Changes with the name key and with the active version of any keyset. */
+  /** Changes with the name key, with the active version of any keyset, and with any indexes. */
   readonly keyVersions: string
+  /** Whether the write needs index entries. */
+  readonly isIndexed: boolean
   /** The content key of the last content. Its envelope is on the log or enqueued. */
   contentKey?: ContentKey
   /** The templates of the heads built so far. */
@@ -132,6 +134,7 @@ export class SealContexts {
           ? versionForErasure(proven, namespace.keyset)
           : activeVersion(proven, namespace.keyset),
       keyVersions: ofView.keyVersions,
+      isIndexed: isIndexed(proven.registry, target),
       templates: [],
     }
     ofView.contexts.set(cacheKeyOf(target), sealContext)
@@ -176,8 +179,15 @@ function missingRulesOf({ place, args }: Write, { registry }: ProvenView): [sinc
   return undefined
 }
 
+/** Whether a command changes a record of a namespace with indexes. */
+export function isIndexed(registry: Registry, { namespace, op }: Pick<WriteTarget, 'namespace' | 'op'>): boolean {
+  const indexes = registry.indexesOf(namespace)
+  return indexes?.definitions !== undefined && indexes.namespace === namespace && (op === 'put' || op === 'delete')
+}
+
 function keyVersionsOf({ registry }: ProvenView): string {
-  return [registry.nameKeys.length, ...registry.keysets().map(({ id }) => registry.activeEpoch(id))].join()
+  const epochs = registry.keysets().map(({ id }) => registry.activeEpoch(id))
+  return [registry.nameKeys.length, registry.lastIndexEvent, ...epochs].join()
 }
 
 const argsOf = ({ args, encodedArgs }: Write) => encodedArgs ?? (args && encode(commandArguments, args))

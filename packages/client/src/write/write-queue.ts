@@ -12,7 +12,8 @@
  *    event, a failed envelope or a returned call, the queue holds until every call in flight is answered.
  * 2. Calls in flight to one name also have the same envelopes and the same kind of claim, so they are rejected alike.
  *
- * A call that is proven or seals itself only begins in order, because it would delay all later calls.
+ * A call that is proven or seals itself only begins in order, because it would delay all later calls. So does a call
+ * that keeps indexes, but it also waits for the earlier calls to its names.
  * docs/coding/failures.md "Keep writes in order" has the resulting promise, and order.test.ts checks it.
  */
 import { tracing } from '@cipherlog/api/tracing'
@@ -80,11 +81,16 @@ export class WriteQueue {
     this.#wake?.()
   }
 
+  /** Whether no call in flight can return before a call with these key versions (rule 1). */
+  mayFollow(keyVersions: string): boolean {
+    if (keyVersions !== this.#keyVersions && this.#inFlight.size > 0) this.hold()
+    return !this.#isHeld
+  }
+
   /** Counts a call as in flight, unless one of the two rules makes it wait. */
   admit(call: Call, writes: readonly SealedWrite[]): boolean {
     const { keyVersions } = writes[0]!.context
-    if (keyVersions !== this.#keyVersions && this.#inFlight.size > 0) this.hold()
-    if (this.#isHeld) return false
+    if (!this.mayFollow(keyVersions)) return false
     if (this.#names === undefined && writes.some(canFailAlone)) {
       this.#names = new Map()
       for (const earlier of this.#inFlight.values()) this.#count(earlier, 1)

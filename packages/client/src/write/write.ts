@@ -85,6 +85,8 @@ export interface Call extends WriteCallOptions {
     readonly resolve: (done: Done | Done[]) => void
     readonly reject: (error: unknown) => void
   }
+  /** Whether the call was resolved for a namespace with indexes, which leaves its idempotency key open. */
+  isIndexed: boolean
   /** The attempts that a log has rejected, oldest first. */
   rejections: readonly { readonly verdict: number; readonly turn: number | undefined }[] | undefined
 }

@@ -7,7 +7,8 @@
  * 4. `settle` gives the caller its result, or begins again.
  *
  * A write that needs no look-up passes the first three stages synchronously. Any other waits for its turn after the first
- * stage ({@link file://./write-queue.ts} states the order of writes).
+ * stage ({@link file://./write-queue.ts} states the order of writes). In a namespace with indexes, it then commits as a
+ * transaction ({@link file://../indexes/indexed-write.ts}).
  *
  * Invariant: sealing a write again creates a new command, so it happens only after a final rejection of the old one.
  */
@@ -15,6 +16,7 @@ import type { Random, TimedClock } from '@cipherlog/core'
 import { verdicts, type TrustPolicy } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { checkOperation, hasRule, routingKeyOf } from '@cipherlog/registry'
+import type { Indexes } from '../indexes/indexes.ts'
 import { ContentSecrets } from '../keys/content-secrets.ts'
 import type { ContentKey, Envelopes } from '../keys/envelopes.ts'
 import { requireIdentity, type Identity } from '../keys/identity.ts'
@@ -24,6 +26,7 @@ import { encodeContent, type Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { NamedQueue } from '../model/named-queue.ts'
+import { composed } from '../model/unicode-forms.ts'
 import type { Replicas } from '../transport/replicas.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import type { ActiveVersion } from '../verify/namespaces.ts'
@@ -55,6 +58,7 @@ export interface WriterOptions {
   readonly proposeMsMax: number
   /** Seals a put to a namespace with a rule, with the proof that it follows from the name's value. */
   readonly provePut: (put: ResolvedWrite, contentKey: ContentKey, deadline?: Deadline) => Promise<SealedCommand>
+  readonly loadIndexes: () => Promise<Indexes>
 }
 
 interface SealOptions {
@@ -82,8 +86,11 @@ export class Writer {
   readonly contexts: SealContexts
   /** Queues updates of the same name, which must not overlap. */
   readonly queue = new NamedQueue()
-  readonly #idempotent = new IdempotentWrites(this)
+  readonly idempotent = new IdempotentWrites(this)
   readonly #order = new WriteQueue((call, writes) => this.#sealAndEnqueue(call, writes))
+  /** The unfinished calls that keep indexes, by namespace. Later calls must not overtake them if the indexes are dropped. */
+  readonly #indexedCalls = new Map<string, number>()
+  #indexes: Promise<Indexes> | undefined
   #callCount = 0
   #contentSecrets: ContentSecrets | undefined
 
@@ -139,6 +146,10 @@ export class Writer {
     return (this.#contentSecrets ??= new ContentSecrets(this.identity, this.keyring, this.cluster))
   }
 
+  get indexes(): Promise<Indexes> {
+    return (this.#indexes ??= this.#options.loadIndexes())
+  }
+
   /** Encodes a value in a form that the readers of this log support. Throws as {@link encodeContent}. */
   encode(name: string, value: Value, partition?: string): Uint8Array {
     return encodeContent(name, value, this.view.current.registry.rulesVersion, partition)
@@ -155,11 +166,20 @@ export class Writer {
     const writes = isAtomic ? given : [given]
     const result = Promise.withResolvers<Done | Done[]>()
     const number = this.#callCount++
-    const call: Call = { number, writes, isAtomic, deadline, idempotencyKey, result, rejections: undefined }
+    const call: Call = {
+      number,
+      writes,
+      isAtomic,
+      deadline,
+      idempotencyKey,
+      result,
+      isIndexed: false,
+      rejections: undefined,
+    }
     try {
       const mayBeReady = !isAtomic && idempotencyKey === undefined && this.#order.isEmpty
       const resolved = mayBeReady ? this.contexts.resolveIfReady(given) : undefined
-      const sealed = resolved && this.#sealIfReady(resolved)
+      const sealed = resolved && !this.#isIndexed(resolved) ? this.#sealIfReady(resolved) : undefined
       if (sealed === undefined || !this.#enqueue(call, [sealed])) this.#order.add(call, this.#resolve(call))
     } catch (error) {
       result.reject(error)
@@ -185,7 +205,7 @@ export class Writer {
   async #resolve(call: Call): Promise<readonly ResolvedWrite[]> {
     const { view } = this
     const isKeyed = call.idempotencyKey !== undefined
-    if (isKeyed && call.rejections === undefined && view.logs.areMany) await this.#idempotent.afterEarlierCalls(call)
+    if (isKeyed && call.rejections === undefined && view.logs.areMany) await this.idempotent.afterEarlierCalls(call)
     let writes: ResolvedWrite[]
     let nameKeyCount: number
     // The queue takes the contexts as evidence of the name key that the names were blinded with.
@@ -194,8 +214,9 @@ export class Writer {
       const current = await Promise.all(call.writes.map(async (write) => write.now?.() ?? write))
       writes = await this.contexts.resolve(current, call.deadline)
     } while (nameKeyCount !== view.current.registry.nameKeys.length)
-    if (!isKeyed) return writes
-    const first = await this.#idempotent.resolve(call, writes)
+    call.isIndexed = this.#isIndexed(writes[0]!)
+    if (!isKeyed || call.isIndexed) return writes
+    const first = await this.idempotent.resolve(call, writes)
     if (!('done' in first)) return writes.with(0, first)
     call.result.resolve(call.isAtomic ? writes.map((_, i) => first.next(i)) : first.done)
     return []
@@ -203,12 +224,40 @@ export class Writer {
 
   /** The turn of a call that has waited. @returns false if it must wait for calls in flight. */
   #sealAndEnqueue(call: Call, writes: readonly ResolvedWrite[]): boolean | Promise<boolean> {
+    if (call.isIndexed || this.#isIndexed(writes[0]!)) return this.#writeIndexed(call, writes)
     const ready = call.isAtomic ? undefined : this.#sealIfReady(writes[0]!)
     if (ready !== undefined) return this.#enqueue(call, [ready])
     const sealing = Promise.all(writes.map((each) => this.#seal(each, call)))
     const enqueued = sealing.then((sealed) => this.#enqueue(call, sealed))
     if (keepsOrder(call, writes[0]!)) return enqueued
     enqueued.catch(call.result.reject)
+    return true
+  }
+
+  #isIndexed({ write: { place }, context }: ResolvedWrite): boolean {
+    if (context.isIndexed) return true
+    return this.#indexedCalls.size > 0 && place.hides !== undefined && this.#indexedCalls.has(place.namespace)
+  }
+
+  /** Hands a call to the indexes, behind the earlier calls to its names. @returns false if it must wait for calls in flight. */
+  #writeIndexed(call: Call, writes: readonly ResolvedWrite[]): boolean {
+    const { context, write } = writes[0]!
+    if (!this.#order.mayFollow(context.keyVersions)) return false
+    const { namespace } = write.place
+    const count = (change: number): void => {
+      const left = (this.#indexedCalls.get(namespace) ?? 0) + change
+      if (left === 0) this.#indexedCalls.delete(namespace)
+      else this.#indexedCalls.set(namespace, left)
+    }
+    const names = writes.map(({ write: { place } }) => {
+      const { name, partition } = place.hides!
+      return JSON.stringify(['indexed', namespace, partition, composed(name)])
+    })
+    count(1)
+    this.queue
+      .runAtAll(new Set(names), async () => (await this.indexes).write(call))
+      .finally(() => count(-1))
+      .then((done) => call.result.resolve(call.isAtomic ? done : done[0]!), call.result.reject)
     return true
   }
 
@@ -333,7 +382,7 @@ export class Writer {
       }
       const head = { namespace: place.namespace, args, ...keyed }
       const first = await earlier(this.done, this.client, head, outcomes[failed]!)
-      this.#idempotent.noteRepetition()
+      this.idempotent.noteRepetition()
       result.resolve(isAtomic ? writes.map((_, i) => first.next(i)) : first.done)
     } catch (error) {
       this.#order.release(call)
@@ -362,8 +411,9 @@ export class Writer {
           isReplaced(await viewAtVerdict()) || (await this.view.find((view) => isReplaced(view) || undefined)) === true
         )
       }
-      // A key event came after the one that a prepare names.
+      // A key event came after the one that a prepare names, or has changed the indexes.
       case verdicts.overtaken:
+      case verdicts.indexes:
         await viewAtVerdict()
         return true
       // The namespace has been split, or another writer has closed the turn.
@@ -401,6 +451,7 @@ function hasAttemptsLeft({ rejections }: Call, writes: readonly SealedWrite[], v
   const attempts = rejections!.filter((each) => each.verdict === verdict).length
   // Claims pause between their attempts instead.
   if (verdict === verdicts.unclaimed) return true
-  if (verdict === verdicts.nameKey || verdict === verdicts.changed) return attempts < contendedAttemptsMax
+  if (verdict === verdicts.nameKey || verdict === verdicts.changed || verdict === verdicts.indexes)
+    return attempts < contendedAttemptsMax
   return attempts < (writes.some(({ write }) => write.place.subject !== undefined) ? subjectAttemptsMax : attemptsMax)
 }

@@ -49,6 +49,8 @@ export const labels = Object.freeze({
   idempotentContent: 'cipherlog/v1/idempotent-content',
   contentSecret: 'cipherlog/v1/content-secret',
   privateContent: 'cipherlog/v1/private-content',
+  indexToken: 'cipherlog/v1/index-token',
+  indexRecord: 'cipherlog/v1/index-record',
   // HPKE info.
   envelopeInfo: 'cipherlog/v1/envelope-info',
   dealtShare: 'cipherlog/v1/dealt-share',

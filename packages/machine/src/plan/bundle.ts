@@ -4,7 +4,7 @@
  * applied.
  *
  * Order of a command's checks: notAfter, revoked, grant, command (form), epoch, nameKey, limit (quota), gate, proof,
- * repeated (idempotency key), unclaimed, locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
+ * repeated (idempotency key), unclaimed, indexes, locked, envelope, machine. The checks up to the gate do not depend on earlier commands of the
  * bundle, so all needed proofs are known before any is checked.
  */
 import {
@@ -72,7 +72,7 @@ import { QuotaUse } from '../state/quotas.ts'
 import { hasPollProof, namesNoTrustee } from './poll-proof.ts'
 import { acceptsRekey, applyRekey, checkRekey, isRekey, rekeyCostMs } from './rekey.ts'
 import { acceptsRewrap, applyRewrap, rewrapIn } from './rewrap.ts'
-import { hasEarlierNames, hasOtherNameKey, Routes, type Route } from './routes.ts'
+import { hasEarlierNames, hasOtherIndexes, hasOtherNameKey, Routes, type Route } from './routes.ts'
 import { acceptsTransition } from './transition.ts'
 import { checkSequence, recordBundle } from '../state/sessions.ts'
 import { knowsOperation, type CommandContext } from '../machines/state-machine.ts'
@@ -80,6 +80,7 @@ import { Transaction } from '../state/state.ts'
 import {
   canLock,
   checkKnowsTransactions,
+  isKeyLocked,
   lockPart,
   lockQuotaBytes,
   passesLocks,
@@ -411,12 +412,14 @@ function applyBundle(
     const key = args?.idempotencyKey?.key
     if (key !== undefined) {
       if (keys.has(head.namespace, key)) return verdicts.repeated
+      if (isKeyLocked(context, head, args!)) return verdicts.locked
       if (isUnclaimed(context, head, args!, keys)) return verdicts.unclaimed
       if (isClaim(head.op, route.namespace, rulesVersion)) {
         keys.add({ namespace: head.namespace, key, command })
         return verdicts.applied
       }
     }
+    if (hasOtherIndexes(head, args, route)) return verdicts.indexes
     const changes = transaction.writes + context.cells.uncommitted
     const of = { leaf, command, logTime, args }
     if (!passesLocks(context, bundle, head, of)) return verdicts.locked

@@ -6,7 +6,7 @@
  * key can be read and erased, but never changes again.
  */
 import { equalBytes } from '@cipherlog/core'
-import type { CommandHead, Grant, NamespaceDefinition } from '@cipherlog/format'
+import type { CommandArguments, CommandHead, Grant, NamespaceDefinition } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import {
   erasureWithoutKeySince,
@@ -15,6 +15,7 @@ import {
   isCheck,
   isClaim,
   transactOperation,
+  type NamespaceIndexes,
   type Registry,
 } from '@cipherlog/registry'
 import { eraseOperation, isErasure } from '../state/erasures.ts'
@@ -37,6 +38,7 @@ export interface Route {
   readonly mayLock: boolean
   /** Whether commands under the head's key version may be applied. */
   readonly acceptsEpoch: boolean
+  readonly indexes: NamespaceIndexes | undefined
 }
 
 interface RouteOptions {
@@ -77,6 +79,7 @@ export class Routes {
           .filter(({ keyset }) => equalBytes(keyset, head.keyset))
           .every(({ name }) => registry.grantFor(client, name, head.op, logTime) !== undefined),
       mayLock: isPart && grantFor(transactOperation) !== undefined,
+      indexes: registry.indexesOf(head.namespace),
       machine: namespace && machines.find(namespace),
       acceptsEpoch: needsNoKey
         ? registry.keyset(head.keyset)?.versions.has(head.keyEpoch) === true
@@ -103,6 +106,16 @@ export function hasEarlierNames(
   if (namespace === undefined || namespace.ordered === true) return false
   const versions = registry.nameKeysOf(namespace.name)
   return versions !== undefined && versions.first < versions.current
+}
+
+/** Whether a command was made for other indexes than its namespace has. A write without them would leave them incomplete. */
+export function hasOtherIndexes(
+  { namespace, op }: CommandHead,
+  args: CommandArguments | undefined,
+  { indexes }: Route,
+): boolean {
+  if (args?.indexes !== undefined) return args.indexes !== indexes?.eventNumber
+  return indexes?.definitions !== undefined && namespace === indexes.namespace && (op === 'put' || op === 'delete')
 }
 
 /** Whether a command for a state machine blinds its name with another name key than the current one. */

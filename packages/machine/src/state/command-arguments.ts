@@ -20,6 +20,7 @@ import {
   claimsSince,
   hasRule,
   idempotencyKeysSince,
+  indexesSince,
   transactionsSince,
   unerasedConditionsSince,
 } from '@cipherlog/registry'
@@ -43,6 +44,7 @@ export function argumentsOf(
       if (rulesVersion < claimsSince || found.idempotencyKey === undefined) return undefined
       if (found.claimed !== undefined && op !== claimOperation) return undefined
     }
+    if (found.indexes !== undefined && (rulesVersion < indexesSince || namespace.machine !== 'kv')) return undefined
     if (found.expiry !== undefined && namespace.noDelete === true) return undefined
     const isForValues = found.condition !== undefined || found.expiry !== undefined || found.atomic !== undefined
     if (isForValues && namespace.machine !== 'kv') return undefined
@@ -62,9 +64,9 @@ function isProvable({ transition, expiry }: CommandArguments): boolean {
   return expiry === undefined && isSignal(transition?.commitment) && isSignal(transition?.previous)
 }
 
-/** Whether the arguments are a condition and nothing else, apart from the length of a run. */
+/** Whether the arguments are a condition and nothing else, apart from the length of a run and the indexes. */
 export function isOnlyCondition(args: CommandArguments | undefined): boolean {
-  const { condition, atomic: _atomic, ...others } = args ?? {}
+  const { condition, atomic: _atomic, indexes: _indexes, ...others } = args ?? {}
   return condition !== undefined && Object.values(others).every((field) => field === undefined)
 }
 

@@ -17,13 +17,14 @@ import {
   transactionMsMax,
   type TransactionDescriptor,
 } from '@cipherlog/format/transaction'
-import { checkOperation, transactionsSince } from '@cipherlog/registry'
+import { lockedKeysMax, lockModes } from '@cipherlog/format/transaction-state'
+import { checkOperation, indexesSince, routingKeyOf, transactionsSince, type Registry } from '@cipherlog/registry'
 import type { PlanContext } from '../plan/context.ts'
 import type { OpenedBundle } from '../plan/open-bundle.ts'
 import { argumentsOf } from '../state/command-arguments.ts'
 import type { Proposal } from '../state/entry.ts'
 import { isErasure } from '../state/erasures.ts'
-import { keysOf, type Lock } from './locks.ts'
+import { keysOf, type Lock, type LockedKey } from './locks.ts'
 
 /** Each command of a part counts this much against its client's quota, beside its bodies. A check has no body. */
 export const lockQuotaBytes = 1024
@@ -47,7 +48,11 @@ export function checkKnowsTransactions({ registry }: PlanContext): void {
 export function canLock(head: CommandHead, namespace: NamespaceDefinition, rulesVersion: number): boolean {
   const isValue = namespace.machine === 'kv' && namespace.application === undefined
   const args = argumentsOf(head, namespace, rulesVersion)
-  return isValue && lockingOperations.includes(head.op) && args?.idempotencyKey === undefined
+  return (
+    isValue &&
+    lockingOperations.includes(head.op) &&
+    (args?.idempotencyKey === undefined || rulesVersion >= indexesSince)
+  )
 }
 
 /** The verdict that all commands of a part get; `applied` if each gets its own. */
@@ -64,6 +69,9 @@ export function verdictOfPart(
   if (logTime > descriptor.deadline) return verdicts.notAfter
   const size = sizeOf(bundle, bytes)
   if (descriptor.deadline > logTime + transactionMsMax || size > preparedBytesMax) return verdicts.limit
+  // A command locks up to three keys.
+  if (3 * bundle.heads.length > lockedKeysMax && keysOfPart(registry, bundle).length > lockedKeysMax)
+    return verdicts.limit
   const { all } = locks
   const id = transactionId(bundle.cluster, bundle.client, descriptor)
   const own = all.filter(({ client }) => equalBytes(client, bundle.client))
@@ -100,6 +108,23 @@ export function passesLocks(
   return keysOf(head, args?.condition).every((key) => locks.admit(key, transaction !== undefined, logTime))
 }
 
+/** Whether a prepared command holds an idempotency key whose use decides about this command. */
+export function isKeyLocked({ locks }: PlanContext, { namespace }: CommandHead, args: CommandArguments): boolean {
+  const keys = locks.size === 0 ? [] : [args.idempotencyKey?.key, args.unlessUsed]
+  return keys.some((key) => key !== undefined && locks.held(routingKeyOf(namespace, key)) !== undefined)
+}
+
+/** An idempotency key is locked like a stored key, until the second leaf records it. */
+function keysOfPart(registry: Registry, { heads }: CommandBundle): LockedKey[] {
+  const { rulesVersion } = registry
+  return heads.flatMap((head) => {
+    const args = argumentsOf(head, registry.namespace(head.namespace), rulesVersion)
+    const keys = keysOf(head, args?.condition)
+    if (args?.idempotencyKey === undefined || rulesVersion < indexesSince) return keys
+    return [...keys, { key: routingKeyOf(head.namespace, args.idempotencyKey.key), mode: lockModes.write }]
+  })
+}
+
 /** Locks the keys of a part whose verdicts are `prepared`. */
 export function lockPart(
   { locks, registry }: PlanContext,
@@ -107,9 +132,7 @@ export function lockPart(
   descriptor: TransactionDescriptor,
   proposal: Proposal,
 ): void {
-  const keys = bundle.heads.flatMap((head) =>
-    keysOf(head, argumentsOf(head, registry.namespace(head.namespace), registry.rulesVersion)?.condition),
-  )
+  const keys = keysOfPart(registry, bundle)
   const id = transactionId(bundle.cluster, bundle.client, descriptor)
   const { deadline } = descriptor
   const client = bundle.client.slice()

@@ -41,13 +41,14 @@ export function planSecondLeaf(
 }
 
 function write(
-  { registry, state, cells, envelopes, generation, log }: PlanContext,
-  { heads }: CommandBundle,
+  { registry, state, cells, envelopes, generation, log, idempotencyKeys }: PlanContext,
+  { heads, client }: CommandBundle,
   bodies: readonly CommandBodies[],
   { leaf, logTime }: { readonly leaf: number; readonly logTime: number },
 ): void {
   const { slicesPerCellMax } = registry.genesis.limits
   const shared = { state: new Transaction(state, false), cells, envelopes, generation, kept: log.kept }
+  const keys = idempotencyKeys.ofBundle(client, logTime)
   for (const [command, head] of heads.entries()) {
     const namespace = registry.namespace(head.namespace)!
     // A value may have expired under its lock, so the condition could fail by now.
@@ -59,5 +60,7 @@ function write(
       bodies[command]!,
     )
     invariant(verdict === verdicts.applied, 'A command of a committed transaction was rejected.', { leaf, command })
+    if (args.idempotencyKey) keys.add({ namespace: head.namespace, key: args.idempotencyKey.key, command })
   }
+  keys.record({ leaf, generation })
 }

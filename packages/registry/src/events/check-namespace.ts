@@ -11,6 +11,7 @@
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, suites, type Grant, type NamespaceDefinition, type Suite } from '@cipherlog/format'
 import { checkPoll } from './check-poll.ts'
+import { checkNoCompanion } from './indexes.ts'
 import { covers } from '../model/grants.ts'
 import { checkRuleOfNamespace, hasRule } from '../model/own-circuits.ts'
 import { refuse } from '../model/refusal.ts'
@@ -108,6 +109,7 @@ function checkMachine(rulesVersion: number, { machine, suite, application }: Nam
 export function checkSetRetention(state: RegistryState, { namespace, retention }: Operation<'setRetention'>): void {
   const definition = state.namespaces.get(namespace)
   if (definition === undefined) refuse('ERR_REGISTRY_UNKNOWN', `There is no namespace ${namespace}.`)
+  checkNoCompanion(state, namespace)
   checkRetention(state, { ...definition, retention })
 }
 

@@ -15,6 +15,7 @@ import {
 } from './check-keyset.ts'
 import { checkCreateNamespace, checkSetRetention } from './check-namespace.ts'
 import { checkNotOfTrustees } from './check-poll.ts'
+import { checkSetIndexes, indexesInGroup } from './indexes.ts'
 import { keysetOf } from '../model/key-versions.ts'
 import { checkEndKeyVersion, checkSetKeyRules } from '../model/key-life.ts'
 import { checkReplaceNameKey } from './name-keys.ts'
@@ -54,6 +55,8 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
       return checkCreateNamespace(state, operation)
     case 'setRetention':
       return checkSetRetention(state, operation)
+    case 'setIndexes':
+      return checkSetIndexes(state, operation)
     case 'cosignerSet':
       return checkCosignerSet(state, operation)
     case 'setOperators':
@@ -72,7 +75,9 @@ export function checkOperation(state: RegistryState, operation: KeyOperation): v
     case 'backup':
       return checkBackup(state)
     case 'listErasures':
-    case 'restoreGroup':
       return checkRestoreGroup(state)
+    case 'restoreGroup':
+      checkRestoreGroup(state)
+      return void indexesInGroup(state, operation)
   }
 }

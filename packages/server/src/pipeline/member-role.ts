@@ -35,8 +35,10 @@ export const rootRole: MemberRole = {
   renewsCheckpoints: true,
   electsEarly: false,
   needsSnapshot: false,
-  // A reader that does not know the newest name key would miss the names that it blinds.
-  syncedEvent: ({ nameKeys }) => nameKeys.at(-1)?.eventNumber,
+  // A reader that does not know the newest name key would miss the names that it blinds, and one that does not know
+  // the newest indexes would miss records.
+  syncedEvent: ({ nameKeys, lastIndexEvent }) =>
+    Math.max(nameKeys.at(-1)?.eventNumber ?? 0, lastIndexEvent) || undefined,
   olderTrees: olderTreesOf,
   trailPeers: (members) => members.connected(),
   servedTrail: (trail) => trail,

@@ -46,6 +46,8 @@ const words: Words = {
     keepMs === undefined
       ? `Keeps everything in ${namespace} from now on.`
       : `Expires replaced records of ${namespace} after ${days(keepMs)}.`,
+  setIndexes: ({ namespace, definitions }) =>
+    definitions === undefined ? `Leaves ${namespace} without indexes.` : `Changes the indexes of ${namespace}.`,
   changeClientKey: ({ client }, nameOf) => `Gives ${nameOf(client)} a new signing key.`,
   setKeyRules: ({ keyset, rotateAfterMs }, nameOf) =>
     rotateAfterMs === undefined

@@ -97,9 +97,16 @@ export function addGroupsRestore(groups: CliCommand): void {
       const { operations, group, treeSize, erased, logTime } = await whileStopped(node, () =>
         withScratchTables(rebuild),
       )
-      await withOperator(context, async (operator) => {
+      await withOperator(context, async (operator, { view }) => {
+        const { number } = view.current.registry.head
         for (const [i, operation] of operations.entries()) {
           await operator.submit(operation, { inGroups: i === operations.length - 1 })
+        }
+        const { registry } = view.current
+        for (const { name } of registry.namespaces()) {
+          const indexes = registry.indexesOf(name)
+          if (indexes?.namespace !== name || indexes.definitions === undefined || indexes.restoredBy <= number) continue
+          context.output.warn(`Lookups in ${name} fail until you run \`cipherlog indexes check ${name} --repair\`.`)
         }
       })
       const next = toHex(group.started.ledger.group)

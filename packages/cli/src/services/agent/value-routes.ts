@@ -1,8 +1,8 @@
 /** The agent's calls on `kv` namespaces. */
-import type { Cipherlog, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
+import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Value } from '@cipherlog/client'
 import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
 import { z } from 'zod'
-import { toStrictJson } from '../../arguments/exact-json.ts'
+import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
 import { RequestError } from './errors.ts'
 import {
   answerTo,
@@ -54,6 +54,31 @@ function positionIn(text: string): string {
 const pageLengthMax = 4 * 2 ** 20
 /** Each list holds an answer of a node before it opens the values, so further lists wait. */
 const lists = new Semaphore(2)
+
+const paging = {
+  after: z.string().optional().describe('The `next` of the previous page.'),
+  limit: wholeNumber(10_000).describe(
+    'The number of entries, at most 10,000. Default: 256. A page also ends after 4 MiB.',
+  ),
+}
+
+const page = z.strictObject({
+  entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
+  next: z.string().optional().describe('Absent on the last page.'),
+})
+
+function pageOf(start: () => AsyncIterable<Listed>, limit: number): Promise<Answer> {
+  return lists.take(async (): Promise<Answer> => {
+    const entries: Value[] = []
+    let length = 0
+    for await (const { name, value, position, cursor } of start()) {
+      entries.push({ name, ...fieldsOf(value), position })
+      length += toStrictJson(entries.at(-1)!).length
+      if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: cursor } }
+    }
+    return { json: { entries } }
+  })
+}
 
 const get = route({
   id: 'get',
@@ -112,35 +137,50 @@ const list = route({
     prefix: z.string().optional().describe('Only names that begin with this text.'),
     from: z.string().optional().describe('In an ordered namespace: the first name.'),
     to: z.string().optional().describe('In an ordered namespace: the name before which the list ends.'),
-    after: z.string().optional().describe('The `next` of the previous page.'),
-    limit: wholeNumber(10_000).describe(
-      'The number of entries, at most 10,000. Default: 256. A page also ends after 4 MiB.',
-    ),
+    ...paging,
     confirmed,
     early,
     ...callQuery,
   }),
-  answer: z.strictObject({
-    entries: z.array(z.strictObject({ name: z.string(), ...valueFields, position })),
-    next: z.string().optional().describe('Absent on the last page.'),
-  }),
+  answer: page,
   handle: ({
     log,
     namespace,
     query: { partition, limit = 256, prefix, from, to, after, confirmed, early, timeoutMs },
   }) =>
-    lists.take(async (): Promise<Answer> => {
-      const entries: Value[] = []
-      let length = 0
-      for await (const { name, value, position, cursor } of log
-        .kv(namespace, { partition })
-        .list({ limit, prefix, from, to, after, confirmed, early, timeoutMs })) {
-        entries.push({ name, ...fieldsOf(value), position })
-        length += toStrictJson(entries.at(-1)!).length
-        if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: cursor } }
-      }
-      return { json: { entries } }
-    }),
+    pageOf(
+      () => log.kv(namespace, { partition }).list({ limit, prefix, from, to, after, confirmed, early, timeoutMs }),
+      limit,
+    ),
+})
+
+const find = route({
+  id: 'find',
+  method: 'GET',
+  path: '/v1/indexes/{namespace}/{name}',
+  summary: 'Read a page of the records that have a value in an index',
+  query: z
+    .strictObject({
+      value: z.string().optional().describe('The text to look for.'),
+      json: z
+        .string()
+        .optional()
+        .describe('Instead of `value`: a number, a boolean, or a list with a value for each field, as JSON.'),
+      partition,
+      ...paging,
+      confirmed,
+      ...callQuery,
+    })
+    .refine(({ value, json }) => (value === undefined) !== (json === undefined), 'expected either value or json'),
+  answer: page,
+  handle({ log, namespace, name, query: { value, json, partition, limit = 256, after, confirmed, timeoutMs } }) {
+    const wanted = value ?? parseExactJson(json!, 'json, ')
+    if (wanted === undefined) throw new RequestError(400, 'The parameter json is not JSON. Send text as value.')
+    return pageOf(
+      () => log.kv(namespace, { partition }).find(name, wanted as LookupValue, { limit, after, confirmed, timeoutMs }),
+      limit,
+    )
+  },
 })
 
 const named = { namespace: z.string(), partition, name: z.string() }
@@ -211,4 +251,4 @@ const transaction = route({
   },
 })
 
-export const valueRoutes = [get, put, remove, list, transaction]
+export const valueRoutes = [get, put, remove, list, find, transaction]

@@ -1,0 +1,136 @@
+/**
+ * One index: the tokens under which it lists a record. A token is a keyed hash of the values of the index's fields
+ * (docs/reference/formats/indexes.md), so equal values have equal tokens.
+ */
+import { encode, toHex } from '@cipherlog/core'
+import { labelledMac, labels, type Label } from '@cipherlog/crypto/hash'
+import { commandsPerBundleMax } from '@cipherlog/format'
+import { indexHashInput, type IndexDefinition } from '@cipherlog/format/indexes'
+import type { NamespaceIndexes } from '@cipherlog/registry'
+import type { NameScope } from '../keys/names.ts'
+import type { Value } from '../model/content.ts'
+import { isBytes, isDate, isPlain, kindOf } from '../model/realm.ts'
+import { composed } from '../model/unicode-forms.ts'
+
+/** A record and its entries are one transaction. */
+export const tokensMax = commandsPerBundleMax - 1
+
+/** A value by which an index finds records. */
+export type FieldValue = string | number | bigint | boolean | Date | Uint8Array
+
+/** What a lookup asks for: a value, or a list with one value for each field of the index. */
+export type LookupValue = FieldValue | readonly FieldValue[]
+
+/** An index of a namespace. */
+export interface IndexInfo {
+  readonly name: string
+  readonly fields: readonly string[]
+  readonly unique: boolean
+  readonly ignoreCase: boolean
+  /** False until every existing record has its entries. Writes keep the index meanwhile, but lookups fail. */
+  readonly ready: boolean
+}
+
+export class FieldIndex {
+  readonly definition: IndexDefinition
+  readonly namespace: string
+  readonly companion: string
+  /** The number of the key event under which this definition was read. */
+  readonly eventNumber: number
+  readonly isReady: boolean
+  /** The scan of existing records, unless the restore of a group has made it void. */
+  readonly scan: IndexDefinition['scan']
+
+  constructor(definition: IndexDefinition, of: NamespaceIndexes) {
+    this.definition = definition
+    this.namespace = of.namespace
+    this.companion = of.companion
+    this.eventNumber = of.eventNumber
+    this.scan = definition.scan !== undefined && definition.scan.since >= of.restoredBy ? definition.scan : undefined
+    this.isReady = this.scan !== undefined && this.scan.cursor === undefined
+  }
+
+  get info(): IndexInfo {
+    const { name, fields, unique, ignoreCase } = this.definition
+    return { name, fields, unique, ignoreCase, ready: this.isReady }
+  }
+
+  /** One token for each combination of the record's values. Undefined if they are more than {@link tokensMax}. */
+  tokensOf({ partition }: Pick<NameScope, 'partition'>, record: Value): string[] | undefined {
+    const { fields, ignoreCase } = this.definition
+    const columns = fields.map((path) => [
+      ...new Set(valuesAt(record, path).flatMap((value) => textOf(value, ignoreCase) ?? [])),
+    ])
+    const count = columns.reduce((product, { length }) => product * length, 1)
+    if (count > tokensMax) return undefined
+    if (count === 0) return []
+    const rows = columns.reduce<string[][]>(
+      (begun, texts) => begun.flatMap((row) => texts.map((text) => [...row, text])),
+      [[]],
+    )
+    return rows.map((texts) => this.#hash(labels.indexToken, partition, texts))
+  }
+
+  /** The token of a lookup. @throws TypeError unless it has one value for each field. */
+  tokenFor({ partition }: Pick<NameScope, 'partition'>, wanted: LookupValue): string {
+    const { name, fields, ignoreCase } = this.definition
+    const values: readonly unknown[] = Array.isArray(wanted) ? wanted : [wanted]
+    if (values.length !== fields.length) {
+      const given = `${values.length} ${values.length === 1 ? 'was' : 'were'} given`
+      throw new TypeError(
+        `the index ${name} needs one value for each of its fields (${fields.join(', ')}), and ${given}`,
+      )
+    }
+    const texts = Array.from(values, (value) => {
+      const text = textOf(value, ignoreCase)
+      if (text?.isWellFormed() === true) return text
+      throw new TypeError(
+        `an index finds well-formed text, numbers, booleans, dates and bytes, not ${kindOf(value).toLowerCase()}`,
+      )
+    })
+    return this.#hash(labels.indexToken, partition, texts)
+  }
+
+  /** Identifies a record without its name, which an entry must not keep after an erasure. */
+  idOf({ partition }: Pick<NameScope, 'partition'>, name: string): string {
+    return this.#hash(labels.indexRecord, partition, [composed(name)])
+  }
+
+  /** Where the entry of a record is stored. All records with the token share the entry of a unique index. */
+  placeOf(token: string, recordId: string): NameScope & { readonly name: string } {
+    return { namespace: this.companion, partition: token, name: this.definition.unique ? 'unique' : recordId }
+  }
+
+  #hash(label: Label, partition: string | undefined, texts: string[]): string {
+    const input = encode(indexHashInput, [partition ?? '', texts])
+    return toHex(labelledMac(this.definition.key, label, input).subarray(0, 16))
+  }
+}
+
+/**
+ * The values at a path such as `owners.email`. An array stands for each of its elements. A field whose own name has dots,
+ * as a column of a CSV file may, comes before a nested one.
+ */
+function valuesAt(value: Value | undefined, path: string | undefined): unknown[] {
+  if (Array.isArray(value)) return (value as readonly Value[]).flatMap((each) => valuesAt(each, path))
+  if (path === undefined) return [value]
+  if (typeof value !== 'object' || value === null || !isPlain(value)) return []
+  const fields = value as Readonly<Record<string, Value>>
+  if (Object.hasOwn(fields, path)) return valuesAt(fields[path], undefined)
+  const dot = path.indexOf('.')
+  const first = path.slice(0, dot)
+  return dot !== -1 && Object.hasOwn(fields, first) ? valuesAt(fields[first], path.slice(dot + 1)) : []
+}
+
+/** A letter for the type, and the value. Undefined for null and for objects, which have no entry. */
+function textOf(value: unknown, ignoreCase: boolean): string | undefined {
+  if (typeof value === 'string') return `s${(ignoreCase ? folded(value) : value).normalize('NFC')}`
+  if (typeof value === 'number') return `n${Number.isInteger(value) ? BigInt(value) : value}`
+  if (typeof value === 'bigint') return `n${value}`
+  if (typeof value === 'boolean') return `b${value}`
+  if (isDate(value)) return `d${value.getTime()}`
+  return isBytes(value) ? `x${toHex(value)}` : undefined
+}
+
+/** JavaScript has no case folding. Through upper case, `ß` meets `ss`, and the two small sigmas meet. */
+const folded = (text: string): string => text.normalize('NFD').toLowerCase().toUpperCase().toLowerCase()

@@ -1,0 +1,320 @@
+/**
+ * Creates, rebuilds, drops and checks indexes. Each call continues where an interrupted one stopped.
+ *
+ * A change stores new definitions under a random name, and a key event then makes them valid. Once the groups of the
+ * namespace have that event, they reject every write that does not keep the new indexes. A scan adds the older records.
+ */
+import { CipherlogError, counted, DecodeError, encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
+import { readPolicies } from '@cipherlog/format'
+import { fieldsPerIndexMax, indexDefinitions, indexesMax, type IndexDefinition } from '@cipherlog/format/indexes'
+import { indexesSince } from '@cipherlog/registry'
+import { definitionsIn, definitionsPartition, unknownIndex, type Definitions } from '../indexes/definitions.ts'
+import { kvAt } from '../indexes/entries.ts'
+import type { FieldIndex } from '../indexes/field-index.ts'
+import type { Indexes } from '../indexes/indexes.ts'
+import { scanEntries, scanRecords, type Duplicate } from '../indexes/scan.ts'
+import type { Value } from '../model/content.ts'
+import { groupsSynced } from '../verify/following.ts'
+import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import type { EventSender } from './event-sender.ts'
+import { isKit } from './kit/coverage.ts'
+import { keysetsOf } from './readers.ts'
+
+/** An interrupted scan repeats the work of at most this time. */
+const saveEveryMs = 2_000
+const duplicatesMax = 100
+
+/** The fields of a new index. */
+export interface NewIndex {
+  /** 1 to 8 paths, such as `email` or `owner.id`. An array gives one entry for each of its elements. */
+  readonly fields: readonly string[]
+  /** If true, no two records of a partition may have the same values. */
+  readonly unique?: boolean | undefined
+  /** If true, texts that differ only in letter case are equal. */
+  readonly ignoreCase?: boolean | undefined
+  /** If true, the index is created although some writers cannot read the namespace, and so can no longer write it. */
+  readonly lockOutWriters?: boolean | undefined
+}
+
+export interface IndexProgress {
+  /** `records` while records get their entries, and `entries` while stale entries are looked for. */
+  readonly step: 'records' | 'entries'
+  readonly done: number
+}
+
+export interface IndexWorkOptions {
+  readonly onProgress?: ((progress: IndexProgress) => void) | undefined
+}
+
+/** What a scan has found. After a repair, the missing entries are written and the stale ones deleted. */
+export interface IndexReport {
+  readonly records: number
+  /** The records that have the fields of an index. */
+  readonly indexed: number
+  readonly missing: number
+  /** Entries of erased records or of dropped indexes. They change no result. */
+  readonly stale: number
+  /** The first hundred pairs of records that break a unique index. */
+  readonly duplicates: readonly Duplicate[]
+}
+
+const nothing: IndexReport = { records: 0, indexed: 0, missing: 0, stale: 0, duplicates: [] }
+
+export class IndexAdmin {
+  readonly #events: EventSender
+  readonly #indexes: Indexes
+  readonly #namespace: string
+  readonly #onProgress: IndexWorkOptions['onProgress']
+
+  constructor(events: EventSender, indexes: Indexes, namespace: string, { onProgress }: IndexWorkOptions) {
+    this.#events = events
+    this.#indexes = indexes
+    this.#namespace = namespace
+    this.#onProgress = onProgress
+  }
+
+  async create(name: string, given: NewIndex): Promise<IndexReport> {
+    const { unique = false, ignoreCase = false } = given
+    const wanted = { name, fields: checkedFields(name, given.fields), unique, ignoreCase }
+    const existing = named(await this.#begin(), name)
+    if (existing.length === 0 && given.lockOutWriters !== true) this.#checkWritersRead()
+    const isChanged = await this.#change((all) => {
+      const other = all.find((each) => each.name === name)
+      if (other === undefined) return [...all, this.#fresh(wanted)]
+      const shapeOf = (of: typeof wanted) => JSON.stringify([of.fields, of.unique, of.ignoreCase])
+      if (shapeOf(other) === shapeOf(wanted)) return undefined
+      const message = `${this.#namespace} has an index ${name} with other fields or options; drop it first, or choose another name.`
+      throw new CipherlogError('ERR_INDEX_EXISTS', message, { details: { namespace: this.#namespace, index: name } })
+    })
+    return isChanged ? this.#build(name) : nothing
+  }
+
+  /** The old index answers lookups until the new one is ready. */
+  async rebuild(name: string): Promise<IndexReport> {
+    const { indexes } = await this.#begin()
+    if (named({ indexes }, name).length === 0) throw unknownIndex(this.#namespace, name, indexes)
+    const isAdded = await this.#change((all) => {
+      const same = all.filter((each) => each.name === name)
+      return same.length === 1 ? [...all, this.#fresh(same[0]!)] : undefined
+    })
+    if (!isAdded) return nothing
+    const report = await this.#build(name)
+    const isReplaced = await this.#change((all) => {
+      const newest = all.findLast((each) => each.name === name)
+      const rest = all.filter((each) => each.name !== name || each === newest)
+      return rest.length < all.length ? rest : undefined
+    })
+    return isReplaced ? { ...report, stale: await this.#sweep(true) } : report
+  }
+
+  async drop(name: string): Promise<IndexReport> {
+    // Definitions that a faulty writer has replaced can only be dropped as a whole.
+    const before = await this.#begin().catch(unlessDamaged)
+    const isKnown = before === undefined || named(before, name).length > 0
+    const without = (all: readonly IndexDefinition[]) => all.filter((each) => each.name !== name)
+    // The restore of a group can lose the definitions that the registry names.
+    const isLost = before?.entry?.definitions !== undefined && before.indexes.length === 0
+    if ((isKnown || isLost) && !(await this.#change(without, before === undefined))) return nothing
+    const stale = await this.#sweep(true)
+    if (!isKnown && !isLost && stale === 0) throw unknownIndex(this.#namespace, name, before.indexes)
+    return { ...nothing, stale }
+  }
+
+  async check(repair: boolean): Promise<IndexReport> {
+    const definitions = await this.#begin()
+    const report =
+      definitions.indexes.length === 0 ? nothing : await this.#scan(definitions, definitions.indexes, repair)
+    return { ...report, stale: await this.#sweep(repair) }
+  }
+
+  async #begin(): Promise<Definitions> {
+    const { view } = this.#events.log
+    await findNamespace(view, this.#namespace, 'kv')
+    await requireRules(view, indexesSince, 'indexes')
+    return this.#definitions()
+  }
+
+  #definitions(): Promise<Definitions> {
+    const { writer, definitions } = this.#indexes
+    return writer.contexts.beforeSending(undefined, () => definitions.newest(this.#namespace))
+  }
+
+  #fresh({ name, fields, unique, ignoreCase }: Omit<IndexDefinition, 'id' | 'key'>): IndexDefinition {
+    const { random } = this.#events.log
+    return { id: random.bytes(8), name, fields, unique, ignoreCase, key: random.bytes(32) }
+  }
+
+  /** A writer must open the definitions, and the records that it replaces. */
+  #checkWritersRead(): void {
+    const { view, identity } = this.#events.log
+    const { registry, batchRecord } = view.current
+    const { name, keyset, readPolicy } = registry.namespace(this.#namespace)!
+    const lockedOut = registry.clients().filter((client) => {
+      const may = (operation: string) =>
+        registry.grantFor(client.id, name, operation, batchRecord.logTime) !== undefined
+      const isOwn = identity !== undefined && equalBytes(identity.client, client.id)
+      if (isOwn || isKit(client) || !(may('put') || may('delete')) || may('read')) return false
+      const hasKey = client.reader && keysetsOf(registry, client.reader).some(({ id }) => equalBytes(id, keyset))
+      return hasKey !== true || readPolicy !== readPolicies.public
+    })
+    if (lockedOut.length === 0) return
+    const names = lockedOut.slice(0, 20).map(({ id, label }) => label ?? toHex(id))
+    throw new CipherlogError(
+      'ERR_INDEX_WRITERS',
+      `Only readers can write to a namespace with indexes, and ${counted(lockedOut.length, 'writer')} of ${name} cannot read it: ${names.join(', ')}. Make them readers, or accept that their writes fail with \`--lock-out-writers\` (\`lockOutWriters\`).`,
+      { details: { namespace: name, clients: lockedOut.map(({ id }) => toHex(id)) } },
+    )
+  }
+
+  /**
+   * @param edit - returns the new definitions, or undefined if they stay. It is called again if another operator was faster.
+   * @returns false if an event was only drafted. Nothing may follow it then.
+   */
+  async #change(
+    edit: (all: readonly IndexDefinition[]) => readonly IndexDefinition[] | undefined,
+    areDamaged = false,
+  ): Promise<boolean> {
+    const events = this.#events
+    const namespace = this.#namespace
+    const entryNow = () => events.registry.indexesOf(namespace)
+    const current = async () => (areDamaged ? [] : (await this.#definitions()).indexes.map((each) => each.definition))
+    if (edit(await current()) === undefined) return true
+    const operation = async () => {
+      const all = await current()
+      const entry = entryNow()
+      // The first event creates the namespace that holds the definitions.
+      const indexes = entry === undefined ? [] : (edit(all) ?? all)
+      if (indexes.length > indexesMax) {
+        throw new RangeError(
+          `a namespace has at most ${indexesMax} indexes, and one that is being rebuilt counts twice`,
+        )
+      }
+      const definitions = indexes.length === 0 ? undefined : events.log.random.bytes(16)
+      if (definitions !== undefined) await this.#store(entry!.companion).put(toHex(definitions), encoded(indexes))
+      return { type: 'setIndexes', namespace, replaces: entry?.eventNumber ?? 0, definitions } as const
+    }
+    const isFirst = entryNow() === undefined
+    await events.submit(operation, { inGroups: false })
+    if (events.isDraft) return false
+    return isFirst ? this.#change(edit) : true
+  }
+
+  #store(companion: string) {
+    return kvAt<Value>(this.#indexes, { namespace: companion, partition: definitionsPartition })
+  }
+
+  /** @throws CipherlogError `ERR_NOT_UNIQUE` if existing records break the index, which then stays unready. */
+  async #build(name: string): Promise<IndexReport> {
+    const definitions = await this.#definitions()
+    const index = named(definitions, name).at(-1)
+    if (index === undefined) throw unknownIndex(this.#namespace, name, definitions.indexes)
+    if (index.isReady) return { ...nothing, records: index.scan!.records, indexed: index.scan!.indexed }
+    const report = await this.#scan(definitions, [index], true, index.scan)
+    const { duplicates } = report
+    if (duplicates.length === 0) return report
+    const [first, second] = duplicates[0]!.names.map((each) => JSON.stringify(each))
+    throw new CipherlogError(
+      'ERR_NOT_UNIQUE',
+      `The unique index ${name} is not ready, because records such as ${first} and ${second} have the same ${index.definition.fields.join(' and ')}. Change or delete them and repeat this call, or drop the index.`,
+      { details: { namespace: this.#namespace, index: name, duplicates } },
+    )
+  }
+
+  /** A repair saves its progress for each index without a duplicate, and so makes that index ready at its end. */
+  async #scan(
+    { entry }: Definitions,
+    indexes: readonly FieldIndex[],
+    repair: boolean,
+    begun?: IndexDefinition['scan'],
+  ): Promise<IndexReport> {
+    const { clock } = this.#events.log
+    if (repair) await this.#untilSynced(entry!.eventNumber)
+    let scan = begun ?? { since: entry!.eventNumber, records: 0, indexed: 0, cursor: undefined }
+    const duplicates: Duplicate[] = []
+    const broken = new Set<string>()
+    let [missing, savedAt] = [0, clock.monotonic()]
+    do {
+      this.#events.throwIfEnded()
+      const page = await scanRecords(this.#indexes, this.#namespace, indexes, { after: scan.cursor, repair })
+      scan = {
+        since: scan.since,
+        records: scan.records + page.records,
+        indexed: scan.indexed + page.indexed,
+        cursor: page.next,
+      }
+      missing += page.missing
+      for (const { index } of page.duplicates) broken.add(index)
+      duplicates.push(...page.duplicates.slice(0, duplicatesMax - duplicates.length))
+      if (repair && (scan.cursor === undefined || clock.monotonic() - savedAt >= saveEveryMs)) {
+        const advancing = indexes.filter(({ isReady, definition }) => !isReady && !broken.has(definition.name))
+        await this.#save(advancing, scan)
+        savedAt = clock.monotonic()
+      }
+      this.#onProgress?.({ step: 'records', done: scan.records })
+    } while (scan.cursor !== undefined)
+    return { records: scan.records, indexed: scan.indexed, missing, stale: 0, duplicates }
+  }
+
+  async #untilSynced(number: number): Promise<void> {
+    for await (const { group, follows } of groupsSynced(this.#events.log, { number }, { namespace: this.#namespace })) {
+      if (follows) continue
+      throw new CipherlogError(
+        'ERR_UNAVAILABLE',
+        `Group ${group} has not synced the change of the indexes; repeat this call once a majority of its members is running.`,
+      )
+    }
+  }
+
+  async #save(indexes: readonly FieldIndex[], scan: NonNullable<IndexDefinition['scan']>): Promise<void> {
+    if (indexes.length === 0) return
+    const isScanned = ({ id }: IndexDefinition) => indexes.some(({ definition }) => equalBytes(definition.id, id))
+    const { entry, indexes: now } = await this.#definitions()
+    if (!now.some(({ definition }) => isScanned(definition))) {
+      throw unknownIndex(this.#namespace, indexes[0]!.definition.name, now)
+    }
+    // Another scan may have finished meanwhile.
+    const isOpen = (each: IndexDefinition) =>
+      now.some(({ definition, isReady }) => !isReady && equalBytes(definition.id, each.id))
+    await this.#store(entry!.companion).update(toHex(entry!.definitions!), (stored) =>
+      encoded(definitionsIn(stored!).map((each) => (isScanned(each) && isOpen(each) ? { ...each, scan } : each))),
+    )
+  }
+
+  /** @returns the number of stale entries. */
+  async #sweep(repair: boolean): Promise<number> {
+    const { entry } = await this.#definitions()
+    let [stale, done] = [0, 0]
+    for (let after: string | undefined; entry !== undefined;) {
+      this.#events.throwIfEnded()
+      const page = await scanEntries(this.#indexes, this.#indexes.definitions, entry, { after, repair })
+      stale += page.stale
+      this.#onProgress?.({ step: 'entries', done: (done += page.entries) })
+      if ((after = page.next) === undefined) break
+    }
+    return stale
+  }
+}
+
+const named = ({ indexes }: Pick<Definitions, 'indexes'>, name: string) =>
+  indexes.filter(({ definition }) => definition.name === name)
+
+const encoded = (indexes: readonly IndexDefinition[]) => encode(indexDefinitions, { version: 1, indexes: [...indexes] })
+
+function unlessDamaged(error: unknown): undefined {
+  if (error instanceof DecodeError) return undefined
+  throw error
+}
+
+/** @throws TypeError, RangeError on an invalid name or path. */
+function checkedFields(name: string, fields: readonly string[]): string[] {
+  if (!/^[a-z0-9][\w.-]{0,63}$/i.test(name)) {
+    throw new RangeError('the name of an index has 1 to 64 letters, digits, dots, dashes and underscores, as in email')
+  }
+  if (!Array.isArray(fields) || fields.length === 0 || fields.length > fieldsPerIndexMax) {
+    throw new RangeError(`an index has 1 to ${fieldsPerIndexMax} fields`)
+  }
+  return Array.from(fields as unknown[], (path) => {
+    if (typeof path === 'string' && path.isWellFormed() && path !== '' && utf8(path).length <= 256) return path
+    throw new RangeError('a field is a path of 1 to 256 bytes, such as email or owner.id')
+  })
+}
