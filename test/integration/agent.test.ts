@@ -5,6 +5,7 @@ import { connect } from 'node:net'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { run } from '@cipherlog/cli'
+import { verifyDisclosure } from '@cipherlog/client/verify'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { answered, description, startAgent, type Sent, type TestAgent } from '../support/agent.ts'
@@ -130,6 +131,19 @@ describe('the calls', () => {
     const resumed = agent.events('/v1/watch?namespace=events', { 'last-event-id': id! })
     expect((await next(resumed)).data['value']).toBe('third')
     await resumed.return()
+  })
+
+  test('disclose one record as a file, and refuse a contribution to a sum', async () => {
+    const { log } = cluster
+    const disclose = (position: string) => agent.call('GET', `/v1/disclosure?position=${encodeURIComponent(position)}`)
+    const { position } = await log.kv('orders').put('shown', { total: 5 })
+    const { bytes: disclosure, headers } = await disclose(position)
+    expect(headers['content-type']).toBe('application/octet-stream')
+    const verified = verifyDisclosure({ disclosure, trustPolicy: log.trustPolicy })
+    expect(verified).toMatchObject({ position, name: 'shown', value: { total: 5 } })
+    const added = await log.counter('sales').add(1n, { cell: 'undisclosed' })
+    expect(await disclose(added.position)).toMatchObject(failure(422, 'ERR_NOT_DISCLOSABLE', 'a sum'))
+    expect(await disclose('17')).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'is not a position'))
   })
 
   test('are all in the OpenAPI file, and each was checked against it', async () => {

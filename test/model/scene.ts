@@ -51,6 +51,8 @@ export class Scene {
     concurrent: new Set<string>(),
     /** The results of writes, for their receipts. */
     writes: new Map<string, Done>(),
+    /** Disclosures that were made, with what they have shown. */
+    disclosures: [] as { readonly disclosure: Uint8Array; readonly shown: unknown }[],
     /** Erasures that the present generation has acknowledged, and the pieces that must leave the disks. */
     erasures: [] as Done[],
     erasedBytes: new Map<string, Buffer>(),

@@ -6,6 +6,7 @@ const ada = { by, namespace: 'people', name: 'ada' }
 const price = { namespace: 'prices', name: 'bob' }
 const mail = 'ada@example.org'
 const pair = { by, first: { namespace: 'people', name: 'ada' }, second: price }
+const disclose = { op: 'disclose', by, write: 0, all: true }
 export const tour: readonly Step[] = [
   { op: 'raiseRules' },
   { op: 'watch' },
@@ -17,6 +18,7 @@ export const tour: readonly Step[] = [
   { op: 'atomic', ...ada },
   { op: 'append', by, namespace: 'events' },
   { op: 'receipt', write: 0 },
+  disclose,
   { op: 'count', by, namespace: 'revenue', cell: 'acme', amount: 250 },
   { op: 'measure', by, cell: 'acme', sample: 2 },
   { op: 'addTickets' },
@@ -49,6 +51,7 @@ export const tour: readonly Step[] = [
   { op: 'handOver', by, index: 0, name: 'bob', mail },
   { op: 'find', by, index: 0, limit: 1 },
   ...['race', 'afterCommit'].map((op) => ({ op, ...pair })),
+  disclose,
   { op: 'vote', by, voter: 'me', choice: 'curry' },
   { op: 'changeKey' },
   { op: 'keep', namespace: 'events', hours: 1 },
@@ -59,6 +62,7 @@ export const tour: readonly Step[] = [
   { op: 'mergeGroups', group: 0 },
   { op: 'restart', node: 0 },
   { op: 'wait', hours: 2 },
+  disclose,
   { op: 'failOnce', call: 'values', failure: 'lost' },
   { op: 'get', ...ada, replicas: 'quorum' },
   ...['get', 'list', 'page'].map((op) => ({ op, ...ada, confirmed: true })),
@@ -79,6 +83,7 @@ export const tour: readonly Step[] = [
   ...['ada', 'bob'].map((name) => ({ op: 'underRule', by, call: 'update', name })),
   { op: 'erase', ...ada },
   { op: 'untilErased' },
+  disclose,
   { op: 'idle' },
 ]
 
@@ -117,4 +122,5 @@ export const operatorsTour: readonly Step[] = [
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },
   { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada' },
+  disclose,
 ]

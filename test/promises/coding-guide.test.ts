@@ -28,6 +28,7 @@ const pages = [
   'erasure',
   'readers',
   'receipts',
+  'disclosures',
   'testing',
 ]
 

@@ -12,6 +12,9 @@ import { startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { encodeTrustPolicy } from '@cipherlog/registry'
+import { testGenesis } from '../../packages/client/src/fixtures/test-log.fixture.ts'
+import { testWorld } from '../../packages/client/src/fixtures/test-world.fixture.ts'
 import { buildPage } from '../../scripts/pack/page.ts'
 import { hasBrowser, startBrowser } from '../support/browser.ts'
 import { compareAudits } from '../support/page-audit.ts'
@@ -120,6 +123,44 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     await rows.click()
     await page.getByText('The value did not match its condition.').waitFor()
     expect(complaints.filter((text) => !text.includes('404'))).toEqual([])
+  })
+
+  test('shows a disclosed record as text, names the damage of a changed one, and asks before it trusts a writer', async () => {
+    const disclose = async (rulesVersion: number) => {
+      const world = await testWorld(await testGenesis({ rulesVersion }))
+      await using log = await world.connect()
+      const { position } = await log.kv('orders').put('<b>plot</b>', '<img src=x onerror="foreign=1">\u202e\nvalid')
+      return [encodeTrustPolicy(log.trustPolicy), await log.disclose(position)] as const
+    }
+    await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
+    const { page, complaints } = opened
+    const drop = (...files: Uint8Array[]) =>
+      page
+        .getByLabel('Choose files')
+        .setInputFiles(files.map((bytes, i) => ({ name: `file-${i}`, mimeType: 'a/b', buffer: Buffer.from(bytes) })))
+    const heading = (name: string) => page.getByRole('heading', { name }).waitFor()
+    const shown = page.locator('.disclosed')
+
+    const [policy, disclosure] = await disclose(5)
+    await drop(policy, disclosure)
+    await heading('This disclosure is valid')
+    expect(await shown.locator('dd').allTextContents()).toEqual(
+      expect.arrayContaining(['"<b>plot</b>"', String.raw`"<img src=x onerror=\"foreign=1\">\u{202e}\nvalid"`]),
+    )
+    expect(await shown.locator('img, b').count()).toBe(0)
+    expect(await shown.textContent()).toContain('that this record is the newest')
+
+    await drop(disclosure.with(-1, disclosure.at(-1)! ^ 1))
+    await heading('This disclosure is not valid')
+    await page.getByRole('main').getByText('ERR_VERIFY_MESSAGE_KEY').waitFor()
+    expect(await shown.count()).toBe(0)
+
+    await drop(...(await disclose(4)))
+    await heading('This disclosure needs trust in its writer')
+    expect(await shown.count()).toBe(0)
+    await page.getByRole('button', { name: 'Trust the writer and show it' }).click()
+    await shown.getByText('only if the writer was honest').waitFor()
+    expect(complaints).toEqual([])
   })
 
   test('names a file that disappeared before it was read, and accepts the next one', async () => {

@@ -103,6 +103,7 @@ const arrows: Readonly<Record<string, readonly Arrow[] | 'any'>> = {
     'api',
     'proof',
     'audit',
+    'client/verify',
   ],
   cli: 'any',
   testkit: 'any',

@@ -11,7 +11,7 @@ import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { policyChain as policyChainCodec, type Seen, type TrustPolicy } from '@cipherlog/format'
 import { fillWraps, type State, type StateMachine } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
-import { openTrustedTree, type TrustedTree } from './checkpoints.ts'
+import { CheckpointsOfLogs, openTrustedTree, type TrustedTree } from './checkpoints.ts'
 import { ErasedBodies } from './erased-bodies.ts'
 import { checkFiles } from './files-check.ts'
 import {
@@ -52,8 +52,11 @@ export interface AuditOptions extends AuditWatchers {
    * `complete`.
    */
   readonly groups?: readonly TrailSource[]
-  /** Checkpoints of this log that the auditor has verified before. The trail must extend each. */
-  readonly earlier?: readonly Seen[]
+  /**
+   * Checkpoints that the auditor has verified before. The trail must extend each. One with an `origin` may be of a group or
+   * of an older generation, whose trail must then be audited too.
+   */
+  readonly earlier?: readonly (Seen & { readonly origin?: string | undefined })[]
   /**
    * If false, only files are checked (signed checkpoint, tree, digests), in a fraction of the time. The report is then not
    * `complete`.
@@ -182,7 +185,9 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
   const reader = await TrailReader.open(source, remarks)
   const erased = new ErasedBodies(store.scratch)
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
-  const trusted = await openTrustedTree(reader, trustPolicy, earlier)
+  const ofLogs = new CheckpointsOfLogs(earlier)
+  const ofThisLog = earlier.filter(({ origin }) => origin === undefined)
+  const trusted = await openTrustedTree(reader, trustPolicy, ofThisLog, ofLogs)
   const wrapDigests: State[] = []
   let replayed: ReplayResult | undefined
   let groups: AuditedGroups | undefined
@@ -214,6 +219,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
         wrapDigests,
         trails,
         erased,
+        ofLogs,
         watchers: options,
       })
       if (older !== 'unavailable') {
@@ -229,6 +235,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
           tools,
           store,
           erased,
+          ofLogs,
           earlier: older?.groups,
           watchers: options,
           transactions,
@@ -241,6 +248,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
         : 'Files are damaged, so verdicts and sums were not recomputed. Repair the trail from another copy.'
       remarks.finding('not replayed', 'leaf 0', message)
     }
+    ofLogs.reportLeft(remarks)
   }
   // In a cluster with many logs, groups may have erased values that are stored in the root log.
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
@@ -281,6 +289,7 @@ interface OlderOptions {
   readonly store: ReplayStore
   readonly wrapDigests: State[]
   readonly trails: GroupTrails
+  readonly ofLogs: CheckpointsOfLogs
   readonly erased: ErasedBodies
   readonly watchers: AuditWatchers
 }
@@ -310,7 +319,7 @@ async function replayOlder(
     const own = new Remarks()
     const transactions = new TransactionCheck(options.store.scratch)
     const replayed = await replayOne(source, own, { generation, end: start.end, older, transactions }, options)
-    const { store, tools, trails, wrapDigests, erased, watchers } = options
+    const { store, tools, trails, wrapDigests, erased, ofLogs, watchers } = options
     const groups =
       replayed &&
       (await auditGroups(replayed, trails, {
@@ -318,6 +327,7 @@ async function replayOlder(
         store,
         tools,
         erased,
+        ofLogs,
         watchers,
         earlier: older?.groups,
         ends: start.groups,
@@ -353,7 +363,7 @@ async function replayOne(
   const reader = await TrailReader.open(source, remarks)
   const { start: _, ...anyStart } = trustPolicy
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
-  const trusted = await openTrustedTree(reader, policy, [end])
+  const trusted = await openTrustedTree(reader, policy, [end], options.ofLogs)
   if (trusted === undefined) return undefined
   const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`)
   const files = await checkFiles(reader, trusted, {

@@ -25,6 +25,30 @@ export interface TrustedTree {
   readonly known: readonly KnownRoot[]
 }
 
+/** Checkpoints from before that name their log. The audit of that log takes them, and none may be left. */
+export class CheckpointsOfLogs {
+  #left: readonly EarlierCheckpoint[]
+
+  constructor(earlier: readonly EarlierCheckpoint[]) {
+    this.#left = earlier.filter(({ origin }) => origin !== undefined)
+  }
+
+  take(origin: string): Seen[] {
+    const taken = this.#left.filter((seen) => seen.origin === origin)
+    this.#left = this.#left.filter((seen) => seen.origin !== origin)
+    return taken
+  }
+
+  reportLeft(remarks: Remarks): void {
+    for (const { origin } of this.#left) {
+      const message = `A checkpoint verified before is of the log ${origin}, which this audit has not reached. Give the trail of that log, and do not limit the audit to files.`
+      remarks.problem('ERR_AUDIT_MISSING', 'what the auditor knows', message)
+    }
+  }
+}
+
+type EarlierCheckpoint = Seen & { readonly origin?: string | undefined }
+
 /**
  * Reads and verifies policy chain and notes. Undefined, with problems, if no checkpoint is accepted.
  * @param earlier - checkpoints that the auditor has verified before.
@@ -33,6 +57,7 @@ export async function openTrustedTree(
   reader: TrailReader,
   trustPolicy: TrustPolicy,
   earlier: readonly Seen[],
+  ofLogs: CheckpointsOfLogs,
 ): Promise<TrustedTree | undefined> {
   const { remarks } = reader
   const chainBytes = await readTop(reader, 'policy-chain', policyChainBytesMax)
@@ -48,7 +73,7 @@ export async function openTrustedTree(
   })
   if (trustPolicy.start !== undefined && policy.generation === trustPolicy.generation)
     known.push(rootOf(trustPolicy.start, 'The start of the trust policy'))
-  for (const seen of earlier) known.push(rootOf(seen, 'A checkpoint verified before'))
+  for (const seen of [...earlier, ...ofLogs.take(policy.origin)]) known.push(earlierRoot(seen))
 
   // Outside witnesses sign later than the quorum, so the two notes may differ. The one that the witnesses have signed is
   // audited.
@@ -97,6 +122,8 @@ async function readTop(reader: TrailReader, path: string, bytesMax: number): Pro
   }
   return reader.whole(path, bytesMax)
 }
+
+export const earlierRoot = (seen: Seen): KnownRoot => rootOf(seen, 'A checkpoint verified before')
 
 function rootOf({ treeSize, rootHash }: Seen, source: string): KnownRoot {
   return { size: treeSize, rootHash, source, where: 'what the auditor knows' }

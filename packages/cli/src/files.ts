@@ -32,7 +32,11 @@ export async function openStream(path: string): Promise<ReadStream> {
  * Text without its byte order mark. @throws CipherlogError `ERR_FILE`, also if it is neither UTF-8 nor marked UTF-16
  */
 export async function readText(path: string): Promise<string> {
-  const bytes = await readBytes(path)
+  return textOf(await readBytes(path), path)
+}
+
+/** As {@link readText}, for a file that has been read. */
+export function textOf(bytes: Uint8Array, path: string): string {
   try {
     return decodeFileText(bytes).text
   } catch (cause) {

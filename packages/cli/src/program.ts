@@ -24,6 +24,7 @@ import { addNode } from './commands/cluster/node.ts'
 import { addOperators } from './commands/keys/operators.ts'
 import { addNamespaces } from './commands/data/namespaces.ts'
 import { addPolls } from './commands/polls/polls.ts'
+import { addDisclose } from './commands/audit/disclose.ts'
 import { addReceipt } from './commands/audit/receipt.ts'
 import { addRestore } from './commands/cluster/restore.ts'
 import { addResume } from './commands/data/resume.ts'
@@ -71,7 +72,7 @@ const clusterCommands = [
 ]
 const accessCommands = [addClients, addJoin, addKeys, addKit, addOperators, addCeremony]
 const pollCommands = [addTrustees, addPolls]
-const otherCommands = [addReceipt, addAudit, addWitness, addDemo, addCompletion, addRulesAliases]
+const otherCommands = [addDisclose, addReceipt, addAudit, addWitness, addDemo, addCompletion, addRulesAliases]
 
 interface ProgramOptions {
   /** The help also lists the hidden aliases. */

@@ -77,11 +77,12 @@ import { envelopesUnder, rewrapKeyset, rewrapOptionKinds, type RewrapOptions, ty
 import { eraseSubject } from './values/subject.ts'
 import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
-import { fetchReceipt } from './verify/receipt.ts'
+import { commandAt, fetchReceipt, receiptWithin } from './verify/receipt.ts'
 import { RegistryView } from './verify/registry-view.ts'
 import { inMemory } from './verify/trusted-state.ts'
 import { Consumers, consumeOptionKinds, type ConsumeOptions } from './watch/consume.ts'
 import type { StoredOffset } from './watch/consumer-offset.ts'
+import { disclose } from './watch/disclose.ts'
 import type { LogContext, WatchEntry } from './watch/log-entry.ts'
 import { readLog, readOptionKinds, type LogPage, type ReadOptions } from './watch/read-log.ts'
 import { watch, watchOptionKinds, type CaughtUp, type WatchOptions } from './watch/watch.ts'
@@ -179,6 +180,10 @@ export class Cipherlog {
       bundleCacheBytesMax: options.bundleCacheBytesMax,
       bundleStore: options.bundleStore,
       admitValue: options.admitValue,
+      receiptAt: (position, ofCall) =>
+        this.#whileOpen((log) =>
+          receiptWithin(log.replicas, ofCall, async () => (await commandAt(log, position)).receipt),
+        ),
     })
     const done = {
       view,
@@ -528,6 +533,25 @@ export class Cipherlog {
     checkOptions('read', options, readOptionKinds)
     const { readMsMax = readMsMaxDefault } = this.#options
     return readWithDeadline(this.replicas, options, (signal) => readLog(this.#log, options, readMsMax, signal))
+  }
+
+  /**
+   * Returns a file that shows one record to an outsider, and proves who wrote it and when: see `verifyDisclosure` in
+   * `cipherlog/verify`. Whoever has the file can read this record for ever, and no other one.
+   * @param position - the `position` of an applied put, delete or append.
+   * @throws CipherlogError `ERR_NOT_DISCLOSABLE` for any other command; `ERR_ERASED` if the content was erased or is past
+   *   its retention; `ERR_NOT_FOUND`, `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_READ`, `ERR_POLICY_RESTORED`.
+   */
+  async disclose(position: string, options: CallOptions = {}): Promise<Uint8Array> {
+    checkArgument('the position', position, 'string')
+    checkOptions('disclose', options, callOptionKinds)
+    const context = {
+      view: this.view,
+      reader: this.#reader,
+      trustPolicy: this.trustPolicy,
+      self: this.identity?.client,
+    }
+    return readWithDeadline(this.replicas, options, () => disclose(context, position))
   }
 
   /**

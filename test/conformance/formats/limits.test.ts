@@ -1,6 +1,7 @@
 /** What travels inside another format fits the limit it has there, with every field at its own limit. */
 import type { Codec } from '@cipherlog/core'
 import * as format from '@cipherlog/format'
+import { disclosure, disclosureBytesMax } from '@cipherlog/format/disclosure'
 import { hardState, hardStateBytesMax } from '@cipherlog/format/hard-state'
 import { expect, it } from 'vitest'
 import { encodedBytesMax } from '../../../scripts/format-docs/size.ts'
@@ -39,6 +40,10 @@ it.each<[string, Codec<unknown>, number]>([
   ['a signed genesis, in a policy chain', format.signedGenesis, limitIn(format.policyChain, 0)],
   ['a signed genesis, stored', format.signedGenesis, limitIn(format.storedGenesis, 0)],
   ['a leaf record, in a receipt', format.leafRecord, limitIn(format.receipt, 'leafRecord')],
+  ['a receipt, in a disclosure', format.receipt, limitIn(disclosure, 'receipt')],
+  ['the receipt of a group, in a disclosure', format.groupReceipt, limitIn(disclosure, 'receipt')],
+  ['a signed bundle, in a disclosure', format.signedCommandBundle, limitIn(disclosure, 'bundle')],
+  ['a disclosure', disclosure, disclosureBytesMax],
   ['a log entry', format.logEntry, format.logEntryBytesMax],
   ['a membership change, in a log entry', format.membershipChange, format.membershipChangeBytesMax],
   ['a HardState', hardState, hardStateBytesMax],

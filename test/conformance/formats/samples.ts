@@ -16,6 +16,7 @@ import { entryName, entryRef, logPart, peerHeader, snapshotMeta } from '@cipherl
 import { leafHash, nodeHash } from '@cipherlog/merkle/verify'
 import { claimSamples } from './claim-samples.ts'
 import { indexSamples } from './index-samples.ts'
+import { disclosureSamples } from './disclosure-samples.ts'
 import { confirmationSamples } from './confirmation-samples.ts'
 import { groupSamples } from './group-samples.ts'
 import { operatorSamples, plainPolicy } from './operator-samples.ts'
@@ -656,6 +657,7 @@ export const samples: readonly Sample[] = [
     tlogProof: world.bundleTlogProof,
     policyChain: encode(format.policyChain, [world.signedGenesisBytes, []]),
   }),
+  ...disclosureSamples,
 
   ...Object.values(keyringEntries).map((entry) => caseOf(format.keyringEntry, entry)),
   sample(format.keyringContent, { version: 1, entries: Object.values(keyringEntries), label: 'order service' }),

@@ -3,6 +3,7 @@ import { agent } from './agent.ts'
 import { backups } from './backups.ts'
 import { cluster } from './cluster.ts'
 import { custody } from './custody.ts'
+import { disclosing } from './disclosing.ts'
 import { erasing } from './erasing.ts'
 import { following } from './following.ts'
 import { indexes } from './indexes.ts'
@@ -20,8 +21,9 @@ import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
 const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, indexes, machines, agent]
+const ofOutsiders = [disclosing]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
-  [...ofApplications, ...ofOperators].flatMap((each) => Object.entries(each as Record<string, Operation>)),
+  [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) => Object.entries(each as Record<string, Operation>)),
 )

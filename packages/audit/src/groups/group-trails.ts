@@ -17,6 +17,7 @@ import {
 } from '@cipherlog/machine'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { originOfGroup, verifyGroupCheckpoint } from '@cipherlog/registry'
+import { earlierRoot, type CheckpointsOfLogs } from '../checkpoints.ts'
 import type { ErasedBodies } from '../erased-bodies.ts'
 import { checkFiles } from '../files-check.ts'
 import type { Tally } from '../leaf-check.ts'
@@ -35,6 +36,7 @@ interface GroupOptions {
   readonly tools: ReplayTools
   readonly store: ReplayStore
   readonly erased: ErasedBodies
+  readonly ofLogs: CheckpointsOfLogs
   readonly watchers: AuditWatchers
   readonly transactions: TransactionCheck
   /** The groups of the generations before a restore. */
@@ -170,7 +172,7 @@ async function auditGroup(
     end,
   }: { readonly name: string; readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
   { registry }: Pick<Ledger, 'registry'>,
-  { tools, store, erased, watchers, transactions }: GroupOptions,
+  { tools, store, erased, ofLogs, watchers, transactions }: GroupOptions,
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader
   const recorded = end ?? entry.recorded
@@ -186,6 +188,12 @@ async function auditGroup(
     recorded === undefined
       ? []
       : [{ size: recorded.treeSize, rootHash: recorded.rootHash, source: 'The root log', where: 'the directory' }]
+  for (const root of ofLogs.take(checkpoint.origin).map(earlierRoot)) {
+    known.push(root)
+    if (root.size <= size) continue
+    const message = `${root.source} has ${root.size} leaves, but this trail has only ${size}. The trail is an older one; fetch the newest.`
+    remarks.problem('ERR_AUDIT_ROLLED_BACK', root.where, message)
+  }
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`)
   const files = await checkFiles(

@@ -176,8 +176,12 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog polls result lunch --node https://10.0.0.1:7443 --policy trust-policy.cbor',
   ],
 
+  'cipherlog disclose': ['cipherlog disclose 17.0 --out consent.disclosure'],
   'cipherlog receipt': ['cipherlog receipt verify order.receipt'],
-  'cipherlog receipt verify': ['cipherlog receipt verify order.receipt --bundle order.receipt.bundle'],
+  'cipherlog receipt verify': [
+    'cipherlog receipt verify order.receipt --bundle order.receipt.bundle',
+    'cipherlog receipt verify consent.disclosure --policy trust-policy.cbor',
+  ],
   'cipherlog audit': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit verify': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit policy': ['cipherlog audit policy'],

@@ -16,7 +16,7 @@ const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],
     'Manage access and keys': ['clients', 'join', 'keys', 'kit', 'operators', 'ceremony'],
     'Hold polls': ['trustees', 'polls'],
-    Verify: ['receipt', 'audit', 'witness', 'demo'],
+    Verify: ['disclose', 'receipt', 'audit', 'witness', 'demo'],
   },
   'cipherlog keys': {
     'Create and share': ['list', 'create', 'share'],

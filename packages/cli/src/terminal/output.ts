@@ -42,7 +42,7 @@ export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Stream
     json,
     result: (value, text) => {
       clear()
-      stdout.write(json ? `${toJson(withWarnings(value))}\n` : `${forTerminal(stdout, text)}\n`)
+      stdout.write(json ? `${jsonFor(stdout, withWarnings(value))}\n` : `${forTerminal(stdout, text)}\n`)
     },
     note: (text) => {
       clear()
@@ -87,6 +87,14 @@ function spelledOut(text: string): string {
   )
 }
 
+/** JSON escapes only the first 32 control characters. A terminal also obeys later ones, and marks that reorder text. */
+function jsonFor(stream: Streams['stdout'], value: unknown): string {
+  const json = toJson(value)
+  if (stream.isTTY !== true) return json
+  const escaped = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+  return json.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => character.split('').map(escaped).join(''))
+}
+
 /** Colours appear on a terminal only, and not with NO_COLOR. */
 export function style(stream: Streams['stderr'], format: Parameters<typeof styleText>[0], text: string): string {
   return stream.isTTY === true ? styleText(format, text, { stream }) : text
@@ -122,7 +130,7 @@ export function printError(error: unknown, json: boolean, { stderr, env }: Pick<
   const code = expected ? error.code : 'ERR_INTERNAL'
   const message = error instanceof Error ? error.message : String(error)
   if (json) {
-    stderr.write(`${toJson({ error: { code, message, details: expected ? error.details : {} } })}\n`)
+    stderr.write(`${jsonFor(stderr, { error: { code, message, details: expected ? error.details : {} } })}\n`)
     return
   }
   // Clears a progress line.

@@ -20,7 +20,7 @@ import {
   utf8,
   type CipherlogError,
 } from '@cipherlog/core'
-import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal'
+import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal/value'
 import { checkArgument } from './arguments.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'

@@ -70,11 +70,12 @@ export async function* versionsOf(
       if (content === undefined) continue
       const { value, subjectId } = content
       const subject = subjectId === undefined ? {} : { subjectId }
-      yield { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
+      const version = { ...facts, ...subject, value: op === 'put' ? value : undefined, problem: undefined }
+      yield context.reader.withReceipt(version, found.put)
     } catch (error) {
       // A faulty writer must not hide what was there before.
       if (!isProblemOfValue(error)) throw error
-      yield { ...facts, value: undefined, problem: error.code }
+      yield context.reader.withReceipt({ ...facts, value: undefined, problem: error.code }, found.put)
     }
     if (--left === 0) return
   }
@@ -100,7 +101,7 @@ export async function valueAt(
     if (content === undefined) return undefined
     const read = readFrom(found.put, content)
     const hasExpired = read.expiresAt !== undefined && read.expiresAt <= (await logTimeAt(context, position))
-    return hasExpired ? undefined : read
+    return hasExpired ? undefined : context.reader.withReceipt(read, found.put)
   }
   return undefined
 }

@@ -145,11 +145,13 @@ interface KeyRange {
   readonly listed: ListedNames
 }
 
-/** An entry without its cursor. */
-type Entry = Omit<Listed, 'cursor'>
+/** An entry without its cursor and its method. */
+type Entry = Omit<Listed, 'cursor' | 'receipt'>
 
 interface Opened {
   readonly entry: Entry
+  /** The command of the entry. */
+  readonly put: ProvenPut
   /** The value at which the name is listed, if that is under an earlier name key. */
   readonly earlier?: Entry | undefined
 }
@@ -194,15 +196,13 @@ async function* listUnder(
       const entry = await openEntry(reader, scope, put, { allPartitions, confirmed, onProblem })
       if (entry?.name.startsWith(wanted) !== true) return undefined
       const { names } = context.reader
-      if (!names.areSeveral(scope.namespace)) return { entry }
+      if (!names.areSeveral(scope.namespace)) return { entry, put }
       const ofName = { ...scope, partition: entry.partition }
       const version = nameKeyVersionOf(put.head.key!)!
       const earlier = names.keysOf(ofName, entry.name).filter((stored) => stored.version < version)
       if (earlier.some(({ key }) => listed.has(key))) return undefined
       const newest = await newestOf(context, ofName, { put, entry }, { linearizable, confirmed, isEarly, onProblem })
-      return (
-        newest && { entry: newest, earlier: version < names.versionsOf(scope.namespace).current ? entry : undefined }
-      )
+      return newest && { ...newest, earlier: version < names.versionsOf(scope.namespace).current ? entry : undefined }
     }
     // With several name keys each entry needs another request, so all are sent together.
     const opened = context.reader.names.areSeveral(scope.namespace) ? await Promise.all(puts.map(openOne)) : undefined
@@ -216,7 +216,7 @@ async function* listUnder(
         const outlivesErasure = earlier.subjectId !== undefined && earlier.subjectId !== entry.subjectId
         listed.add(put.head.key!, earlier.expiresAt ?? (outlivesErasure ? Infinity : undefined))
       }
-      yield { ...entry, cursor: listed.cursorAt(put.head.key!) }
+      yield reader.withReceipt({ ...entry, cursor: listed.cursorAt(put.head.key!) }, found.put)
       if (--left === 0) return
     }
     if (next !== undefined) reading ??= pageAfter(next, left)
@@ -237,16 +237,17 @@ async function newestOf(
     isEarly,
     onProblem,
   }: Pick<ListOptions, 'confirmed' | 'onProblem'> & { readonly linearizable: boolean; readonly isEarly: boolean },
-): Promise<Entry | undefined> {
+): Promise<Opened | undefined> {
   const all = await reader.newestUnderEach(scope, [entry.name], { linearizable, confirmed, isEarly, replicas: 'one' })
   const [newest] = all
   const first = all.findLast((each) => !isGone(each.put))
   if (newest === undefined || first === undefined || isGone(newest.put)) return undefined
   if (first.version !== nameKeyVersionOf(put.head.key!)) return undefined
-  if (newest === first) return entry
-  return reader.at(scope.namespace, newest.put.head.key!, (there) =>
+  if (newest === first) return { entry, put }
+  const opened = await reader.at(scope.namespace, newest.put.head.key!, (there) =>
     openEntry(there, scope, newest.put, { confirmed, onProblem }),
   )
+  return opened && { entry: opened, put: newest.put }
 }
 
 /** A page of a list, for callers that show one at a time. */

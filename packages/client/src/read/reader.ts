@@ -1,7 +1,7 @@
 /** Reads values. A value is opened only after its command is proven, and its name is compared after opening. */
 import type { ProvenCommand, ProvenLeaf } from '@cipherlog/api'
-import { decode, equalBytes, errorCode } from '@cipherlog/core'
-import { openValue } from '@cipherlog/crypto/seal'
+import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
+import { messageKeyOf, openValue } from '@cipherlog/crypto/seal'
 import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
 import type { Opening } from '@cipherlog/format/own-circuit'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
@@ -10,6 +10,7 @@ import type { Keyring } from '../keys/keyring.ts'
 import { Names, type NameScope, type StoredName } from '../keys/names.ts'
 import { contextOf } from '../keys/seal-command.ts'
 import { decodeContent, type Content, type Value } from '../model/content.ts'
+import type { CallOptions } from '../model/deadline.ts'
 import { anotherCommand, keyMissing, logEnded } from '../model/errors.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
@@ -22,6 +23,7 @@ import { LeafVerifier, type VerifiedLeaf } from '../verify/leaf-verifier.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { findNamespace } from '../verify/namespaces.ts'
+import type { Receipt } from '../verify/receipt.ts'
 import { endOfLeaf, isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
 import type { BundleStore } from '../verify/stored-leaves.ts'
@@ -41,6 +43,7 @@ export interface ReaderOptions {
   readonly bundleCacheBytesMax?: number | undefined
   readonly bundleStore?: BundleStore | undefined
   readonly admitValue?: ((bytes: number) => void) | undefined
+  readonly receiptAt: (position: string, options: CallOptions) => Promise<Receipt>
 }
 
 /** The context of reads that return many values. */
@@ -71,7 +74,15 @@ export interface Read<T = Value> {
    * subject. Give the id to a write as `subjectId` to keep the subject.
    */
   readonly subjectId?: string
+  /**
+   * Fetches and verifies the receipt of the command that wrote the value. The method is not enumerable, so copies of the
+   * result do not have it.
+   */
+  receipt(options?: CallOptions): Promise<Receipt>
 }
+
+/** A result without its method. */
+export type ReadData = Omit<Read, 'receipt'>
 
 /** An opened value, with the subject that its envelope names. */
 export interface OpenedContent extends Content, Pick<Read, 'subjectId'> {}
@@ -149,6 +160,7 @@ export class Reader {
         bundleCacheBytesMax,
         bundleStore,
         admitValue: this.#options.admitValue,
+        receiptAt: this.#options.receiptAt,
         view: log.view,
         replicas: log.replicas,
       })
@@ -190,7 +202,8 @@ export class Reader {
       const content = await (asked.confirmed ? newest.reader.openConfirmed(put) : newest.reader.openUnlessErased(put))
       if (content !== undefined) {
         if (content.name !== newest.name || content.partition !== scope.partition) throw wrongName(put)
-        return asked.confirmed ? { ...readFrom(put, content), newest: 'confirmed' } : readFrom(put, content)
+        const read = readFrom(put, content)
+        return this.withReceipt<ReadData>(asked.confirmed ? { ...read, newest: 'confirmed' } : read, put)
       }
       // The subject was erased during the read, and the name may have got another value before that.
       erased = put
@@ -322,9 +335,33 @@ export class Reader {
   }
 
   /** The newest value of a name, opened. The client remembers its position. */
-  readOf(namespace: string, put: ProvenPut, content: OpenedContent): Read {
+  readOf(namespace: string, put: ProvenPut, content: OpenedContent): ReadData {
     this.record(namespace, put)
     return readFrom(put, content)
+  }
+
+  /**
+   * Gives a result its method `receipt`. Programs clone, serialise and compare results, so the result stays a plain object
+   * and the method is not enumerable. The method does not keep the ciphertext in memory.
+   */
+  withReceipt<T extends Pick<Read, 'position'>>(result: T, { head, treeSize }: ProvenPut): T & Pick<Read, 'receipt'> {
+    const { position } = result
+    const readEarly = treeSize === 0 ? head.ciphertext!.sha256.slice() : undefined
+    const value = (options: CallOptions = {}) => this.#receipt(position, readEarly, options)
+    return Object.defineProperty(result, 'receipt', { value, writable: true, configurable: true }) as T & Read
+  }
+
+  /** @param readEarly - the digest of the ciphertext, if no checkpoint has proven it yet. */
+  async #receipt(position: string, readEarly: Uint8Array | undefined, options: CallOptions): Promise<Receipt> {
+    const receipt = await this.#options.receiptAt(position, options)
+    const proven = receipt.head!.ciphertext?.sha256
+    const isSame = readEarly === undefined || (proven !== undefined && equalBytes(proven, readEarly))
+    if (isSame && receipt.verdict === verdicts.applied) return receipt
+    throw new VerificationError(
+      'ERR_VERIFY_ANSWER',
+      `The log does not have the value that was read at ${position}; keep the receipt as evidence.`,
+      { details: { receipt: receipt.bytes } },
+    )
   }
 
   /** Remembers the position of a key, so that no older state of it is accepted. */
@@ -358,6 +395,19 @@ export class Reader {
           ? openUnproven(this.names, client, head, opened)
           : decodeContent(opened)
     return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
+  }
+
+  /**
+   * The key that opens this one ciphertext, 32 bytes. The command must be of this reader's log or a predecessor, and its head
+   * must be verified. Nothing is decrypted here: `openDisclosed` checks the key.
+   * @throws CipherlogError `ERR_KEY_MISSING`, `ERR_ERASED`, `ERR_OPEN_FAILED`.
+   */
+  async messageKey(client: Uint8Array, head: CommandHead, ciphertext: Uint8Array): Promise<Uint8Array> {
+    if (head.envelope === undefined) throw keyMissing('anything to open a command without an envelope')
+    const { key: contentKey } = this.envelopes.known(head.envelope) ?? (await this.#openEnvelope(head, head.envelope))
+    this.#options.admitValue?.(ciphertext.length)
+    const context = contextOf(this.#options.cluster, client, head)
+    return messageKeyOf({ contentKey, context, sealed: ciphertext, valueFormat: head.valueFormat })
   }
 
   /** A program that limits its memory must not be sent pages that it has not asked for. */
@@ -495,7 +545,7 @@ function isBeforeSeen(view: LogView, namespace: string, put: ProvenPut): boolean
 const positionOf = ({ leaf: { leaf }, command }: ProvenCommand): Position => ({ leaf, command })
 
 /** What is proven about a value, whether it can be opened or not. */
-export function factsOf(put: ProvenPut): Omit<Read, 'value' | 'newest'> {
+export function factsOf(put: ProvenPut): Omit<ReadData, 'value' | 'newest'> {
   const { head, client, leaf, command, treeSize, origin, logTime } = put
   const expiry = head.args && decode(commandArguments, head.args).expiry
   const facts = { position: `${origin}#${leaf}.${command}`, leaf, command, client, treeSize }
@@ -503,9 +553,9 @@ export function factsOf(put: ProvenPut): Omit<Read, 'value' | 'newest'> {
 }
 
 /** A proven command and its opened content, as a caller gets them. */
-export function readFrom(put: ProvenPut, { value, subjectId }: OpenedContent): Read {
+export function readFrom(put: ProvenPut, { value, subjectId }: OpenedContent): ReadData {
   const { position, leaf, command, client, treeSize, expiresAt } = factsOf(put)
-  const read: Read = { value, newest: 'claimed', position, leaf, command, client, treeSize }
+  const read: ReadData = { value, newest: 'claimed', position, leaf, command, client, treeSize }
   const expiring = expiresAt === undefined ? read : { ...read, expiresAt }
   return subjectId === undefined ? expiring : { ...expiring, subjectId }
 }

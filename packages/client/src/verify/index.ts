@@ -1,4 +1,6 @@
-/** Verifies receipts offline. It needs no key, no connection and no module of Node, and is small enough for any page. */
+/** Verifies receipts and disclosures offline. It needs no key, no connection and no module of Node, and is small enough for any page. */
 export { decodeTrustPolicy, verifyReceipt, type VerifiedReceipt } from '@cipherlog/registry'
+export { verifyDisclosure, type VerifiedDisclosure } from './disclosure.ts'
+export type { Value } from '../model/content.ts'
 export type { TrustPolicy } from '@cipherlog/format'
 export { CipherlogError, PolicyError, VerificationError } from '@cipherlog/core'

@@ -1,14 +1,24 @@
 /** Receipts: from a replica's claim to a proof that stays valid (docs/reference/protocol.md "Receipts"). */
-import { decode, equalBytes, VerificationError } from '@cipherlog/core'
-import { group0, groupReceipt, receipt as receiptCodec, type TrustPolicy, type Verdict } from '@cipherlog/format'
+import { CipherlogError, decode, equalBytes, VerificationError } from '@cipherlog/core'
+import {
+  group0,
+  groupReceipt,
+  receipt as receiptCodec,
+  type CommandBundle,
+  type TrustPolicy,
+  type Verdict,
+} from '@cipherlog/format'
 import { parseTlogProof } from '@cipherlog/merkle/verify'
 import { openReceipt, receiptBytesMax, type VerifiedReceipt } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
 import type { CommandOutcome } from '../write/bundler.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { anotherCommand } from '../model/errors.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { publishingMs, type Replicas } from '../transport/replicas.ts'
 import type { OpenLog } from './logs.ts'
+import { locate, parsePosition } from './positions.ts'
+import { openBundle } from './stored-command.ts'
 
 /**
  * A receipt that can be stored. `verifyReceipt({ receipt: bytes, trustPolicy, bundle, command })` verifies it offline
@@ -95,6 +105,46 @@ async function fetchLeaf(
     },
     { worksMs: publishingMs },
   )
+}
+
+/** A proven command, with the bundle that its client has signed. */
+export interface CommandWithReceipt {
+  readonly receipt: Receipt
+  readonly bundle: CommandBundle
+  readonly command: number
+}
+
+/**
+ * Fetches and verifies the command at a position of any log of the cluster, whatever its verdict is.
+ * @throws RangeError if the text is not the position of a command; CipherlogError `ERR_NOT_FOUND`; as {@link locate}.
+ */
+export async function commandAt(
+  { view: { logs }, trustPolicy }: Omit<ReceiptContext, 'replicas'>,
+  position: string,
+): Promise<CommandWithReceipt> {
+  const { origin, leaf, command } = parsePosition(position)
+  if (command === undefined)
+    throw new RangeError(`${position} names a whole leaf; add the command, as in ${position}.0`)
+  const log = await logs.require(origin)
+  return logs.readingSuccessorOf(log, async ({ view, replicas }) => {
+    const { generation } = await locate(view.lineage, position)
+    return replicas.read(
+      async (connection) => {
+        const stored = await connection.leaf(leaf, generation)
+        const bundle = (await openBundle(view, stored, log))?.bundle
+        if (bundle?.heads[command] === undefined) {
+          throw new CipherlogError('ERR_NOT_FOUND', `There is no command at ${position}; check the position.`)
+        }
+        const bytes = await connection.receipt(leaf, waitMs, generation)
+        const verified = openReceipt({ receipt: bytes, trustPolicy, bundle: stored.signed })(command)
+        if (verified.position !== position) throw anotherCommand()
+        const { checkpoint } = parseTlogProof(tlogProofOf(verified.leafRecord, bytes))
+        await view.open(connection, checkpoint)
+        return { receipt: { ...verified, verdict: verified.verdict!, bytes, bundle: stored.signed }, bundle, command }
+      },
+      { worksMs: publishingMs },
+    )
+  })
 }
 
 function tlogProofOf({ group }: VerifiedReceipt['leafRecord'], receipt: Uint8Array): string {

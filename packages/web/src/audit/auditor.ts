@@ -13,6 +13,7 @@ import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
 import { findTrails, isOfTrail, identifyFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
 import { httpTrail } from '@cipherlog/audit/http-trail'
+import { checkDisclosure, type CheckedDisclosure } from './disclosure/check.ts'
 import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter } from './record-index.ts'
 import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Selection } from './thread-api.ts'
@@ -77,6 +78,7 @@ export class Auditor implements AuditThread {
   async look(): Promise<Found> {
     const found = {
       receipts: [] as Found['receipts'][number][],
+      disclosures: [] as Found['disclosures'][number][],
       others: [] as Found['others'][number][],
       earlier: [] as Found['earlier'][number][],
       // A dropped folder may hold unrelated files, which are not reported.
@@ -89,6 +91,7 @@ export class Auditor implements AuditThread {
       const known = await identifyFile(file)
       if (known?.is === 'policy') policy = known.bytes
       else if (known?.is === 'receipt') found.receipts.push({ name: path, bytes: known.bytes })
+      else if (known?.is === 'disclosure') found.disclosures.push({ name: path, bytes: known.bytes })
       else if (known?.is === 'checkpoint') found.earlier.push(known.seen)
       else if (known?.is === 'unreadable') found.unreadable.push(path)
       else if (known !== undefined) found.others.push({ name: path, bytes: known.bytes })
@@ -240,6 +243,10 @@ export class Auditor implements AuditThread {
 
   receipt(bytes: Uint8Array, policy: Uint8Array | undefined, bundle?: Uint8Array): CheckedReceipt {
     return checkReceipt(bytes, policy && decodeTrustPolicy(policy), bundle)
+  }
+
+  disclosure(bytes: Uint8Array, policy: Uint8Array | undefined, trustWriter: boolean): CheckedDisclosure {
+    return checkDisclosure(bytes, policy && decodeTrustPolicy(policy), trustWriter)
   }
 
   async #sourcesOf(url: string | undefined, signal: AbortSignal): Promise<Sources> {

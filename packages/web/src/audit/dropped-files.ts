@@ -1,12 +1,13 @@
 /**
- * Identifies dropped files: a trail folder, a node's data or a backup with the trails of many logs, receipts, a trust
- * policy, or a saved checkpoint or report.
+ * Identifies dropped files: a trail folder, a node's data or a backup with the trails of many logs, receipts, disclosures, a
+ * trust policy, or a saved checkpoint or report.
  *
  * Files are identified by their content. In a folder, only files with the names of trails and trust policies are read,
  * because a cluster's folder also holds keys.
  */
 import { decode, utf8ToString } from '@cipherlog/core'
 import { groupReceipt, receipt, type Seen } from '@cipherlog/format'
+import { beginsAsDisclosure, disclosureBytesMax } from '@cipherlog/format/disclosure'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { decodeTrustPolicy, receiptBytesMax, trustPolicyBytesMax } from '@cipherlog/registry'
 import { checkpointInReport, reportBytesMax } from './saved-report.ts'
@@ -36,6 +37,7 @@ export interface FoundTrails {
 
 export type KnownFile =
   | { readonly is: 'receipt'; readonly bytes: Uint8Array }
+  | { readonly is: 'disclosure'; readonly bytes: Uint8Array }
   | { readonly is: 'policy'; readonly bytes: Uint8Array }
   | { readonly is: 'checkpoint'; readonly seen: Seen & { readonly origin: string } }
   /** Perhaps the bundle that a receipt is about. */
@@ -108,10 +110,12 @@ function inRoles(trails: readonly FoundTrail[]): FoundTrails | undefined {
 
 /** Identifies a single file. Undefined if it is too large to be of any known kind. */
 export async function identifyFile(file: Blob): Promise<KnownFile | undefined> {
-  if (file.size > Math.max(receiptBytesMax, reportBytesMax)) return undefined
+  if (file.size > Math.max(disclosureBytesMax, receiptBytesMax, reportBytesMax)) return undefined
   const bytes = await bytesIn(file)
   if (bytes === undefined) return { is: 'unreadable' }
   if (bytes.length <= trustPolicyBytesMax && isValid(() => decodeTrustPolicy(bytes))) return { is: 'policy', bytes }
+  // A damaged disclosure counts too, so that its check names the damage.
+  if (beginsAsDisclosure(bytes)) return { is: 'disclosure', bytes }
   if (bytes.length <= receiptBytesMax) {
     const isReceipt = [receipt, groupReceipt].some((codec) => isValid(() => decode(codec as typeof receipt, bytes)))
     if (isReceipt) return { is: 'receipt', bytes }

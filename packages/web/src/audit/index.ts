@@ -1,10 +1,12 @@
-/** The Audit tab: the user drops a trail or a receipt, or enters an address, and sees it being verified. */
+/** The Audit tab: the user drops a trail, a receipt or a disclosure, or enters an address, and sees it being verified. */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import { toHex } from '@cipherlog/core'
 import { decodeTrustPolicy } from '@cipherlog/registry'
 import type { PageContext } from '../shell/context.ts'
 import { countOfText } from '../shell/text.ts'
 import { conclude, plainProblem, type AuditContext, type Conclusion, type PlainProblem } from './conclusion.ts'
+import type { CheckedDisclosure } from './disclosure/check.ts'
+import { disclosureView } from './disclosure/view.ts'
 import { droppedFiles, pickedFiles, type PickedFile } from './picked-files.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import { receiptView } from './receipt-view.ts'
@@ -62,6 +64,7 @@ class AuditTab {
   #running: Running | undefined
   #ended: Ended | undefined
   #receipts: readonly { readonly name: string; readonly receipt: CheckedReceipt }[] = []
+  #disclosures: (Found['disclosures'][number] & { checked: CheckedDisclosure })[] = []
 
   constructor(element: HTMLElement, page: PageContext) {
     this.#element = element
@@ -89,8 +92,9 @@ class AuditTab {
     if (this.#running !== undefined) return this.#runningView(this.#running)
     if (this.#ended !== undefined) return this.#endedView(this.#ended)
     return html`${this.#receipts.map(({ name, receipt }) => receiptView(name, receipt))}
+    ${this.#disclosures.map((each) => disclosureView(each.name, each.checked, () => void this.#trustWriter(each)))}
     ${startView({
-      isFirst: this.#receipts.length === 0,
+      isFirst: this.#receipts.length + this.#disclosures.length === 0,
       notice: this.#notice,
       trailUrl: this.#page.trailUrl,
       trust: this.#trust(),
@@ -168,21 +172,34 @@ class AuditTab {
     this.#notice = noticeOf(found)
     if (found.trail !== undefined && this.#notice === '')
       return this.#audit(undefined, found.trail.folder.replace(/\/$/, '') || 'The dropped files')
-    if (found.receipts.length > 0) await this.#checkReceipts(found)
+    if (found.receipts.length + found.disclosures.length > 0) await this.#checkReceipts(found)
     this.#page.announce(this.#notice)
     this.draw()
   }
 
-  async #checkReceipts({ receipts, others }: Found): Promise<void> {
+  async #checkReceipts({ receipts, disclosures, others }: Found): Promise<void> {
     const { policy } = this.#trust()
     const bundle = receipts.length === 1 && others.length === 1 ? others[0]!.bytes : undefined
     const checked: { name: string; receipt: CheckedReceipt }[] = []
     for (const { name, bytes } of receipts) {
       checked.push({ name, receipt: await this.#call('receipt', bytes, policy, bundle) })
     }
+    this.#disclosures = await Promise.all(
+      disclosures.map(async (each) => ({
+        ...each,
+        checked: await this.#call('disclosure', each.bytes, policy, false),
+      })),
+    )
     this.#ended = undefined
     this.#receipts = checked
-    this.#page.announce(checked.map(({ receipt }) => receipt.says).join(' '))
+    const results = [...checked.map(({ receipt }) => receipt), ...this.#disclosures.map((each) => each.checked)]
+    this.#page.announce(results.map(({ says }) => says).join(' '))
+  }
+
+  async #trustWriter(disclosure: { readonly bytes: Uint8Array; checked: CheckedDisclosure }): Promise<void> {
+    disclosure.checked = await this.#call('disclosure', disclosure.bytes, this.#trust().policy, true)
+    this.#page.announce(disclosure.checked.says)
+    this.draw()
   }
 
   /** A policy that the user dropped takes precedence over the pinned one. */
@@ -205,6 +222,7 @@ class AuditTab {
     this.#running = running
     this.#ended = undefined
     this.#receipts = []
+    this.#disclosures = []
     this.#records = undefined
     this.draw()
     this.#page.announce('The audit has begun.')
@@ -292,19 +310,21 @@ class AuditTab {
   }
 }
 
-function noticeOf({ policy, earlier, receipts, trail, others, unreadable }: Found): string {
+function noticeOf({ policy, earlier, receipts, disclosures, trail, others, unreadable }: Found): string {
   const [first, ...more] = unreadable
   if (first !== undefined) {
     const what = more.length === 0 ? first : `${first} and ${countOfText(more.length, 'other file')}`
     return `This browser cannot read ${what}. Check that it still exists. For a folder, use “Choose a folder”.`
   }
-  if (trail !== undefined || receipts.length > 0) return ''
+  if (trail !== undefined || receipts.length + disclosures.length > 0) return ''
   const parts = [
-    ...(policy === undefined ? [] : ['The trust policy is loaded. Now add a trail or a receipt.']),
+    ...(policy === undefined ? [] : ['The trust policy is loaded. Now add a trail, a receipt or a disclosure.']),
     ...(earlier.length === 0 ? [] : ['The next trail must extend the checkpoint that you gave.']),
     ...(others.length === 0 || policy !== undefined || earlier.length > 0
       ? []
-      : [`${countOfText(others.length, 'file')}, but no trail, receipt, trust policy or report among them.`]),
+      : [
+          `${countOfText(others.length, 'file')}, but no trail, receipt, disclosure, trust policy or report among them.`,
+        ]),
   ]
   return parts.join(' ') || 'There is no trail here: a trail is a folder with a file “checkpoint” and a folder “tile”.'
 }

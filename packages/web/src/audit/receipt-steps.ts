@@ -52,7 +52,7 @@ export interface CheckedReceipt {
 /** Codes of what can be wrong with a signed checkpoint. */
 const aboutSignatures = /^ERR_(?:POLICY|VERIFY_NOTE|VERIFY_SPLIT|DECODE_NOTE|DECODE_CHECKPOINT)/
 
-interface Parts {
+export interface Parts {
   readonly record: Uint8Array
   readonly tlogProof: string
   readonly policyChain: Uint8Array
@@ -161,7 +161,7 @@ function stepsOf(context: {
   })
 }
 
-function partsOf(bytes: Uint8Array): Parts {
+export function partsOf(bytes: Uint8Array): Parts {
   // A receipt begins with its version: a map, key 0, and the number.
   const decoded = bytes[2] === 2 ? decode(groupReceipt, bytes) : decode(receiptCodec, bytes)
   return { record: decoded.leafRecord, tlogProof: decoded.tlogProof, policyChain: decoded.policyChain }

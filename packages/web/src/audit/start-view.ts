@@ -32,7 +32,7 @@ export function startView(options: StartOptions): TemplateResult {
     }
     <section class="card drop" @dragenter=${mark(true)} @dragleave=${mark(false)} @drop=${mark(false)}>
       <h2>${isFirst ? 'Drop a trail or a receipt here' : 'Drop something else here'}</h2>
-      <p class="about">A copied folder, the data of a node, a backup, or a receipt.</p>
+      <p class="about">A copied folder, the data of a node, a backup, a receipt, or a disclosure.</p>
       <div class="line">${picker('Choose a folder', true, onFiles)} ${picker('Choose files', false, onFiles)}</div>
       <p role="status">${notice}</p>
     </section>

@@ -1,6 +1,7 @@
 /** The messages between the page and the auditor's worker. Every call has one answer; events may arrive in between. */
 import type { AuditProgress, AuditRemark, AuditReport } from '@cipherlog/audit'
 import type { Seen } from '@cipherlog/format'
+import type { CheckedDisclosure } from './disclosure/check.ts'
 import type { CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter, TimeSpan } from './record-index.ts'
 import type { RecordRow, RowDetails } from './read-leaf.ts'
@@ -21,6 +22,7 @@ export interface Found {
   }
   readonly policy?: Uint8Array
   readonly receipts: readonly { readonly name: string; readonly bytes: Uint8Array }[]
+  readonly disclosures: readonly { readonly name: string; readonly bytes: Uint8Array }[]
   /** Perhaps a bundle that a receipt is about. */
   readonly others: readonly { readonly name: string; readonly bytes: Uint8Array }[]
   readonly earlier: readonly KnownCheckpoint[]
@@ -115,6 +117,8 @@ export interface AuditThread {
   leafAt(log: string, time: number): number
   /** Without a policy the cluster is taken from the receipt itself. */
   receipt(bytes: Uint8Array, policy: Uint8Array | undefined, bundle?: Uint8Array): CheckedReceipt
+  /** As for a receipt. */
+  disclosure(bytes: Uint8Array, policy: Uint8Array | undefined, trustWriter: boolean): CheckedDisclosure
 }
 
 export type Question = {

@@ -162,6 +162,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Cipherlog.read': (options) => log.read(options),
   'Cipherlog.read, backwards': (options) => log.read({ backwards: true, ...options }),
   'Cipherlog.connect': (options) => world.connect({ dial, ...options }),
+  'Cipherlog.disclose': (options) => log.disclose(done.position, options),
   'Cipherlog.resume': (options) => log.resume(unknown.bytes, options),
   'Cipherlog.lookUp': (options) => log.lookUp(unknown.bytes, options),
   'Cipherlog.eraseSubject': (options) => log.eraseSubject('ada', options),

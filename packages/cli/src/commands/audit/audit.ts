@@ -4,13 +4,13 @@ import { readdir, stat } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
 import type { AuditReport, TrailSource } from '@cipherlog/audit'
-import type { Seen } from '@cipherlog/format'
+import type { Seen, TrustPolicy } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
 import { ownMachines } from '../../admin/backup/own-machines.ts'
 import { clusterFiles, nodeFiles } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readText, readTrustPolicy, unlessMissing } from '../../files.ts'
+import { readBytes, readTrustPolicy, textOf, unlessMissing } from '../../files.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../../terminal/shown-path.ts'
 import { addAuditPolicy } from './audit-policy.ts'
@@ -41,7 +41,12 @@ export function addAudit(program: CliCommand): void {
       'folder with the files of a trail, such as a copy of nodes/1/data/trail; or the URL of a mirror',
     )
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
-    .option('--earlier <file>', 'a saved checkpoint that the trail must extend; may be repeated', collect, [])
+    .option(
+      '--earlier <file>',
+      'a saved checkpoint, or a disclosure, that the trail must extend; may be repeated',
+      collect,
+      [],
+    )
     .option(
       '--older <folder>',
       'trail of an older generation, oldest first; may be repeated; default: those beside the trail',
@@ -95,7 +100,7 @@ export function addAudit(program: CliCommand): void {
       const older = options.older.length === 0 && !isUrl ? await olderBeside(trail) : options.older
       const urls = new TrailUrls(output)
       const found = isUrl ? await urls.open(trail) : { trail: await sourceOf(trail), older: [], groups: [] }
-      const earlier = await Promise.all(options.earlier.map(readCheckpoint))
+      const earlier = await Promise.all(options.earlier.map((file) => readCheckpoint(file, trustPolicy)))
       const machines = await ownMachines(options.machinesDir)
       const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
       try {
@@ -152,10 +157,25 @@ async function groupsBeside(trail: string): Promise<string[]> {
   return trails.filter((each) => existsSync(join(each, 'checkpoint')))
 }
 
-/** Size and root of a C2SP checkpoint in a file. Its signatures were verified before it was saved. */
-async function readCheckpoint(file: string): Promise<Seen> {
+/**
+ * Size and root of the checkpoint in a file. A C2SP checkpoint was verified before it was saved. A disclosure comes from
+ * somebody else, so it is verified here: a forged one must not accuse the log.
+ */
+async function readCheckpoint(file: string, trustPolicy: TrustPolicy): Promise<Seen & { readonly origin?: string }> {
+  const { beginsAsDisclosure, disclosureBytesMax } = await import('@cipherlog/format/disclosure')
+  const bytes = await readBytes(file, disclosureBytesMax)
+  if (beginsAsDisclosure(bytes)) {
+    const { verifyDisclosure } = await import('@cipherlog/client/verify')
+    // The checkpoint does not depend on the writer.
+    const { origin, size, rootHash } = verifyDisclosure({
+      disclosure: bytes,
+      trustPolicy,
+      trustWriter: true,
+    }).checkpoint
+    return { origin, treeSize: size, rootHash }
+  }
   const { parseCheckpoint, parseNote } = await import('@cipherlog/merkle/verify')
-  const note = await readText(file)
+  const note = textOf(bytes, file)
   try {
     const { size, rootHash } = parseCheckpoint(parseNote(note).text)
     return { treeSize: size, rootHash }

@@ -1,17 +1,19 @@
-/** `cipherlog receipt verify`: verifies offline that a leaf is in the log. */
+/** `cipherlog receipt verify`: verifies offline that a leaf is in the log, or what a disclosed record says. */
 import { join } from 'node:path'
 import { CipherlogError, DecodeError } from '@cipherlog/core'
-import { verdictName, verdicts as verdictNumbers } from '@cipherlog/format'
+import { verdictName, verdicts as verdictNumbers, type TrustPolicy } from '@cipherlog/format'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, readTrustPolicy } from '../../files.ts'
+import type { Output } from '../../terminal/output.ts'
 
 interface VerifyOptions {
   readonly policy?: string
   readonly bundle?: string
   readonly command?: number
+  readonly trustWriter?: true
 }
 
 /** A decoding error alone does not tell the user that they have named the wrong file. */
@@ -21,29 +23,37 @@ function namingFiles<T>(receipt: string, bundle: string | undefined, verify: () 
   } catch (cause) {
     if (!(cause instanceof DecodeError)) throw cause
     const orBundle = bundle === undefined ? '' : `, or ${bundle} is not a bundle`
-    const message = `${receipt} is not a receipt${orBundle}. Name a file that --receipt wrote. Decoding failed with: ${cause.message}`
+    const message = `${receipt} is not a receipt${orBundle}. Name a file that --receipt or \`cipherlog disclose\` wrote. Decoding failed with: ${cause.message}`
     throw new CipherlogError(cause.code, message, { cause, details: cause.details })
   }
 }
 
 export function addReceipt(program: CliCommand): void {
-  const receipt = program.command('receipt').description('verify the receipt of a write')
+  const receipt = program.command('receipt').description('verify the receipt of a write, or a disclosure')
   receipt
     .command('verify')
-    .description('verify a receipt offline')
-    .argument('<file>', 'a receipt, as `put --receipt` writes it')
+    .description('verify a receipt or a disclosure offline')
+    .argument('<file>', 'a receipt, as `put --receipt` writes it, or a disclosure')
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option('--bundle <file>', 'the signed bundle that the receipt is about')
     .option('--command <n>', 'the index of the command in the bundle, from 0', integer(0, 255))
+    .option(
+      '--trust-writer',
+      'accept a disclosed value from before rules 5, whose writer could have prepared a second content',
+    )
     .handle(async ({ output, directory }, file: string, options: VerifyOptions) => {
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
       }
       const { verifyReceipt } = await import('@cipherlog/registry')
       const { verdictTexts } = await import('@cipherlog/format/verdict-texts')
+      const { beginsAsDisclosure, disclosureBytesMax } = await import('@cipherlog/format/disclosure')
+      const bytes = await readBytes(file, disclosureBytesMax)
+      const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
+      if (beginsAsDisclosure(bytes)) return showDisclosure(output, bytes, trustPolicy, options)
       const input = {
-        receipt: await readBytes(file),
-        trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),
+        receipt: bytes,
+        trustPolicy,
         ...(options.bundle === undefined ? {} : { bundle: await readBytes(options.bundle) }),
         ...(options.command === undefined ? {} : { command: options.command }),
       }
@@ -87,4 +97,26 @@ export function addReceipt(program: CliCommand): void {
       ]
       output.result(value, text.join('\n'))
     })
+}
+
+async function showDisclosure(
+  output: Output,
+  disclosure: Uint8Array,
+  trustPolicy: TrustPolicy,
+  { bundle, trustWriter }: VerifyOptions,
+): Promise<void> {
+  if (bundle !== undefined) throw new UsageError('A disclosure contains its bundle; leave out --bundle and --command.')
+  const { verifyDisclosure } = await import('@cipherlog/client/verify')
+  const { disclosureText } = await import('@cipherlog/client/verify/disclosure-text')
+  const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter })
+  const { facts, notProven } = disclosureText(verified)
+  const { op: operation, logTime, expiresAt, ...others } = verified
+  const times = { logTime: new Date(logTime), expiresAt: expiresAt === undefined ? undefined : new Date(expiresAt) }
+  const text = [
+    ...facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`),
+    'It does not prove',
+    ...notProven.map((each) => `- ${each}`),
+    verified.binding === 'committed' ? 'valid' : 'valid, if its writer was honest',
+  ]
+  output.result({ ...others, operation, ...times, applied: true, notProven }, text.join('\n'))
 }

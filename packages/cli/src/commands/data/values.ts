@@ -13,7 +13,15 @@ import { withLog } from '../../session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
 import { addLists } from './list.ts'
 import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
-import { keyOf, withIdempotencyKey, write, type WriteOptions } from './write-receipt.ts'
+import {
+  howToVerify,
+  keyOf,
+  requireReceiptFiles,
+  saveReceipt,
+  withIdempotencyKey,
+  write,
+  type WriteOptions,
+} from './write-receipt.ts'
 import { runImport } from '../../import/import-run.ts'
 import { readRecords } from '../../import/record-lines.ts'
 import { checkSubjectPlan } from '../../import/record-subject.ts'
@@ -34,7 +42,7 @@ interface AppendOptions extends ValueOptions {
   readonly subjectField?: string
 }
 
-interface GetOptions extends PartitionOptions {
+interface GetOptions extends PartitionOptions, Pick<WriteOptions, 'receipt'> {
   readonly out?: string
   readonly at?: string
   readonly replicas?: 'one' | 'quorum' | 'all'
@@ -127,6 +135,7 @@ export function addValues(program: CliCommand): void {
     .argument('<name>', 'the name of the value')
     .option('--out <file>', 'write the value to a new file; bytes and text are written unchanged')
     .option('--at <position>', 'print the value that the name had at this position, such as 17.0')
+    .option('--receipt <file>', 'write the receipt of the value to this file, and its bundle to FILE.bundle')
     .option('--confirmed', 'a quorum of replicas must sign that the value is the newest, or that there is none')
     .option('--early', 'accept a new value that a quorum of replicas signs, even if no checkpoint covers it yet')
     .option('--replicas <one|quorum|all>', 'how many replicas are asked for the newest value', (text) =>
@@ -140,26 +149,30 @@ export function addValues(program: CliCommand): void {
         throw new UsageError('--confirmed applies to the newest value, and cannot be combined with --at.')
       if (confirmed && replicas === 'one') throw new UsageError('--confirmed needs a quorum; leave out --replicas one.')
       if (out !== undefined) await requireWritable(out)
-      const read = await withLog(context, async (log) =>
-        kvOf(log, namespace, options).get(name, {
+      await requireReceiptFiles(options)
+      const { read, saved } = await withLog(context, async (log) => {
+        const read = await kvOf(log, namespace, options).get(name, {
           at: await longPosition(log, at),
           replicas,
           confirmed,
           early: options.early && 'quorum',
-        }),
-      )
+        })
+        const file = options.receipt
+        return { read, saved: read && file !== undefined ? await saveReceipt(file, await read.receipt()) : undefined }
+      })
       if (read === undefined) {
         const when = at === undefined ? 'is' : `was, at ${at},`
         throw new CipherlogError('ERR_NOT_FOUND', `Nothing ${when} stored under ${name} in ${namespace}.`)
       }
       if (out === undefined) {
-        context.output.result(read, formatValue(read.value))
+        context.output.result({ ...read, ...saved }, formatValue(read.value))
       } else {
         const { value, ...provenRead } = read
         await writeNew(out, fileContent(value))
-        context.output.result({ ...provenRead, file: out }, out)
+        context.output.result({ ...provenRead, ...saved, file: out }, out)
       }
       context.output.note(provenance(read))
+      if (saved !== undefined) context.output.note(howToVerify(saved.receipt, read.command))
     })
   addLists(program)
 }

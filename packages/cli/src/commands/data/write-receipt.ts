@@ -1,5 +1,5 @@
 /** Shared by all commands that write: prints the position, and saves the receipt if one was requested. */
-import type { Cipherlog, Done } from '@cipherlog/client'
+import type { Cipherlog, Done, Receipt } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -66,9 +66,7 @@ export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, o
   }
   output.progress('Waiting for the receipt …')
   try {
-    const { bytes, bundle } = await done.receipt()
-    await writeNew(file, bytes)
-    await writeNew(bundleFileOf(file), bundle)
+    await saveReceipt(file, await done.receipt())
   } catch (cause) {
     // The command was applied. If it looked refused, a user would write it again.
     const message = `The command was applied at ${shortPosition(position)}, but its receipt could not be saved: ${(cause as Error).message}`
@@ -78,9 +76,20 @@ export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, o
     { position, verdict, duplicate, receipt: file, bundle: bundleFileOf(file), command },
     `published at ${shortPosition(position)}`,
   )
-  output.note(
-    `Verify it anywhere: cipherlog receipt verify ${file} --bundle ${bundleFileOf(file)} --command ${command}`,
-  )
+  output.note(howToVerify(file, command))
 }
+
+/** @returns the names of both files. */
+export async function saveReceipt(
+  file: string,
+  { bytes, bundle }: Receipt,
+): Promise<{ receipt: string; bundle: string }> {
+  await writeNew(file, bytes)
+  await writeNew(bundleFileOf(file), bundle)
+  return { receipt: file, bundle: bundleFileOf(file) }
+}
+
+export const howToVerify = (file: string, command: number): string =>
+  `Verify it anywhere: cipherlog receipt verify ${file} --bundle ${bundleFileOf(file)} --command ${command}`
 
 const bundleFileOf = (receiptFile: string): string => `${receiptFile}.bundle`

@@ -1,4 +1,4 @@
-/** The agent's calls that append records, add to sums and follow the log. */
+/** The agent's calls that append records, add to sums, follow the log and disclose a record. */
 import type { CaughtUp, WatchEntry } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { z } from 'zod'
@@ -8,6 +8,7 @@ import {
   anyValue,
   callQuery,
   fieldsOf,
+  fileAnswer,
   position,
   present,
   route,
@@ -127,6 +128,21 @@ async function* eventsOf(entries: AsyncIterable<WatchEntry | CaughtUp>): AsyncGe
   }
 }
 
+const disclose = route({
+  id: 'disclose',
+  method: 'GET',
+  path: '/v1/disclosure',
+  summary: 'Get a file that shows one record to an outsider, and proves who wrote it and when',
+  query: z.strictObject({
+    position: z.string().describe('The position of a put, delete or append. Write its `#` as %23.'),
+    ...callQuery,
+  }),
+  answer: fileAnswer,
+  async handle({ log, query: { position, timeoutMs } }) {
+    return { value: await log.disclose(position, { timeoutMs }), position }
+  },
+})
+
 const ready = route({
   id: 'ready',
   method: 'GET',
@@ -145,5 +161,6 @@ export const logRoutes = [
   ...sumRoutes('counter', z.int()),
   ...sumRoutes('vector', z.array(z.int())),
   watch,
+  disclose,
   ready,
 ]

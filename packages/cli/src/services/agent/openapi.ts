@@ -3,7 +3,7 @@ import type { Value } from '@cipherlog/client'
 import { z } from 'zod'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
-import { anyValue, requestHeaders, route, written, type Route } from './route.ts'
+import { anyValue, fileAnswer, requestHeaders, route, written, type Route } from './route.ts'
 import { valueRoutes } from './value-routes.ts'
 
 export const routes: readonly Route[] = [
@@ -43,21 +43,20 @@ function contentOf(schema: Route['answer'], io: 'input' | 'output'): object {
     const anyEvent = z.union([schema.events, z.strictObject({}), failure])
     return { 'text/event-stream': { schema: schemaOf(anyEvent, io), 'x-data-schema': schemaOf(schema.events, io) } }
   }
+  const bytes = { [mediaTypes.bytes]: { schema: { type: 'string', format: 'binary' } } }
+  if (schema === fileAnswer) return bytes
   const json = { [mediaTypes.json]: { schema: schemaOf(schema, io) } }
-  return schema === anyValue
-    ? {
-        ...json,
-        [mediaTypes.text]: { schema: { type: 'string' } },
-        [mediaTypes.bytes]: { schema: { type: 'string', format: 'binary' } },
-      }
-    : json
+  return schema === anyValue ? { ...json, [mediaTypes.text]: { schema: { type: 'string' } }, ...bytes } : json
 }
 
 function operationOf({ id, path, summary, query, headers = [], body, answer }: Route): object {
   const text = { type: 'string' }
   const etag = { description: 'The position of the value, in quotes.', schema: text }
   const inPath = Object.entries(pathParameters).filter(([name]) => path.includes(`{${name}}`))
-  const { properties } = schemaOf(query, 'output') as { properties: Record<string, { description: string }> }
+  const { properties, required = [] } = schemaOf(query, 'output') as {
+    properties: Record<string, { description: string }>
+    required?: string[]
+  }
   return {
     operationId: id,
     summary,
@@ -66,6 +65,7 @@ function operationOf({ id, path, summary, query, headers = [], body, answer }: R
       ...Object.entries(properties).map(([name, { description, ...schema }]) => ({
         name,
         in: 'query',
+        ...(required.includes(name) && { required: true }),
         description,
         schema,
       })),

@@ -54,6 +54,9 @@ export const route = <Query, Body>(described: Route<Query, Body>): Route => desc
 /** The SDK checks values, and its errors name the field that it cannot store. */
 export const anyValue = z.unknown() as z.ZodType<Value>
 
+/** An answer that is a file, and never JSON. */
+export const fileAnswer = z.instanceof(Uint8Array)
+
 export const flag = z.stringbool({ truthy: ['true'], falsy: ['false'] }).optional()
 
 export const wholeNumber = (max: number) =>

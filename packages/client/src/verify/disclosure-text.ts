@@ -1,0 +1,55 @@
+/**
+ * A verified disclosure in words, for the command and the page.
+ *
+ * Invariant: the writer chooses names and values, so each is one line without control or invisible characters. It can
+ * therefore neither pose as another line nor reorder one.
+ */
+import { toHex } from '@cipherlog/core'
+import type { Value } from '../model/content.ts'
+import type { VerifiedDisclosure } from './disclosure.ts'
+
+export interface DisclosureText {
+  readonly facts: readonly (readonly [label: string, text: string])[]
+  /** Each continues the sentence "It does not prove". */
+  readonly notProven: readonly string[]
+}
+
+export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
+  const { position, namespace, op, name, partition, value, client, logTime, expiresAt, binding } = verified
+  const facts = {
+    position,
+    'log time': timeText(logTime),
+    client: toHex(client),
+    command: `${op} in ${namespace}: applied`,
+    partition: partition === undefined ? undefined : valueText(partition),
+    name: op === 'append' && name === '' ? undefined : valueText(name),
+    value: value === undefined ? undefined : valueText(value),
+    expires: expiresAt === undefined ? undefined : timeText(expiresAt),
+    binding: binding === 'committed' ? 'the ciphertext has no other content' : 'only if the writer was honest',
+  }
+  return {
+    facts: Object.entries(facts).flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const])),
+    notProven: [
+      ...(binding === 'writer' ? ['that its writer has prepared no second content for somebody else'] : []),
+      'that this record is the newest, or that the log still has it',
+      op === 'append' ? 'that readers can open it' : 'that readers can open it, or find it under this name',
+      "that the replicas were right about the client's signature and rights, which an audit checks",
+    ],
+  }
+}
+
+/** Like JSON, with bytes as `h'00ff'` and dates without quotation marks, so that no text looks like another type. */
+function valueText(value: Value): string {
+  if (typeof value === 'string') return JSON.stringify(value).replaceAll(invisible, escaped)
+  if (typeof value !== 'object' || value === null) return Object.is(value, -0) ? '-0' : String(value)
+  if (value instanceof Uint8Array) return `h'${toHex(value)}'`
+  if (value instanceof Date) return value.toISOString()
+  if (Array.isArray(value)) return `[${value.map(valueText).join(', ')}]`
+  const fields = Object.entries(value).map(([name, inner]) => `${valueText(name)}: ${valueText(inner)}`)
+  return `{${fields.join(', ')}}`
+}
+
+const invisible = /[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu
+const escaped = (character: string): string => `\\u{${character.codePointAt(0)!.toString(16)}}`
+
+const timeText = (ms: number): string => new Date(ms).toISOString()

@@ -1,0 +1,154 @@
+/**
+ * Verifies disclosures (docs/reference/protocol.md "Disclosures") offline, with the trust policy alone.
+ *
+ * Invariant: every field of a result is covered by the quorum's signature. A receipt also has bytes that no signature
+ * covers, such as the lines of further signers, so the result says nothing about who has signed the checkpoint or when.
+ */
+import { CipherlogError, decode, equalBytes, errorCode, PolicyError, VerificationError } from '@cipherlog/core'
+import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
+import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
+import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@cipherlog/format'
+import type { CommandHead, TrustPolicy, Verdict } from '@cipherlog/format'
+import { contextBytes } from '@cipherlog/format/command-bundle'
+import { disclosure as disclosureCodec, disclosureBytesMax } from '@cipherlog/format/disclosure'
+import { verifyReceipt } from '@cipherlog/registry'
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import { decodeContent, type Value } from '../model/content.ts'
+
+/** What a disclosure proves: this client has recorded this content at this position and time. */
+export interface VerifiedDisclosure<T = Value> {
+  /** `origin#leaf.command`. */
+  readonly position: string
+  readonly namespace: string
+  readonly op: 'put' | 'delete' | 'append'
+  /** The name that the writer has sealed with the value. Empty in a `log` namespace. */
+  readonly name: string
+  /** Present only if the record is in a partition. */
+  readonly partition?: string
+  /** Undefined for a deletion. */
+  readonly value: T | undefined
+  /** The id of the writer, 16 bytes. */
+  readonly client: Uint8Array
+  /** The log time of the command, in milliseconds since 1970. */
+  readonly logTime: number
+  /** The log time at which the value expires. Present only if it does. */
+  readonly expiresAt?: number
+  /**
+   * `committed`: the ciphertext has no other content. `writer`: it has no other content unless its writer has prepared one,
+   * which is possible for values that were written before rules 5.
+   */
+  readonly binding: 'committed' | 'writer'
+  /** The signed tree that contains the command. */
+  readonly checkpoint: { readonly origin: string; readonly size: number; readonly rootHash: Uint8Array }
+}
+
+/**
+ * Verifies the result of `log.disclose`, and returns the record. It does not prove that the value is the newest, that
+ * readers can open it, or that they find it under its name.
+ * @param parts.trustWriter - also accepts a value without a key commitment, whose `binding` is then `writer`.
+ * @throws as `verifyReceipt`; DecodeError `ERR_DECODE_*`; CipherlogError `ERR_NOT_DISCLOSABLE`.
+ * @throws VerificationError `ERR_VERIFY_NOT_APPLIED`, `ERR_VERIFY_BODY`, `ERR_VERIFY_MESSAGE_KEY`.
+ * @throws PolicyError `ERR_POLICY_RESTORED`; `ERR_POLICY_BINDING` if the value needs `trustWriter`.
+ */
+export function verifyDisclosure<T = Value>(parts: {
+  readonly disclosure: Uint8Array
+  readonly trustPolicy: TrustPolicy
+  readonly trustWriter?: boolean | undefined
+}): VerifiedDisclosure<T> {
+  const { disclosure, trustPolicy, trustWriter } = parts
+  checkArgument('the disclosure', disclosure, 'Uint8Array')
+  checkOptions('verifyDisclosure', { trustWriter }, { trustWriter: ['boolean'] })
+  const { receipt, bundle, command, ciphertext, messageKey } = decode(disclosureCodec, disclosure, disclosureBytesMax)
+  const verified = verifyReceipt({ receipt, bundle, command, trustPolicy })
+  const { position, head, leafRecord, checkpoint } = verified
+  if (head === undefined) throw notDisclosable(position, 'is not a command')
+  if (verified.verdict !== verdicts.applied) {
+    const message = `The command at ${position} ${notApplied(verified.verdict!)}; do not accept this disclosure.`
+    throw new VerificationError('ERR_VERIFY_NOT_APPLIED', message, { details: { position, verdict: verified.verdict } })
+  }
+  if (verified.lostInRestore === true) {
+    const message = `A restore has removed the command at ${position} from the log; do not accept this disclosure.`
+    throw new PolicyError('ERR_POLICY_RESTORED', message, { details: { position } })
+  }
+  const op = disclosableOperation(position, head)
+  const { logTime } = leafRecord
+  const client = leafRecord.client!.slice()
+  const { content, binding } = openDisclosed({ cluster: trustPolicy.cluster, client, head, ciphertext, messageKey })
+  if (binding === 'writer' && trustWriter !== true) {
+    throw new PolicyError(
+      'ERR_POLICY_BINDING',
+      `The value at ${position} does not commit to its key, so a dishonest writer could show somebody else another content. If you trust its writer, verify it with trustWriter or --trust-writer.`,
+      { details: { position, client } },
+    )
+  }
+  const expiry = head.args && decode(commandArguments, head.args).expiry
+  return {
+    position,
+    namespace: head.namespace,
+    op,
+    ...content,
+    // The content of a deletion only shows the name. Readers ignore its value.
+    value: op === 'delete' ? undefined : (content.value as T),
+    client,
+    logTime,
+    ...(expiry && { expiresAt: expiryTime(expiry, logTime) }),
+    binding,
+    checkpoint: { origin: checkpoint.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
+  }
+}
+
+/**
+ * Opens the ciphertext of a command with a disclosed key. The caller must have verified the head, its client and its verdict,
+ * and must decide whether it accepts the binding `writer`.
+ * @throws VerificationError `ERR_VERIFY_BODY`, `ERR_VERIFY_MESSAGE_KEY`; DecodeError `ERR_DECODE_CONTENT`.
+ */
+export function openDisclosed(parts: {
+  readonly cluster: Uint8Array
+  readonly client: Uint8Array
+  readonly head: CommandHead
+  readonly ciphertext: Uint8Array
+  readonly messageKey: Uint8Array
+}): { readonly content: ReturnType<typeof decodeContent>; readonly binding: VerifiedDisclosure['binding'] } {
+  const { cluster, client, head, ciphertext: sealed, messageKey } = parts
+  if (head.ciphertext === undefined || !equalBytes(sha256(sealed), head.ciphertext.sha256)) {
+    const message = 'The disclosed ciphertext is not the one that its command names; ask for the file again.'
+    throw new VerificationError('ERR_VERIFY_BODY', message)
+  }
+  const { valueFormat } = head
+  const context = labelledHash(labels.context, contextBytes(cluster, client, head))
+  try {
+    const content = decodeContent(openWithMessageKey({ messageKey, context, sealed, valueFormat }))
+    return { content, binding: valueFormat === undefined ? 'writer' : 'committed' }
+  } catch (cause) {
+    if (errorCode(cause) !== 'ERR_OPEN_FAILED') throw cause
+    const message = 'The disclosed key does not open the ciphertext; ask for the file again.'
+    throw new VerificationError('ERR_VERIFY_MESSAGE_KEY', message, { cause })
+  }
+}
+
+/** @throws CipherlogError `ERR_NOT_DISCLOSABLE` unless the command is a put, a deletion or an append without a circuit. */
+export function disclosableOperation(position: string, head: CommandHead): VerifiedDisclosure['op'] {
+  const { op, suite, circuit, envelope, ciphertext } = head
+  if (op === 'envelope') throw notDisclosable(position, 'holds a key envelope, and no record')
+  if (suite !== suites.hpkeXwing) throw notDisclosable(position, 'belongs to a sum or a poll')
+  if (circuit !== undefined) throw notDisclosable(position, 'belongs to a namespace with a circuit')
+  const isRecord = op === 'put' || op === 'delete' || op === 'append'
+  if (isRecord && envelope !== undefined && ciphertext !== undefined) return op
+  throw notDisclosable(position, `has the operation ${op}, and no record`)
+}
+
+/** @param why - continues a sentence about the position. */
+export function notDisclosable(position: string, why: string): CipherlogError {
+  return new CipherlogError(
+    'ERR_NOT_DISCLOSABLE',
+    `${position} ${why}. Only an applied put, delete or append can be disclosed; use a receipt for any other command.`,
+    { details: { position } },
+  )
+}
+
+/** Continues a sentence about a command whose verdict is not `applied`. */
+export function notApplied(verdict: Verdict): string {
+  return verdict === verdicts.prepared
+    ? 'only prepares a transaction, whose writes have later positions if it has committed'
+    : `was rejected (${verdictName(verdict)}), and has changed nothing`
+}

@@ -1,0 +1,250 @@
+import assert from 'node:assert/strict'
+import { createCipheriv, createDecipheriv } from 'node:crypto'
+import { beforeAll, describe, expect, test } from 'vitest'
+import { concatBytes, decode, encode, errorCode, systemRandom, toHex } from '@cipherlog/core'
+import { messageKeyOf, padme } from '@cipherlog/crypto/seal'
+import { receipt as receiptCodec } from '@cipherlog/format'
+import { disclosure as codec, disclosureBytesMax } from '@cipherlog/format/disclosure'
+import type { Cipherlog } from '../cipherlog.ts'
+import { bankWorld, endLocksBeforeReads, partAccounts } from '../fixtures/test-bank.fixture.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { Envelopes } from '../keys/envelopes.ts'
+import { Keyring } from '../keys/keyring.ts'
+import { contextOf, withBodies } from '../keys/seal-command.ts'
+import { encodeContent } from '../model/content.ts'
+import type { RejectedError } from '../model/errors.ts'
+import { disclosureText } from '../verify/disclosure-text.ts'
+import { verifyDisclosure } from '../verify/disclosure.ts'
+import { commandAt } from '../verify/receipt.ts'
+
+let world: TestWorld
+let log: Cipherlog
+beforeAll(async () => {
+  world = await testWorld()
+  log = await world.connect()
+})
+
+const verify = (disclosure: Uint8Array, { trustPolicy } = log, trustWriter?: boolean) =>
+  verifyDisclosure({ disclosure, trustPolicy, trustWriter })
+const withCode = (code: string, words = '') =>
+  expect.objectContaining({ code, message: expect.stringContaining(words) as string }) as Error
+const changed = (file: Uint8Array, fields: Partial<ReturnType<typeof codec.read>>) =>
+  encode(codec, { ...decode(codec, file), ...fields })
+
+/** What a dishonest reader could make of a command that `disclose` refuses. */
+async function forced(of: Cipherlog, position: string, valid: Uint8Array): Promise<Uint8Array> {
+  const { receipt, command } = await commandAt(of, position)
+  return changed(valid, { receipt: receipt.bytes, bundle: receipt.bundle, command })
+}
+
+/** Flips one bit of each byte in turn. @returns the codes of the failures, and `same` if a changed file had the same result. */
+function outcomesOfChanges(file: Uint8Array, of: Cipherlog): Map<string, number[]> {
+  const expected = verify(file, of, true)
+  const outcomes = new Map<string, number[]>()
+  for (const [at, byte] of file.entries()) {
+    let outcome = 'same'
+    try {
+      assert.deepEqual(verify(file.with(at, byte ^ (1 << (at % 8))), of, true), expected, `byte ${at}`)
+    } catch (error) {
+      if (error instanceof assert.AssertionError || errorCode(error) === undefined) throw error
+      outcome = errorCode(error)!
+    }
+    outcomes.set(outcome, [...(outcomes.get(outcome) ?? []), at])
+  }
+  return outcomes
+}
+
+/** The offsets that are not in a signature line of a note. */
+function outsideSignatureLines(file: Uint8Array, offsets: readonly number[] = []): number[] {
+  const lines = [
+    ...Buffer.from(file)
+      .toString('latin1')
+      .matchAll(/\xe2\x80\x94 [^\n]+\n/g),
+  ]
+  return offsets.filter((at) => !lines.some(({ index, 0: line }) => at >= index && at < index + line.length))
+}
+
+describe('a disclosure', () => {
+  test('shows a replaced put, a deletion and an append, with writer, time and expiry', async () => {
+    const kv = log.kv('orders', { partition: 'acme' })
+    const value = { total: 5n, at: new Date(7), scan: new Uint8Array([1]) }
+    const put = await kv.put('a', value, { expiresIn: '1h' })
+    const deletion = await kv.delete('a')
+    const append = await log.log('audit').append('signed in')
+    const other = await world.connect()
+    const shown = async ({ position }: { position: string }) => verify(await other.disclose(position))
+    const { leafRecord, checkpoint } = await put.receipt()
+    expect(await shown(put)).toEqual({
+      position: put.position,
+      namespace: 'orders',
+      op: 'put',
+      name: 'a',
+      partition: 'acme',
+      value,
+      client: world.identity.client,
+      logTime: leafRecord.logTime,
+      expiresAt: leafRecord.logTime + 3_600_000,
+      binding: 'committed',
+      checkpoint: { origin: log.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
+    })
+    expect(await shown(deletion)).toMatchObject({ op: 'delete', name: 'a', partition: 'acme', value: undefined })
+    expect(await shown(append)).toMatchObject({ op: 'append', namespace: 'audit', name: '', value: 'signed in' })
+  })
+
+  test('opens no other value of the same envelope and bundle', async () => {
+    const writes = await log.atomic(['b', 'c'].map((name) => log.kv('orders', { partition: 'p' }).toPut(name, 1)))
+    const [first, second] = await Promise.all(writes.map(({ position }) => log.disclose(position)))
+    const { messageKey, ciphertext } = decode(codec, first!)
+    expect(() => verify(changed(second!, { messageKey }))).toThrow(withCode('ERR_VERIFY_MESSAGE_KEY'))
+    expect(() => verify(changed(second!, { messageKey, ciphertext }))).toThrow(withCode('ERR_VERIFY_BODY'))
+  })
+
+  test('fails with a code if any byte is changed, unless that only disables a signature beyond the quorum', async () => {
+    const file = await log.disclose((await log.kv('orders').put('d', 'text')).position)
+    const outcomes = outcomesOfChanges(file, log)
+    expect(outsideSignatureLines(file, outcomes.get('same'))).toEqual([])
+    const causes = ['BODY', 'BUNDLE', 'INCLUSION', 'MESSAGE_KEY'].map((cause) => `ERR_VERIFY_${cause}`)
+    expect([...outcomes.keys()]).toEqual(expect.arrayContaining(causes))
+    expect(() => verify(concatBytes(file, new Uint8Array(1)))).toThrow(withCode('ERR_DECODE_TRAILING'))
+    expect(() => verify(file.subarray(0, -1))).toThrow(withCode('ERR_DECODE_TRUNCATED'))
+    expect(() => verify(new Uint8Array(disclosureBytesMax + 1))).toThrow(withCode('ERR_DECODE_LIMIT'))
+  }, 120_000)
+
+  test('is not made of a rejected write or an envelope, and fails if one is offered', async () => {
+    const valid = await log.disclose((await log.kv('orders').put('e', 1)).position)
+    const put = log.kv('orders').put('e', 2, { ifAbsent: true })
+    const { position } = (await put.catch((error: unknown) => error)) as RejectedError
+    await expect(log.disclose(position)).rejects.toThrow(withCode('ERR_NOT_DISCLOSABLE', 'rejected (changed)'))
+    const rejected = await forced(log, position, valid)
+    expect(() => verify(rejected)).toThrow(withCode('ERR_VERIFY_NOT_APPLIED', 'rejected (changed)'))
+
+    const first = await log.kv('orders').put('f', 1, { subject: 'new' })
+    const envelope = first.position.replace(/\.1$/, '.0')
+    await expect(log.disclose(envelope)).rejects.toThrow(withCode('ERR_NOT_DISCLOSABLE', 'key envelope'))
+    const offered = await forced(log, envelope, valid)
+    expect(() => verify(offered)).toThrow(withCode('ERR_NOT_DISCLOSABLE', 'key envelope'))
+  })
+
+  test('needs the position of a command, and the keys of a reader', async () => {
+    const { position } = await log.kv('orders').put('g', 1)
+    await expect(log.disclose(position.replace(/\.\d+$/, ''))).rejects.toThrow('names a whole leaf')
+    for (const wrong of [position.replace(/\d+$/, '99'), `${log.origin}#0.0`, `${log.origin}#1.0`]) {
+      await expect(log.disclose(wrong)).rejects.toThrow(withCode('ERR_NOT_FOUND'))
+    }
+    const stranger = await world.connect({ keyring: new Keyring() })
+    await expect(stranger.disclose(position)).rejects.toThrow(withCode('ERR_KEY_MISSING'))
+  })
+
+  test('of a first-format value, whose writer has prepared it for two keys, needs trust in that writer', async () => {
+    await log.kv('orders').put('h', 0)
+    const { ciphertext: _, ...start } = (await log.lowLevel.sealPut('orders', 'h', 0)).at(-1)!.head
+    const head = { ...start, valueFormat: undefined }
+    const { cluster, keyring, replicas, view, random } = log
+    const contentKey = await new Envelopes({ cluster, keyring, replicas, view, random }).open(head.envelope!)
+    const context = contextOf(cluster, world.identity.client, head)
+    const salt = systemRandom.bytes(32)
+    const first = messageKeyOf({ contentKey, context, sealed: concatBytes(salt, new Uint8Array(32)) })
+    const second = systemRandom.bytes(32)
+    const sealed = sealedForBoth(first, second, context, encodeContent('h', new Uint8Array(64), 5))
+    const decipher = createDecipheriv('aes-256-gcm', second, new Uint8Array(12)).setAAD(context)
+    decipher.setAuthTag(sealed.subarray(-16)).update(sealed.subarray(0, -16))
+    expect(() => decipher.final()).not.toThrow()
+
+    const command = withBodies(head, { ciphertext: concatBytes(salt, sealed) })
+    const { leaf } = await log.lowLevel.proposeBundle(await log.lowLevel.sealBundle([command]))
+    const file = await log.disclose(`${log.origin}#${leaf}.0`)
+    expect(() => verify(file)).toThrow(withCode('ERR_POLICY_BINDING'))
+    expect(() => verify(changed(file, { messageKey: second }))).toThrow(withCode('ERR_VERIFY_MESSAGE_KEY'))
+    const { value } = (await log.kv('orders').get('h'))!
+    expect(verify(file, log, true)).toMatchObject({ binding: 'writer', value })
+    expect(() => verify(file, log, 'false' as unknown as boolean)).toThrow(TypeError)
+  })
+
+  test('is made of what a restore has kept, and fails if its policy chain shows that the restore lost it', async () => {
+    const own = await testWorld(await testGenesis())
+    const before = await own.connect()
+    const kept = await before.kv('orders').put('kept', 1)
+    await kept.receipt()
+    const restored = await own.testLog.restored()
+    const lost = await before.kv('orders').put('lost', 2)
+    const file = await before.disclose(lost.position)
+    const after = await restored.connect({ keyring: own.keyring })
+    const ofKept = await after.disclose(kept.position)
+    expect(verify(ofKept, after)).toMatchObject({ position: kept.position, value: 1 })
+    await expect(after.disclose(lost.position)).rejects.toThrow(withCode('ERR_POLICY_RESTORED'))
+
+    const receiptIn = (each: Uint8Array) => decode(receiptCodec, decode(codec, each).receipt)
+    const receipt = encode(receiptCodec, { ...receiptIn(file), policyChain: receiptIn(ofKept).policyChain })
+    expect(() => verify(changed(file, { receipt }), after)).toThrow(withCode('ERR_POLICY_RESTORED', 'has removed'))
+  })
+
+  test('shows the writes of a transaction across groups, withstands changed bytes there too, and never shows a prepared leaf', async () => {
+    const bank = await bankWorld()
+    await bank.operator.enableGroups()
+    await partAccounts(bank.testLog.groups[0]!)
+    endLocksBeforeReads(bank.testLog)
+    const done = await bank.log.transaction((tx) => [bank.ada, bank.bob].forEach((kv, i) => tx.put(kv, 'eur', i)))
+    await bank.balances()
+    const writes = await done.writes()
+    const files = await Promise.all(writes.map(({ position }) => bank.other.log.disclose(position)))
+    expect(files.map((file) => verify(file, bank.log, true).value)).toEqual([0, 1])
+    expect(outsideSignatureLines(files[1]!, outcomesOfChanges(files[1]!, bank.log).get('same'))).toEqual([])
+
+    const { position, leaf, command } = writes[1]!
+    const group = bank.testLog.groups.find(({ ledger }) => position.startsWith(ledger.origin))!
+    const connection = group.dial(group.endpoints[0]!, () => undefined)
+    const signedAt = async (at: number) => toHex((await connection.leaf(at)).signed)
+    let first = 0
+    while ((await signedAt(first)) !== (await signedAt(leaf))) first++
+    const prepared = `${group.ledger.origin}#${first}.${command}`
+    await expect(bank.log.disclose(prepared)).rejects.toThrow(withCode('ERR_NOT_DISCLOSABLE', 'only prepares'))
+    const offered = await forced(bank.log, prepared, files[1]!)
+    expect(() => verify(offered, bank.log, true)).toThrow(withCode('ERR_VERIFY_NOT_APPLIED', 'only prepares'))
+  }, 120_000)
+
+  test('is put into words in which each name and value is one visible line', async () => {
+    const value = { 'k\u202e': ['a\nvalid\u001b[2J\u009b\u2066\u3164', new Uint8Array([255]), "h'ff'", 5n, null] }
+    const { position } = await log.kv('orders').put('x\ry\u2028', value)
+    expect(Object.fromEntries(disclosureText(verify(await log.disclose(position))).facts)).toMatchObject({
+      name: String.raw`"x\ry\u{2028}"`,
+      value: String.raw`{"k\u{202e}": ["a\nvalid\u001b[2J\u{9b}\u{2066}\u{3164}", h'ff', "h'ff'", 5, null]}`,
+    })
+  })
+})
+
+test('a read has a receipt, also after its handle is closed, and stays a plain object', async () => {
+  const own = await world.connect()
+  const { position } = await own.kv('orders').put('plain', { n: 1 })
+  const read = (await own.kv('orders').get('plain'))!
+  for (const copy of [structuredClone(read), { ...read }]) assert.deepStrictEqual(copy, read)
+  expect(JSON.stringify(read)).not.toContain('receipt')
+  await own.close()
+  expect(await read.receipt()).toMatchObject({ position, verdict: 0, head: { op: 'put' } })
+})
+
+/**
+ * AES-GCM of the padded content under the first key, with a tag that also holds under the second. The tag is linear in each
+ * block of the ciphertext (NIST SP 800-38D §6.4), so one block inside the value is solved for.
+ */
+function sealedForBoth(first: Uint8Array, second: Uint8Array, context: Uint8Array, content: Uint8Array): Uint8Array {
+  const gcm = (key: Uint8Array, text: Uint8Array) => {
+    const cipher = createCipheriv('aes-256-gcm', key, new Uint8Array(12)).setAAD(context)
+    return { text: concatBytes(cipher.update(text), cipher.final()), tag: cipher.getAuthTag() }
+  }
+  const tagOf = (key: Uint8Array, ciphertext: Uint8Array) => gcm(key, gcm(key, ciphertext).text).tag
+  const plaintext = new Uint8Array(padme(4 + content.length))
+  plaintext.set([0, 0, 0, content.length, ...content])
+  const { text } = gcm(first, plaintext)
+  const flipped = (bits: bigint) =>
+    text.map((byte, at) => (at >= 32 && at < 48 ? byte ^ Number((bits >> BigInt(8 * (at - 32))) & 255n) : byte))
+  const gap = (bits: bigint) =>
+    [first, second].map((key) => BigInt(`0x${toHex(tagOf(key, flipped(bits)))}`)).reduce((a, b) => a ^ b)
+  // Gaussian elimination. Each row is a change of the gap, and the flipped bits that cause it.
+  const rows: (readonly [change: bigint, bits: bigint])[] = []
+  const reduced = (start: readonly [bigint, bigint]) =>
+    rows.reduce((row, [change, bits]) => ((row[0] ^ change) < row[0] ? [row[0] ^ change, row[1] ^ bits] : row), start)
+  for (let bit = 1n; bit < 1n << 128n; bit <<= 1n) rows.push(reduced([gap(bit) ^ gap(0n), bit]))
+  const ciphertext = flipped(reduced([gap(0n), 0n])[1])
+  return concatBytes(ciphertext, tagOf(first, ciphertext))
+}

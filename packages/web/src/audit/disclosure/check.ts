@@ -1,0 +1,43 @@
+/** Verifies a dropped disclosure, in the auditor's worker. */
+import { verifyDisclosure } from '@cipherlog/client/verify'
+import { disclosureText, type DisclosureText } from '@cipherlog/client/verify/disclosure-text'
+import { CipherlogError, decode, toHex } from '@cipherlog/core'
+import type { TrustPolicy } from '@cipherlog/format'
+import { disclosure as disclosureCodec } from '@cipherlog/format/disclosure'
+import { partsOf } from '../receipt-steps.ts'
+import { trustIn } from '../trust-in.ts'
+
+export type CheckedDisclosure =
+  | { readonly valid: false; readonly says: string; readonly needsTrustInWriter: boolean }
+  | (DisclosureText & {
+      readonly valid: true
+      readonly says: string
+      /** Whether the result rests on the file's own claim about its cluster, or on an honest writer. */
+      readonly hasCaveat: boolean
+    })
+
+/** @param policy - undefined: the cluster is taken from the disclosure itself. */
+export function checkDisclosure(
+  disclosure: Uint8Array,
+  policy: TrustPolicy | undefined,
+  trustWriter: boolean,
+): CheckedDisclosure {
+  try {
+    const trustPolicy = policy ?? trustIn(partsOf(decode(disclosureCodec, disclosure).receipt).policyChain)
+    const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter })
+    const cluster = toHex(trustPolicy.cluster)
+    const says =
+      policy === undefined
+        ? `The replicas of the cluster ${cluster} have signed this record. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
+        : `The replicas of the cluster that you trust, ${cluster.slice(0, 16)}…, have signed this record.`
+    const hasCaveat = policy === undefined || verified.binding === 'writer'
+    return { valid: true, says, hasCaveat, ...disclosureText(verified) }
+  } catch (error) {
+    if (!(error instanceof CipherlogError)) throw error
+    const needsTrustInWriter = error.code === 'ERR_POLICY_BINDING'
+    const says = needsTrustInWriter
+      ? 'This value does not commit to its key, so a dishonest writer could show somebody else another content.'
+      : `${error.message} (${error.code})`
+    return { valid: false, says, needsTrustInWriter }
+  }
+}

@@ -1,0 +1,65 @@
+/** Disclosures of single records, and the receipts of what is read. */
+import assert from 'node:assert/strict'
+import type { Cipherlog } from '@cipherlog/client'
+import { verifyDisclosure } from '@cipherlog/client/verify'
+import { ruledNamespace, type Command } from '../model.ts'
+import type { Scene } from '../scene.ts'
+import { by, codeOf, kvOf, oneOf, operation, pick, picked, skipped } from './operation.ts'
+
+/** The step `fill` writes many alike commands, so only the first and the last few of all are disclosed. */
+const fromEachEnd = 12
+
+export const disclosing = {
+  disclose: operation('read', 4, { by, write: pick, all: oneOf(undefined, undefined, true) }, async (scene, step) => {
+    const { commands } = scene.model.stored
+    if (commands.length === 0) return skipped
+    const log = await scene.handle(step.by)
+    for (const { disclosure, shown } of scene.kept.disclosures.slice(-3 * fromEachEnd)) {
+      assert.deepEqual(verified(log, disclosure), shown, 'an earlier disclosure')
+    }
+    const chosen = step.all
+      ? new Set([...commands.slice(0, fromEachEnd / 4), ...commands.slice(-fromEachEnd)])
+      : [picked(commands, step.write)!]
+    for (const command of chosen) await checkDisclosure(scene, log, command)
+  }),
+}
+
+/** A cluster may have begun under rules whose values have no commitment. */
+const verified = ({ trustPolicy }: Cipherlog, disclosure: Uint8Array) =>
+  verifyDisclosure({ disclosure, trustPolicy, trustWriter: true })
+
+async function checkDisclosure({ model, kept }: Scene, log: Cipherlog, command: Command): Promise<void> {
+  const { position, namespace, op, name, partition, isErased, isNameErased, mayBeDropped } = command
+  if (model.get(command) === command) {
+    const receipt = await (await kvOf(log, command).get(name))!.receipt()
+    assert.equal(receipt.position, position, 'the receipt of a read')
+  }
+  // Erasing a name may leave its deletions, which hold no value.
+  const isGone = op === 'delete' ? isNameErased === true : isErased
+  if (namespace === ruledNamespace || isGone) {
+    const code = namespace === ruledNamespace ? 'ERR_NOT_DISCLOSABLE' : 'ERR_ERASED'
+    return assert.rejects(log.disclose(position), { code }, `the disclosure of ${position}`)
+  }
+  let disclosure: Uint8Array
+  try {
+    disclosure = await log.disclose(position)
+  } catch (error) {
+    if (codeOf(error) === 'ERR_ERASED' && (isErased || mayBeDropped)) return
+    throw error
+  }
+  const shown = verified(log, disclosure)
+  assert.deepEqual(
+    [
+      shown.position,
+      shown.namespace,
+      shown.op,
+      shown.name,
+      shown.partition,
+      shown.value,
+      shown.expiresAt !== undefined,
+    ],
+    [position, namespace, op, name, partition, command.value, command.expiresAt !== undefined],
+    'a disclosed record',
+  )
+  kept.disclosures.push({ disclosure, shown })
+}
