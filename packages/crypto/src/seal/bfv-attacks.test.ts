@@ -7,7 +7,7 @@ import initializeSeal from 'node-seal'
 import { afterAll, describe, expect, test } from 'vitest'
 import { createSealContext } from '../evaluate/bfv/context.ts'
 import { bfvSuites, inspectBfvCiphertext, keySwitchParts, loadBfvEvaluator } from '../evaluate/bfv/index.ts'
-import { keySwitchFrom } from './bfv-rekey.ts'
+import { keySwitchFrom } from './bfv.ts'
 import { loadBfvClient } from './index.ts'
 
 const suite = 4
