@@ -4,6 +4,7 @@ import { auditTrail, trailFiles, type AuditReport } from '@cipherlog/audit'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { group0, groupEntry, storedCell, type TrustPolicy } from '@cipherlog/format'
 import { createMemoryState, Ledger } from '@cipherlog/machine'
+import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { encodeTrustPolicy, routingKeyOf } from '@cipherlog/registry'
 import { keyEvent, Writer } from '@cipherlog/testkit/paper-cluster'
 import { beforeAll, expect, test } from 'vitest'
@@ -91,6 +92,21 @@ test('with all trails, everything is recomputed up to the newest group', async (
     [ids[1], true, {}],
     [ids[2], true, { applied: 1 }],
   ])
+})
+
+test('an earlier checkpoint of a group is compared with the trail of that group', async () => {
+  const { root, first, lower, upper } = trails
+  const { origin, size, rootHash } = parseCheckpoint(parseNote(utf8ToString(first.get('checkpoint')!)).text)
+  const codes = async (changed: object) => {
+    const earlier = [{ origin, treeSize: size, rootHash, ...changed }]
+    const groups = [first, lower, upper].map((files) => trailFiles(files))
+    const report = await auditTrail(trailFiles(root), { trustPolicy, verifier, groups, earlier })
+    return report.problems.map(({ code }) => code)
+  }
+  expect(await codes({})).toEqual([])
+  expect(await codes({ rootHash: sha256(rootHash) })).toContain('ERR_AUDIT_FORK')
+  expect(await codes({ treeSize: size + 1 })).toContain('ERR_AUDIT_ROLLED_BACK')
+  expect(await codes({ origin: `${origin}0` })).toEqual(['ERR_AUDIT_MISSING'])
 })
 
 test('the page finds the trails of groups on the node that serves the root log', async () => {

@@ -14,8 +14,11 @@ import { Keyring } from '../keys/keyring.ts'
 import { contextOf, withBodies } from '../keys/seal-command.ts'
 import { encodeContent } from '../model/content.ts'
 import type { RejectedError } from '../model/errors.ts'
+import type { ProvenPut } from '../read/proven-put.ts'
+import { Reader } from '../read/reader.ts'
 import { disclosureText } from '../verify/disclosure-text.ts'
 import { verifyDisclosure } from '../verify/disclosure.ts'
+import { EarlyReads } from '../verify/early/early-reads.ts'
 import { commandAt } from '../verify/receipt.ts'
 
 let world: TestWorld
@@ -221,6 +224,21 @@ test('a read has a receipt, also after its handle is closed, and stays a plain o
   expect(JSON.stringify(read)).not.toContain('receipt')
   await own.close()
   expect(await read.receipt()).toMatchObject({ position, verdict: 0, head: { op: 'put' } })
+})
+
+test('the receipt of an early read fails if the log has another value at its position', async () => {
+  const [one, two] = [await log.kv('orders').put('i', 1), await log.kv('orders').put('i', 2)]
+  const receipts = await Promise.all([one.receipt(), two.receipt()])
+  const { cluster, keyring, replicas, view, random, trustPolicy } = log
+  const envelopes = new Envelopes({ cluster, keyring, replicas, view, random })
+  const earlyReads = new EarlyReads(trustPolicy, 'quorum')
+  const receiptAt = () => Promise.resolve(receipts[0])
+  const reader = new Reader({ cluster, keyring, replicas, view, envelopes, earlyReads, receiptAt })
+  const [right, wrong] = receipts.map(({ head }) =>
+    reader.withReceipt({ position: one.position }, { head, treeSize: 0 } as ProvenPut),
+  )
+  expect(await right!.receipt()).toBe(receipts[0])
+  await expect(wrong!.receipt()).rejects.toThrow(withCode('ERR_VERIFY_ANSWER'))
 })
 
 /**
