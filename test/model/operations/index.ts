@@ -25,5 +25,7 @@ const ofOutsiders = [disclosing]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
-  [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) => Object.entries(each as Record<string, Operation>)),
+  [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) =>
+    Object.entries(each as Record<string, Operation>),
+  ),
 )

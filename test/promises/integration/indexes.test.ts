@@ -103,6 +103,8 @@ test('an interrupted scan leaves the index unready, and duplicates keep a unique
     out: expect.stringContaining('299 of 299 records') as string,
   })
   expect((await cars.findOne('plate', 'P-0'))?.name).toBe('car-299')
+  const found = (await cars.findOne('plate', 'P-0'))!
+  expect((await found.receipt()).position).toBe(found.position)
   expect((await cipherlog(create)).code).toBe(0)
   expect((await cipherlog(`indexes create ${namespace} plate --field year`)).err).toContain('other fields')
 })

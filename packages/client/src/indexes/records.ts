@@ -116,7 +116,7 @@ async function opened(
   const { name, partition } = content
   const key = put.head.key!
   if (!reader.names.isKeyOf({ namespace, partition }, name, key)) throw wrongName(put)
-  return { name, partition, key, read: reader.readOf(namespace, put, content) }
+  return { name, partition, key, read: reader.withReceipt(reader.readOf(namespace, put, content), put) }
 }
 
 function contentOf(value: Value): IndexEntry | undefined {
