@@ -40,6 +40,7 @@ import { scale } from './scale.ts'
 import { growth } from './size/growth.ts'
 import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
+import { tenants } from './size/tenants.ts'
 import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
 import { stagesBench } from './stages.ts'
@@ -67,6 +68,7 @@ const benches: readonly Bench[] = [
   ycsb,
   growth,
   indexes,
+  tenants,
   newValues,
   steady,
   idle,

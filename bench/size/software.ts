@@ -100,10 +100,19 @@ export class Deployment {
   }
 
   /** A client as a new process has it: without caches, sessions or content keys. */
-  async connect(endpoints: readonly string[] = this.#profile.endpoints): Promise<client.Cipherlog> {
+  async connect(
+    endpoints: readonly string[] = this.#profile.endpoints,
+    { admitValue }: Pick<client.ConnectOptions, 'admitValue'> = {},
+  ): Promise<client.Cipherlog> {
     const { Cipherlog, Keyring } = this.software.client
     const keyring = new Keyring(this.owner.keyring.entries.filter(({ type }) => type !== 'contentKey'))
-    const log = await Cipherlog.connect({ endpoints, trustPolicy: this.owner.trustPolicy, keyring, readMsMax: 300_000 })
+    const log = await Cipherlog.connect({
+      endpoints,
+      trustPolicy: this.owner.trustPolicy,
+      keyring,
+      readMsMax: 300_000,
+      admitValue,
+    })
     this.#logs.push(log)
     return log
   }

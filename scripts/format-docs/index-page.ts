@@ -44,6 +44,7 @@ const labelUses: Readonly<Record<keyof typeof labels, readonly [use: string, cov
   commit: ['HMAC-SHA256, content key', 'CBOR [cluster, client, keyset, keyEpoch, subject or empty]'],
   name: ['HMAC-SHA256, name key', 'CBOR [cluster, namespace, name], and the partition if there is one'],
   partition: ['HMAC-SHA256, name key', 'CBOR [cluster, namespace, partition]'],
+  tag: ['HMAC-SHA256, name key', 'CBOR [cluster, namespace, partition or empty text, name, value]'],
   cellName: ['HMAC-SHA256, shared point x ‖ y', 'CBOR [ephemeral key, stored key of the cell]'],
   idempotencyKey: ['HMAC-SHA256, name key', "CBOR [cluster, namespace, the caller's text]"],
   idempotencyTurn: ['SHA-256', 'CBOR [blinded idempotency key, turn, whether the turn is closed]'],

@@ -146,6 +146,15 @@ describe('the calls', () => {
     expect(await disclose('17')).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'is not a position'))
   })
 
+  test('read the records of a partition in pages', async () => {
+    const path = '/v1/logs/events?partition=acme'
+    for (const body of [1, 2]) await agent.call('POST', path, { body })
+    const { json } = await agent.call('GET', `${path}&limit=1`)
+    const second = await agent.call('GET', `${path}&limit=1&cursor=${encodeURIComponent(json['next']!)}`)
+    expect([json, second.json]).toMatchObject([{ entries: [{ value: 1 }] }, { entries: [{ value: 2 }] }])
+    expect(second.json).not.toHaveProperty('next')
+  })
+
   test('are all in the OpenAPI file, and each was checked against it', async () => {
     expect((await agent.call('GET', '/v1/ready')).status).toBe(200)
     expect((await agent.call('GET', '/v1/openapi.json')).json).toEqual(description)

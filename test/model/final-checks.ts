@@ -16,6 +16,7 @@ import { cells, counters, kvNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
 import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
 import { checkRights } from './operations/rights.ts'
+import { checkTenants } from './operations/tenants.ts'
 import { writeEverywhere } from './operations/writes.ts'
 import type { Scene } from './scene.ts'
 
@@ -150,6 +151,7 @@ async function checkReads(scene: Scene): Promise<void> {
   await checkSums(scene, log)
   for (const namespace of counters)
     for (const cell of cells) await checkContributions(scene, 'veteran', { namespace, cell })
+  await checkTenants(scene, log)
   await checkPoll(scene, log)
   await checkTickets(scene, log)
 }

@@ -17,6 +17,8 @@ export interface Write extends Target {
   readonly op: 'put' | 'delete' | 'append'
   readonly value?: unknown
   readonly subject?: string | undefined
+  /** Of an append. */
+  readonly tags?: Readonly<Record<string, string>> | undefined
   /** Hour from which the value is absent. */
   readonly expiresAt?: number | undefined
   /** The write applies only if the name's value is at this position. `null` demands that the name is absent. */
@@ -262,6 +264,13 @@ export class Model {
       .filter(({ name }) => name.startsWith(prefix))
       .filter(({ name }) => (from === undefined || order(name, from) >= 0) && (to === undefined || order(name, to) < 0))
       .sort((a, b) => order(a.name, b.name))
+  }
+
+  /** The appends of one partition that have all of these tags, the oldest first. */
+  appends({ namespace, partition, tags = {} }: Pick<Write, 'namespace' | 'partition' | 'tags'>): Command[] {
+    return this.versions({ namespace, partition, name: '' }).filter((command) =>
+      Object.entries(tags).every(([name, value]) => command.tags?.[name] === value),
+    )
   }
 
   /** The contributions to a cell up to and including one of any cell, the oldest first. */

@@ -61,6 +61,17 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'erase',
     'wait',
   ],
+  tenants: [
+    'tenantAppend',
+    'tenantTransaction',
+    'tenantRace',
+    'tenantRead',
+    'splitTenants',
+    'mergeGroups',
+    'rotateNames',
+    'eraseSubject',
+    'wait',
+  ],
   time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 

@@ -7,6 +7,7 @@ const price = { namespace: 'prices', name: 'bob' }
 const mail = 'ada@example.org'
 const pair = { by, first: { namespace: 'people', name: 'ada' }, second: price }
 const disclose = { op: 'disclose', by, write: 0, all: true }
+const acme = { by, namespace: 'events', partition: 'acme', tags: { actor: 'ada' } }
 export const tour: readonly Step[] = [
   { op: 'raiseRules' },
   { op: 'watch' },
@@ -17,6 +18,8 @@ export const tour: readonly Step[] = [
   { op: 'update', ...ada },
   { op: 'atomic', ...ada },
   { op: 'append', by, namespace: 'events' },
+  { op: 'tenantAppend', ...acme, subject: 'bob', key: 'job-2' },
+  { op: 'tenantTransaction', ...acme },
   { op: 'receipt', write: 0 },
   disclose,
   { op: 'count', by, namespace: 'revenue', cell: 'acme', amount: 250 },
@@ -52,6 +55,9 @@ export const tour: readonly Step[] = [
   { op: 'find', by, index: 0, limit: 1 },
   ...['race', 'afterCommit'].map((op) => ({ op, ...pair })),
   disclose,
+  { op: 'splitTenants', namespace: 'events' },
+  { op: 'tenantAppend', ...acme, partition: 'zenith', key: 'job-2' },
+  ...['tenantTransaction', 'tenantRace'].map((op) => ({ op, ...acme })),
   { op: 'vote', by, voter: 'me', choice: 'curry' },
   { op: 'changeKey' },
   { op: 'keep', namespace: 'events', hours: 1 },
@@ -74,6 +80,7 @@ export const tour: readonly Step[] = [
   { op: 'statement', by, cell: 0, moment: 0 },
   { op: 'ready', by },
   { op: 'read', by },
+  { op: 'tenantRead', ...acme, backwards: true, limit: 2, moment: 1 },
   { op: 'resume', by },
   { op: 'catchUp', by },
   { op: 'consume', by, namespace: 'people', count: 3 },

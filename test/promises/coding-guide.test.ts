@@ -24,6 +24,7 @@ const pages = [
   'sums',
   'amounts',
   'watch',
+  'tenants',
   'failures',
   'erasure',
   'readers',

@@ -79,7 +79,7 @@ const sdkMutants: readonly UnitMutant[] = [
   ),
   sdk(
     'own-commit-is-forgotten',
-    ['transactions/two-phase', "if (place.op !== 'check') log", 'if (false) log'],
+    ['transactions/two-phase', "if (place.op !== 'check' && place.machine === 'kv')", 'if (false)'],
     twoPhase,
     'changed name of its own commit',
   ),

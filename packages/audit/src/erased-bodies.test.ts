@@ -128,6 +128,7 @@ test('a value that was replaced after a restore may be missing, although the new
 
 type Step = [day: number, what: CommandHead | 'rules 5' | 'end' | { keepDays: number | undefined }]
 const dayMs = 86_400_000
+const inPartition = { ...put(undefined), op: 'append', key: id }
 const [append, deletion] = [put(undefined), { ...put(1), op: 'delete' }]
 const expiring = { ...put(1), args: encode(commandArguments, { expiry: { type: 'after', ms: 20 * dayMs } }) }
 
@@ -153,6 +154,15 @@ function accepts(...steps: Step[]): boolean {
 
 test.each<[string, number, Step[]]>([
   ['a record', 8, [[1, append]]],
+  [
+    'a record in a partition',
+    8,
+    [
+      [0, 'rules 5'],
+      [1, inPartition],
+      [5, inPartition],
+    ],
+  ],
   ['a deletion', 8, [[1, deletion]]],
   [
     'a record after the retention was raised',
@@ -223,4 +233,18 @@ test('a body may be missing if it was dropped before the rules were raised, or u
   expect(accepts([1, put(1)], [20, put(1)], [21, 'rules 5'])).toBe(true)
   expect(accepts([1, append], [9, { keepDays: undefined }], [99, 'end'])).toBe(true)
   expect(accepts([3, append], [9, { keepDays: undefined }], [99, 'end'])).toBe(false)
+})
+
+test.each([undefined, id])('a new append must not be missing from a namespace with retention (partition %o)', (key) => {
+  const [old, fresh] = [1, 30].map((day) => accepts([0, 'rules 5'], [day, { ...inPartition, key }], [31, 'end']))
+  expect([old, fresh]).toEqual([true, false])
+})
+
+test('a restore that lists a partition id as an erased name explains no missing append', () => {
+  const bodies = new ErasedBodies()
+  bodies.see(3, bundleOf(inPartition), [applied], [0], 0)
+  bodies.seeListed(1, { names: [['orders', id]], subjects: [] })
+  const remarks = new Remarks()
+  bodies.finish(remarks, false)
+  expect(remarks.problems.map(({ code }) => code)).toEqual(['ERR_AUDIT_BODY'])
 })

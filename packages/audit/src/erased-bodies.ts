@@ -11,6 +11,7 @@
 import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
+  appendOperation,
   commandArguments,
   expiryTime,
   keyEnvelope,
@@ -106,7 +107,9 @@ export class ErasedBodies {
     this.#generation = generation
     this.retention.seeTime(logTime)
     for (const command of zeroed) {
-      const { namespace, op, key, envelope, args } = heads[command]!
+      const { namespace, op, envelope, args } = heads[command]!
+      // The stored key of an append is its partition. Neither a later append nor the erasure of a key removes it.
+      const key = op === appendOperation ? undefined : heads[command]!.key
       const isValue = key !== undefined && op !== 'delete' && decided[command] === verdicts.applied
       const expiry = args && argumentsIn(args)?.expiry
       const missing = {
@@ -126,7 +129,7 @@ export class ErasedBodies {
     for (const [command, { op, namespace, key, args, keyset, suite }] of heads.entries()) {
       if (suite !== suites.hpkeXwing || decided[command] !== verdicts.applied) continue
       // These replace no value, so they explain no missing body.
-      if (op === checkOperation || op === claimOperation) continue
+      if (op === checkOperation || op === claimOperation || op === appendOperation) continue
       if (key !== undefined && (this.isBeforeOlderTrails || this.namespaces.has(namespace))) {
         this.#seeWrite(keyName(namespace, key), { generation, leaf, command, logTime })
       }

@@ -97,7 +97,7 @@ const readMsMaxDefault = 15_000
 /** Time to wait for the answer to a health check. */
 const answerMsMax = 5_000
 
-/** Only a `kv` handle has options. For the other handles, the cell is an option of each call. */
+/** Only `kv` and `log` handles have options. For the other handles, the cell is an option of each call. */
 type NoOptions = Readonly<Record<string, never>>
 
 /** The state of the log as the client knows it. */
@@ -422,11 +422,16 @@ export class Cipherlog {
     return untilErased(this.#log, positionsOf(erased), options)
   }
 
-  /** Returns a handle for a `log` namespace. */
-  log<T = Value>(namespace: string, options: NoOptions = {}): AppendLog<T> {
+  /**
+   * Returns a handle for a `log` namespace. `log<Event>('audit')` appends and reads records of that type.
+   * @param options.partition - the handle appends to this partition, such as a tenant, and reads only that one. Requires
+   *   rules 5. Without it, the handle reads only the records that have no partition.
+   */
+  log<T = Value>(namespace: string, options: { readonly partition?: string | undefined } = {}): AppendLog<T> {
     checkArgument('the namespace', namespace, 'string')
-    checkOptions('log', options, {})
-    return new AppendLog<T>(namespace, this.#writer)
+    checkOptions('log', options, { partition: ['string'] })
+    const { readMsMax = readMsMaxDefault } = this.#options
+    return new AppendLog<T>(namespace, { writer: this.#writer, log: this.#log, readMsMax }, options.partition)
   }
 
   /** Returns a handle for a `counter` namespace. */

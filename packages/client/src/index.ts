@@ -9,7 +9,7 @@ export type { FieldValue, IndexInfo, LookupValue } from './indexes/field-index.t
 export type { FindOptions } from './indexes/find.ts'
 export type { Transaction, TransactionFound, TransactionPutOptions, TransactionRead } from './transactions/attempt.ts'
 export type { TransactionDone } from './transactions/transactions.ts'
-export type { AppendLog } from './values/append-log.ts'
+export type { AppendLog, AppendOptions } from './values/append-log.ts'
 export type { Counter, CounterReading } from './sums/counter.ts'
 export type { Contribution, ContributionOptions } from './sums/contributions.ts'
 export type { LeftSlice, Rekeyed, RekeyOptions, RekeyProgress } from './sums/rekey.ts'

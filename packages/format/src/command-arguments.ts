@@ -3,9 +3,9 @@
  * head's `args`, so the command's context and every proof cover them. Rules 3 and newer. At least one field must be
  * present.
  */
-import { boolean, bytes, choice, record, refine, text, tuple, uint, type TypeOf } from '@cipherlog/core'
+import { array, boolean, bytes, choice, record, refine, text, tuple, uint, type TypeOf } from '@cipherlog/core'
 import { commandsPerBundleMax, keyBytesMax } from './command-bundle.ts'
-import { clusterId, digest, namespaceName, operationName, timeMs, timeMsMax } from './common.ts'
+import { clusterId, digest, id16, namespaceName, operationName, timeMs, timeMsMax } from './common.ts'
 import { transition } from './own-circuit.ts'
 
 /** Longest idempotency key, in bytes of UTF-8. */
@@ -98,6 +98,9 @@ export function expiryTime(expiry: Expiry, logTime: number): number {
   return Math.min(expiry.type === 'at' ? expiry.time : logTime + expiry.ms, timeMsMax)
 }
 
+/** The most tags of an append. Each costs 17 bytes in its head, and a term in the trail index. */
+export const tagsMax = 4
+
 export const commandArguments = refine(
   record(
     'command-arguments',
@@ -127,15 +130,17 @@ export const commandArguments = refine(
       transition: [8, transition],
       /**
        * Rules 4: this many commands of the bundle, beginning with this one, are applied together or not at all. Machine
-       * `kv` only.
+       * `kv` only, and under rules 5 also an append.
        */
       atomic: [9, uint(commandsPerBundleMax, 2)],
-      /** Rules 5, only for the operation `claim`: the stored key whose write gets the turn. */
-      claimed: [10, bytes(1, keyBytesMax)],
+      /** Rules 5, only for the operation `claim`: the stored key whose write gets the turn, or empty if it has none. */
+      claimed: [10, bytes(0, keyBytesMax)],
       /** Rules 5, only with `idempotencyKey`: the command is `unclaimed` if this other idempotency key is in use. */
       unlessUsed: [11, digest],
       /** Rules 5, machine `kv`: the number of the key event whose indexes the command keeps or has used. */
       indexes: [12, uint(Number.MAX_SAFE_INTEGER, 1)],
+      /** Rules 5, only for an append: its blinded tags, in the order of their bytes. */
+      tags: [13, array(id16, tagsMax, 1)],
     },
   ),
   (value) => (Object.values(value).every((field) => field === undefined) ? 'there is no argument' : undefined),

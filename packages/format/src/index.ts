@@ -104,11 +104,13 @@ export {
   idempotencyTurnInput,
   idempotentContentInput,
   sealedCellName,
+  tagsMax,
   type CommandArguments,
   type Condition,
   type Expiry,
   type SealedCellName,
 } from './command-arguments.ts'
+export { appendOperation, blindedTagsOf, isSelected, partitionIdBytes, type AppendSelection } from './appends.ts'
 export { sentCommand, sentCommandBytesMax } from './sent-command.ts'
 export { logEntry, logEntryBytesMax, mark, markReasons } from './log-entry.ts'
 export {

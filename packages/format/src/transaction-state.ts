@@ -5,8 +5,11 @@ import { digest, id16, timeMs } from './common.ts'
 import { place } from './group-directory.ts'
 import { decisionsPerRequestMax } from './transaction.ts'
 
-/** A key is locked for a write, or for a check that expects a value or none. Checks of the same mode share a lock. */
-export const lockModes = { write: 1, present: 2, absent: 3 } as const
+/**
+ * A key is locked for a write, or for a check that expects a value or none. Checks of the same mode share a lock. The mode
+ * `append` (rules 5) keeps no command out, and only makes readers of the partition wait.
+ */
+export const lockModes = { write: 1, present: 2, absent: 3, append: 4 } as const
 export type LockMode = (typeof lockModes)[keyof typeof lockModes]
 
 export const lockedKeysMax = 2 * commandsPerBundleMax

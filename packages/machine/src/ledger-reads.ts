@@ -85,13 +85,18 @@ export class LedgerReads {
    * @param range - as for {@link LedgerReads.values}. Without a namespace, it holds all keys of the log.
    */
   locksIn(
-    { namespace, prefix, after }: { namespace?: string | undefined; prefix?: Uint8Array; after?: Uint8Array },
+    {
+      namespace,
+      prefix,
+      after,
+    }: { namespace?: string | undefined; prefix?: Uint8Array | undefined; after?: Uint8Array },
     now: number,
   ): Uint8Array[] {
     const { locks } = this.#context
     if (locks.size === 0) return []
     const start = namespace === undefined ? emptyBytes : routingKeyOf(namespace, prefix)
-    const passed = namespace === undefined ? emptyBytes : routingKeyOf(namespace, after)
+    // Appends without a partition hold the namespace's own routing key.
+    const passed = namespace === undefined || after === undefined ? emptyBytes : routingKeyOf(namespace, after)
     return [...locks.heldKeys].flatMap(({ key }) => {
       if (!equalBytes(key.subarray(0, start.length), start) || compareBytes(key, passed) <= 0) return []
       const separator = key.indexOf(0)

@@ -120,6 +120,7 @@ export {
   idempotencyKeysSince,
   conditionsSince,
   partitionsSince,
+  partitionedAppendsSince,
   expiriesSince,
   keyLifeSince,
   pollsSince,

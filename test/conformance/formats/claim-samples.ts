@@ -1,4 +1,4 @@
-/** Samples of the command arguments of rules 5: claims, and conditions on values under earlier name keys. */
+/** Samples of the command arguments of rules 5: claims, tags, and conditions on values under earlier name keys. */
 import { utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import * as format from '@cipherlog/format'
@@ -21,5 +21,6 @@ export const claimSamples: readonly Sample[] = [
     { idempotencyKey: { key: sha256(utf8('job')), content: sha256(utf8('put')) }, unlessUsed: sha256(utf8('closed')) },
     'claimed write',
   ),
+  sample(format.commandArguments, { tags: [sha256(utf8('tag')).slice(0, 16)] }, 'append with a tag'),
   sample(format.idempotencyTurnInput, [sha256(utf8('job')), 0, false]),
 ]

@@ -61,5 +61,9 @@ async function checkDisclosure({ model, kept }: Scene, log: Cipherlog, command: 
     [position, namespace, op, name, partition, command.value, command.expiresAt !== undefined],
     'a disclosed record',
   )
+  assert.deepEqual(shown.tags, command.tags, 'the tags of a disclosed record')
+  const isInPartition = op === 'append' && partition !== undefined
+  const partitionId = isInPartition ? await log.log(namespace, { partition }).partitionId() : undefined
+  assert.equal(shown.partitionId, partitionId, 'the partition id of a disclosed record')
   kept.disclosures.push({ disclosure, shown })
 }

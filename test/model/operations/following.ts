@@ -144,7 +144,7 @@ const isAt =
  * The entries must be these commands, each once, and in their order. Only entries of different groups have no order.
  * @param wasEarlier - the entries may have been read before an erasure.
  */
-function checkEntries(
+export function checkEntries(
   { history }: Scene,
   all: readonly WatchEntry[],
   commands: readonly Command[],
@@ -156,7 +156,7 @@ function checkEntries(
   )
   const last = new Map<string, number>()
   for (const entry of entries) {
-    const { position, namespace, partition, name, op, value, problem } = entry
+    const { position, namespace, partition, tags, name, op, value, problem } = entry
     const index = commands.findIndex((command) => command.position === position)
     assert.ok(index >= 0, `the reader is given an entry that it has had, or that nobody wrote: ${op} at ${position}`)
     assert.equal(entries.filter(isAt(commands[index]!)).length, 1, 'how often an entry is given')
@@ -167,10 +167,11 @@ function checkEntries(
       const mayShow = op === 'delete' ? command.isNameErased !== true : !command.isErased
       assert.ok(mayShow || wasEarlier, 'an erased entry comes with its value')
       assert.deepEqual(
-        { namespace, partition, name, op, value: value ?? undefined },
+        { namespace, partition, tags, name, op, value: value ?? undefined },
         {
           namespace: command.namespace,
           partition: command.partition,
+          tags: command.tags,
           name: command.name,
           op: command.op,
           value: command.value,
@@ -178,7 +179,8 @@ function checkEntries(
         'an entry of the log',
       )
     }
-    if (history.hasSplit && history.hasNewNameKey) continue
+    // The stored key of an append stays the same under a new name key.
+    if (history.hasSplit && history.hasNewNameKey && op !== 'append') continue
     const line = history.hasSplit ? JSON.stringify([command.namespace, command.partition ?? command.name]) : ''
     assert.ok((last.get(line) ?? -1) < index, 'entries come in another order than they were written')
     last.set(line, index)

@@ -16,11 +16,25 @@ import { racing } from './racing.ts'
 import { reads } from './reads.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
+import { tenants } from './tenants.ts'
 import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
 
-const ofApplications = [writes, reads, following, racing, erasing, polls, rules, transactions, indexes, machines, agent]
+const ofApplications = [
+  writes,
+  reads,
+  following,
+  racing,
+  erasing,
+  polls,
+  rules,
+  transactions,
+  indexes,
+  tenants,
+  machines,
+  agent,
+]
 const ofOutsiders = [disclosing]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 

@@ -144,7 +144,12 @@ function writeOf(scene: Scene, action: Action, before: Write | undefined): Write
 }
 
 /** As `send`. Writes of different groups have no order. */
-async function sendTogether(scene: Scene, by: Handle, all: Write[], call: Parameters<typeof send>[3]): Promise<void> {
+export async function sendTogether(
+  scene: Scene,
+  by: Handle,
+  all: Write[],
+  call: Parameters<typeof send>[3],
+): Promise<void> {
   const first = scene.model.stored.commands.length
   await send(scene, { by }, all, call)
   for (const { position } of scene.model.stored.commands.slice(first)) scene.kept.concurrent.add(position)

@@ -166,7 +166,7 @@ interface Sender {
 }
 
 export function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cipherlog) => Promise<Done[]>) {
-  const content = JSON.stringify(all.map(({ op, partition, name, value }) => [op, partition, name, value]))
+  const content = JSON.stringify(all.map(({ op, partition, name, value, tags }) => [op, partition, name, value, tags]))
   return decide(scene, step, { namespace: all[0]!.namespace, content, all }, call, (done) =>
     record(scene, step, all, done),
   )

@@ -3,6 +3,7 @@
  * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
  */
 import type { Value } from '@cipherlog/client'
+import { parseExactJson } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
 import { isFields } from '../import/fields.ts'
 
@@ -14,6 +15,7 @@ const positionField = `${own}position`
 const nameField = `${own}name`
 const timeField = `${own}time`
 const partitionField = `${own}partition`
+const tagsField = `${own}tags`
 const expiryField = `${own}expiresAt`
 const subjectField = `${own}subjectId`
 export const valueField = `${own}value`
@@ -21,6 +23,7 @@ export const valueField = `${own}value`
 /** The attributes of a record besides its value. An import restores them. */
 export interface Attributes {
   readonly partition?: string | undefined
+  readonly tags?: Readonly<Record<string, string>> | undefined
   /** Milliseconds since 1970. */
   readonly expiresAt?: number | undefined
   readonly subjectId?: string | undefined
@@ -39,8 +42,11 @@ export function isExported(value: Value): value is ExportedFields {
   return isFields(value) && Object.hasOwn(value, positionField)
 }
 
+/** Whether a record is an exported value of a kv. */
+export const isExportedName = (value: Value): boolean => isExported(value) && Object.hasOwn(value, nameField)
+
 export function exportedFields(
-  { position, time, name, partition, expiresAt, subjectId }: Described,
+  { position, time, name, partition, tags, expiresAt, subjectId }: Described,
   value: Value,
 ): ExportedFields {
   const hasFields = isFields(value) && !Object.keys(value).some(isAdded)
@@ -49,6 +55,7 @@ export function exportedFields(
     [positionField]: position,
     ...(time === undefined ? {} : { [timeField]: time }),
     ...(partition === undefined ? {} : { [partitionField]: partition }),
+    ...(tags === undefined ? {} : { [tagsField]: tags }),
     ...(expiresAt === undefined ? {} : { [expiryField]: new Date(expiresAt).toISOString() }),
     ...(subjectId === undefined ? {} : { [subjectField]: subjectId }),
     ...(hasFields ? value : { [valueField]: value }),
@@ -82,7 +89,16 @@ export function importedAttributes(value: Value, where: string): Attributes {
   const expiry = textOf(expiryField, isTime, 'a time with its zone, such as 2026-11-02T08:00:00Z')
   return {
     partition: textOf(partitionField, () => true, 'the name of a partition'),
+    tags: tagsIn(value[tagsField] ?? '', where),
     expiresAt: expiry === undefined ? undefined : Date.parse(expiry),
     subjectId: textOf(subjectField, (text) => /^[0-9a-f]+\.[0-9a-f]+$/.test(text), 'as the export has written it'),
   }
+}
+
+/** @param field - a table has the tags as JSON text in one cell. */
+function tagsIn(field: Value, where: string): Attributes['tags'] {
+  if (field === '') return undefined
+  const tags = (typeof field === 'string' ? (parseExactJson(field, `${where}, `) ?? null) : field) as Value
+  if (isFields(tags) && Object.values(tags).every((text) => typeof text === 'string')) return tags as Attributes['tags']
+  throw new UsageError(`${where}: the field ${tagsField} must be an object of texts, such as {"actor":"ada"}.`)
 }

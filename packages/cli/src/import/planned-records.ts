@@ -2,7 +2,13 @@
 import type { SubjectOptions, Value } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
-import { importedAttributes, importedValue, isExported } from '../export/exported-fields.ts'
+import {
+  importedAttributes,
+  importedValue,
+  isExported,
+  isExportedName,
+  type Attributes,
+} from '../export/exported-fields.ts'
 import { amountOf } from './amount.ts'
 import { fieldOf, textOfField, withoutField } from './fields.ts'
 import type { SourceRecord } from './import-run.ts'
@@ -24,6 +30,8 @@ export interface ImportPlan extends SubjectPlan {
   readonly nameField?: string | undefined
   /** For records that name no partition of their own. */
   readonly partition?: string | undefined
+  /** For a log: tags of all records. An exported record keeps its other tags. */
+  readonly tag?: Attributes['tags']
   /** For a counter. */
   readonly amountField?: string | undefined
   readonly decimals?: number | undefined
@@ -42,6 +50,7 @@ export interface PlannedRecord extends SourceRecord {
   readonly cell: string
   readonly amount: bigint
   readonly partition?: string | undefined
+  readonly tags?: Attributes['tags']
   /** Milliseconds since 1970. */
   readonly expiresAt?: number | undefined
   readonly about?: SubjectOptions
@@ -77,6 +86,7 @@ export async function* plannedRecords(
     JSON.stringify([nameField, plan.partition, amountField, cellField, decimals, isSummed, round]),
   )
   chain = chainWithSubjects(chain, plan)
+  if (plan.tag !== undefined) chain = nextChain(chain, JSON.stringify(plan.tag))
   let number = 0
   const names = new RepeatedNames(name, onNote)
   const sums = new Map<string, bigint>()
@@ -84,13 +94,16 @@ export async function* plannedRecords(
     const records = values.map(({ value, text, location }): PlannedRecord => {
       const where = `${name}, ${location}`
       chain = nextChain(chain, text)
-      const { partition = plan.partition, expiresAt, subjectId } = importedAttributes(value, where)
+      const { partition, tags, expiresAt, subjectId } = importedAttributes(value, where)
+      // In a log, an exported value of a kv loses its partition together with its name.
+      const keepsPartition = nameField !== undefined || !isExportedName(value)
       return {
         number: ++number,
         size: text.length,
         location,
         chain,
-        partition,
+        partition: (keepsPartition ? partition : undefined) ?? plan.partition,
+        tags: (tags ?? plan.tag) && { ...tags, ...plan.tag },
         expiresAt,
         about: subjectIn(value, subjectId, plan, where),
         key: keyField && keyOfRecord(value, keyField, where),

@@ -16,6 +16,8 @@ export interface RecordForm extends SubjectPlan {
   readonly text?: boolean
   /** Fields that tell records apart. */
   readonly keyField?: readonly string[]
+  readonly partition?: string
+  readonly tag?: Readonly<Record<string, string>>
 }
 
 export interface ParsedLine extends SourceRecord {
@@ -33,10 +35,12 @@ export interface ParsedLine extends SourceRecord {
 export async function* readRecords(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { text: keepText = false, keyField, ...plan }: RecordForm,
+  { text: keepText = false, keyField, partition, tag, ...plan }: RecordForm,
 ): AsyncGenerator<ParsedLine[]> {
   let first: { readonly line: number; readonly isJson: boolean } | undefined
   let chain = chainWithSubjects(emptyChain, plan)
+  // The same text in another partition or with other tags is another import.
+  if ((partition ?? tag) !== undefined) chain = nextChain(chain, JSON.stringify([partition, tag]))
   for await (const lines of readLines(chunks, name)) {
     const records: ParsedLine[] = []
     try {

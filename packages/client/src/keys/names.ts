@@ -5,11 +5,12 @@
  * Invariant: entries under an earlier name key never change. So the value of a name is found under the newest key that
  * it was written with.
  */
-import { CipherlogError, equalBytes, utf8 } from '@cipherlog/core'
-import { blindName } from '@cipherlog/crypto/seal'
-import { keyBytesMax } from '@cipherlog/format'
+import { CipherlogError, compareBytes, emptyBytes, equalBytes, utf8 } from '@cipherlog/core'
+import { blindName, blindPartition, blindTag } from '@cipherlog/crypto/seal'
+import { blindedTagsOf, keyBytesMax, type AppendSelection, type CommandHead } from '@cipherlog/format'
 import { nameKeyVersionOf, type ReplaceNameKey } from '@cipherlog/format/name-key'
 import type { NameKeyVersions } from '@cipherlog/registry'
+import type { Content, Tags } from '../model/content.ts'
 import { keyMissing } from '../model/errors.ts'
 import { checkNotRevoked } from './identity.ts'
 import type { Entry, Keyring } from './keyring.ts'
@@ -124,6 +125,33 @@ export class Names {
     if (partition !== undefined) return [this.keyOf(namespace, 'any', partition).subarray(0, partitionBytes)]
     const { first, current } = this.versionsOf(namespace)
     return Array.from({ length: current - first + 1 }, (_, i) => Uint8Array.of(first + i))
+  }
+
+  /**
+   * The partition id and the blinded tags of an append. They use the namespace's first name key, so they stay the same
+   * when the name key is replaced. The namespace must be known.
+   * @throws CipherlogError `ERR_KEY_MISSING` without that key, unless there is nothing to blind.
+   */
+  selectionOf({ namespace, partition }: NameScope, tags: Tags | undefined): AppendSelection {
+    if (partition === undefined && tags === undefined) return { partition: emptyBytes, tags: [] }
+    const scope = {
+      nameKey: this.nameKey(this.versionsOf(namespace).first).key,
+      cluster: this.#options.cluster,
+      namespace,
+    }
+    return {
+      partition: partition === undefined ? emptyBytes : blindPartition(scope, partition),
+      tags: Object.entries(tags ?? {})
+        .map((tag) => blindTag(scope, partition ?? '', tag))
+        .sort(compareBytes),
+    }
+  }
+
+  /** Whether the head of an append has exactly the partition and the tags that were sealed. Its writer may be faulty. */
+  isHeadOf(head: CommandHead, { partition, tags }: Content): boolean {
+    const [sealed, shown] = [this.selectionOf({ namespace: head.namespace, partition }, tags), blindedTagsOf(head)]
+    const hasTags = sealed.tags.length === shown.length && sealed.tags.every((tag, i) => equalBytes(tag, shown[i]!))
+    return hasTags && equalBytes(sealed.partition, head.key ?? emptyBytes)
   }
 
   /** @throws CipherlogError `ERR_KEY_MISSING` */

@@ -67,7 +67,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     list: [],
     page: [],
   },
-  appendLog: { append: [1] },
+  appendLog: { append: [1], read: [], watch: [], partitionId: [] },
   counter: { add: [1n], sealAdd: [1n], read: [], total: [['a']], contributions: [], list: [], page: [] },
   vector: { add: [[1]], addSample: [[1]], read: [], statistics: [], list: [], page: [] },
   poll: { info: [], vote: [['a']], open: [], result: [] },

@@ -1,6 +1,6 @@
 /**
  * The content of a sealed value: deterministic CBOR [name, value] (RFC 8949 §4.2.1), by cbor2 within our bounds. In a
- * partition it is [name, value, partition].
+ * partition it is [name, value, partition]. An append with tags is ['', value, partition or null, tags].
  *
  * The name is repeated here and compared after opening, so a replica cannot return one name's value for another.
  *
@@ -21,6 +21,7 @@ import {
   type CipherlogError,
 } from '@cipherlog/core'
 import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal/value'
+import { tagsMax } from '@cipherlog/format'
 import { checkArgument } from './arguments.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'
@@ -40,6 +41,9 @@ export type Value =
   | readonly Value[]
   | { readonly [name: string]: Value }
 
+/** The tags of an appended record: up to four names, each with a text. */
+export type Tags = Readonly<Record<string, string>>
+
 /** The maximum nesting depth of arrays and objects. */
 const depthMax = 64
 /** CBOR integers have 64 bits. */
@@ -54,10 +58,22 @@ const tagsSince = 3
  * @param rulesVersion - the rules version of the log.
  * @throws TypeError or RangeError if a value cannot be sealed; the message names the path within the value.
  */
-export function encodeContent(name: string, value: Value, rulesVersion: number, partition?: string): Uint8Array {
+export function encodeContent(
+  name: string,
+  value: Value,
+  rulesVersion: number,
+  partition?: string,
+  tags?: Tags,
+): Uint8Array {
   const checked = checkedValue(value, 'value', 0, rulesVersion >= tagsSince ? tagged : untagged)
-  if (typeof checked === 'string' || checked instanceof Uint8Array) return encodeString(name, checked, partition)
-  const content = partition === undefined ? [name, checked] : [name, checked, partition]
+  const isString = typeof checked === 'string' || checked instanceof Uint8Array
+  if (isString && tags === undefined) return encodeString(name, checked, partition)
+  const content =
+    tags !== undefined
+      ? [name, checked, partition ?? null, tags]
+      : partition === undefined
+        ? [name, checked]
+        : [name, checked, partition]
   return new Uint8Array(encode(content, { cde: true, collapseBigInts: true }))
 }
 
@@ -91,6 +107,7 @@ export interface Content {
   readonly name: string
   readonly value: Value
   readonly partition?: string
+  readonly tags?: Tags
 }
 
 /**
@@ -106,7 +123,8 @@ function decodeString(content: Uint8Array): Content | undefined {
   const { length } = content
   const reader = new CborReader(content)
   try {
-    const items = reader.array(2, 3)
+    const items = reader.array(2, 4)
+    if (items === 4) return undefined
     const name = reader.text(length)
     const major = (content[reader.at] ?? 0) >> 5
     if (major !== majorType.text && major !== majorType.bytes) return undefined
@@ -140,17 +158,44 @@ export function decodeAnyContent(content: Uint8Array): Content {
     throw badContent(cause)
   }
   if (!Array.isArray(decoded)) throw badContent()
-  const [name, value, ...others] = decoded as unknown[]
+  const [name, value, partition, tags] = decoded as unknown[]
+  const hasPartition = typeof partition === 'string'
   const isRight =
-    decoded.length >= 2 && others.length <= 1 && [name, ...others].every((text) => typeof text === 'string')
-  if (!isRight) throw badContent()
+    decoded.length === 4
+      ? (hasPartition || partition === null) && areTags(tags)
+      : decoded.length === (hasPartition ? 3 : 2)
+  if (!isRight || typeof name !== 'string') throw badContent()
   try {
-    const content = { name: name as string, value: checkedValue(value as Value, 'value', 0, untag) as Value }
-    return others.length === 0 ? content : { ...content, partition: others[0] as string }
+    const content = { name, value: checkedValue(value as Value, 'value', 0, untag) as Value }
+    const placed = hasPartition ? { ...content, partition } : content
+    return tags === undefined ? placed : { ...placed, tags: tags as Tags }
   } catch (cause) {
     // Other tags, and other data that no {@link Value} has.
     throw badContent(cause)
   }
+}
+
+function areTags(tags: unknown): boolean {
+  const values = typeof tags === 'object' && tags !== null && isPlain(tags) ? Object.values(tags) : []
+  return values.length >= 1 && values.length <= tagsMax && values.every((text) => typeof text === 'string')
+}
+
+/**
+ * The tags as they are stored; undefined if there are none.
+ * @throws TypeError, RangeError unless they are at most four, and each name and value is as {@link checkedName} demands.
+ */
+export function checkedTags(tags: Tags | undefined): Tags | undefined {
+  if (tags === undefined) return undefined
+  if (!isPlain(tags)) throw new TypeError(`tags must be a plain object, such as { actor: 'ada' }`)
+  const given = Object.entries(tags)
+  if (given.length > tagsMax) throw new RangeError(`a record has at most ${tagsMax} tags, not ${given.length}`)
+  // A value that is undefined is refused too, because a read without that tag would return more than its caller meant.
+  const stored = new Map(
+    given.map(([name, text]) => [checkedName(name, 'the name of a tag'), checkedName(text, `the tag ${name}`)]),
+  )
+  if (stored.size < given.length)
+    throw new TypeError('two tags have the same name in different Unicode forms; give each once')
+  return stored.size === 0 ? undefined : Object.fromEntries(stored)
 }
 
 /** The name as it is stored ({@link composed}). @throws TypeError or RangeError unless it is 1 to 1,024 bytes of well-formed text. */

@@ -2,7 +2,7 @@
 import type { ProvenCommand, ProvenLeaf } from '@cipherlog/api'
 import { decode, equalBytes, errorCode, VerificationError } from '@cipherlog/core'
 import { messageKeyOf, openValue } from '@cipherlog/crypto/seal'
-import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
+import { appendOperation, commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
 import type { Opening } from '@cipherlog/format/own-circuit'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
 import type { Envelopes, OpenedEnvelope } from '../keys/envelopes.ts'
@@ -394,6 +394,14 @@ export class Reader {
         : head.op === 'delete' && hasRule(view.current.registry.namespace(head.namespace))
           ? openUnproven(this.names, client, head, opened)
           : decodeContent(opened)
+    if (head.op === appendOperation || content.tags !== undefined) {
+      const namespace =
+        view.current.registry.namespace(head.namespace) ??
+        (await view.find(({ registry }) => registry.namespace(head.namespace)))
+      // An application's own machine may have an operation of the same name.
+      const isAppend = namespace?.machine === 'log' && namespace.application === undefined
+      if (isAppend ? !this.names.isHeadOf(head, content) : content.tags !== undefined) throw wrongName({ client })
+    }
     return subject === undefined ? content : { ...content, subjectId: subjectIdOf(cluster, subject) }
   }
 

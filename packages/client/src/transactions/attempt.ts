@@ -13,6 +13,7 @@ import type { CallOptions } from '../model/deadline.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import type { Read } from '../read/reader.ts'
 import { retryTransient } from '../transport/read-retries.ts'
+import { AppendLog, type AppendOptions } from '../values/append-log.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
 import { expiryOf } from '../values/expiry.ts'
 import { Kv, type GetOptions } from '../values/kv.ts'
@@ -44,8 +45,8 @@ export interface TransactionFound<T = Value> extends TransactionRead<T> {
 }
 
 /**
- * The reads and writes of `log.transaction`. Each method takes a `kv` handle of the same log, of any namespace and
- * partition, and throws a RangeError if the transaction would have more than 256 names.
+ * The reads and writes of `log.transaction`. Each method takes a handle of the same log, of any namespace and
+ * partition, and throws a RangeError if the transaction would have more than 256 names and appends.
  */
 export interface Transaction {
   /** Reads the value of a name, or the one that this transaction has written. Returns undefined if there is none. */
@@ -62,6 +63,15 @@ export interface Transaction {
   put<T>(kv: Kv<T>, name: string, value: WrittenValue<T>, options?: TransactionPutOptions): void
   /** Deletes a name when the transaction commits. The deletion has the subject of the value, unless `options` names one. */
   delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions): void
+  /**
+   * Appends a record when the transaction commits. An append conflicts with nothing. Requires rules 5.
+   * @throws TypeError, RangeError on a value or tags that cannot be sealed.
+   */
+  append<T>(
+    log: AppendLog<T>,
+    value: WrittenValue<T>,
+    options?: Pick<AppendOptions, 'tags' | 'subject' | 'subjectId'>,
+  ): void
 }
 
 /** A name that the attempt has used. */
@@ -76,7 +86,7 @@ interface Entry {
 
 /** The commands that commit an attempt. */
 export interface Commands {
-  /** The writes, one for each name in the order of their first writes, and then the other commands. */
+  /** The writes, one for each name in the order of their first writes, then the appends, and then the other commands. */
   readonly all: readonly AtomicWrite[]
   readonly writeCount: number
 }
@@ -87,6 +97,7 @@ export class Attempt {
   readonly #ofReads: GetOptions
   readonly #entries = new Map<string, Entry>()
   readonly #written = new Set<Entry>()
+  readonly #appends: (() => Promise<AtomicWrite>)[] = []
   #isOver = false
   /** The calls of `get` that have not returned. */
   #reading = 0
@@ -126,6 +137,11 @@ export class Attempt {
       checkOptions('delete', options, subjectOptionKinds)
       this.#write(kv, name, 'delete', null, options)
     },
+    append: (log, value, options = {}) => {
+      this.#checkRunning()
+      if (this.#appends.length === namesMax) throw tooManyNames()
+      this.#appends.push(AppendLog.commandOf(log, this.#writer, value as Value, options, this.#ofReads))
+    },
   }
 
   /** @param ofReads - the timeout and the signal of each read. */
@@ -136,7 +152,7 @@ export class Attempt {
   }
 
   get hasWrites(): boolean {
-    return this.#written.size > 0
+    return this.#written.size > 0 || this.#appends.length > 0
   }
 
   /** If the callback has ended meanwhile, the writes that wait for these reads would be missing from the commit. */
@@ -205,6 +221,7 @@ export class Attempt {
       const kept = op === 'put' ? subjectAndExpiryAfter(found, options) : subjectOfDeletion(found, options)
       return Kv.commandOf(kv, op, name, content, read === undefined ? kept : { ...kept, ifPosition: found?.position })
     })
+    writes.push(...this.#appends.map((command) => command()))
     const checks = this.#checksOf([...this.#entries.values()].filter(({ write }) => write === undefined))
     const own = await Promise.all([...writes, ...checks])
     const deletionsOf = (entries: readonly Entry[]) =>
@@ -280,9 +297,13 @@ export class Attempt {
     }
   }
 
-  #checkHandle<T>(kv: Kv<T>): void {
+  #checkRunning(): void {
     if (this.#isOver)
       throw new TypeError('the transaction has ended; await everything that uses it inside its callback')
+  }
+
+  #checkHandle<T>(kv: Kv<T>): void {
+    this.#checkRunning()
     if (!Kv.isOf(kv, this.#writer)) {
       throw new TypeError('a transaction takes a handle from kv() of the same log as its first argument')
     }

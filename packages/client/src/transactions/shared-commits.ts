@@ -105,12 +105,16 @@ export class SharedCommits {
       const fits = commands + own.length <= commandsPerBundleMax && bytes + member.bytes <= this.#bytesMax()
       if (members.length === this.#membersMax || (members.length > 0 && !fits)) break
       seen++
-      const locked = own.find((write) => isWritten.has(keyOf(write)) && (isWrite(write) || isWritten.get(keyOf(write))))
+      // Appends conflict with nothing.
+      const keyed = own.filter(({ place }) => place.machine === 'kv')
+      const locked = keyed.find(
+        (write) => isWritten.has(keyOf(write)) && (isWrite(write) || isWritten.get(keyOf(write))),
+      )
       if (hasLeft(member)) member.outcome.reject(member.deadline!.signal.reason)
       else if (locked !== undefined) member.outcome.resolve(new Conflict(verdictName(verdicts.locked), locked))
       else {
         members.push(member)
-        for (const write of own) isWritten.set(keyOf(write), isWrite(write))
+        for (const write of keyed) isWritten.set(keyOf(write), isWrite(write))
         commands += own.length
         bytes += member.bytes
       }

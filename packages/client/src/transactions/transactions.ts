@@ -32,8 +32,8 @@ export interface TransactionDone<T = void> {
    */
   readonly id: string | undefined
   /**
-   * Returns one result for each written name, in the order of their first writes. Across groups, the call waits until each
-   * group has applied its part and proven that.
+   * Returns one result for each written name, in the order of their first writes, and then one for each append.
+   * Across groups, the call waits until each group has applied its part and proven that.
    */
   writes(options?: CallOptions): Promise<Done[]>
 }

@@ -91,7 +91,8 @@ export class TwoPhase {
       const { leaf } = outcomes[i]![0]!
       for (const { namespace, place } of commands) {
         // The write will stand after its prepare, so every value up to there is older.
-        if (place.op !== 'check') log.view.trusted.record(namespace, place.key!, endOfLeaf(leaf))
+        if (place.op !== 'check' && place.machine === 'kv')
+          log.view.trusted.record(namespace, place.key!, endOfLeaf(leaf))
       }
     }
     return toHex(transactionId(this.#writer.cluster, this.#writer.client, request.descriptor))

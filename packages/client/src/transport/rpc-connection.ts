@@ -355,16 +355,27 @@ export abstract class RpcConnection implements Required<Connection> {
 
   readLeaves(query: RangeQuery, signal: AbortSignal, sign?: SignRead): AsyncGenerator<api.WatchedLeaf> {
     return this.#leaves(signal, async (options) =>
-      this.client.readLeaves({ ...(await this.#rangeOf(query, sign)), lastLeaf: BigInt(query.lastLeaf) }, options),
+      this.client.readLeaves(
+        {
+          ...(await this.#rangeOf(query, sign)),
+          lastLeaf: BigInt(query.lastLeaf),
+          appendLimit: query.appendLimit ?? 0,
+        },
+        options,
+      ),
     )
   }
 
-  async #rangeOf({ fromLeaf, namespace = '', generation, knownSize = 0 }: WatchQuery, sign: SignRead | undefined) {
+  async #rangeOf(
+    { fromLeaf, namespace = '', generation, knownSize = 0, selection }: WatchQuery,
+    sign: SignRead | undefined,
+  ) {
     const reader = await this.#signed(sign)
     return {
       fromLeaf: BigInt(fromLeaf),
       namespace,
       knownSize: BigInt(knownSize),
+      ...(selection && { selection: { partition: selection.partition, tags: [...selection.tags] } }),
       ...inGeneration(generation),
       ...reader,
     }

@@ -1,40 +1,179 @@
-/** `log`: sealed records in order. They are read with `watch`. */
+/**
+ * `log`: sealed records in order, which a reader can select by partition and tags (docs/coding/tenants.md).
+ *
+ * Invariant: a handle appends to one partition and reads only that one. No partition counts as a partition of its own, so a
+ * tenant that is undefined by mistake never reads the records of all tenants.
+ */
+import { toHex } from '@cipherlog/core'
+import { appendOperation } from '@cipherlog/format'
+import { partitionedAppendsSince } from '@cipherlog/registry'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import type { WrittenValue, Value } from '../model/content.ts'
-import { withDeadline } from '../model/deadline.ts'
+import { checkedPartition, checkedTags, type Tags, type WrittenValue, type Value } from '../model/content.ts'
+import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
+import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import type { LogContext, WatchEntry } from '../watch/log-entry.ts'
+import { readOptionKinds, type LogPage, type ReadOptions } from '../watch/read-log.ts'
+import { readAppends, watchAppends, type AppendScope } from '../watch/selected-appends.ts'
+import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/watch.ts'
 import type { Done } from '../write/done.ts'
 import { writeOptionKinds, type WriteOptions } from '../write/idempotency-key.ts'
 import type { Writer } from '../write/writer.ts'
+import type { AtomicWrite } from './atomic.ts'
 import { subjectOfWrite, subjectOptionKinds, type SubjectOptions } from './subject.ts'
 
-const appendOptionKinds: OptionKinds<WriteOptions & SubjectOptions> = { ...writeOptionKinds, ...subjectOptionKinds }
+interface TagOptions {
+  /**
+   * Up to four names with a text each, such as `{ actor: 'user-17' }`. A read or watch returns the records that have all of
+   * its tags. Servers see which records of a partition share a tag, even after an erasure. Requires rules 5.
+   */
+  readonly tags?: Tags | undefined
+}
 
-/**
- * A handle for a `log` namespace, which holds sealed records of type `T` in order. Read them with `watch` or `read`.
- */
+/** Options of {@link AppendLog.append}. */
+export interface AppendOptions extends WriteOptions, SubjectOptions, TagOptions {}
+
+type AppendReadOptions = Omit<ReadOptions, 'namespace'> & TagOptions
+type AppendWatchOptions = Omit<WatchOptions, 'namespace' | 'waitForNamespace'> & TagOptions
+
+const tagOptionKinds: OptionKinds<TagOptions> = { tags: ['object'] }
+const recordOptionKinds = { ...subjectOptionKinds, ...tagOptionKinds }
+const appendOptionKinds: OptionKinds<AppendOptions> = { ...writeOptionKinds, ...recordOptionKinds }
+const { namespace: _ofRead, ...pageOptionKinds } = { ...readOptionKinds, ...tagOptionKinds }
+const {
+  namespace: _ofWatch,
+  waitForNamespace: _wait,
+  ...followOptionKinds
+} = { ...watchOptionKinds, ...tagOptionKinds }
+
+interface AppendLogContext {
+  readonly writer: Writer
+  readonly log: LogContext
+  readonly readMsMax: number
+}
+
+/** A handle for a `log` namespace, or for one of its partitions. It holds sealed records of type `T` in order. */
 export class AppendLog<T = Value> {
   readonly namespace: string
-  readonly #writer: Writer
+  /** Undefined for the handle of the records that have no partition. */
+  readonly partition: string | undefined
+  readonly #context: AppendLogContext
 
-  constructor(namespace: string, writer: Writer) {
+  constructor(namespace: string, context: AppendLogContext, partition?: string) {
     this.namespace = namespace
-    this.#writer = writer
+    this.partition = partition === undefined ? undefined : checkedPartition(partition)
+    this.#context = context
   }
 
   /**
    * Seals a record and appends it. Throws as `Kv.put`.
-   * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link WriteOptions}.
+   * @param options.idempotencyKey - makes it safe to repeat the call for eight days: see {@link WriteOptions}. A key
+   *   counts for all partitions of the namespace.
    * @param options.subject - the person or thing that the record is about, so that it can be erased: see
    *   {@link SubjectOptions}.
    */
-  async append(value: WrittenValue<T>, options: WriteOptions & SubjectOptions = {}): Promise<Done> {
+  async append(value: WrittenValue<T>, options: AppendOptions = {}): Promise<Done> {
     checkOptions('append', options, appendOptionKinds)
-    const content = this.#writer.encode('', value as Value)
-    const subject = subjectOfWrite(this.#writer, options)
-    const place = { namespace: this.namespace, machine: 'log', op: 'append', subject } as const
+    const { writer } = this.#context
+    const tags = checkedTags(options.tags)
+    const content = writer.encode('', value as Value, this.partition, tags)
+    const subject = subjectOfWrite(writer, options)
+    const place = { namespace: this.namespace, machine: 'log', op: appendOperation, subject } as const
     const { idempotencyKey } = options
-    return withDeadline(this.#writer.clock, options, (deadline) =>
-      this.#writer.write({ place, content }, { deadline, idempotencyKey }),
-    )
+    return withDeadline(writer.clock, options, (deadline) => {
+      const call = { deadline, idempotencyKey }
+      if (this.partition === undefined && tags === undefined) return writer.write({ place, content }, call)
+      const build = () => this.#commandOf(content, tags, subject)
+      if (this.#isReady) return writer.write(build(), call)
+      // The call takes its turn in the queue now, so that later calls do not overtake it.
+      const now = () => writer.contexts.beforeSending(deadline, () => this.#untilReady()).then(build)
+      return writer.write({ place, needsRead: true, now }, call)
+    })
+  }
+
+  /**
+   * Reads one page of the handle's records, the oldest first or with `backwards` the newest. It sees every append that was
+   * acknowledged before the call, and decrypts only the page. A record that is erased or cannot be opened has a `problem`
+   * instead of a value. Throws as `Cipherlog.read`.
+   */
+  async read(options: AppendReadOptions = {}): Promise<LogPage<T>> {
+    checkOptions('read', options, pageOptionKinds)
+    const { log, readMsMax } = this.#context
+    return (await readAppends(log, this.#scopeOf(options), options, readMsMax)) as LogPage<T>
+  }
+
+  /** Yields the handle's records in order, first the existing ones and then new ones, as `Cipherlog.watch` does. */
+  watch(options: AppendWatchOptions & { readonly caughtUp: true }): AsyncGenerator<WatchEntry<T> | CaughtUp>
+  watch(options?: AppendWatchOptions): AsyncGenerator<WatchEntry<T>>
+  watch(options: AppendWatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<unknown> {
+    checkOptions('watch', options, { ...followOptionKinds, caughtUp: ['boolean'] })
+    return watchAppends(this.#context.log, this.#scopeOf(options), options)
+  }
+
+  /**
+   * Returns the id by which the public log knows the partition, 32 hex digits. It never changes, and the receipt of each
+   * append shows it.
+   * @throws TypeError if the handle has no partition; PolicyError `ERR_POLICY_NAMESPACE`; CipherlogError `ERR_KEY_MISSING`.
+   */
+  async partitionId(options: CallOptions = {}): Promise<string> {
+    checkOptions('partitionId', options, callOptionKinds)
+    if (this.partition === undefined)
+      throw new TypeError('the handle has no partition; name one: log.log(namespace, { partition })')
+    const { view, replicas, reader } = this.#context.log
+    await readWithDeadline(replicas, options, () => findNamespace(view, this.namespace, 'log'))
+    return toHex(reader.names.selectionOf(this, undefined).partition)
+  }
+
+  /** Checks and encodes the append of a transaction. @returns a function that builds its command. */
+  static commandOf<T>(
+    handle: AppendLog<T>,
+    writer: Writer,
+    value: Value,
+    options: SubjectOptions & TagOptions,
+    ofReads: CallOptions,
+  ): () => Promise<AtomicWrite> {
+    if (!(handle instanceof AppendLog) || handle.#context.writer !== writer) {
+      throw new TypeError('append() of a transaction takes a handle from log() of the same log as its first argument')
+    }
+    checkOptions('append', options, recordOptionKinds)
+    const tags = checkedTags(options.tags)
+    const content = writer.encode('', value, handle.partition, tags)
+    const subject = subjectOfWrite(writer, options)
+    return async () => {
+      if (!handle.#isReady) await retryTransient(writer.done.replicas, ofReads, () => handle.#untilReady())
+      return handle.#commandOf(content, tags, subject)
+    }
+  }
+
+  #scopeOf({ tags }: TagOptions): AppendScope {
+    return { namespace: this.namespace, partition: this.partition, tags: checkedTags(tags) }
+  }
+
+  /** Only the registry says with which name key the namespace began. */
+  get #isReady(): boolean {
+    const { registry } = this.#context.writer.view.current
+    return registry.rulesVersion >= partitionedAppendsSince && registry.namespace(this.namespace) !== undefined
+  }
+
+  async #untilReady(): Promise<void> {
+    const { view } = this.#context.writer
+    await requireRules(view, partitionedAppendsSince, 'appends with a partition, with tags or in a transaction')
+    await findNamespace(view, this.namespace, 'log')
+  }
+
+  #commandOf(content: Uint8Array, tags: Tags | undefined, subject: Uint8Array | undefined): AtomicWrite {
+    const { namespace, partition } = this
+    const blinded = this.#context.writer.names.selectionOf(this, tags)
+    const key = partition === undefined ? undefined : blinded.partition
+    const command: AtomicWrite = {
+      namespace,
+      partition,
+      name: '',
+      place: { namespace, machine: 'log', op: appendOperation, key, subject },
+      content,
+      args: tags && { tags: [...blinded.tags] },
+      now: () => command,
+    }
+    return command
   }
 }

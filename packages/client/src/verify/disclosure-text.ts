@@ -15,13 +15,16 @@ export interface DisclosureText {
 }
 
 export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
-  const { position, namespace, op, name, partition, value, client, logTime, expiresAt, binding } = verified
+  const { position, namespace, op, name, partition, partitionId, tags, value, client, logTime, expiresAt, binding } =
+    verified
   const facts = {
     position,
     'log time': timeText(logTime),
     client: toHex(client),
     command: `${op} in ${namespace}: applied`,
     partition: partition === undefined ? undefined : valueText(partition),
+    'partition id': partitionId,
+    tags: tags && valueText(tags),
     name: op === 'append' && name === '' ? undefined : valueText(name),
     value: value === undefined ? undefined : valueText(value),
     expires: expiresAt === undefined ? undefined : timeText(expiresAt),

@@ -4,7 +4,7 @@
  * Invariant: every field of a result is covered by the quorum's signature. A receipt also has bytes that no signature
  * covers, such as the lines of further signers, so the result says nothing about who has signed the checkpoint or when.
  */
-import { CipherlogError, decode, equalBytes, errorCode, PolicyError, VerificationError } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, errorCode, PolicyError, toHex, VerificationError } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
 import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@cipherlog/format'
@@ -13,7 +13,7 @@ import { contextBytes } from '@cipherlog/format/command-bundle'
 import { disclosure as disclosureCodec, disclosureBytesMax } from '@cipherlog/format/disclosure'
 import { verifyReceipt } from '@cipherlog/registry'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { decodeContent, type Value } from '../model/content.ts'
+import { decodeContent, type Tags, type Value } from '../model/content.ts'
 
 /** What a disclosure proves: this client has recorded this content at this position and time. */
 export interface VerifiedDisclosure<T = Value> {
@@ -25,6 +25,10 @@ export interface VerifiedDisclosure<T = Value> {
   readonly name: string
   /** Present only if the record is in a partition. */
   readonly partition?: string
+  /** Present only for an append in a partition: 32 hex digits. Only the name key shows that `partition` belongs to it. */
+  readonly partitionId?: string
+  /** Present only if the record was sealed with tags. */
+  readonly tags?: Tags
   /** Undefined for a deletion. */
   readonly value: T | undefined
   /** The id of the writer, 16 bytes. */
@@ -87,6 +91,7 @@ export function verifyDisclosure<T = Value>(parts: {
     namespace: head.namespace,
     op,
     ...content,
+    ...(op === 'append' && head.key !== undefined && { partitionId: toHex(head.key) }),
     // The content of a deletion only shows the name. Readers ignore its value.
     value: op === 'delete' ? undefined : (content.value as T),
     client,

@@ -67,7 +67,7 @@ export async function* followLog(
         lacking.add(address)
         continue
       }
-      const query = { fromLeaf: next, namespace, generation, knownSize }
+      const query = { fromLeaf: next, namespace, generation, knownSize, selection: context.selection }
       const leaves = withEnvelopesAhead(context, namespace, signal, (left) =>
         treeSize === undefined && (tellsEnd || partEnd !== undefined)
           ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, left)

@@ -4,23 +4,34 @@
  * and the order, and can omit commands. An entry's `receipt` proves its position and verdict.
  */
 import type { WatchedLeaf } from '@cipherlog/api'
-import { CipherlogError, decode, errorCode, toHex, VerificationError, type TimedClock } from '@cipherlog/core'
+import {
+  CipherlogError,
+  decode,
+  equalBytes,
+  errorCode,
+  toHex,
+  VerificationError,
+  type TimedClock,
+} from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import {
   commandArguments,
+  isSelected,
   readPolicies,
   splitBodies,
   verdictName,
   verdicts,
+  type AppendSelection,
   type CommandBodies,
   type CommandHead,
   type TrustPolicy,
   type Verdict,
 } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
-import { isCheck, isClaim } from '@cipherlog/registry'
+import { isCheck, isClaim, routingKeyOf } from '@cipherlog/registry'
 import type { CallOptions } from '../model/deadline.ts'
-import type { Value } from '../model/content.ts'
-import type { ReadContext } from '../read/reader.ts'
+import type { Tags, Value } from '../model/content.ts'
+import type { OpenedContent, ReadContext } from '../read/reader.ts'
 import { fetchReceipt, receiptWithin, type Receipt } from '../verify/receipt.ts'
 import { bodyOf, openBundle, type StoredBundle } from '../verify/stored-command.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
@@ -48,12 +59,14 @@ export interface WatchEntry<T = Value> {
   readonly verdictName: string
   /** The log time of the command, in milliseconds since 1970. */
   readonly logTime: number
-  /** The stored key, if the command has one. */
+  /** The stored key, if the command has one. That of an append is its partition id. */
   readonly key: Uint8Array | undefined
   /** The name, if the command was applied and could be opened. Empty in a `log` namespace. */
   readonly name: string | undefined
-  /** Present only if the name is in a partition. */
+  /** Present only if the name or the appended record is in a partition. */
   readonly partition?: string
+  /** Present only if an appended record was opened and has tags. */
+  readonly tags?: Tags
   readonly value: T | undefined
   /** As `subjectId` of a read. Present only if the value was opened and has a subject. */
   readonly subjectId?: string
@@ -82,16 +95,35 @@ export interface StoredEntry extends WatchEntry {
   }
 }
 
-export interface LogContext extends ReadContext {
+/** An entry of a context that `opensLater`. */
+export interface SealedEntry extends WatchEntry {
+  /** Decrypts the value. Absent if there is nothing to decrypt. */
+  readonly open?: () => Promise<ContentFields>
+}
+
+type ContentFields = Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'subjectId' | 'problem'>
+
+/** Limits a reader of one namespace to the applied appends of a partition. Nothing else is opened. */
+export interface SelectingContext extends ReadContext {
+  readonly selection?: AppendSelection
+  /** Entries are {@link SealedEntry}, because a page is chosen from more entries than it returns. */
+  readonly opensLater?: true
+}
+
+export interface LogContext extends SelectingContext {
   /** Entries are {@link StoredEntry}. */
   readonly withStored?: true
   readonly trustPolicy: TrustPolicy
   readonly clock: TimedClock
 }
 
-/** A context for each log that has the newest commands of a namespace, or of all namespaces. */
+/** A context for each log that has the newest commands of a selection, of a namespace, or of all namespaces. */
 export async function contextsFor(context: LogContext, namespace: string | undefined): Promise<LogContext[]> {
-  const logs = await context.view.logs.newestOf(namespace)
+  const { view, selection } = context
+  const logs =
+    selection === undefined || namespace === undefined
+      ? await view.logs.newestOf(namespace)
+      : [await view.logs.find(() => routingKeyOf(namespace, selection.partition))]
   return logs.map((log) =>
     log.view === context.view ? context : { ...context, ...log, reader: context.reader.of(log) },
   )
@@ -111,7 +143,7 @@ export async function entriesOf(
   namespace: string | undefined,
   isLastResort: boolean,
 ): Promise<WatchEntry[]> {
-  const { view } = context
+  const { view, selection } = context
   const stored = await openBundle(view, leaf, view.logAt(view.lineage.originOf(leaf.generation))!)
   if (stored === undefined) return []
   const { heads, transaction } = stored.bundle
@@ -120,7 +152,7 @@ export async function entriesOf(
   const bodies = bodiesOf(heads, leaf.body)
   const withheld = new Set(leaf.withheld)
   const { registry } = view.current
-  context.reader.prefetchEnvelopes(headsToOpen(stored, leaf, namespace))
+  context.reader.prefetchEnvelopes(headsToOpen(context, stored, leaf, namespace))
   const entries: WatchEntry[] = []
   for (const [command, head] of heads.entries()) {
     if (head.op === 'envelope' || (namespace !== undefined && head.namespace !== namespace)) continue
@@ -136,6 +168,11 @@ export async function entriesOf(
       const subject = head.args && decode(commandArguments, head.args).subject
       if (subject !== undefined) context.reader.envelopes.dropSubject(subject)
     }
+    if (
+      selection !== undefined &&
+      !(stored.record.verdicts![command] === verdicts.applied && isSelected(head, selection))
+    )
+      continue
     const ciphertext = withheld.has(command) ? 'withheld' : bodies?.[command]?.ciphertext
     const entry = await entryOf(context, leaf, stored, command, ciphertext)
     entries.push(
@@ -156,16 +193,19 @@ export async function entriesOf(
 
 /** The commands of a leaf whose values a reader of the namespace opens. */
 export function headsToOpen(
+  { selection, opensLater }: SelectingContext,
   { record, bundle }: StoredBundle,
   { withheld }: WatchedLeaf,
   namespace: string | undefined,
 ): CommandHead[] {
+  if (opensLater) return []
   return bundle.heads.filter(
     (head, command) =>
       head.ciphertext !== undefined &&
       (namespace === undefined || head.namespace === namespace) &&
       record.verdicts?.[command] === verdicts.applied &&
-      withheld?.includes(command) !== true,
+      withheld?.includes(command) !== true &&
+      (selection === undefined || isSelected(head, selection)),
   )
 }
 
@@ -185,11 +225,16 @@ async function entryOf(
   { record, bundle }: StoredBundle,
   command: number,
   ciphertext: Uint8Array | 'withheld' | undefined,
-): Promise<WatchEntry> {
+): Promise<SealedEntry> {
   const { view } = context
   const head = bundle.heads[command]!
   const verdict = record.verdicts![command]!
-  const { content, problem } = await opened(context, bundle.client, head, verdict, ciphertext)
+  // A wrong body must be noticed now, while another replica can be asked for it.
+  const isLater = context.opensLater === true && isBodyOf(head, ciphertext)
+  // The copy lets go of the other bodies of the bundle.
+  const body = isLater ? new Uint8Array(ciphertext) : ciphertext
+  const open = async () => fieldsOf(await opened(context, bundle.client, head, verdict, body))
+  const { problem, ...content } = isLater ? fieldsOf({ content: undefined, problem: undefined }) : await open()
   const position = `${view.lineage.originOf(generation)}#${leaf}.${command}`
   return {
     position,
@@ -203,10 +248,8 @@ async function entryOf(
     verdictName: verdictName(verdict),
     logTime: record.logTime,
     key: head.key,
-    name: content?.name,
-    ...(content?.partition === undefined ? {} : { partition: content.partition }),
-    value: content?.value,
-    ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
+    ...content,
+    ...(isLater && { open }),
     ...(bundle.transaction && { transaction: toHex(transactionId(bundle.cluster, bundle.client, bundle.transaction)) }),
     problem,
     receipt: (options = {}) =>
@@ -217,6 +260,27 @@ async function entryOf(
           generation,
         ),
       ),
+  }
+}
+
+function isBodyOf(head: CommandHead, body: Uint8Array | 'withheld' | undefined): body is Uint8Array {
+  return typeof body === 'object' && head.ciphertext !== undefined && equalBytes(sha256(body), head.ciphertext.sha256)
+}
+
+function fieldsOf({
+  content,
+  problem,
+}: {
+  content: OpenedContent | undefined
+  problem: string | undefined
+}): ContentFields {
+  return {
+    name: content?.name,
+    ...(content?.partition === undefined ? {} : { partition: content.partition }),
+    ...(content?.tags === undefined ? {} : { tags: content.tags }),
+    value: content?.value,
+    ...(content?.subjectId === undefined ? {} : { subjectId: content.subjectId }),
+    problem,
   }
 }
 

@@ -14,9 +14,8 @@ import {
   signedCommandBundle,
   type CommandHead,
 } from '@cipherlog/format'
-import type { ReadContext } from '../read/reader.ts'
 import { signedBundleBytesMax } from '../verify/stored-command.ts'
-import { headsToOpen } from './log-entry.ts'
+import { headsToOpen, type SelectingContext } from './log-entry.ts'
 
 /** Reading ahead stops at either limit. The bytes also bound the envelopes, because each head takes about 180. */
 const leavesMax = 256
@@ -24,7 +23,7 @@ const bytesMax = 262_144
 
 /** @param open - starts the stream, which must end when its signal aborts. */
 export async function* withEnvelopesAhead(
-  context: ReadContext,
+  context: SelectingContext,
   namespace: string | undefined,
   signal: AbortSignal,
   open: (signal: AbortSignal) => AsyncIterable<WatchedLeaf>,
@@ -97,14 +96,14 @@ class LeafBuffer {
   }
 }
 
-function claimedHeads({ view }: ReadContext, leaf: WatchedLeaf, namespace: string | undefined): CommandHead[] {
+function claimedHeads(context: SelectingContext, leaf: WatchedLeaf, namespace: string | undefined): CommandHead[] {
   if (leaf.signed.length === 0) return []
   try {
     const record = decode(leafRecord, leaf.record, leafRecordBytesMax)
     if (record.kind !== leafKinds.commandBundle) return []
     const bundle = decode(commandBundle, decode(signedCommandBundle, leaf.signed, signedBundleBytesMax)[0])
-    const { registry } = view.current
-    return headsToOpen({ record, bundle }, leaf, namespace).filter(
+    const { registry } = context.view.current
+    return headsToOpen(context, { record, bundle }, leaf, namespace).filter(
       (head) => registry.namespace(head.namespace) !== undefined,
     )
   } catch (error) {

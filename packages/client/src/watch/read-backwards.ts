@@ -119,7 +119,7 @@ async function* newestFirst(
       logTime < (end?.until ?? Infinity) &&
       (leaf > start.leaf || command >= start.commandsDone) &&
       (leaf < lastLeaf || command < commands)
-    const query = { generation, namespace, fromLeaf, lastLeaf: start.leaf }
+    const query = { generation, namespace, fromLeaf, lastLeaf: start.leaf, selection: context.selection }
     const entries = await context.replicas.read((connection) =>
       newestOf(context, connection, query, { isWanted, more, signal }),
     )
@@ -144,17 +144,24 @@ async function newestOf(
   const { generation, namespace, fromLeaf, lastLeaf } = query
   const entries: WatchEntry[] = []
   let before = fromLeaf + 1
-  const leaves = withEnvelopesAhead(context, namespace, signal, (left) => presentLeaves(connection, query, left))
-  for await (const leaf of leaves) {
-    // A range of one leaf has no direction, and the next leaf's number comes last.
-    if (leaf.record.length === 0) break
-    if (leaf.leaf >= before || leaf.leaf < lastLeaf) {
-      throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
+  for (let isCutShort = true; isCutShort && entries.length < more && before > lastLeaf;) {
+    const rest = { ...query, fromLeaf: before - 1, ...(query.selection && { appendLimit: more - entries.length }) }
+    const leaves = withEnvelopesAhead(context, namespace, signal, (left) => presentLeaves(connection, rest, left))
+    let received = 0
+    for await (const leaf of leaves) {
+      // A range of one leaf has no direction, and the next leaf's number comes last.
+      if (leaf.record.length === 0) break
+      if (leaf.leaf >= before || leaf.leaf < lastLeaf) {
+        throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
+      }
+      before = leaf.leaf
+      const ofLeaf = await entriesOf(context, { ...leaf, generation }, namespace, true)
+      received += ofLeaf.length
+      entries.push(...ofLeaf.filter(isWanted).reverse())
+      if (entries.length >= more) break
     }
-    before = leaf.leaf
-    const ofLeaf = await entriesOf(context, { ...leaf, generation }, namespace, true)
-    entries.push(...ofLeaf.filter(isWanted).reverse())
-    if (entries.length >= more) break
+    // The limit also counts appends that are not wanted, such as those of the page before.
+    isCutShort = received >= (rest.appendLimit ?? Infinity)
   }
   return entries.slice(0, more)
 }

@@ -5,6 +5,7 @@
 import type { CommandPosition } from '@cipherlog/api'
 import { decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
 import {
+  appendOperation,
   commandArguments,
   signedCommandBundle,
   verdicts,
@@ -65,19 +66,20 @@ interface KeyedContent {
   readonly contents: Iterable<Uint8Array>
 }
 
-type CommandOf = Pick<CommandHead, 'namespace' | 'key' | 'args'> & Partial<Pick<KeyedContent, 'contents'>>
+type CommandOf = Pick<CommandHead, 'namespace' | 'key' | 'args'> &
+  Partial<Pick<CommandHead, 'op'> & Pick<KeyedContent, 'contents'>>
 
 /**
  * The result for an applied command. Its position is remembered, so that no older state of the name is accepted later.
  */
 export function doneOf(
   { replicas, receiptOf }: DoneContext,
-  { namespace, key }: CommandOf,
+  { namespace, op, key }: CommandOf,
   outcome: CommandOutcome,
 ): Done {
   const { leaf, command, duplicate } = outcome
   const { trusted } = outcome.log
-  if (key !== undefined) trusted.record(namespace, key, { leaf, command })
+  if (key !== undefined && op !== appendOperation) trusted.record(namespace, key, { leaf, command })
   return {
     position: `${trusted.origin}#${leaf}.${command}`,
     leaf,

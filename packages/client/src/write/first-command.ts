@@ -41,7 +41,7 @@ async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCo
   const { logs, current } = context.view
   const { namespace, key } = write.target
   const own = await logs.find(() => routingKeyOf(namespace, key))
-  // Commands without a stored key all go to one group.
+  // Commands without a stored key all go to one group. A claim finds the appends of partitions in other groups.
   const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
   if (others.length === 0 && !write.askFirst) return undefined
   // A group that has not synced the newest name key may still accept the command of an older client.

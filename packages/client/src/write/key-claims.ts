@@ -7,9 +7,15 @@
  *
  * Invariant: a turn is claimed only after all earlier turns were closed without a write.
  */
-import { CipherlogError, concatBytes, decode, encode, equalBytes, readU32, sleep } from '@cipherlog/core'
+import { CipherlogError, concatBytes, decode, emptyBytes, encode, equalBytes, readU32, sleep } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { commandArguments, idempotencyTurnInput, verdicts, type CommandArguments } from '@cipherlog/format'
+import {
+  appendOperation,
+  commandArguments,
+  idempotencyTurnInput,
+  verdicts,
+  type CommandArguments,
+} from '@cipherlog/format'
 import { claimOperation, claimsSince } from '@cipherlog/registry'
 import type { Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
@@ -67,7 +73,8 @@ export async function claimIfNeeded(
 /** As far as this client knows. If it errs, the log rejects the write as `unclaimed`. */
 async function needsClaim({ view, contexts }: Writer, { target, deadline }: ClaimingWrite): Promise<boolean> {
   const { logs, current } = view
-  if (target.key === undefined || !logs.areMany || current.registry.rulesVersion < claimsSince) return false
+  if (target.key === undefined && target.op !== appendOperation) return false
+  if (!logs.areMany || current.registry.rulesVersion < claimsSince) return false
   const groups = await contexts.beforeSending(deadline, () => logs.unlessEnded(() => logs.newestOf(target.namespace)))
   return groups.length > 1
 }
@@ -76,22 +83,22 @@ async function needsClaim({ view, contexts }: Writer, { target, deadline }: Clai
 async function claimTurn(writer: Writer, write: ClaimingWrite, from: number): Promise<number | FirstCommand> {
   const { done, client, names, contexts } = writer
   const { target, keyed, deadline } = write
-  const { namespace } = target
+  const { namespace, key: storedKey = emptyBytes } = target
   const { key } = decode(commandArguments, keyed.args).idempotencyKey!
   // It looks like a blinded name, so claims spread over the groups. It stays the same under later name keys.
   const home = concatBytes(Uint8Array.of(names.versionsOf(namespace).first), key)
   for (let turn = from; ; turn++) {
-    const claim = argumentsOfClaim(keyOfTurn(key, turn, 'claimed'), { claimed: target.key })
+    const claim = argumentsOfClaim(keyOfTurn(key, turn, 'claimed'), { claimed: storedKey })
     const claimed = await sendClaim(writer, write, home, claim)
     if (claimed.verdict === verdicts.applied) return turn
     const holder = await earlier(done, client, { namespace, args: claim }, claimed)
     // A replica could name a claim that was rejected.
     await contexts.beforeSending(deadline, () => holder.done.receipt())
     const held = holder.args.claimed!
-    if (equalBytes(held, target.key!)) return turn
+    if (equalBytes(held, storedKey)) return turn
 
     const close = argumentsOfClaim(keyOfTurn(key, turn, 'closed'), { unlessUsed: key })
-    const closed = await sendClaim(writer, write, held, close)
+    const closed = await sendClaim(writer, write, held.length === 0 ? undefined : held, close)
     if (closed.verdict === verdicts.unclaimed) {
       return earlier(done, client, { namespace, ...keyed }, { ...closed, verdict: verdicts.repeated })
     }
@@ -103,7 +110,7 @@ async function claimTurn(writer: Writer, write: ClaimingWrite, from: number): Pr
 async function sendClaim(
   writer: Writer,
   { target, deadline }: ClaimingWrite,
-  key: Uint8Array,
+  key: Uint8Array | undefined,
   args: Uint8Array,
 ): Promise<CommandOutcome> {
   const context = await writer.contexts.of(target, deadline)

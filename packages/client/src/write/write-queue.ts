@@ -18,6 +18,7 @@
  */
 import { tracing } from '@cipherlog/api/tracing'
 import { toHex } from '@cipherlog/core'
+import { appendOperation } from '@cipherlog/format'
 import type { Call, ResolvedWrite, SealedWrite } from './write.ts'
 
 /** Seals and enqueues a call whose turn has come. Returns false if {@link WriteQueue.admit} has refused it. */
@@ -157,8 +158,11 @@ export class WriteQueue {
 const canFailAlone = ({ write, keyed }: SealedWrite): boolean =>
   write.place.subject !== undefined || keyed !== undefined
 
+/** A partition is no name. Otherwise its appends under different subjects would each wait for the one before. */
 function namesOf(writes: readonly SealedWrite[]): string[] {
-  return writes.flatMap(({ write: { place } }) => (place.key ? [`${place.namespace} ${toHex(place.key)}`] : []))
+  return writes.flatMap(({ write: { place } }) =>
+    place.key && place.op !== appendOperation ? [`${place.namespace} ${toHex(place.key)}`] : [],
+  )
 }
 
 function sealedUnderOf(writes: readonly SealedWrite[]): string {

@@ -15,7 +15,7 @@ export interface WriteTarget {
   readonly op: string
   /**
    * The stored key, if the command has one. Its position is remembered, so that no older state of the key is accepted
-   * later.
+   * later. The stored key of an append is its partition id, and has no state.
    */
   readonly key?: Uint8Array | undefined
   /** The name that the stored key blinds. */

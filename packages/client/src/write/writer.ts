@@ -22,7 +22,7 @@ import type { ContentKey, Envelopes } from '../keys/envelopes.ts'
 import { requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
-import { encodeContent, type Value } from '../model/content.ts'
+import { encodeContent, type Tags, type Value } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { NamedQueue } from '../model/named-queue.ts'
@@ -151,8 +151,8 @@ export class Writer {
   }
 
   /** Encodes a value in a form that the readers of this log support. Throws as {@link encodeContent}. */
-  encode(name: string, value: Value, partition?: string): Uint8Array {
-    return encodeContent(name, value, this.view.current.registry.rulesVersion, partition)
+  encode(name: string, value: Value, partition?: string, tags?: Tags): Uint8Array {
+    return encodeContent(name, value, this.view.current.registry.rulesVersion, partition, tags)
   }
 
   /**

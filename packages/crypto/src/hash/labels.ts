@@ -43,6 +43,7 @@ export const labels = Object.freeze({
   commit: 'cipherlog/v1/commit',
   name: 'cipherlog/v1/name',
   partition: 'cipherlog/v1/partition',
+  tag: 'cipherlog/v1/tag',
   cellName: 'cipherlog/v1/cell-name',
   idempotencyKey: 'cipherlog/v1/idempotency-key',
   idempotencyTurn: 'cipherlog/v1/idempotency-turn',

@@ -84,6 +84,32 @@ export function blindName(input: {
   return out
 }
 
+/** A namespace, with the name key that it began with. */
+interface BlindingScope {
+  /** 32 bytes. */
+  readonly nameKey: Uint8Array
+  readonly cluster: Uint8Array
+  readonly namespace: string
+}
+
+/** The partition id: the 16 bytes P of {@link blindName}. */
+export function blindPartition({ nameKey, cluster, namespace }: BlindingScope, partition: string): Uint8Array {
+  return labelledMac(nameKey, labels.partition, cborArray(cluster, namespace, partition)).slice(0, partitionBytes)
+}
+
+/**
+ * The first 16 bytes of HMAC(nameKey, label `tag`, CBOR[cluster, namespace, partition, name, value]). Equal tags of two
+ * partitions therefore look unrelated.
+ * @param partition - empty for an append without a partition.
+ */
+export function blindTag(
+  { nameKey, cluster, namespace }: BlindingScope,
+  partition: string,
+  [name, value]: readonly [string, string],
+): Uint8Array {
+  return labelledMac(nameKey, labels.tag, cborArray(cluster, namespace, partition, name, value)).slice(0, 16)
+}
+
 /** Writes the 32 bytes of HMAC(nameKey, label, CBOR[cluster, namespace, ...texts]). */
 function writeMac(
   { nameKey, cluster, namespace }: Parameters<typeof blindName>[0],

@@ -24,7 +24,7 @@ export {
   type ValuesInPlace,
 } from './value.ts'
 export { padme } from './padme.ts'
-export { blindName, commitContentKey } from './content-key.ts'
+export { blindName, blindPartition, blindTag, commitContentKey } from './content-key.ts'
 export {
   agreeWithReaders,
   agreeWithWriter,

@@ -3,7 +3,7 @@
  * only its own keys. It need not verify a claim in another log, because a client that lies can repeat only its own write.
  */
 import { compareBytes, concatBytes, utf8 } from '@cipherlog/core'
-import type { CommandArguments, CommandHead } from '@cipherlog/format'
+import { appendOperation, type CommandArguments, type CommandHead } from '@cipherlog/format'
 import { claimOperation, claimsSince, rangeContains, routingKeyOf, type KeyRange } from '@cipherlog/registry'
 import { hasExactly } from '../state/head-parts.ts'
 import type { KeysOfBundle } from '../state/idempotency-keys.ts'
@@ -12,11 +12,15 @@ import type { PlanContext } from './context.ts'
 /** A claim has no body, so this much counts against its client's quota for the key that the state keeps. */
 export const claimQuotaBytes = 256
 
-/** Whether a claim has a stored key and an idempotency key, and no arguments of other operations. */
+/**
+ * Whether a claim has an idempotency key, and no arguments of other operations. Only one that closes a turn may lack a
+ * stored key, because it must reach the group of the appends without a partition.
+ */
 export function acceptsClaim(head: CommandHead, args: CommandArguments | undefined): boolean {
-  const { idempotencyKey, claimed: _claimed, unlessUsed: _unlessUsed, ...others } = args ?? {}
+  const { idempotencyKey, claimed: _claimed, unlessUsed, ...others } = args ?? {}
   const hasOthers = Object.values(others).some((field) => field !== undefined)
-  return idempotencyKey !== undefined && !hasOthers && hasExactly(head, ['key', 'args'])
+  const hasParts = hasExactly(head, ['key', 'args']) || (unlessUsed !== undefined && hasExactly(head, ['args']))
+  return idempotencyKey !== undefined && !hasOthers && hasParts
 }
 
 /** Whether a command with an unused idempotency key must be rejected as `unclaimed`. */
@@ -27,8 +31,9 @@ export function isUnclaimed(
   keys: KeysOfBundle,
 ): boolean {
   if (unlessUsed !== undefined) return keys.has(namespace, unlessUsed)
-  // Commands without a stored key all go to one group.
-  if (registry.rulesVersion < claimsSince || key === undefined || op === claimOperation) return false
+  if (registry.rulesVersion < claimsSince || op === claimOperation) return false
+  // An append without a partition competes for its key with the appends of all partitions.
+  if (key === undefined && op !== appendOperation) return false
   return !containsNamespace(log.kept!, namespace)
 }
 

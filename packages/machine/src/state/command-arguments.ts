@@ -9,7 +9,9 @@
 import { bytesToBigint, decode, DecodeError } from '@cipherlog/core'
 import { bn254ScalarOrder } from '@cipherlog/crypto/hash'
 import {
+  appendOperation,
   commandArguments,
+  partitionIdBytes,
   suites,
   type CommandArguments,
   type CommandHead,
@@ -21,10 +23,21 @@ import {
   hasRule,
   idempotencyKeysSince,
   indexesSince,
+  partitionedAppendsSince,
   transactionsSince,
   unerasedConditionsSince,
 } from '@cipherlog/registry'
 import { envelopeOperation } from './envelopes.ts'
+
+/** Whether a command is an append under rules that give it a partition, tags and transactions. */
+export function isPartitionableAppend(
+  op: string,
+  namespace: NamespaceDefinition | undefined,
+  rulesVersion: number,
+): boolean {
+  if (op !== appendOperation || rulesVersion < partitionedAppendsSince) return false
+  return namespace?.machine === 'log' && namespace.application === undefined
+}
 
 /** The command's arguments; undefined if it has none or the rules do not know them. */
 export function argumentsOf(
@@ -46,7 +59,10 @@ export function argumentsOf(
     }
     if (found.indexes !== undefined && (rulesVersion < indexesSince || namespace.machine !== 'kv')) return undefined
     if (found.expiry !== undefined && namespace.noDelete === true) return undefined
-    const isForValues = found.condition !== undefined || found.expiry !== undefined || found.atomic !== undefined
+    const isAppend = isPartitionableAppend(op, namespace, rulesVersion)
+    if (found.tags !== undefined && !isAppend) return undefined
+    const isForValues =
+      found.condition !== undefined || found.expiry !== undefined || (found.atomic !== undefined && !isAppend)
     if (isForValues && namespace.machine !== 'kv') return undefined
     // The other suites are those of cells.
     if (found.cellName !== undefined && namespace.suite === suites.hpkeXwing) return undefined
@@ -70,11 +86,13 @@ export function isOnlyCondition(args: CommandArguments | undefined): boolean {
   return condition !== undefined && Object.values(others).every((field) => field === undefined)
 }
 
-/** The head for the state machine, without the arguments that the ledger handles. */
+/** The head for the state machine, without the arguments and the partition id that the ledger handles. */
 export function headForMachine(
   head: CommandHead,
   namespace: NamespaceDefinition | undefined,
   rulesVersion: number,
 ): CommandHead {
-  return argumentsOf(head, namespace, rulesVersion) === undefined ? head : { ...head, args: undefined }
+  const own = argumentsOf(head, namespace, rulesVersion) === undefined ? head : { ...head, args: undefined }
+  const hasPartition = head.key?.length === partitionIdBytes && isPartitionableAppend(head.op, namespace, rulesVersion)
+  return hasPartition ? { ...own, key: undefined } : own
 }

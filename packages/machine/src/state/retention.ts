@@ -11,6 +11,7 @@
  */
 import { Batched, batchesOf, filtered, type Sequence } from '@cipherlog/core'
 import {
+  appendOperation,
   storedKeyUse,
   storedValue,
   type CommandBundle,
@@ -105,10 +106,11 @@ export class Retention {
    * Whether the newest value of a command's key is in this state. For a command of a predecessor, another group may
    * have it.
    */
-  #knows({ namespace, key }: CommandHead, generation: number): boolean {
+  #knows(head: CommandHead, generation: number): boolean {
     const { kept } = this.#context.log
+    const key = keyOfValue(head)
     if (key === undefined || generation === this.#context.generation) return true
-    return kept !== undefined && rangeContains(kept, routingKeyOf(namespace, key))
+    return kept !== undefined && rangeContains(kept, routingKeyOf(head.namespace, key))
   }
 
   /** How long a command's body stays after its write; undefined if it is kept forever, or counts from its end. */
@@ -135,8 +137,9 @@ export class Retention {
   }
 
   /** Also true for a command that was rejected. */
-  #isReplaced({ namespace, key }: CommandHead, at: CommandPosition): boolean {
-    const value = key && readStored(this.#context.state, stateKeys.value(namespace, key), storedValue)
+  #isReplaced(head: CommandHead, at: CommandPosition): boolean {
+    const key = keyOfValue(head)
+    const value = key && readStored(this.#context.state, stateKeys.value(head.namespace, key), storedValue)
     if (value === undefined) return true
     // Where an older value of the name would come back, the record stays.
     if (isGone(value, this.#context.logTime, undefined)) return true
@@ -145,7 +148,10 @@ export class Retention {
   }
 }
 
-const countsFromEnd = ({ key }: CommandHead, keepMs = 0): boolean => key !== undefined && keepMs > 0
+/** The stored key of an append is its partition, in which no record replaces another. */
+const keyOfValue = ({ op, key }: CommandHead): Uint8Array | undefined => (op === appendOperation ? undefined : key)
+
+const countsFromEnd = (head: CommandHead, keepMs = 0): boolean => keyOfValue(head) !== undefined && keepMs > 0
 
 /** First bytes of the keys of values, of idempotency keys, of answers to requests to decide, and of decisions. */
 const [values, keyUses, decideAnswers, decisions] = [0x6b, 0x69, 0x77, 0x78]

@@ -6,7 +6,7 @@
  * Invariants: all holders of a key have the same mode, and a write lock has one holder. The maps in memory equal the state.
  */
 import { emptyBytes, encode, equalBytes } from '@cipherlog/core'
-import { entryKinds, logEntry, type CommandHead, type Condition } from '@cipherlog/format'
+import { appendOperation, entryKinds, logEntry, type CommandHead, type Condition } from '@cipherlog/format'
 import {
   lockModes,
   storedLock,
@@ -36,8 +36,9 @@ export interface HeldKey extends LockedKey {
   readonly holders: ReadonlyMap<string, Uint8Array>
 }
 
-/** The keys that a command on a value uses, with the lock that each needs. */
+/** The keys that a command uses, with the lock that each needs. */
 export function keysOf({ namespace, op, key }: CommandHead, condition: Condition | undefined): LockedKey[] {
+  if (op === appendOperation) return [{ key: routingKeyOf(namespace, key), mode: lockModes.append }]
   if (key === undefined) return []
   const expectsValue = condition?.position !== undefined || condition?.unwrittenUntil !== undefined
   const checked = expectsValue ? lockModes.present : lockModes.absent

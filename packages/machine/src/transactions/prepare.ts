@@ -21,7 +21,7 @@ import { lockedKeysMax, lockModes } from '@cipherlog/format/transaction-state'
 import { checkOperation, indexesSince, routingKeyOf, transactionsSince, type Registry } from '@cipherlog/registry'
 import type { PlanContext } from '../plan/context.ts'
 import type { OpenedBundle } from '../plan/open-bundle.ts'
-import { argumentsOf } from '../state/command-arguments.ts'
+import { argumentsOf, isPartitionableAppend } from '../state/command-arguments.ts'
 import type { Proposal } from '../state/entry.ts'
 import { isErasure } from '../state/erasures.ts'
 import { keysOf, type Lock, type LockedKey } from './locks.ts'
@@ -48,6 +48,7 @@ export function checkKnowsTransactions({ registry }: PlanContext): void {
 export function canLock(head: CommandHead, namespace: NamespaceDefinition, rulesVersion: number): boolean {
   const isValue = namespace.machine === 'kv' && namespace.application === undefined
   const args = argumentsOf(head, namespace, rulesVersion)
+  if (isPartitionableAppend(head.op, namespace, rulesVersion)) return args?.idempotencyKey === undefined
   return (
     isValue &&
     lockingOperations.includes(head.op) &&

@@ -6,7 +6,7 @@
  * the root log, and its conditions have been checked under its locks. Only a quarantine keeps it from being applied.
  */
 import { invariant } from '@cipherlog/core'
-import { verdicts, type CommandBodies, type CommandBundle } from '@cipherlog/format'
+import { appendOperation, verdicts, type CommandBodies, type CommandBundle } from '@cipherlog/format'
 import { kvMachine } from '../machines/kv.ts'
 import { leafOfBundle } from '../plan/bundle-leaf.ts'
 import { operatorsWork, type PlanContext, type Planned, type PlanMode } from '../plan/context.ts'
@@ -50,6 +50,8 @@ function write(
   const shared = { state: new Transaction(state, false), cells, envelopes, generation, kept: log.kept }
   const keys = idempotencyKeys.ofBundle(client, logTime)
   for (const [command, head] of heads.entries()) {
+    // The state keeps nothing of an append.
+    if (head.op === appendOperation) continue
     const namespace = registry.namespace(head.namespace)!
     // A value may have expired under its lock, so the condition could fail by now.
     const args = { ...argumentsOf(head, namespace, registry.rulesVersion), condition: undefined }

@@ -8,7 +8,7 @@ import { claimsSince } from './rules.ts'
 export const claimOperation = 'claim'
 
 /** A claim concerns only its client's own keys. So the grant of any write that takes a key allows it. */
-export const grantsOfClaim: readonly string[] = ['put', 'delete', 'add', 'adjust']
+export const grantsOfClaim: readonly string[] = ['put', 'delete', 'append', 'add', 'adjust']
 
 /** Whether a command is a claim. An application's own machine may have an operation of the same name. */
 export function isClaim(op: string, namespace: NamespaceDefinition | undefined, rulesVersion: number): boolean {

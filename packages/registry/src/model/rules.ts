@@ -9,7 +9,7 @@
  * | 2 | also namespaces of an application's own state machine, named by version and code hash |
  * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces with retention; many logs |
  * | 4 | the erasure of a subject takes effect at its own position; range proofs without a set-up; polls and keys of trustees; an application's own circuits |
- * | 5 | one log decides each idempotency key; namespaces without deletion; erasures need no active key version; conditions on values under earlier name keys see erasures; values that commit to their key; field indexes |
+ * | 5 | one log decides each idempotency key; namespaces without deletion; erasures need no active key version; conditions on values under earlier name keys see erasures; values that commit to their key; field indexes; appends with a partition, with tags and in transactions |
  *
  * Circuits come with the rules: a log accepts those of the genesis and of every `setRules` since.
  */
@@ -115,6 +115,9 @@ export const keyCommitmentsSince = 5
 
 /** First rules with field indexes, and with idempotency keys in the parts of a transaction. */
 export const indexesSince = 5
+
+/** First rules under which an append can have a partition and tags, and can be part of a transaction. */
+export const partitionedAppendsSince = 5
 
 /** A quarantine outlasts a change of operators, and the state records one that names an entry without a leaf. */
 export const lastingQuarantinesSince = 5

@@ -191,7 +191,7 @@ const sequenceOf = ({ firstSequence = 0 }: LeafRecord, command: number): number 
 function fieldsOfHead(head: CommandHead): [string, string | undefined][] {
   const { key, suite, keyset, keyEpoch, ciphertext, proof, circuit, commandId } = head
   return [
-    ['Stored key', key && toHex(key)],
+    [head.op === 'append' ? 'Partition id' : 'Stored key', key && toHex(key)],
     ['Encryption', `${suiteNames[suite as Suite]}, key version ${keyEpoch} of ${toHex(keyset)}`],
     ['Ciphertext', ciphertext && `${ciphertext.bytes.toLocaleString('en')} bytes, SHA-256 ${toHex(ciphertext.sha256)}`],
     ['Proof', proof && `${proof.bytes} bytes${circuit === undefined ? '' : ` for ${circuit}`}`],

@@ -187,6 +187,9 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Kv.page': (options) => kv().page(options),
   'Kv.history': (options) => next(kv().history('a', options)),
   'AppendLog.append': (options) => log.log('audit').append('x', options),
+  'AppendLog.append, to a partition': (options) => log.log('unknown', { partition: 'p' }).append('x', options),
+  'AppendLog.read': (options) => log.log('audit', { partition: 'p' }).read(options),
+  'AppendLog.partitionId': (options) => log.log('unknown', { partition: 'p' }).partitionId(options),
   'AppendLog.append, with a key': (options) => log.log('audit').append('x', { idempotencyKey: 'k', ...options }),
   'Counter.add': (options) => log.counter('usage').add(1n, options),
   'Counter.read': (options) => log.counter('usage').read(options),
@@ -257,6 +260,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
 /** They end without an error when their signal aborts. */
 const followers: typeof calls = {
   'Cipherlog.watch': (options) => next(log.watch(options)),
+  'AppendLog.watch': (options) => next(log.log('audit', { partition: 'p' }).watch(options)),
   'Cipherlog.watch, from a time on': (options) => next(log.watch({ since: 1, ...options })),
   'Cipherlog.consume': (options) => next(log.consume('billing', { offsets: 'orders', ...options })),
 }

@@ -1,7 +1,13 @@
 /** `cipherlog receipt verify`: verifies offline that a leaf is in the log, or what a disclosed record says. */
 import { join } from 'node:path'
-import { CipherlogError, DecodeError } from '@cipherlog/core'
-import { verdictName, verdicts as verdictNumbers, type TrustPolicy } from '@cipherlog/format'
+import { CipherlogError, DecodeError, toHex } from '@cipherlog/core'
+import {
+  appendOperation,
+  partitionIdBytes,
+  verdictName,
+  verdicts as verdictNumbers,
+  type TrustPolicy,
+} from '@cipherlog/format'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
@@ -76,6 +82,8 @@ export function addReceipt(program: CliCommand): void {
             ]),
         ...(lostInRestore === true ? ['a restore has removed this leaf from the log'] : []),
       ]
+      const partitionId =
+        head?.op === appendOperation && head.key?.length === partitionIdBytes ? toHex(head.key) : undefined
       const value = {
         position,
         logTime,
@@ -84,6 +92,7 @@ export function addReceipt(program: CliCommand): void {
         ...(lostInRestore === undefined ? {} : { lostInRestore }),
         ...(verdict === undefined ? {} : { verdict: verdictName(verdict) }),
         ...(head === undefined ? {} : { namespace: head.namespace, operation: head.op }),
+        ...(partitionId === undefined ? {} : { partitionId }),
         checkpoint: { origin: checkpoint.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
       }
       const text = [
@@ -91,6 +100,7 @@ export function addReceipt(program: CliCommand): void {
         `log time  ${logTime}`,
         `verdicts  ${leafRecord.verdicts?.map(inWords).join(', ') || 'none'}`,
         ...(head === undefined ? [] : [`command   ${head.op} in ${head.namespace}: ${inWords(verdict!)}`]),
+        ...(partitionId === undefined ? [] : [`partition ${partitionId}`]),
         ...[...new Set(rejected)].map((each) => `reason    ${verdictTexts(each)[0]}.`),
         `tree      ${checkpoint.size} leaves, cosigned ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,
         caveats.length === 0 ? 'valid' : `valid, but ${caveats.join(', and ')}`,

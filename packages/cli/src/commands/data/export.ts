@@ -18,10 +18,10 @@ import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
 import { forTerminal } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session.ts'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 import { rangeOf, withLongPositions } from './watch.ts'
 
-interface ExportOptions extends PartitionOptions {
+interface ExportOptions extends TagOptions {
   readonly format?: SourceFormat
   readonly out?: string
   readonly after?: string
@@ -40,7 +40,7 @@ interface Found {
   unreadable: number
   /** Records of a log that were erased, or dropped by its retention. Undefined for other namespaces. */
   erased?: number | undefined
-  /** Position of the last record of a log. */
+  /** The cursor after the last record of a log. A position alone would leave out the partitions of other groups. */
   last: string | undefined
 }
 
@@ -51,7 +51,10 @@ type ReadRows = (found: Found, until?: string) => AsyncIterable<ExportedFields>
 const sumsTogether = 32
 
 export function addExport(program: CliCommand): void {
-  withPartition(program.command('export'))
+  withPartitionAndTags(
+    program.command('export'),
+    'log: only records with this tag, of --partition or else of no partition',
+  )
     .summary('write a namespace as CSV, JSON Lines or JSON')
     .description('write the contents of a log, kv or counter as CSV, JSON Lines or JSON')
     .argument('<namespace>', 'the namespace')
@@ -94,7 +97,9 @@ export function addExport(program: CliCommand): void {
       }
       if (last !== undefined)
         context.output.note(
-          `To export newer records later: cipherlog export ${namespace} --after ${shortPosition(last)}`,
+          (options.partition ?? options.tag) === undefined
+            ? `To export newer records later: cipherlog export ${namespace} --after ${shortPosition(last)}`
+            : `To export newer records later, repeat the command with --after ${shortPosition(last)}`,
         )
     })
 }
@@ -109,7 +114,10 @@ async function rowsOf(
   const machine = definition?.machine
   if (machine !== 'counter' && [...cell, cells, decimals || undefined].some((option) => option !== undefined))
     throw new UsageError('--cell, --cells and --decimals are for counters.')
-  if (machine !== 'kv' && options.partition !== undefined) throw new UsageError('--partition is for a kv.')
+  if (machine === 'counter' && options.partition !== undefined)
+    throw new UsageError('--partition is for a log or a kv.')
+  if ((machine === 'counter' || machine === 'kv') && options.tag !== undefined)
+    throw new UsageError('--tag is for a log.')
   if ((machine === 'counter' || machine === 'kv') && (after ?? since ?? until) !== undefined)
     throw new UsageError(`--after, --since and --until are for logs. A ${machine} is exported as it is now.`)
   if (after !== undefined && since !== undefined) throw new UsageError('Choose one of --after and --since.')
@@ -124,7 +132,7 @@ async function rowsOf(
   if (machine !== undefined && machine !== 'log')
     throw new UsageError(`${namespace} is a ${machine}. An export takes a log, a kv or a counter.`)
   const range = await withLongPositions(log, rangeOf({ after, since, until }))
-  return (found, last) => records(log, namespace, { ...range, until: last ?? range.until, signal }, found)
+  return (found, last) => records(log, namespace, options, { ...range, until: last ?? range.until, signal }, found)
 }
 
 /** Makes a pass fail at its end unless it has yielded every record that is not erased. */
@@ -160,23 +168,24 @@ async function linesOf(file: string): Promise<string[]> {
 async function* records(
   log: Cipherlog,
   namespace: string,
+  selected: TagOptions,
   range: WatchOptions,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
   const hadGrant = mayRead(log, namespace)
   let withheld = 0
   found.erased = 0
-  for await (const entry of log.watch({ ...range, namespace, caughtUp: true })) {
+  for await (const entry of readerOf(log, namespace, selected).watch({ ...range, caughtUp: true })) {
     if (entry.caughtUp === true) break
-    const { verdictName, op, position, logTime, value, problem, subjectId } = entry
+    const { verdictName, op, position, logTime, value, problem, partition, tags, subjectId } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
     if (problem === 'ERR_ERASED') found.erased++
     else if (problem === 'ERR_POLICY_READ') withheld++
     else if (problem !== undefined) found.unreadable++
     if (value === undefined) continue
     found.records++
-    found.last = position
-    yield exportedFields({ position, time: new Date(logTime).toISOString(), subjectId }, value)
+    found.last = entry.resume
+    yield exportedFields({ position, time: new Date(logTime).toISOString(), partition, tags, subjectId }, value)
   }
   if (withheld === 0) return
   // Replicas do not say why they withhold a record. From a client with the grant, they withhold only erased ones.

@@ -10,7 +10,7 @@ import { decimalsMax, plannedRecords, type ImportPlan, type PlannedRecord } from
 import { checkSubjectPlan } from '../../import/record-subject.ts'
 import { formatOption, separatorOption } from '../../import/source-options.ts'
 import type { Output } from '../../terminal/output.ts'
-import { withPartition } from './partition.ts'
+import { withPartitionAndTags } from './partition.ts'
 
 interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
   readonly sumBy?: string
@@ -22,7 +22,7 @@ interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
 const amountsPerThread = 32
 
 export function addImport(program: CliCommand): void {
-  withPartition(program.command('import'))
+  withPartitionAndTags(program.command('import'), 'log: a tag of all records')
     .summary('load records from CSV, JSON Lines or JSON')
     .description('encrypt and write the records of a CSV, JSON Lines or JSON file to a log, kv or counter')
     .argument('<namespace>', 'the namespace')
@@ -82,11 +82,11 @@ export function addImport(program: CliCommand): void {
           noteProvingTime(output, count, plan)
           return 1
         },
-        write: async (log, { value, name, cell, amount, partition, expiresAt, about }, keyed) => {
+        write: async (log, { value, name, cell, amount, partition, tags, expiresAt, about }, keyed) => {
           if (machine === 'counter') return log.counter(namespace).add(amount, { ...keyed, cell })
           // Standard input is not read ahead.
           if (about?.subjectId !== undefined) requireOwnSubjects(log, subjectClusters)
-          if (machine === 'log') return log.log(namespace).append(value, { ...keyed, ...about })
+          if (machine === 'log') return log.log(namespace, { partition }).append(value, { ...keyed, ...about, tags })
           return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
         },
       })
@@ -112,8 +112,9 @@ function planOf(options: ImportOptions): ImportPlan {
     throw new UsageError('--drop-subjects cannot be combined with --subject or --subject-field.')
   if (options.separator !== undefined && (options.format ?? 'csv') !== 'csv')
     throw new UsageError('--separator is for the format csv.')
-  if (nameField === undefined && options.partition !== undefined)
-    throw new UsageError('--partition requires --name-field.')
+  if (amountField !== undefined && options.partition !== undefined)
+    throw new UsageError('--partition is for a log or a kv.')
+  if ((nameField ?? amountField) !== undefined && options.tag !== undefined) throw new UsageError('--tag is for a log.')
   if (amountField === undefined && [sumBy, cellField, decimals].some((option) => option !== undefined))
     throw new UsageError('--decimals, --cell-field and --sum-by require --amount-field.')
   if (sumBy === undefined && options.round === true)
@@ -125,13 +126,14 @@ function planOf(options: ImportOptions): ImportPlan {
       '--key-field tells records apart, and --sum-by writes only their sums. Name the import instead: --idempotency-key 2026-11.',
     )
   }
-  const { format, separator, partition, subject, subjectField, dropSubjects, round } = options
+  const { format, separator, partition, tag, subject, subjectField, dropSubjects, round } = options
   return {
     format,
     separator,
     keyField,
     nameField,
     partition,
+    tag,
     subject,
     subjectField,
     dropSubjects,

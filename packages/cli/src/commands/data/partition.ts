@@ -1,14 +1,59 @@
-/** The option `--partition`, and the handle of commands that read or write names (kv). */
-import type { Cipherlog, Kv } from '@cipherlog/client'
+/** The options `--partition` and `--tag`, and the handles that they select. */
+import type { AppendLog, CaughtUp, Cipherlog, Kv, ReadOptions, WatchEntry, WatchOptions } from '@cipherlog/client'
 import { requireMachine } from '../../arguments/lookups.ts'
 import type { CliCommand } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
 
 export interface PartitionOptions {
   readonly partition?: string
 }
 
 export function withPartition(command: CliCommand): CliCommand {
-  return command.option('--partition <name>', 'the partition of the names, such as a tenant')
+  return command.option('--partition <name>', 'the partition, such as a tenant')
+}
+
+export interface TagOptions extends PartitionOptions {
+  readonly tag?: Readonly<Record<string, string>>
+}
+
+/** @param meaning - what a tag does in this command. */
+export function withPartitionAndTags(command: CliCommand, meaning: string): CliCommand {
+  return withPartition(command).option('--tag <name=value>', `${meaning}; may be repeated up to four times`, addTag)
+}
+
+function addTag(text: string, tags: TagOptions['tag'] = {}): TagOptions['tag'] {
+  const [, name, value] = /^([^=]+)=(.+)$/s.exec(text) ?? []
+  if (name === undefined || value === undefined)
+    throw new UsageError('Write a tag as NAME=VALUE, such as --tag actor=ada.')
+  if (Object.hasOwn(tags, name))
+    throw new UsageError(`The tag ${name} is given twice. A record has one value for each tag.`)
+  return { ...tags, [name]: value }
+}
+
+/** @throws PolicyError `ERR_POLICY_NAMESPACE` if the namespace is not a log. */
+export function appendLogOf(log: Cipherlog, namespace: string, { partition }: PartitionOptions): AppendLog {
+  requireMachine(log, namespace, 'log')
+  return log.log(namespace, { partition })
+}
+
+type Following = WatchOptions & { readonly caughtUp?: true }
+type Entries = AsyncGenerator<WatchEntry | CaughtUp>
+
+/** Reads the records that `--partition` and `--tag` select. Without either, it reads all commands, of all partitions. */
+export function readerOf(log: Cipherlog, namespace: string | undefined, options: TagOptions) {
+  const { partition, tag: tags } = options
+  if (partition === undefined && tags === undefined) {
+    return {
+      read: (range: ReadOptions) => log.read({ ...range, namespace }),
+      watch: (range: Following): Entries => log.watch({ ...range, namespace }),
+    }
+  }
+  if (namespace === undefined) throw new UsageError('--partition and --tag require --namespace.')
+  const records = appendLogOf(log, namespace, options)
+  return {
+    read: (range: ReadOptions) => records.read({ ...range, tags }),
+    watch: (range: Following): Entries => records.watch({ ...range, tags }),
+  }
 }
 
 /** @throws PolicyError `ERR_POLICY_NAMESPACE` if the namespace is not a kv. */

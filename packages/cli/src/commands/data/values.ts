@@ -2,7 +2,6 @@
 import type { Cipherlog, NameWriteOptions, Read, SubjectOptions, Value } from '@cipherlog/client'
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
-import { requireMachine } from '../../arguments/lookups.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toExactJson } from '../../arguments/exact-json.ts'
@@ -12,7 +11,14 @@ import { formatValue } from '../../terminal/format-value.ts'
 import { withLog } from '../../session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
 import { addLists } from './list.ts'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
+import {
+  appendLogOf,
+  kvOf,
+  withPartition,
+  withPartitionAndTags,
+  type PartitionOptions,
+  type TagOptions,
+} from './partition.ts'
 import {
   howToVerify,
   keyOf,
@@ -35,7 +41,7 @@ interface ConditionOptions extends PartitionOptions {
   readonly ifAbsent?: boolean
 }
 
-interface AppendOptions extends ValueOptions {
+interface AppendOptions extends ValueOptions, TagOptions {
   readonly lines?: string
   readonly fromLine?: number
   readonly keyField?: readonly string[]
@@ -78,7 +84,8 @@ export function addValues(program: CliCommand): void {
       context.output.note(given.taken)
     })
 
-  withWriteOptions(program.command('append').description('encrypt and append a record (log)'))
+  withPartitionAndTags(withWriteOptions(program.command('append')), 'a tag by which readers find the record')
+    .description('encrypt and append a record (log)')
     .argument('<namespace>', 'the namespace')
     .argument('[value]', valueHelp)
     .option('--lines <file>', 'append one record for each line of a file, or of standard input (-)')
@@ -107,10 +114,13 @@ export function addValues(program: CliCommand): void {
         throw new UsageError('--from-line and --key-field require --lines.')
       if (options.subjectField !== undefined) throw new UsageError('--subject-field requires --lines.')
       const given = await readValue(value, options, context)
-      await write(context, options, (log) => {
-        requireMachine(log, namespace, 'log')
-        return log.log(namespace).append(given.value, { ...keyOf(options), ...subjectOf(options) })
-      })
+      await write(context, options, (log) =>
+        appendLogOf(log, namespace, options).append(given.value, {
+          ...keyOf(options),
+          ...subjectOf(options),
+          tags: options.tag,
+        }),
+      )
       context.output.note(given.taken)
     })
 
@@ -243,7 +253,9 @@ async function appendLines(context: Context, namespace: string, source: string, 
     read: (chunks, name) => readRecords(chunks, name, options),
     write: (log, record, keyed) => {
       isJson = record.isJson
-      return log.log(namespace).append(record.value, { ...keyed, ...record.about })
+      return log
+        .log(namespace, { partition: options.partition })
+        .append(record.value, { ...keyed, ...record.about, tags: options.tag })
     },
   })
   output.result(

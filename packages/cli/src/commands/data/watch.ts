@@ -8,6 +8,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { parseMoment } from '../../arguments/units.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { withReadOnlyLog } from '../../session.ts'
+import { readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 
 interface RangeOptions {
   readonly from?: number
@@ -17,11 +18,11 @@ interface RangeOptions {
   readonly namespace?: string
 }
 
-interface WatchOptions extends RangeOptions {
+interface WatchOptions extends RangeOptions, TagOptions {
   readonly wait?: boolean
 }
 
-interface LogOptions extends RangeOptions {
+interface LogOptions extends RangeOptions, TagOptions {
   readonly limit?: number
   readonly backwards?: boolean
   readonly cursor?: string
@@ -35,15 +36,21 @@ export function addWatch(program: CliCommand): void {
     .option('--wait', 'wait for the namespace if it does not exist yet')
     .handle(async (context, { wait: waitForNamespace, ...options }: WatchOptions) => {
       const given = rangeOf(options)
+      const isSelective = (options.partition ?? options.tag) !== undefined
+      if (isSelective && waitForNamespace === true)
+        throw new UsageError('--wait cannot be combined with --partition or --tag.')
       const signal = context.stopSignal()
       await withReadOnlyLog(context, async (log) => {
-        const range = await withLongPositions(log, given)
+        const { namespace, ...range } = await withLongPositions(log, given)
         let last: string | undefined
-        for await (const { receipt: _later, ...entry } of log.watch({ ...range, waitForNamespace, signal })) {
+        for await (const next of readerOf(log, namespace, options).watch({ ...range, waitForNamespace, signal })) {
+          if (next.caughtUp === true) continue
+          const { receipt: _later, ...entry } = next
           context.output.result(entry, formatEntry(entry))
           last = entry.resume
         }
-        if (last !== undefined) context.output.note(`To continue: cipherlog watch --after ${shortPosition(last)}`)
+        const how = isSelective ? ', repeat the command with' : ': cipherlog watch'
+        if (last !== undefined) context.output.note(`To continue${how} --after ${shortPosition(last)}`)
       })
     })
   withRange(program.command('log').description('print the commands on the log, oldest first'))
@@ -53,11 +60,12 @@ export function addWatch(program: CliCommand): void {
     .handle(async (context, { limit = Infinity, backwards, cursor: first, ...options }: LogOptions) => {
       const given = rangeOf(options)
       await withReadOnlyLog(context, async (log) => {
-        const range = await withLongPositions(log, given)
+        const { namespace, ...range } = await withLongPositions(log, given)
+        const reader = readerOf(log, namespace, options)
         let cursor = await longPosition(log, first)
         let left = limit
         do {
-          const page = await log.read({ ...range, backwards, cursor, limit: Math.min(left, pageEntries) })
+          const page = await reader.read({ ...range, backwards, cursor, limit: Math.min(left, pageEntries) })
           for (const { receipt: _later, ...entry } of page.entries) {
             context.output.result(entry, formatEntry(entry))
           }
@@ -71,7 +79,10 @@ export function addWatch(program: CliCommand): void {
 }
 
 function withRange(command: CliCommand): CliCommand {
-  return command
+  return withPartitionAndTags(
+    command,
+    'with --namespace of a log: only records with this tag, of --partition or else of no partition',
+  )
     .option(
       '--from <leaf>',
       'start at this leaf of the newest generation; default: 0, the start of the oldest generation that is kept',
@@ -114,8 +125,17 @@ export function formatEntry(entry: Omit<WatchEntry, 'receipt' | 'resume'>): stri
     verdictName,
     `${namespace} ${op}`,
     ...contentOf(entry),
+    ...(op === 'append' ? labelsOf(entry) : []),
     ...(entry.transaction === undefined ? [] : [`(transaction ${entry.transaction.slice(0, 8)})`]),
   ].join('  ')
+}
+
+function labelsOf({ partition, tags = {} }: Pick<WatchEntry, 'partition' | 'tags'>): string[] {
+  const labels = [
+    ...(partition === undefined ? [] : [`in ${partition}`]),
+    ...Object.entries(tags).map((tag) => tag.join('=')),
+  ]
+  return labels.length === 0 ? [] : [`(${onOneLine(labels.join(', '))})`]
 }
 
 function contentOf({ name, value, problem }: Pick<WatchEntry, 'name' | 'value' | 'problem'>): string[] {

@@ -92,10 +92,23 @@ export function addClusterGroups(cluster: CliCommand): void {
     .description('split a group in two, each with a leader of its own')
     .argument('<group>', "the group's id, or a prefix of it")
     .option('--at <namespace>', 'start the second group at this namespace; default: near the middle')
-    .handle(async (context, name: string, { at }: { readonly at?: string }) => {
-      const halves = await withAnonymousAdmin(context, (admin, log) => split(context, admin, log, { name, at }))
-      context.output.result(halves.map(printed), rows(halves))
-    })
+    .option(
+      '--partition-id <hex>',
+      'with --at: start it at this partition id of the namespace, or at a prefix such as 80',
+    )
+    .handle(
+      async (context, name: string, { at, partitionId }: { readonly at?: string; readonly partitionId?: string }) => {
+        if (partitionId !== undefined && (at === undefined || !/^(?:[0-9a-f]{2}){1,16}$/.test(partitionId))) {
+          throw new UsageError(
+            '--partition-id takes 1 to 16 bytes in lower-case hex, and requires --at with the namespace.',
+          )
+        }
+        const halves = await withAnonymousAdmin(context, (admin, log) =>
+          split(context, admin, log, { name, at, partitionId }),
+        )
+        context.output.result(halves.map(printed), rows(halves))
+      },
+    )
 
   addGroupsMerge(groups)
   addGroupsMove(groups)
@@ -137,11 +150,15 @@ async function split(
   { output }: Context,
   admin: Pick<ClusterAdmin, 'splitGroup'>,
   log: Cipherlog,
-  { name, at }: { readonly name: string; readonly at: string | undefined },
+  {
+    name,
+    at,
+    partitionId = '',
+  }: { readonly name: string; readonly at: string | undefined; readonly partitionId: string | undefined },
 ): Promise<GroupInfo[]> {
   const { routingKeyOf } = await import('@cipherlog/registry')
   const { group } = groupNamed(name, await listGroups(log))
-  await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at))
+  await admin.splitGroup(fromHex(group), at === undefined ? undefined : routingKeyOf(at, fromHex(partitionId)))
   output.progress('The group hands its data over …')
   const serving = await pollUntil(systemClock, { msMax: splitMsMax, pollMs }, async () => {
     const groups = await listGroups(log)

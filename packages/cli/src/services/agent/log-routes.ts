@@ -1,37 +1,96 @@
-/** The agent's calls that append records, add to sums, follow the log and disclose a record. */
-import type { CaughtUp, WatchEntry } from '@cipherlog/client'
-import { CipherlogError, toHex } from '@cipherlog/core'
+/** The agent's calls that append and read records, add to sums, follow the log and disclose a record. */
+import type { CaughtUp, Value, WatchEntry } from '@cipherlog/client'
+import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
 import { z } from 'zod'
+import { parseExactJson } from '../../arguments/exact-json.ts'
 import { parseMoment } from '../../arguments/units.ts'
+import { RequestError } from './errors.ts'
+import { checked } from './request.ts'
 import {
   answerTo,
   anyValue,
   callQuery,
   fieldsOf,
   fileAnswer,
+  flag,
   position,
   present,
   route,
   valueFields,
+  wholeNumber,
   writeQuery,
   written,
   type ServerEvent,
 } from './route.ts'
-import { subject } from './value-routes.ts'
+import { partition, subject, tags } from './value-routes.ts'
+
+const tagsQuery = z.string().optional().describe('Up to four tags as a JSON object, such as `{"actor":"ada"}`.')
+const tagsIn = (text: string | undefined) =>
+  text === undefined ? undefined : checked(tags, parseExactJson(text, 'The tags, ') ?? null, 'The parameter tags')
+
+const moment = (meaning: string) =>
+  z.string().optional().describe(`${meaning} this time, such as \`2026-12-24T18:00Z\` or \`2h\` (ago).`)
+const momentIn = (text: string | undefined) => (text === undefined ? undefined : parseMoment(text, Date.now()))
+
+const entry = z.strictObject({
+  namespace: z.string(),
+  op: z.string(),
+  name: z.string().optional(),
+  partition: z.string().optional(),
+  tags,
+  ...valueFields,
+  position,
+  client: z.string().describe('The id of the writer, in hex.'),
+  logTime: z.int().describe('Milliseconds since 1970.'),
+  transaction: z.string().optional(),
+  problem: z.string().optional().describe('The code of the error that kept the value out.'),
+})
+
+function entryOf({ namespace, op, name, partition, tags, value, ...entry }: WatchEntry): Value {
+  const { position, client, logTime, transaction, problem } = entry
+  const about = { position, client: toHex(client), logTime, transaction, problem }
+  return present({ namespace, op, name, partition, tags, ...(op === 'delete' ? {} : fieldsOf(value)), ...about })
+}
 
 const append = route({
   id: 'append',
   method: 'POST',
   path: '/v1/logs/{namespace}',
   summary: 'Append a record',
-  query: z.strictObject({ subject, ...writeQuery }),
+  query: z.strictObject({ partition, tags: tagsQuery, subject, ...writeQuery }),
   headers: ['idempotency-key'],
   body: anyValue,
   answer: written,
   handle({ log, namespace, query, headers, body }) {
-    const { subject, timeoutMs } = query
-    const options = { subject, timeoutMs, idempotencyKey: headers['idempotency-key'] }
-    return answerTo(log.log(namespace).append(body, options), query)
+    const { partition, subject, timeoutMs } = query
+    const options = { tags: tagsIn(query.tags), subject, timeoutMs, idempotencyKey: headers['idempotency-key'] }
+    return answerTo(log.log(namespace, { partition }).append(body, options), query)
+  },
+})
+
+/** A page is in memory as a whole. */
+const pages = new Semaphore(2)
+
+const readRecords = route({
+  id: 'readRecords',
+  method: 'GET',
+  path: '/v1/logs/{namespace}',
+  summary: 'Read a page of the records of a partition, or of those that have none',
+  query: z.strictObject({
+    partition,
+    tags: tagsQuery,
+    since: moment('Start at'),
+    until: moment('Stop before'),
+    backwards: flag.describe('With `true`, the newest record comes first.'),
+    limit: wholeNumber(1000).describe('The number of entries, at most 1,000. Default: 100.'),
+    cursor: z.string().optional().describe('The `next` of the previous page. The other parameters must stay the same.'),
+    ...callQuery,
+  }),
+  answer: z.strictObject({ entries: z.array(entry), next: z.string().optional().describe('Absent on the last page.') }),
+  async handle({ log, namespace, query: { partition, tags, since, until, ...others } }) {
+    const options = { ...others, tags: tagsIn(tags), since: momentIn(since), until: momentIn(until) }
+    const { entries, cursor } = await pages.take(() => log.log(namespace, { partition }).read(options))
+    return { json: present({ entries: entries.map(entryOf), next: cursor }) }
   },
 })
 
@@ -86,32 +145,24 @@ const watch = route({
   query: z.strictObject({
     namespace: z.string().optional().describe('Only this namespace.'),
     after: z.string().optional().describe('Start after the event with this id. Default: at the start of the log.'),
-    since: z.string().optional().describe('Start at this time, such as `2026-12-24T18:00Z` or `2h` (ago).'),
+    since: moment('Start at'),
+    partition: partition.describe('With a `log` namespace: only the records of this partition.'),
+    tags: tagsQuery,
   }),
   headers: ['last-event-id'],
   answer: {
-    events: z
-      .strictObject({
-        namespace: z.string(),
-        op: z.string(),
-        name: z.string().optional(),
-        partition: z.string().optional(),
-        ...valueFields,
-        position,
-        client: z.string().describe('The id of the writer, in hex.'),
-        logTime: z.int().describe('Milliseconds since 1970.'),
-        transaction: z.string().optional(),
-        problem: z.string().optional().describe('The code of the error that kept the value out.'),
-      })
-      .describe('The data of an event `entry`. The event `caught-up` comes once, and `error` ends the stream.'),
+    events: entry.describe(
+      'The data of an event `entry`. The event `caught-up` comes once, and `error` ends the stream.',
+    ),
   },
-  handle({ log, query: { namespace, after, since }, headers: { 'last-event-id': last }, untilLeft }) {
-    const start =
-      last === undefined
-        ? { after, since: since === undefined ? since : parseMoment(since, Date.now()) }
-        : { after: last }
+  handle({ log, query: { namespace, after, since, partition, tags }, headers: { 'last-event-id': last }, untilLeft }) {
+    const start = last === undefined ? { after, since: momentIn(since) } : { after: last }
+    const range = { ...start, caughtUp: true, signal: untilLeft() } as const
+    if ((partition ?? tags) === undefined)
+      return Promise.resolve({ events: eventsOf(log.watch({ namespace, ...range })) })
+    if (namespace === undefined) throw new RequestError(400, 'The parameters partition and tags require namespace.')
     return Promise.resolve({
-      events: eventsOf(log.watch({ namespace, ...start, caughtUp: true, signal: untilLeft() })),
+      events: eventsOf(log.log(namespace, { partition }).watch({ ...range, tags: tagsIn(tags) })),
     })
   },
 })
@@ -119,12 +170,7 @@ const watch = route({
 async function* eventsOf(entries: AsyncIterable<WatchEntry | CaughtUp>): AsyncGenerator<ServerEvent> {
   for await (const entry of entries) {
     if (entry.caughtUp) yield { event: 'caught-up', id: entry.position, data: {} }
-    else if (entry.verdictName === 'applied') {
-      const { namespace, op, name, partition, position, logTime, transaction, problem } = entry
-      const about = { position, client: toHex(entry.client), logTime, transaction, problem }
-      const value = op === 'delete' ? {} : fieldsOf(entry.value)
-      yield { event: 'entry', id: entry.resume, data: present({ namespace, op, name, partition, ...value, ...about }) }
-    }
+    else if (entry.verdictName === 'applied') yield { event: 'entry', id: entry.resume, data: entryOf(entry) }
   }
 }
 
@@ -158,6 +204,7 @@ const ready = route({
 
 export const logRoutes = [
   append,
+  readRecords,
   ...sumRoutes('counter', z.int()),
   ...sumRoutes('vector', z.array(z.int())),
   watch,

@@ -22,7 +22,8 @@ import {
   type Call,
 } from './route.ts'
 
-const partition = z.string().optional().describe('The partition of the name, such as a tenant.')
+export const partition = z.string().optional().describe('The partition, such as a tenant.')
+export const tags = z.record(z.string(), z.string()).optional().describe('Up to four tags of an appended record.')
 const confirmed = flag.describe('With `true`, a quorum of replicas must sign the answer.')
 const early = z
   .enum(['quorum'])
@@ -184,6 +185,10 @@ const find = route({
 })
 
 const named = { namespace: z.string(), partition, name: z.string() }
+const hasOneValue = [
+  (write: object) => 'value' in write !== 'bytes' in write,
+  'expected either value or bytes',
+] as const
 const transactionBody = z.strictObject({
   conditions: z
     .array(
@@ -197,10 +202,11 @@ const transactionBody = z.strictObject({
   writes: z
     .array(
       z.discriminatedUnion('op', [
-        z
-          .strictObject({ op: z.literal('put'), ...named, ...valueFields, subject, expiresIn })
-          .refine((write) => 'value' in write !== 'bytes' in write, 'expected either value or bytes'),
+        z.strictObject({ op: z.literal('put'), ...named, ...valueFields, subject, expiresIn }).refine(...hasOneValue),
         z.strictObject({ op: z.literal('delete'), ...named, subject }),
+        z
+          .strictObject({ op: z.literal('append'), namespace: z.string(), partition, tags, ...valueFields, subject })
+          .refine(...hasOneValue),
       ]),
     )
     .max(256),
@@ -219,11 +225,12 @@ async function run(tx: Transaction, log: Cipherlog, { conditions, writes }: z.in
     )
   }
   for (const write of writes) {
-    const { name, subject } = write
-    if (write.op === 'delete') tx.delete(kvOf(write), name, { subject })
+    const { namespace, partition, subject } = write
+    if (write.op === 'delete') tx.delete(kvOf(write), write.name, { subject })
     else {
       const value = write.bytes === undefined ? write.value! : fromBase64(write.bytes)
-      tx.put(kvOf(write), name, value, { subject, expiresIn: write.expiresIn })
+      if (write.op === 'append') tx.append(log.log(namespace, { partition }), value, { subject, tags: write.tags })
+      else tx.put(kvOf(write), write.name, value, { subject, expiresIn: write.expiresIn })
     }
   }
 }
@@ -236,7 +243,10 @@ const transaction = route({
   query: z.strictObject(writeQuery),
   body: transactionBody,
   answer: z.strictObject({
-    writes: z.array(written).optional().describe('One for each written name, in the order of their first writes.'),
+    writes: z
+      .array(written)
+      .optional()
+      .describe('One for each written name, in the order of their first writes, and then one for each append.'),
     problem: z.string().optional().describe('The code of the error that kept `writes` out. All writes are applied.'),
   }),
   async handle({ log, query, body }): Promise<Answer> {

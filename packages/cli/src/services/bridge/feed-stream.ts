@@ -34,10 +34,10 @@ export async function feedStream(log: Cipherlog, publisher: Publisher, options: 
   await noteStream(log, consumer, publisher, options)
   for await (const entry of log.consume(consumer, { namespace, offsets, signal })) {
     if (entry.verdictName !== 'applied') continue
-    const { position, logTime, client, op, partition, name, value, transaction } = entry
+    const { position, logTime, client, op, partition, tags, name, value, transaction } = entry
     const head = { position, logTime, client, namespace, op, transaction }
     let { problem } = entry
-    let data = utf8(toJson({ ...head, partition, name, value, problem }))
+    let data = utf8(toJson({ ...head, partition, tags, name, value, problem }))
     if (data.length > publisher.dataBytesMax) {
       // Nobody can remove an entry from the log, so stopping here would end the feed for good.
       problem = 'ERR_BRIDGE_MESSAGE'

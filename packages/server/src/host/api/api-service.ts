@@ -28,7 +28,7 @@ import { badRequest, refusal, replicaStopping } from './api-errors.ts'
 import { followedOf, proposeStream } from './propose-stream.ts'
 import * as reads from './read-calls.ts'
 import { undecodedBytesKey, type RequestBudget } from './request-budget.ts'
-import { checkBytes, checkNamespace, generationOf, readerOf, safeNumber } from './request-checks.ts'
+import { checkBytes, checkNamespace, checkSelection, generationOf, readerOf, safeNumber } from './request-checks.ts'
 import { routeToGroup, witnessedNode, type NodeOfGroup } from './route-group.ts'
 import { statusMessage } from './status-message.ts'
 import { answerEach } from './tagged-stream.ts'
@@ -176,14 +176,17 @@ function getMany(
 
 async function* leaves(
   options: ApiServiceOptions,
-  { fromLeaf, namespace, generation, knownSize, reader, singleBodies }: Omit<WatchRequest, '$typeName'>,
+  request: Omit<WatchRequest, '$typeName'> & { readonly appendLimit?: number },
   lastLeaf: number | undefined,
   context: HandlerContext,
 ): AsyncGenerator<MessageInitShape<typeof WatchResponseSchema>> {
   const { draining, answerBytesMax } = options
+  const { fromLeaf, namespace, generation, knownSize, reader, singleBodies, selection, appendLimit } = request
   const signal = AbortSignal.any([context.signal, draining])
   if (namespace !== '') checkNamespace(namespace)
+  if (selection !== undefined) checkSelection(selection)
   const query = {
+    ...(selection && { selection, appendLimit: appendLimit === 0 ? undefined : appendLimit }),
     fromLeaf: safeNumber('from_leaf', fromLeaf),
     lastLeaf,
     namespace: namespace === '' ? undefined : namespace,

@@ -1,4 +1,5 @@
 /** Checks and converts the fields of requests. Each function throws `ERR_REQUEST_INVALID` for a value out of bounds. */
+import { partitionIdBytes, tagsMax, type AppendSelection } from '@cipherlog/format'
 import { knownLeavesMax, type GetCellRequest, type SignedReader } from '@cipherlog/api'
 import { badRequest } from './api-errors.ts'
 
@@ -11,6 +12,12 @@ export function checkKnownLeaves(leaves: readonly number[], earlier: readonly nu
   if (earlier.length % 2 !== 0) throw badRequest('known_earlier_leaves', 'must have pairs of generation and leaf')
   if (leaves.length + earlier.length / 2 > knownLeavesMax)
     throw badRequest('known_leaves', `must have at most ${knownLeavesMax} leaves`)
+}
+
+export function checkSelection({ partition, tags }: AppendSelection): void {
+  if (partition.length > 0) checkBytes('selection.partition', partition, partitionIdBytes, partitionIdBytes)
+  if (tags.length > tagsMax) throw badRequest('selection.tags', `must have at most ${tagsMax} tags`)
+  for (const tag of tags) checkBytes('selection.tags', tag, 16, 16)
 }
 
 /** Checks the length only. The registry checks the grammar of the name. */

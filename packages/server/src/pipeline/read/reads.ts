@@ -39,6 +39,7 @@ import {
   cellProof,
   group0,
   groupEntry,
+  isSelected,
   keyEnvelope,
   leafKinds,
   leafRecord,
@@ -46,6 +47,7 @@ import {
   receipt,
   splitBodies,
   storedValue,
+  verdicts,
   type CommandBundle,
   type StoredValue as ValuePosition,
 } from '@cipherlog/format'
@@ -75,7 +77,7 @@ import { ValueLeaves } from './value-leaves.ts'
 import { ValueReads } from './value-reads.ts'
 import { steadyNow } from '../steady-clock.ts'
 import { checkpointIn } from '../publish/notes.ts'
-import { namespaceTerm } from '../trail-index/terms.ts'
+import { termsOfRead } from '../trail-index/terms.ts'
 import { TrailIndex } from '../trail-index/trail-index.ts'
 import { LockWaits } from '../transactions/lock-waits.ts'
 
@@ -448,7 +450,7 @@ export class Reads {
       return
     }
     await this.#requireSize(trail, Math.max(fromLeaf, knownSize))
-    const gapAt = this.#gapsOf(trail, namespace)
+    const gapAt = this.#gapsOf(trail, query)
     for (let leaf = fromLeaf; !signal.aborted && !stopped();) {
       if (ended === undefined && leaf >= (endOf(ledger) ?? Infinity)) throw groupEnded()
       if (leaf >= trail.size) {
@@ -462,9 +464,9 @@ export class Reads {
       const at = leaf++
       const asked = ended !== undefined && leaf === trail.size ? undefined : namespace
       const watched = await this.#semaphore.take(() =>
-        this.#watched(trail, at, { namespace: asked, singleBodies, asker }),
+        this.#watched(trail, at, { namespace: asked, selection: query.selection, singleBodies, asker }),
       )
-      if (watched !== undefined) yield watched
+      if (watched !== undefined) yield watched.leaf
     }
   }
 
@@ -479,13 +481,13 @@ export class Reads {
     signal: AbortSignal,
   ): AsyncGenerator<WatchedLeaf> {
     const { ledger, caughtUp, stopped } = this.#options
-    const { fromLeaf, lastLeaf, namespace, knownSize = 0, singleBodies } = query
+    const { fromLeaf, lastLeaf, namespace, knownSize = 0, singleBodies, selection } = query
     const isBackwards = lastLeaf < fromLeaf
     await this.#requireSize(trail, isBackwards ? knownSize : Math.max(fromLeaf, knownSize))
     if (trail === this.#options.trail) {
       await caughtUp()
       const reachesEnd = Math.max(fromLeaf, lastLeaf) >= trail.size
-      if (reachesEnd && this.#locks.mayWait) await this.#locks.forRange({ namespace })
+      if (reachesEnd && this.#locks.mayWait) await this.#locks.forRange({ namespace, prefix: selection?.partition })
     }
     const endsAt = trail === this.#options.trail ? endOf(ledger) : undefined
     // Newer commands are in the logs that succeed this one, so the reader must not believe that it has them all.
@@ -495,8 +497,10 @@ export class Reads {
     const [first, end, step] = isBackwards
       ? [Math.min(fromLeaf, size - 1), lastLeaf - 1, -1]
       : [fromLeaf, Math.min(lastLeaf + 1, size), 1]
-    const gapAt = this.#gapsOf(trail, namespace)
-    for (let leaf = first; leaf * step < end * step; leaf += step) {
+    const gapAt = this.#gapsOf(trail, query)
+    // Without a limit, the node would read ahead of a short page until the connection's buffers are full.
+    let left = isBackwards ? (query.appendLimit ?? Infinity) : Infinity
+    for (let leaf = first; left > 0 && leaf * step < end * step; leaf += step) {
       if (signal.aborted) return
       if (stopped()) throw new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; continue with another one.')
       const gap = (await gapAt?.(leaf, isBackwards ? -1 : 1)) ?? 0
@@ -504,18 +508,28 @@ export class Reads {
         leaf += step * (gap - 1)
         continue
       }
-      const watched = await this.#semaphore.take(() => this.#watched(trail, leaf, { namespace, singleBodies, asker }))
-      if (watched !== undefined) yield watched
+      const watched = await this.#semaphore.take(() =>
+        this.#watched(trail, leaf, { namespace, selection, singleBodies, asker }),
+      )
+      if (watched === undefined) continue
+      left -= watched.appendCount
+      yield watched.leaf
     }
     if (isCutShort) throw groupEnded()
     if (!isBackwards) yield { leaf: Math.max(fromLeaf, end), record: emptyBytes, signed: emptyBytes, body: emptyBytes }
   }
 
   /** Returns a function that counts the leaves which the reader of a namespace can skip. */
-  #gapsOf(trail: TrailReader, namespace: string | undefined) {
+  #gapsOf(trail: TrailReader, { namespace, selection }: WatchQuery) {
     if (namespace === undefined) return undefined
-    const search = this.#index.search([namespaceTerm(namespace)])
-    return (leaf: number, step: 1 | -1) => this.#semaphore.take(() => search.gapAt(trail, leaf, step))
+    const searches = termsOfRead(namespace, selection).map((term) => this.#index.search([term]))
+    return async (leaf: number, step: 1 | -1): Promise<number> => {
+      for (const search of searches) {
+        const gap = await this.#semaphore.take(() => search.gapAt(trail, leaf, step))
+        if (gap > 0) return gap
+      }
+      return 0
+    }
   }
 
   /**
@@ -537,14 +551,33 @@ export class Reads {
     )
   }
 
-  /** Undefined if the leaf has no command of the namespace. */
+  /** Undefined if the leaf has no command of the namespace, or no applied append of the selection. */
   async #watched(
     trail: TrailReader,
     leaf: number,
-    { namespace, singleBodies, asker }: Pick<WatchQuery, 'namespace' | 'singleBodies'> & { readonly asker: Asker },
-  ): Promise<WatchedLeaf | undefined> {
-    const { record, signed, bundle } = await readLeaf(trail, leaf)
-    if (namespace !== undefined && !bundle?.heads.some((head) => head.namespace === namespace)) return undefined
+    wanted: WantedLeaves,
+  ): Promise<{ readonly leaf: WatchedLeaf; readonly appendCount: number } | undefined> {
+    const { namespace, selection } = wanted
+    const stored = await readLeaf(trail, leaf)
+    const heads = stored.bundle?.heads ?? []
+    if (namespace !== undefined && !heads.some((head) => head.namespace === namespace)) return undefined
+    let appendCount = 0
+    if (namespace !== undefined && selection !== undefined) {
+      const decided = decode(leafRecord, stored.record).verdicts!
+      appendCount = heads.filter(
+        (head, i) => head.namespace === namespace && decided[i] === verdicts.applied && isSelected(head, selection),
+      ).length
+      if (appendCount === 0) return undefined
+    }
+    return { leaf: await this.#withBodies(trail, leaf, stored, wanted), appendCount }
+  }
+
+  async #withBodies(
+    trail: TrailReader,
+    leaf: number,
+    { record, signed, bundle }: Awaited<ReturnType<typeof readLeaf>>,
+    { namespace, singleBodies, asker }: WantedLeaves,
+  ): Promise<WatchedLeaf> {
     if (bundle === undefined) return { leaf, record, signed, body: emptyBytes }
     // The reader continues at a successor, which has these leaves too.
     if (mayBeErasedElsewhere(this.#options, bundle)) throw groupEnded()
@@ -607,6 +640,8 @@ export class Reads {
     return this.#permission.allIsPublic()
   }
 }
+
+type WantedLeaves = Pick<WatchQuery, 'namespace' | 'selection' | 'singleBodies'> & { readonly asker: Asker }
 
 type PublishedTree = Omit<EndedLog, 'generation'>
 

@@ -3,16 +3,30 @@
  * checks each leaf that it is given.
  */
 import { equalBytes, utf8 } from '@cipherlog/core'
-import type { CommandHead } from '@cipherlog/format'
+import { blindedTagsOf, type AppendSelection, type CommandHead } from '@cipherlog/format'
 import { eraseOperation } from '@cipherlog/machine'
 
-/** Part of each table's name. Raise it whenever a command gets other terms, because older tables would hide it. */
+/**
+ * Part of each table's name. Raise it whenever a command that older software could apply gets other terms, because older
+ * tables would hide it.
+ */
 export const termsVersion = 1
 
 export const namespaceTerm = (namespace: string): number => hashOf(1, utf8(namespace))
 export const keyTerm = (key: Uint8Array): number => hashOf(2, key)
 export const envelopeTerm = (id: Uint8Array): number => hashOf(3, id)
 export const erasureTerm: number = hashOf(4, utf8(eraseOperation))
+const tagTerm = (tag: Uint8Array): number => hashOf(5, tag)
+
+/** The terms that a leaf must all have to be of use to a reader. A blinded tag implies its namespace and its partition. */
+export function termsOfRead(namespace: string, selection: AppendSelection | undefined): number[] {
+  if (selection !== undefined && selection.tags.length > 0) return selection.tags.map(tagTerm)
+  return [
+    selection === undefined || selection.partition.length === 0
+      ? namespaceTerm(namespace)
+      : keyTerm(selection.partition),
+  ]
+}
 
 /** The terms of a bundle's commands, whatever their verdicts. A term may repeat. */
 export function termsOf(heads: readonly CommandHead[]): Uint32Array {
@@ -26,6 +40,7 @@ export function termsOf(heads: readonly CommandHead[]): Uint32Array {
       terms.push(envelopeTerm(envelope))
     }
     if (op === eraseOperation) terms.push(erasureTerm)
+    if (head.args !== undefined) for (const tag of blindedTagsOf(head)) terms.push(tagTerm(tag))
     previous = head
   }
   return new Uint32Array(terms)

@@ -1,0 +1,37 @@
+/**
+ * The partition and the tags in the head of an append (docs/reference/protocol.md "Partitions and tags of appends"). Nodes
+ * and readers select appends by them, with the same function.
+ */
+import { decode, DecodeError, emptyBytes, equalBytes } from '@cipherlog/core'
+import { commandArguments } from './command-arguments.ts'
+import type { CommandHead } from './command-bundle.ts'
+
+export const appendOperation = 'append'
+
+/** The stored key of an append is the id of its partition. It is one routing key, so no split can divide a partition. */
+export const partitionIdBytes = 16
+
+/** The appends of one partition that have all of these tags. */
+export interface AppendSelection {
+  /** The partition id. Empty for the appends that have no partition. */
+  readonly partition: Uint8Array
+  readonly tags: readonly Uint8Array[]
+}
+
+/** Empty if the command has no tags. The head may be that of a rejected command, with any bytes as its arguments. */
+export function blindedTagsOf({ op, args }: Pick<CommandHead, 'op' | 'args'>): readonly Uint8Array[] {
+  if (op !== appendOperation || args === undefined) return []
+  try {
+    return decode(commandArguments, args).tags ?? []
+  } catch (error) {
+    if (error instanceof DecodeError) return []
+    throw error
+  }
+}
+
+/** The caller checks the namespace and the verdict. */
+export function isSelected(head: CommandHead, { partition, tags }: AppendSelection): boolean {
+  if (head.op !== appendOperation || !equalBytes(head.key ?? emptyBytes, partition)) return false
+  const own = tags.length === 0 ? [] : blindedTagsOf(head)
+  return tags.every((tag) => own.some((each) => equalBytes(each, tag)))
+}
