@@ -152,7 +152,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
 
     await drop(disclosure.with(-1, disclosure.at(-1)! ^ 1))
     await heading('This disclosure is not valid')
-    await page.getByRole('main').getByText('ERR_VERIFY_MESSAGE_KEY').waitFor()
+    await page.getByRole('main').getByText('ERR_DECODE_CHECKSUM').waitFor()
     expect(await shown.count()).toBe(0)
 
     await drop(...(await disclose(4)))

@@ -20,12 +20,14 @@ export const disclosure = record('disclosure', {
   command: [3, uint(commandsPerBundleMax - 1)],
   ciphertext: [4, bytes(1, bodiesBytesMax)],
   messageKey: [5, bytes(32)],
+  /** The SHA-256 of `receipt`, which is the only field with bytes that the quorum's signature does not cover. */
+  receiptSha256: [6, bytes(32)],
 })
 
 /** Largest encoded disclosure. */
-export const disclosureBytesMax: number = receiptBytesMax + signedBundleBytesMax + bodiesBytesMax + 128
+export const disclosureBytesMax: number = receiptBytesMax + signedBundleBytesMax + bodiesBytesMax + 160
 
-/** Whether a file begins as a disclosure does: a map of six fields, key 0, and the version. No receipt begins so. */
+/** Whether a file begins as a disclosure does: a map of seven fields, key 0, and the version. No receipt begins so. */
 export function beginsAsDisclosure(file: Uint8Array): boolean {
-  return file[0] === 0xa6 && file[1] === 0 && file[2] === formatVersion
+  return file[0] === 0xa7 && file[1] === 0 && file[2] === formatVersion
 }

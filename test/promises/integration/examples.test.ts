@@ -34,11 +34,12 @@ describe.concurrent('an example', () => {
     )
   })
 
-  test('customer records: the second of two concurrent editors gets a conflict', async () => {
+  test('customer records: a second editor gets a conflict, an address is unique, and a consent is proven', async () => {
     const printed = await runShared('customers.ts')
     expect(printed).toContain('first change: 204\nsecond change: 412\n')
-    expect(printed).toMatch(/id: 'ann', city: 'Bergen'/)
-    expect(printed).toMatch(/id: 'ben'/)
+    expect(printed).toMatch(/all customers:.*id: 'ben'.*by address:/s)
+    expect(printed).toMatch(/by address: {\s+id: 'ann',\s+city: 'Bergen'/)
+    expect(printed).toContain('the same address again: 409\nproven: ann { newsletter: true } at 20')
   })
 
   test('a team: a colleague reads what was imported, and a lost laptop reads nothing new', async () => {

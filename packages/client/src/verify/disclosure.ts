@@ -4,7 +4,7 @@
  * Invariant: every field of a result is covered by the quorum's signature. A receipt also has bytes that no signature
  * covers, such as the lines of further signers, so the result says nothing about who has signed the checkpoint or when.
  */
-import { CipherlogError, decode, equalBytes, errorCode, PolicyError, toHex, VerificationError } from '@cipherlog/core'
+import { CipherlogError, decode, DecodeError, equalBytes, errorCode, PolicyError, toHex, VerificationError } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
 import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@cipherlog/format'
@@ -62,7 +62,8 @@ export function verifyDisclosure<T = Value>(parts: {
   const { disclosure, trustPolicy, trustWriter } = parts
   checkArgument('the disclosure', disclosure, 'Uint8Array')
   checkOptions('verifyDisclosure', { trustWriter }, { trustWriter: ['boolean'] })
-  const { receipt, bundle, command, ciphertext, messageKey } = decode(disclosureCodec, disclosure, disclosureBytesMax)
+  const fields = decode(disclosureCodec, disclosure, disclosureBytesMax)
+  const { receipt, bundle, command, ciphertext, messageKey } = fields
   const verified = verifyReceipt({ receipt, bundle, command, trustPolicy })
   const { position, head, leafRecord, checkpoint } = verified
   if (head === undefined) throw notDisclosable(position, 'is not a command')
@@ -78,6 +79,11 @@ export function verifyDisclosure<T = Value>(parts: {
   const { logTime } = leafRecord
   const client = leafRecord.client!.slice()
   const { content, binding } = openDisclosed({ cluster: trustPolicy.cluster, client, head, ciphertext, messageKey })
+  // This check comes last, because every other one names a more exact cause.
+  if (!equalBytes(sha256(receipt), fields.receiptSha256)) {
+    const message = 'The receipt in the disclosure does not match its checksum; ask for the file again.'
+    throw new DecodeError('ERR_DECODE_CHECKSUM', message)
+  }
   if (binding === 'writer' && trustWriter !== true) {
     throw new PolicyError(
       'ERR_POLICY_BINDING',

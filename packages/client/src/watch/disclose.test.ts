@@ -58,16 +58,6 @@ function outcomesOfChanges(file: Uint8Array, of: Cipherlog): Map<string, number[
   return outcomes
 }
 
-/** The offsets that are not in a signature line of a note. */
-function outsideSignatureLines(file: Uint8Array, offsets: readonly number[] = []): number[] {
-  const lines = [
-    ...Buffer.from(file)
-      .toString('latin1')
-      .matchAll(/\xe2\x80\x94 [^\n]+\n/g),
-  ]
-  return offsets.filter((at) => !lines.some(({ index, 0: line }) => at >= index && at < index + line.length))
-}
-
 describe('a disclosure', () => {
   test('shows a replaced put, a deletion and an append, with writer, time and expiry', async () => {
     const kv = log.kv('orders', { partition: 'acme' })
@@ -103,12 +93,12 @@ describe('a disclosure', () => {
     expect(() => verify(changed(second!, { messageKey, ciphertext }))).toThrow(withCode('ERR_VERIFY_BODY'))
   })
 
-  test('fails with a code if any byte is changed, unless that only disables a signature beyond the quorum', async () => {
+  test('fails with a code if any byte is changed', async () => {
     const file = await log.disclose((await log.kv('orders').put('d', 'text')).position)
     const outcomes = outcomesOfChanges(file, log)
-    expect(outsideSignatureLines(file, outcomes.get('same'))).toEqual([])
+    expect(outcomes.get('same')).toBeUndefined()
     const causes = ['BODY', 'BUNDLE', 'INCLUSION', 'MESSAGE_KEY'].map((cause) => `ERR_VERIFY_${cause}`)
-    expect([...outcomes.keys()]).toEqual(expect.arrayContaining(causes))
+    expect([...outcomes.keys()]).toEqual(expect.arrayContaining([...causes, 'ERR_DECODE_CHECKSUM']))
     expect(() => verify(concatBytes(file, new Uint8Array(1)))).toThrow(withCode('ERR_DECODE_TRAILING'))
     expect(() => verify(file.subarray(0, -1))).toThrow(withCode('ERR_DECODE_TRUNCATED'))
     expect(() => verify(new Uint8Array(disclosureBytesMax + 1))).toThrow(withCode('ERR_DECODE_LIMIT'))
@@ -192,7 +182,7 @@ describe('a disclosure', () => {
     const writes = await done.writes()
     const files = await Promise.all(writes.map(({ position }) => bank.other.log.disclose(position)))
     expect(files.map((file) => verify(file, bank.log, true).value)).toEqual([0, 1])
-    expect(outsideSignatureLines(files[1]!, outcomesOfChanges(files[1]!, bank.log).get('same'))).toEqual([])
+    expect(outcomesOfChanges(files[1]!, bank.log).get('same')).toBeUndefined()
 
     const { position, leaf, command } = writes[1]!
     const group = bank.testLog.groups.find(({ ledger }) => position.startsWith(ledger.origin))!

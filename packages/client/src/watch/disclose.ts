@@ -4,6 +4,7 @@
  * Invariant: the ciphertext comes from the log that serves the command's key now. Only that log knows every erasure of it.
  */
 import { CipherlogError, encode, PolicyError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import { readPolicies, splitBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
 import { disclosure as disclosureCodec } from '@cipherlog/format/disclosure'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
@@ -43,7 +44,7 @@ export async function disclose(context: DiscloseContext, position: string): Prom
       const ciphertext = await ciphertextOf(log, found)
       if (ciphertext === undefined) throw await whyWithheld(context, position, head)
       const messageKey = await reader.of(log).messageKey(bundle.client, head, ciphertext)
-      const proof = { receipt: receipt.bytes, bundle: receipt.bundle, command }
+      const proof = { receipt: receipt.bytes, receiptSha256: sha256(receipt.bytes), bundle: receipt.bundle, command }
       return encode(disclosureCodec, { version: 1, ...proof, ciphertext, messageKey })
     },
   )
