@@ -34,7 +34,9 @@ export function shop(log: Cipherlog): FastifyInstance {
 
   app.get<{ Querystring: { email: string } }>('/customer', async ({ query }, reply) => {
     const found = await customers.findOne('email', query.email)
-    return found === undefined ? reply.code(404).send({ error: 'no such customer' }) : { id: found.name, ...found.value }
+    return found === undefined
+      ? reply.code(404).send({ error: 'no such customer' })
+      : { id: found.name, ...found.value }
   })
 
   app.get<{ Params: { id: string } }>('/customers/:id', async ({ params }, reply) => {

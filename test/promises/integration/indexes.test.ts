@@ -139,6 +139,14 @@ test('the command and the agent find records, and name the slips that would give
   expect(await Promise.all(wrong.map(async (query) => (await found(query)).status))).toEqual([400, 400, 400, 400, 404])
 })
 
+test('a reader of all namespaces gets the records, and not their entries', async () => {
+  const namespace = await newNamespace()
+  await cluster.operator.createIndex(namespace, 'plate', { fields: ['plate'] })
+  const { position } = await cluster.log.kv<Car>(namespace).put('car', { plate: 'AB' })
+  const { entries } = await cluster.log.read({ backwards: true, limit: 1000 })
+  expect(entries.filter((entry) => entry.namespace.startsWith(namespace))).toMatchObject([{ position, name: 'car' }])
+})
+
 test('a writer that cannot read is named first, and is refused until the last index is dropped', async () => {
   const namespace = await newNamespace()
   const { out: secret } = await cipherlog(`clients add sensor --grant ${namespace}:envelope,put --secret`)

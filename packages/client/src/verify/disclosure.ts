@@ -4,7 +4,16 @@
  * Invariant: every field of a result is covered by the quorum's signature. A receipt also has bytes that no signature
  * covers, such as the lines of further signers, so the result says nothing about who has signed the checkpoint or when.
  */
-import { CipherlogError, decode, DecodeError, equalBytes, errorCode, PolicyError, toHex, VerificationError } from '@cipherlog/core'
+import {
+  CipherlogError,
+  decode,
+  DecodeError,
+  equalBytes,
+  errorCode,
+  PolicyError,
+  toHex,
+  VerificationError,
+} from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
 import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@cipherlog/format'

@@ -108,11 +108,11 @@ export interface SelectingContext extends ReadContext {
   readonly selection?: AppendSelection
   /** Entries are {@link SealedEntry}, because a page is chosen from more entries than it returns. */
   readonly opensLater?: true
+  /** Entries are {@link StoredEntry}. */
+  readonly withStored?: true
 }
 
 export interface LogContext extends SelectingContext {
-  /** Entries are {@link StoredEntry}. */
-  readonly withStored?: true
   readonly trustPolicy: TrustPolicy
   readonly clock: TimedClock
 }
@@ -155,7 +155,7 @@ export async function entriesOf(
   context.reader.prefetchEnvelopes(headsToOpen(context, stored, leaf, namespace))
   const entries: WatchEntry[] = []
   for (const [command, head] of heads.entries()) {
-    if (head.op === 'envelope' || (namespace !== undefined && head.namespace !== namespace)) continue
+    if (head.op === 'envelope' || !isAskedFor(context, head, namespace)) continue
     const definition = registry.namespace(head.namespace)
     if (isCheck(head.op, definition, registry.rulesVersion) || isClaim(head.op, definition, registry.rulesVersion))
       continue
@@ -191,18 +191,25 @@ export async function entriesOf(
   return entries
 }
 
+/** The entries of field indexes are no data of the application, so a reader gets them only if it names their namespace. */
+function isAskedFor({ view, withStored }: SelectingContext, head: CommandHead, namespace: string | undefined): boolean {
+  if (namespace !== undefined) return head.namespace === namespace
+  return withStored === true || view.current.registry.indexesOf(head.namespace)?.companion !== head.namespace
+}
+
 /** The commands of a leaf whose values a reader of the namespace opens. */
 export function headsToOpen(
-  { selection, opensLater }: SelectingContext,
+  context: SelectingContext,
   { record, bundle }: StoredBundle,
   { withheld }: WatchedLeaf,
   namespace: string | undefined,
 ): CommandHead[] {
+  const { selection, opensLater } = context
   if (opensLater) return []
   return bundle.heads.filter(
     (head, command) =>
       head.ciphertext !== undefined &&
-      (namespace === undefined || head.namespace === namespace) &&
+      isAskedFor(context, head, namespace) &&
       record.verdicts?.[command] === verdicts.applied &&
       withheld?.includes(command) !== true &&
       (selection === undefined || isSelected(head, selection)),
