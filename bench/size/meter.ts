@@ -17,10 +17,17 @@ export type Costs = Record<Figure, number>
 
 export class Meter implements Disposable {
   readonly #sockets = new Set<Socket>()
+  readonly #begun = new WeakSet()
   #requests = 0
   readonly #listeners = Object.entries({
     'net.client.socket': (message: unknown) => void this.#sockets.add((message as { socket: Socket }).socket),
     'http2.client.stream.created': () => void this.#requests++,
+    // Gets and proposals travel on streams that stay open, where each further chunk is a request.
+    'http2.client.stream.bodyChunkSent': (message: unknown) => {
+      const { stream } = message as { stream: object }
+      if (this.#begun.has(stream)) this.#requests++
+      this.#begun.add(stream)
+    },
   })
 
   /** Only connections that are opened from now on count. */

@@ -177,7 +177,7 @@ test('a lookup of one record takes at most three requests with warm keys', async
     const { requests } = await meter.measure(process.pid, 1, async () =>
       expect(await namesOf(cars, index, value)).toEqual(['car-2']),
     )
-    expect(requests).toBeLessThanOrEqual(3)
+    expect(requests).toBeOneOf([2, 3])
   }
 })
 
