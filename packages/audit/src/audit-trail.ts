@@ -31,7 +31,7 @@ import { ReplayStore } from './store/replay-store.ts'
 import { memoryTables } from './store/tables.ts'
 import { TrailReader } from './trail-reader.ts'
 import type { TrailSource } from './trail-source.ts'
-import { watchLog, type AuditWatchers } from './watch.ts'
+import { watchLog, type AuditWatchers, type Watchers } from './watch.ts'
 
 export interface AuditOptions extends AuditWatchers {
   readonly trustPolicy: TrustPolicy
@@ -79,7 +79,7 @@ export async function auditTrail(source: TrailSource, options: AuditOptions): Pr
 }
 
 /** As {@link auditTrail}, with the tables of a store that no audit has used. */
-export async function auditInto(store: ReplayStore, source: TrailSource, options: AuditOptions): Promise<AuditReport> {
+export async function auditInto(store: ReplayStore, source: TrailSource, options: AuditOptions & Watchers): Promise<AuditReport> {
   return (await audit(store, source, options)).report
 }
 
@@ -177,7 +177,7 @@ interface Audited {
   readonly wrapDigests: readonly State[]
 }
 
-async function audit(store: ReplayStore, source: TrailSource, options: AuditOptions): Promise<Audited> {
+async function audit(store: ReplayStore, source: TrailSource, options: AuditOptions & Watchers): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures } = options
   const tools: ReplayTools = { verifier, signatures, machines }
@@ -198,7 +198,8 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
     }
     // Log time can advance without a leaf, which only the time of the signatures shows.
     erased.retention.seeTime(trusted.checkpoint.cosignedAtSeconds * 1000)
-    const watch = watchLog(options, trusted.checkpoint.size)
+    const { origin, size } = trusted.checkpoint
+    const watch = watchLog(options, size, undefined, options.observer?.ofLog(origin, size))
     erased.isBeforeOlderTrails = olderGenerations.length > 0
     noteIfBehind(store, trusted, remarks)
     const files = await checkFiles(reader, trusted, {
@@ -241,6 +242,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
           transactions,
         })
         noteWraps(wrapDigests, replayed, groups)
+        if (replayed.lastLedger) options.observer?.seeEnd({ policy: trusted.policy, ledger: replayed.lastLedger })
       }
     } else {
       const message = files.sound
@@ -291,7 +293,7 @@ interface OlderOptions {
   readonly trails: GroupTrails
   readonly ofLogs: CheckpointsOfLogs
   readonly erased: ErasedBodies
-  readonly watchers: AuditWatchers
+  readonly watchers: Watchers
 }
 
 /**
@@ -335,9 +337,9 @@ async function replayOlder(
       }))
     if (groups !== undefined) transactions.finish(endsOfGroups(replayed!, groups), own)
     remarks.include(own, `generation ${generation}, `)
-    if (replayed?.state === undefined) return 'unavailable'
+    if (replayed?.lastState === undefined) return 'unavailable'
     noteWraps(wrapDigests, replayed, groups)
-    older = { state: replayed.state, policyChain: chainBefore(trusted, link), groups }
+    older = { state: replayed.lastState, isOnTrust: replayed.state === undefined, policyChain: chainBefore(trusted, link), groups }
   }
   return older
 }
@@ -365,7 +367,8 @@ async function replayOne(
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
   const trusted = await openTrustedTree(reader, policy, [end], options.ofLogs)
   if (trusted === undefined) return undefined
-  const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`)
+  const observe = watchers.observer?.ofLog(trusted.checkpoint.origin, end.treeSize)
+  const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`, observe)
   const files = await checkFiles(reader, trusted, {
     store: options.store,
     name: nameOf(trusted),

@@ -65,6 +65,8 @@ const evaluator: CellEvaluator = {
 export interface OlderGeneration {
   /** The state at the end of the older generation. The next generation changes it, unless the store is kept. */
   readonly state: State
+  /** Its verdicts were taken on trust, so the state lacks values and sums, and the next generation is replayed on trust too. */
+  readonly isOnTrust: boolean
   /** The encoded policy chain up to that generation. */
   readonly policyChain: Uint8Array
 }
@@ -122,7 +124,7 @@ export class Replay {
   /** Signatures of leaves below this one have been verified ahead. */
   #signedTo = 0
   /** Bodies were missing, so verdicts and state roots are those of the cosigned records. */
-  trustsVerdicts = false
+  trustsVerdicts: boolean
   /** Leaves whose verdicts were computed. */
   leavesReplayed = 0
   proofsChecked = 0
@@ -136,6 +138,7 @@ export class Replay {
 
   constructor(start: ReplayStart, { machines, verifier, signatures }: ReplayTools, tables: LogTables) {
     this.#start = start
+    this.trustsVerdicts = start.older?.isOnTrust === true
     this.state = tables.state
     this.roots = new TableMap(tables.roots)
     this.wrapDigests = tables.wrapDigests
@@ -181,9 +184,16 @@ export class Replay {
     this.#lookedTo = next.index + (await verifyAhead(this.#ledger.registry, run.slice(at), this.#verifier))
   }
 
-  /** Replays the next leaf. @throws {@link LeafProblem}; errors of the verifier, which are no fault of the trail. */
-  async step(leaf: TrailLeaf): Promise<void> {
-    if (this.#made.length === 0) this.#made.push(...(await this.#make(leaf)))
+  /**
+   * Replays the next leaf.
+   * @param firstBatch - with leaf 0, the record of leaf 1.
+   * @throws {@link LeafProblem}; errors of the verifier, which are no fault of the trail.
+   */
+  async step(leaf: TrailLeaf, firstBatch?: Uint8Array): Promise<void> {
+    if (this.#made.length === 0) {
+      const ledger = this.#ledger
+      this.#made.push(...(await (ledger === undefined ? this.#begin(leaf, firstBatch) : this.#make(ledger, leaf))))
+    }
     const expected = this.#made.shift()!
     if (!equalBytes(expected.record, leaf.record)) {
       throw new LeafProblem(await byTheRules(() => describeDifference(expected.record, leaf.record)))
@@ -194,10 +204,8 @@ export class Replay {
     if (!this.trustsVerdicts) this.leavesReplayed++
   }
 
-  /** The leaves that follow from this one, itself first: at the beginning of a log there are two. */
-  async #make(leaf: TrailLeaf): Promise<Leaf[]> {
-    const ledger = this.#ledger
-    if (ledger === undefined) return this.#begin(leaf)
+  /** The leaves that follow from this one, itself first. */
+  async #make(ledger: Ledger, leaf: TrailLeaf): Promise<Leaf[]> {
     const isBatchRecord = kindOf(leaf.record) === leafKinds.batchRecord
     if (isBatchRecord || ledger.batchDue) {
       const recorded = isBatchRecord ? await byTheRules(() => decode(batchRecord, leaf.record)) : undefined
@@ -232,16 +240,18 @@ export class Replay {
     return [made]
   }
 
-  async #begin({ signed }: TrailLeaf): Promise<Leaf[]> {
+  /** A log begins with two leaves. */
+  async #begin({ signed }: TrailLeaf, firstBatch: Uint8Array | undefined): Promise<Leaf[]> {
     const { cluster, older, group, quarantines } = this.#start
     const successor = await group?.inherit(this.state)
     if (older !== undefined && older.state !== this.state) await copyPairs(older.state, this.state)
     const { ledger, leaf, closed } = await byTheRules(() => {
       if (successor !== undefined)
         return Ledger.startSuccessor(this.state, successor, this.#options, group?.right && { state: group.right })
+      const onTrust = this.trustsVerdicts && firstBatch !== undefined ? decode(batchRecord, firstBatch) : undefined
       return older === undefined
         ? Ledger.create(this.state, signed, this.#options)
-        : Ledger.startGeneration(this.state, signed, older.policyChain, this.#options)
+        : Ledger.startGeneration(this.state, signed, older.policyChain, this.#options, { onTrust })
     })
     if (!equalBytes(ledger.registry.cluster, cluster)) {
       throw new LeafProblem('This is the genesis of another cluster.', 'ERR_AUDIT_GENESIS')

@@ -37,6 +37,8 @@ export interface ReplayResult {
   readonly ledger: Ledger | undefined
   /** The ledger after the last leaf, also if verdicts were taken on trust. Its registry and directory do not depend on bodies. */
   readonly lastLedger: Pick<Ledger, 'registry' | 'directory'> | undefined
+  /** The state of `lastLedger`. */
+  readonly lastState: State | undefined
   /** Root of the tree at the last batch record that was replayed. */
   readonly rootHash: Uint8Array | undefined
   /** Roots in hex by tree size at each batch record, once the log has a directory. */
@@ -71,6 +73,7 @@ export async function replay(
     state: complete ? ledger.state : undefined,
     ledger: complete ? ledger.ledger : undefined,
     lastLedger: isAtEnd ? ledger.ledger : undefined,
+    lastState: isAtEnd ? ledger.state : undefined,
     rootHash: ledger.rootHash,
     roots: ledger.roots,
     wrapDigests: ledger.wrapDigests,
@@ -84,7 +87,7 @@ export async function replay(
         if (leaf.index < first) continue
         try {
           await ledger.lookAhead(run, i)
-          await ledger.step(leaf)
+          await ledger.step(leaf, leaf.index === 0 ? records!.items[1] : undefined)
         } catch (error) {
           if (!(error instanceof LeafProblem)) throw error
           reader.remarks.problem(error.code, `leaf ${leaf.index}`, error.message)

@@ -1,4 +1,6 @@
 /** The callbacks through which a caller observes and pauses a running audit. */
+import type { Ledger } from '@cipherlog/machine'
+import type { PolicyView } from '@cipherlog/registry'
 import type { AuditRemark } from './report.ts'
 import type { TrailLeaf } from './trail-leaves.ts'
 
@@ -32,6 +34,27 @@ export interface AuditWatchers {
   readonly onRemark?: (kind: 'problem' | 'finding', remark: AuditRemark) => void
 }
 
+/** What the replay of the root log has found out about the cluster's logs. */
+export interface AuditEnd {
+  readonly policy: PolicyView
+  readonly ledger: Pick<Ledger, 'registry' | 'directory'>
+}
+
+/** A further check that runs inside an audit. */
+export interface AuditObserver {
+  /**
+   * @param size - the number of leaves that are part of the cluster's history. A restore has lost any further ones.
+   * @returns the function that gets each sound leaf of the log, in order.
+   */
+  ofLog(origin: string, size: number): (leaf: TrailLeaf) => void
+  /** Is called only if every generation of the root log was replayed. */
+  seeEnd(end: AuditEnd): void
+}
+
+export interface Watchers extends AuditWatchers {
+  readonly observer?: AuditObserver | undefined
+}
+
 /** The callbacks of both passes over one log. */
 export interface LogWatch {
   readonly files: (leaf: TrailLeaf, sound: boolean) => unknown
@@ -39,10 +62,12 @@ export interface LogWatch {
 }
 
 /** @param log - undefined for the audited log itself. */
-export function watchLog({ onProgress, onLeaf }: AuditWatchers, total: number, log?: string): LogWatch {
+export function watchLog(
+{ onProgress, onLeaf }: AuditWatchers, total: number, log?: string, observe?: (leaf: TrailLeaf) => void): LogWatch {
   const named = log === undefined ? {} : { log }
   return {
     files(leaf, sound) {
+      if (sound) observe?.(leaf)
       onLeaf?.({ ...leaf, ...named, sound })
       return onProgress?.({ step: 'files', done: leaf.index + 1, total, ...named })
     },

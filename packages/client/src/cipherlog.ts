@@ -91,6 +91,7 @@ import { provenReceipt, type Done } from './write/done.ts'
 import { writeOptionKinds, type WriteOptions } from './write/idempotency-key.ts'
 import { Router } from './write/router.ts'
 import { SentCommands } from './write/sent-commands.ts'
+import type { SessionOptions } from './write/session.ts'
 import { Writer } from './write/writer.ts'
 
 const readMsMaxDefault = 15_000
@@ -141,6 +142,7 @@ export class Cipherlog {
   readonly #reader: Reader
   readonly #writer: Writer
   readonly #cells: CellsContext
+  readonly #session: SessionOptions | undefined
   readonly #log: LogContext
   readonly #consumers: Consumers
   readonly #sent: SentCommands
@@ -224,6 +226,7 @@ export class Cipherlog {
     const openedSums = new Map<string, bigint>()
     const rangeProver = new RangeProver({ threads: options.proofThreads ?? 0, clock, random })
     this.#cells = { keyring, view, replicas, reader, writer, names, prover, rangeProver, random, openedSums }
+    this.#session = session
     this.#log = { view, replicas, reader, trustPolicy, clock }
     this.#consumers = new Consumers(this.#log)
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
@@ -431,7 +434,8 @@ export class Cipherlog {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('log', options, { partition: ['string'] })
     const { readMsMax = readMsMaxDefault } = this.#options
-    return new AppendLog<T>(namespace, { writer: this.#writer, log: this.#log, readMsMax }, options.partition)
+    const context = { writer: this.#writer, log: this.#log, session: this.#session, readMsMax }
+    return new AppendLog<T>(namespace, context, options.partition)
   }
 
   /** Returns a handle for a `counter` namespace. */

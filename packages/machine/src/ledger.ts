@@ -196,13 +196,14 @@ export class Ledger {
     kind: number,
     signed: Uint8Array,
     stamp: EntryStamp,
+    closing?: CloseOptions,
   ): Promise<BegunLedger> {
     const { logIndex: appliedIndex, logTime } = stamp
     resetBackupPoint(parts.state, parts.registry.lastBackup)
     const ledger = new Ledger(parts, options, { tree: new LeafTree(), appliedIndex, logTime })
     const record = { kind, group: ledger.group, ...stamp, digest: sha256(signed) }
     const leaf = ledger.#append(kind, leafWithoutBody(signed, record))
-    const closed = await ledger.close(stamp)
+    const closed = await ledger.close(stamp, closing)
     invariant(closed?.size === 2, 'The first batch did not close at size 2.')
     return { ledger, leaf, closed }
   }
@@ -253,6 +254,7 @@ export class Ledger {
     signedGroupStart: Uint8Array,
     policyChain: Uint8Array,
     options: LedgerOptions,
+    closing?: Pick<CloseOptions, 'onTrust'>,
   ): Promise<BegunLedger> {
     const old = await Ledger.open(state, options)
     invariant(old !== undefined, 'There is no state to continue from.')
@@ -269,7 +271,7 @@ export class Ledger {
     await eraseListed(state, opened.start.erasures, log, registry)
     const parts = { registry, state, cells: old.#context.cells, seen: new SeenTable(), log }
     const stamp = { logIndex: 0, logTime: opened.start.startedAt }
-    return Ledger.#begin(parts, options, leafKinds.groupStart, opened.signed, stamp)
+    return Ledger.#begin(parts, options, leafKinds.groupStart, opened.signed, stamp, closing)
   }
 
   /**

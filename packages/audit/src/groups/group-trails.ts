@@ -28,7 +28,7 @@ import type { ReplayStore } from '../store/replay-store.ts'
 import { copyPairs } from '../store/tables.ts'
 import { TrailReader } from '../trail-reader.ts'
 import type { TrailSource } from '../trail-source.ts'
-import { watchLog, type AuditWatchers } from '../watch.ts'
+import { watchLog, type Watchers } from '../watch.ts'
 import type { GroupEnd, TransactionCheck } from './transaction-check.ts'
 
 interface GroupOptions {
@@ -37,7 +37,7 @@ interface GroupOptions {
   readonly store: ReplayStore
   readonly erased: ErasedBodies
   readonly ofLogs: CheckpointsOfLogs
-  readonly watchers: AuditWatchers
+  readonly watchers: Watchers
   readonly transactions: TransactionCheck
   /** The groups of the generations before a restore. */
   readonly earlier?: AuditedGroups | undefined
@@ -195,7 +195,10 @@ async function auditGroup(
     remarks.problem('ERR_AUDIT_ROLLED_BACK', root.where, message)
   }
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
-  const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`)
+  // The trail of a restored group may go on after the point from which its successor began.
+  const keptSize = (entry.successors === undefined ? end : recorded)?.treeSize
+  const observe = watchers.observer?.ofLog(checkpoint.origin, keptSize ?? checkpoint.size)
+  const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`, observe)
   const files = await checkFiles(
     reader,
     { checkpoint, known },
@@ -203,11 +206,7 @@ async function auditGroup(
       tally,
       store,
       name,
-      // The trail of a restored group may go on after the point from which its successor began.
-      transactions: transactions.ofGroup(
-        toHex(entry.group),
-        (entry.successors === undefined ? end : recorded)?.treeSize,
-      ),
+      transactions: transactions.ofGroup(toHex(entry.group), keptSize),
       onLeaf: watch.files,
     },
   )

@@ -9,10 +9,12 @@ import { appendOperation } from '@cipherlog/format'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedPartition, checkedTags, type Tags, type WrittenValue, type Value } from '../model/content.ts'
-import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
-import type { LogContext, WatchEntry } from '../watch/log-entry.ts'
+import type { WatchEntry } from '../watch/log-entry.ts'
+import type { Moment } from '../watch/log-time.ts'
+import { provenExport, type ExportContext } from '../watch/proven-export.ts'
 import { readOptionKinds, type LogPage, type ReadOptions } from '../watch/read-log.ts'
 import { readAppends, watchAppends, type AppendScope } from '../watch/selected-appends.ts'
 import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/watch.ts'
@@ -46,10 +48,24 @@ const {
   ...followOptionKinds
 } = { ...watchOptionKinds, ...tagOptionKinds }
 
-interface AppendLogContext {
+interface ExportOptions extends CallOptions {
+  /** The first log time of the range. Default: the beginning of the log. */
+  readonly since?: Moment | undefined
+  /** The first log time after the range, which must have passed. Default: the present. */
+  readonly until?: Moment | undefined
+  /** A handle without a partition needs this, and then exports the records of all tenants. */
+  readonly allPartitions?: boolean | undefined
+}
+
+const exportOptionKinds: OptionKinds<ExportOptions> = {
+  ...callOptionKinds,
+  since: ['Date', 'number'],
+  until: ['Date', 'number'],
+  allPartitions: ['boolean'],
+}
+
+interface AppendLogContext extends ExportContext {
   readonly writer: Writer
-  readonly log: LogContext
-  readonly readMsMax: number
 }
 
 /** A handle for a `log` namespace, or for one of its partitions. It holds sealed records of type `T` in order. */
@@ -108,6 +124,23 @@ export class AppendLog<T = Value> {
   watch(options: AppendWatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<unknown> {
     checkOptions('watch', options, { ...followOptionKinds, caughtUp: ['boolean'] })
     return watchAppends(this.#context.log, this.#scopeOf(options), options)
+  }
+
+  /**
+   * Yields the lines of a file with the records of a range of time, each line with its line feed. With the file and a trail,
+   * `auditExport` in `cipherlog/audit` shows an outsider that no record is missing, added or changed. Whoever has the file
+   * can read these records for ever. Discard the lines if the iteration throws.
+   * @param options.timeoutMs - the time to wait for each line.
+   * @throws CipherlogError `ERR_EXPORT_RANGE` if the range has not ended yet by log time; `ERR_EXPORT_INCOMPLETE` if this
+   *   client cannot open a record that is not erased; `ERR_IDENTITY_MISSING`; as {@link AppendLog.watch}.
+   */
+  exportWithProof(options: ExportOptions = {}): AsyncGenerator<string> {
+    checkOptions('exportWithProof', options, exportOptionKinds)
+    if ((this.partition === undefined) !== (options.allPartitions === true)) {
+      throw new TypeError('export either the handle of a partition, or a handle without one with allPartitions: true')
+    }
+    const context = this.#context
+    return eachWithDeadline(context.log.clock, options, (left) => provenExport(context, this, options, left))
   }
 
   /**

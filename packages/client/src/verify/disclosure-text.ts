@@ -42,7 +42,7 @@ export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
 }
 
 /** Like JSON, with bytes as `h'00ff'` and dates without quotation marks, so that no text looks like another type. */
-function valueText(value: Value): string {
+export function valueText(value: Value): string {
   if (typeof value === 'string') return JSON.stringify(value).replaceAll(invisible, escaped)
   if (typeof value !== 'object' || value === null) return Object.is(value, -0) ? '-0' : String(value)
   if (value instanceof Uint8Array) return `h'${toHex(value)}'`

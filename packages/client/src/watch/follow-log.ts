@@ -40,7 +40,8 @@ export async function* followLog(
   idleMsMax: number,
 ): AsyncGenerator<WatchEntry | CaughtUp, PartStart | undefined> {
   const { replicas, view, clock } = context
-  const { leaf: firstLeaf, commandsDone, knownSize, fromOldest, since } = start
+  const { leaf: firstLeaf, commandsDone, knownSize, since } = start
+  const fromOldest = start.fromOldest && context.needsEveryLog !== true
   const treeSize = (await retryUntilAborted(replicas, idleMsMax, signal, () => view.lineage.endOf(generation)))
     ?.treeSize
   let next = firstLeaf

@@ -113,6 +113,8 @@ export interface SelectingContext extends ReadContext {
 }
 
 export interface LogContext extends SelectingContext {
+  /** A log from before a restore that no replica has kept is an error, also for a reader that names no start. */
+  readonly needsEveryLog?: true
   readonly trustPolicy: TrustPolicy
   readonly clock: TimedClock
 }

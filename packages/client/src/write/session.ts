@@ -78,13 +78,16 @@ export interface SessionOptions extends DeliveryOptions {
 
 export class ClientSession {
   readonly number: number
+  /** The leaf that has opened the session. */
+  readonly leaf: number
   readonly #options: SessionOptions
   /** For command ids and salts. */
   readonly #random: Random
   nextSequence = 1
 
-  private constructor(number: number, options: SessionOptions) {
+  private constructor(number: number, leaf: number, options: SessionOptions) {
     this.number = number
+    this.leaf = leaf
     this.#options = options
     this.#random = inPieces(options.random)
   }
@@ -119,7 +122,7 @@ export class ClientSession {
           options,
         )
         const verdict = answer[0]!
-        if (verdict === verdicts.applied) return new ClientSession(number, options)
+        if (verdict === verdicts.applied) return new ClientSession(number, leaf, options)
         // The log keeps the newest checkpoints only. It may know a newer one.
         const again = verdict === verdicts.seen && attempt === 1
         if (!again) throw new RejectedError(verdict, `${view.trusted.origin}#${leaf}`)

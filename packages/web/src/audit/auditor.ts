@@ -6,6 +6,7 @@
  */
 import { auditTrail, trailFiles, type AuditProgress, type AuditRemark, type TrailSource } from '@cipherlog/audit'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
+import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
 import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import type { ProofVerifier } from '@cipherlog/proof'
@@ -18,7 +19,6 @@ import { checkReceipt, type CheckedReceipt } from './receipt-steps.ts'
 import type { RowFilter } from './record-index.ts'
 import type { AuditEnd, AuditEvent, AuditRequest, AuditThread, Found, Selection } from './thread-api.ts'
 import { TimeLeft } from './time-left.ts'
-import { trailsBeside, type TrailsBeside } from './trails-beside.ts'
 import { trustIn } from './trust-in.ts'
 
 /** How long the audit runs before it yields to pending calls. */
@@ -257,7 +257,7 @@ export class Auditor implements AuditThread {
       const folder = url.endsWith('/') ? url : `${url}/`
       const mirror = await mirroredTrails(folder, options)
       if (mirror !== undefined) return mirror
-      const beside = await trailsBeside(folder, options)
+      const beside = await trailsBeside(folder, options, trustIn)
       return { ...beside, trail: httpTrail(folder, options) }
     }
     const { trail, olderGenerations = [], groups = [] } = this.#found ?? {}

@@ -1,18 +1,18 @@
 /** `cipherlog audit verify`: verifies a whole trail offline. */
 import { existsSync } from 'node:fs'
-import { readdir, stat } from 'node:fs/promises'
-import { availableParallelism } from 'node:os'
-import { basename, dirname, join, resolve } from 'node:path'
-import type { AuditReport, TrailSource } from '@cipherlog/audit'
+import { join, resolve } from 'node:path'
+import type { AuditReport } from '@cipherlog/audit'
 import type { Seen, TrustPolicy } from '@cipherlog/format'
 import { CipherlogError } from '@cipherlog/core'
 import { ownMachines } from '../../admin/backup/own-machines.ts'
 import { clusterFiles, nodeFiles } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
-import { UsageError } from '../../exit-codes.ts'
-import { readBytes, readTrustPolicy, textOf, unlessMissing } from '../../files.ts'
+import { readBytes, readTrustPolicy, textOf } from '../../files.ts'
+import type { SeenLog } from '../../services/monitor/followed-log.ts'
+import type { WatchState } from '../../services/monitor/log-watch.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../../terminal/shown-path.ts'
+import { addAuditExport } from './audit-export.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 import { collect } from '../../arguments/arguments.ts'
@@ -29,7 +29,7 @@ interface VerifyOptions {
 }
 
 export function addAudit(program: CliCommand): void {
-  const audit = program.command('audit').description('verify a trail, or monitor a cluster from outside')
+  const audit = program.command('audit').description('verify a trail or an export, or monitor a cluster from outside')
   audit
     .command('verify')
     .summary('verify a trail offline')
@@ -38,12 +38,12 @@ export function addAudit(program: CliCommand): void {
     )
     .argument(
       '<trail>',
-      'folder with the files of a trail, such as a copy of nodes/1/data/trail; or the URL of a mirror',
+      "a folder with a trail, such as a copy of nodes/1/data/trail, or with a backup; the URL of a mirror; or a node's address",
     )
     .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
     .option(
       '--earlier <file>',
-      'a saved checkpoint, or a disclosure, that the trail must extend; may be repeated',
+      'a checkpoint, receipt, disclosure or state of `audit watch` that the trail must extend; may be repeated',
       collect,
       [],
     )
@@ -70,145 +70,78 @@ export function addAudit(program: CliCommand): void {
     )
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
-      const [
-        { auditInto },
-        { withReplayStore },
-        { createWorkerVerifier, trailDirectory },
-        { withArchive },
-        { archiveMarkerPath },
-        { TrailUrls },
-      ] = await Promise.all([
-        import('@cipherlog/audit/store'),
+      const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
+        import('./trails.ts'),
         import('../../replay/kept-store.ts'),
-        import('@cipherlog/audit/node'),
-        import('./archived-source.ts'),
         import('@cipherlog/storage'),
-        import('./trail-urls.ts'),
       ])
-      const sourceOf = async (folder: string): Promise<TrailSource> => {
-        const here = trailDirectory(folder)
-        return options.archived === true ? withArchive(here, folder) : here
-      }
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
-      const isUrl = /^https?:\/\//.test(trail)
-      if (isUrl && !URL.canParse(trail)) throw new UsageError(`${trail} is not a valid URL.`)
-      for (const folder of [...(isUrl ? [] : [trail]), ...options.older, ...options.group])
-        await requireDirectory(folder)
+      const trails = await openTrails({ ...options, trail, onWait: (text) => output.progress(text) }, trustPolicy)
       // Programs get a report for any folder. For a person it would list every file as unknown.
-      if (!output.json && !isUrl) requireTrail(trail, directory)
-      const groups = options.group.length === 0 && !isUrl ? await groupsBeside(trail) : options.group
-      const older = options.older.length === 0 && !isUrl ? await olderBeside(trail) : options.older
-      const urls = new TrailUrls(output)
-      const found = isUrl ? await urls.open(trail) : { trail: await sourceOf(trail), older: [], groups: [] }
-      const earlier = await Promise.all(options.earlier.map((file) => readCheckpoint(file, trustPolicy)))
-      const machines = await ownMachines(options.machinesDir)
-      const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
-      try {
-        const auditOptions = {
-          now: Date.now,
-          trustPolicy,
-          verifier,
-          earlier,
-          machines,
-          olderGenerations: older.length > 0 ? await Promise.all(older.map(sourceOf)) : found.older,
-          groups: [...found.groups, ...(await Promise.all(groups.map(sourceOf)))],
-          replay: options.filesOnly !== true,
-          onProgress: showSteps(output),
-        }
-        const warn = (text: string): void => output.warn(text)
-        const kept =
-          options.store === undefined
-            ? undefined
-            : { folder: resolve(options.store), cluster: trustPolicy.cluster, warn }
-        const report = await withReplayStore(kept, (store) => auditInto(store, found.trail, auditOptions))
-        urls.requireAnswers()
-        output.progress(undefined)
-        output.result(report, formatReport(report))
-        if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {
-          output.note('The node has moved old files of this trail to its archive: add --archived to read them there.')
-        }
-        if (!report.valid) throw notValid(report)
-      } finally {
-        await verifier.close()
+      if (!output.json && existsSync(trail)) requireTrail(trail, directory)
+      const auditOptions = {
+        trustPolicy,
+        earlier: (await Promise.all(options.earlier.map((file) => readCheckpoints(file, trustPolicy)))).flat(),
+        machines: await ownMachines(options.machinesDir),
+        replay: options.filesOnly !== true,
+        onProgress: showSteps(output),
       }
+      const warn = (text: string): void => output.warn(text)
+      const kept =
+        options.store === undefined ? undefined : { folder: resolve(options.store), cluster: trustPolicy.cluster, warn }
+      const report = await withReplayStore(kept, (store) => auditTrails(store, trails, auditOptions))
+      output.progress(undefined)
+      output.result(report, formatReport(report))
+      if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {
+        output.note('The node has moved old files of this trail to its archive: add --archived to read them there.')
+      }
+      if (!report.valid) throw notValid(report)
     })
+  addAuditExport(audit)
   addAuditPolicy(audit)
   addAuditWatch(audit)
 }
 
-/** The trails from before a restore, in a data directory or a backup, oldest first. Without them nothing could be replayed. */
-async function olderBeside(trail: string): Promise<string[]> {
-  const path = resolve(trail)
-  const names = basename(path) === 'trail' ? await readdir(dirname(path)) : []
-  const generations = names
-    .flatMap((name) => /^trail-(\d+)$/.exec(name)?.[1] ?? [])
-    .sort((a, b) => Number(a) - Number(b))
-  const trails = generations.map((generation) => `${path}-${generation}`)
-  // A trail that a node is still fetching has no checkpoint.
-  return trails.every((each) => existsSync(join(each, 'checkpoint'))) ? trails : []
-}
-
-/** The trails of groups in the data directory of a node, whose own trail is that of the root log. */
-async function groupsBeside(trail: string): Promise<string[]> {
-  const folder = join(dirname(resolve(trail)), 'groups')
-  const groups = (await unlessMissing(readdir(folder))) ?? []
-  const trails = groups.map((group) => join(folder, group, 'trail'))
-  // A group that has just begun has not published anything yet.
-  return trails.filter((each) => existsSync(join(each, 'checkpoint')))
-}
-
 /**
- * Size and root of the checkpoint in a file. A C2SP checkpoint was verified before it was saved. A disclosure comes from
- * somebody else, so it is verified here: a forged one must not accuse the log.
+ * The checkpoints in a file. A C2SP checkpoint and the state of `audit watch` were verified before they were saved. A receipt
+ * or a disclosure comes from somebody else, so it is verified here: a forged one must not accuse the log.
  */
-async function readCheckpoint(file: string, trustPolicy: TrustPolicy): Promise<Seen & { readonly origin?: string }> {
+async function readCheckpoints(file: string, trustPolicy: TrustPolicy): Promise<(Seen & { origin?: string })[]> {
   const { beginsAsDisclosure, disclosureBytesMax } = await import('@cipherlog/format/disclosure')
-  const bytes = await readBytes(file, disclosureBytesMax)
-  if (beginsAsDisclosure(bytes)) {
-    const { verifyDisclosure } = await import('@cipherlog/client/verify')
-    // The checkpoint does not depend on the writer.
-    const { origin, size, rootHash } = verifyDisclosure({
-      disclosure: bytes,
-      trustPolicy,
-      trustWriter: true,
-    }).checkpoint
-    return { origin, treeSize: size, rootHash }
-  }
   const { parseCheckpoint, parseNote } = await import('@cipherlog/merkle/verify')
-  const note = textOf(bytes, file)
+  const bytes = await readBytes(file, disclosureBytesMax)
+  const seen = ({ origin, size, rootHash }: { origin: string; size: number; rootHash: Uint8Array }) => ({ origin, treeSize: size, rootHash })
+  // No text begins with the first byte of a small CBOR map.
+  if (bytes[0]! >> 4 === 0xa) {
+    const { verifyDisclosure, verifyReceipt } = await import('@cipherlog/client/verify')
+    // The checkpoint does not depend on the writer.
+    const { checkpoint } = beginsAsDisclosure(bytes)
+      ? verifyDisclosure({ disclosure: bytes, trustPolicy, trustWriter: true })
+      : verifyReceipt({ receipt: bytes, trustPolicy })
+    return [seen(checkpoint)]
+  }
+  const text = textOf(bytes, file)
+  const checkpointIn = (note: unknown) => seen(parseCheckpoint(parseNote(typeof note === 'string' ? note : '').text))
   try {
-    const { size, rootHash } = parseCheckpoint(parseNote(note).text)
-    return { treeSize: size, rootHash }
+    if (!text.startsWith('{')) {
+      const { treeSize, rootHash } = checkpointIn(text)
+      return [{ treeSize, rootHash }]
+    }
+    const state = JSON.parse(text) as WatchState
+    return [state, ...Object.values(state.groups ?? {})].map((log: SeenLog | null) => checkpointIn(log?.checkpoint))
   } catch (cause) {
-    if (!(cause instanceof CipherlogError)) throw cause
+    if (!(cause instanceof CipherlogError || cause instanceof SyntaxError)) throw cause
     throw new CipherlogError('ERR_FILE', `${file} is not a checkpoint: ${cause.message}`, { cause })
   }
 }
 
-async function requireDirectory(path: string): Promise<void> {
-  if ((await unlessMissing(stat(path)))?.isDirectory() === true) return
-  throw new CipherlogError(
-    'ERR_FILE',
-    `${path} is not a folder; name the folder that holds \`checkpoint\` and \`tile/\`.`,
-  )
-}
-
 function requireTrail(folder: string, directory: string): void {
-  if (['checkpoint', 'tile'].some((name) => existsSync(join(folder, name)))) return
+  if (['checkpoint', 'tile', 'backup.json'].some((name) => existsSync(join(folder, name)))) return
   const example = shown(join(nodeFiles(directory, 1).dataDirectory, 'trail'))
   throw new CipherlogError(
     'ERR_AUDIT_INVALID',
     `${folder} is not a trail: it has neither \`checkpoint\` nor \`tile/\`. A node keeps its trail in a folder such as ${example}.`,
   )
-}
-
-function notValid({ problems }: AuditReport): CipherlogError {
-  const [first] = problems
-  const more = problems.length > 1 ? ` and ${problems.length - 1} more` : ''
-  const what = first === undefined ? 'It has no checkpoint.' : `${first.where}: ${first.message}`
-  return new CipherlogError('ERR_AUDIT_INVALID', `The trail is not valid (${first?.code ?? 'empty'}${more}). ${what}`, {
-    details: { problems: problems.length },
-  })
 }
 
 export function formatReport(report: AuditReport): string {

@@ -6,9 +6,10 @@ import type { Cipherlog, CounterReading, Kv, WatchOptions } from '@cipherlog/cli
 import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
+import { parseMoment } from '../../arguments/units.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
-import { UsageError } from '../../exit-codes.ts'
+import { asUsageError, UsageError } from '../../exit-codes.ts'
 import { csvCell } from '../../export/csv-cells.ts'
 import { exportedFields, isAdded, valueField, type ExportedFields } from '../../export/exported-fields.ts'
 import { openStream, requireWritable } from '../../files.ts'
@@ -18,7 +19,7 @@ import { decimalsMax } from '../../import/planned-records.ts'
 import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/source-values.ts'
 import { forTerminal } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session.ts'
-import { kvOf, readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
+import { appendLogOf, kvOf, readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
 import { rangeOf, withLongPositions } from './watch.ts'
 
 interface ExportOptions extends TagOptions {
@@ -27,6 +28,7 @@ interface ExportOptions extends TagOptions {
   readonly after?: string
   readonly since?: string
   readonly until?: string
+  readonly proof?: true
   readonly skipUnreadable?: boolean
   readonly cell?: readonly string[]
   readonly cells?: string
@@ -65,6 +67,7 @@ export function addExport(program: CliCommand): void {
     .option('--after <position>', 'log: only records after this position, where an earlier export ended')
     .option('--since <time>', 'log: start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
     .option('--until <time>', 'log: stop before this time, or after this position')
+    .option('--proof', 'log: write JSON Lines that `audit export` can verify to be complete')
     .option('--skip-unreadable', 'leave out records that this client cannot open, instead of failing')
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
@@ -72,6 +75,7 @@ export function addExport(program: CliCommand): void {
     .handle(async (context, namespace: string, options: ExportOptions) => {
       const { out } = options
       if (out !== undefined) await requireWritable(out)
+      if (options.proof === true) return exportWithProof(context, namespace, options)
       const format = options.format ?? formatOfFile(out ?? '') ?? 'jsonl'
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
@@ -102,6 +106,40 @@ export function addExport(program: CliCommand): void {
             : `To export newer records later, repeat the command with --after ${shortPosition(last)}`,
         )
     })
+}
+
+async function exportWithProof(context: Context, namespace: string, options: ExportOptions): Promise<void> {
+  const { out, partition, since, until, format = formatOfFile(out ?? '') ?? 'jsonl' } = options
+  const { tag, after, skipUnreadable, cell, cells, decimals } = options
+  if (format !== 'jsonl') throw new UsageError('An export with --proof is JSON Lines; name a file that ends in .jsonl.')
+  if ((tag ?? after ?? skipUnreadable ?? cell ?? cells ?? decimals) !== undefined) {
+    throw new UsageError('An export with --proof has every record of its range; select only by --partition, --since and --until.')
+  }
+  const momentOf = (text: string | undefined) => (text === undefined ? undefined : parseMoment(text, Date.now()))
+  const range = { since: momentOf(since), until: momentOf(until), allPartitions: partition === undefined }
+  const signal = context.stopSignal()
+  let [header, trailer] = ['', '']
+  async function* linesOf(log: Cipherlog): AsyncGenerator<string> {
+    for await (const line of appendLogOf(log, namespace, options).exportWithProof({ ...range, signal })) {
+      header ||= line
+      yield (trailer = line)
+    }
+  }
+  // The file is as secret as the records.
+  await withReadOnlyLog(context, (log) => writeTexts(context, out, linesOf(log), 0o600)).catch((error: unknown) => {
+    if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
+    throw asUsageError(error)
+  })
+  const scope = JSON.parse(header) as { partitionId?: string; since: string; until: string }
+  const { records, leftOut: erased } = JSON.parse(trailer) as { records: number; leftOut: number }
+  const { output } = context
+  const summary = `${counted(records, 'record')} from ${scope.since} until ${scope.until}`
+  const result = { file: out, records, erased, partitionId: scope.partitionId, since: scope.since, until: scope.until }
+  if (out === undefined) output.note(summary)
+  else output.result(result, `${summary} written to ${out}`)
+  if (erased > 0) output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
+  const id = scope.partitionId === undefined ? '' : ` --partition-id ${scope.partitionId}`
+  output.note(`To verify it: cipherlog audit export ${out ?? 'FILE'} TRAIL${id}`)
 }
 
 async function rowsOf(
@@ -288,7 +326,7 @@ async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<Export
 }
 
 /** A file appears when it is complete. */
-async function writeTexts({ stdout, output }: Context, out: string | undefined, texts: AsyncIterable<string>) {
+async function writeTexts({ stdout, output }: Context, out: string | undefined, texts: AsyncIterable<string>, mode = 0o666) {
   output.progress(undefined)
   if (out === undefined) {
     const shown = async function* (): AsyncGenerator<string> {
@@ -306,7 +344,7 @@ async function writeTexts({ stdout, output }: Context, out: string | undefined, 
   }
   const part = `${out}.part`
   try {
-    await pipeline(withProgress, createWriteStream(part, { flush: true }))
+    await pipeline(withProgress, createWriteStream(part, { flush: true, mode }))
     await rename(part, out)
   } catch (error) {
     await rm(part, { force: true })

@@ -201,11 +201,12 @@ export class Agent {
     // The answer to a write must not look like a refusal.
     if (request.method === 'GET' && !response.closed) {
       requireRoom(this.#options)
-      this.#sending.set(response, performance.now() + ('events' in answer ? 0 : unreadMsMax))
+      this.#sending.set(response, performance.now() + ('events' in answer || 'lines' in answer ? 0 : unreadMsMax))
       response.once('close', () => this.#sending.delete(response))
       this.#sweeping ??= setTimeout(() => this.#sweep(), sweepMs).unref()
     }
     if ('events' in answer) return sendEvents(answer.events, response, this.#untilLeft(response))
+    if ('lines' in answer) return sendLines(answer.lines, response, this.#untilLeft(response))
     const value = 'json' in answer ? answer.json : answer.value
     const etag = answer.position !== undefined && { etag: `"${answer.position}"` }
     const end = (type: string, body: string | Uint8Array) =>
@@ -281,6 +282,20 @@ async function sendEvents(events: AsyncIterable<ServerEvent>, response: ServerRe
     await once(response, 'drain', { signal }).catch(() => undefined)
   }
   begin()
+  response.end()
+}
+
+/** The status waits for the first line. A later failure breaks the connection, so that no caller takes a part for the file. */
+async function sendLines(lines: AsyncIterable<string>, response: ServerResponse, signal: AbortSignal) {
+  try {
+    for await (const line of lines) {
+      if (!response.headersSent) response.writeHead(200, { 'content-type': mediaTypes.bytes })
+      if (!response.write(Buffer.from(line))) await once(response, 'drain', { signal })
+    }
+  } catch (error) {
+    if (response.headersSent) response.destroy()
+    throw error
+  }
   response.end()
 }
 

@@ -189,6 +189,29 @@ const disclose = route({
   },
 })
 
+const exportWithProof = route({
+  id: 'exportWithProof',
+  method: 'GET',
+  path: '/v1/export',
+  summary: 'Get the records of a range of time, as a file that an outsider can verify to be complete',
+  query: z.strictObject({
+    namespace: z.string().describe('A `log` namespace.'),
+    partition,
+    allPartitions: flag.describe('With `true` instead of a partition, the records of all partitions are exported.'),
+    since: moment('Start at'),
+    until: moment('Stop before'),
+    ...callQuery,
+  }),
+  answer: fileAnswer,
+  async handle({ log, query: { namespace, partition, since, until, ...others }, untilLeft }) {
+    if ((partition === undefined) !== (others.allPartitions === true)) {
+      throw new RequestError(400, 'Give either the parameter partition or allPartitions=true.')
+    }
+    const options = { ...others, since: momentIn(since), until: momentIn(until), signal: untilLeft() }
+    return { lines: log.log(namespace, { partition }).exportWithProof(options) }
+  },
+})
+
 const ready = route({
   id: 'ready',
   method: 'GET',
@@ -209,5 +232,6 @@ export const logRoutes = [
   ...sumRoutes('vector', z.array(z.int())),
   watch,
   disclose,
+  exportWithProof,
   ready,
 ]

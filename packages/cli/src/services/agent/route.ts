@@ -33,6 +33,7 @@ export interface ServerEvent {
 export type Answer =
   | { readonly json: Value; readonly position?: string }
   | { readonly value: Value; readonly position: string }
+  | { readonly lines: AsyncGenerator<string> }
   | { readonly events: AsyncGenerator<ServerEvent> }
 
 export interface Route<Query = unknown, Body = unknown> {

@@ -4,13 +4,12 @@
  * The list of groups is not verified here. It only says where to look, and the audit reports each log that is missing.
  */
 import { CipherlogError, decode, fromBase64, toHex, utf8ToString } from '@cipherlog/core'
-import type { TrailSource } from '@cipherlog/audit'
-import { groupEntry } from '@cipherlog/format'
+import { groupEntry, type TrustPolicy } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { openPolicyChain } from '@cipherlog/registry'
-import { boundedAnswer } from '@cipherlog/audit/bounded-answer'
-import { httpTrail, type HttpTrailOptions } from '@cipherlog/audit/http-trail'
-import { trustIn } from './trust-in.ts'
+import type { TrailSource } from '../trail-source.ts'
+import { boundedAnswer } from './bounded-answer.ts'
+import { httpTrail, type HttpTrailOptions } from './http-trail.ts'
 
 /** Nodes keep the list of groups below 10 MiB; checkpoints and policy chains are smaller. */
 const answerBytesMax = 16_777_216
@@ -30,8 +29,9 @@ interface Groups {
 /**
  * Finds the trails, and pins the current state of each group's trail. The root log must be read after them.
  * @param url - the URL of a node's trail, with a trailing slash. A static host has none of these.
+ * @param trustIn - returns the trust policy under which the policy chain is read.
  */
-export async function trailsBeside(url: string, options: HttpTrailOptions): Promise<TrailsBeside> {
+export async function trailsBeside(url: string, options: HttpTrailOptions, trustIn: (chain: Uint8Array) => TrustPolicy): Promise<TrailsBeside> {
   const note = await fetched(`${url}checkpoint`, options)
   const chain = await fetched(`${url}policy-chain`, options)
   const none = { olderGenerations: [], groups: [] }
@@ -76,7 +76,11 @@ async function groupsOf(url: string, rootOrigin: string, options: HttpTrailOptio
 /** A static host may answer every request with a page of its own. */
 function groupsIn(answer: Uint8Array | undefined): Groups {
   try {
-    return answer === undefined ? {} : ((JSON.parse(utf8ToString(answer)) as Groups | null) ?? {})
+    const { entries, nodes } = (answer && (JSON.parse(utf8ToString(answer)) as Groups | null)) ?? {}
+    return {
+      entries: Array.isArray(entries) ? entries.filter((entry) => typeof entry === 'string') : [],
+      nodes: Array.isArray(nodes) ? nodes.filter((node) => typeof node?.apiAddress === 'string') : [],
+    }
   } catch (error) {
     if (error instanceof SyntaxError) return {}
     throw error

@@ -1,0 +1,276 @@
+/**
+ * Collects, during an audit, the appends that an export must account for (docs/reference/protocol.md "Exports with proofs").
+ * It reads only heads. Nothing here is proven before the audit has ended with a valid report.
+ *
+ * Invariant: leaves that a restore has lost count for nothing, neither as appends nor as erasures or changes of retention.
+ */
+import { CipherlogError, compareBytes, decode, DecodeError, encode, equalBytes, fromBase64 } from '@cipherlog/core'
+import { fromHex, toBase64, toHex, VerificationError } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import {
+  appendOperation,
+  batchRecord,
+  commandArguments,
+  commandBundle,
+  commandHead,
+  keyEnvelope,
+  leafKinds,
+  leafRecord,
+  signedCommandBundle,
+  successorStart,
+  suites,
+  verdictName,
+  verdicts,
+  type CommandHead,
+  type GroupEntry,
+  type LeafRecord,
+  type ListedErasures,
+} from '@cipherlog/format'
+import { envelopeOperation, eraseOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
+import { decodeKeyEvent, originOfGroup, rangeContains, routingKeyOf } from '@cipherlog/registry'
+import { kindOf } from './leaf-check.ts'
+import { RetentionPeriods } from './retention-periods.ts'
+import { TableList, TableMap, type Tables } from './store/tables.ts'
+import type { TrailLeaf } from './trail-leaves.ts'
+import type { AuditEnd, AuditObserver } from './watch.ts'
+
+export interface AppendRange {
+  readonly namespace: string
+  /** 32 hex digits. Undefined for the whole namespace. */
+  readonly partitionId: string | undefined
+  readonly since: number
+  readonly until: number
+}
+
+/** An applied append in the range. */
+export interface OwedAppend {
+  /** Counts the owed appends from 0. */
+  readonly index: number
+  readonly position: string
+  /** Generation, leaf and command. */
+  readonly order: Order
+  readonly logTime: number
+  readonly client: Uint8Array
+  readonly head: CommandHead
+}
+
+/** Compared from left to right. */
+type Order = readonly number[]
+
+/** The head is in base64, and the client in hex. */
+type StoredAppend = Omit<OwedAppend, 'index' | 'client' | 'head'> & { readonly client: string; readonly head: string }
+
+/** The erasures that a restore has carried over, for the keys in a range. */
+interface Listed extends Pick<GroupEntry, 'from' | 'to'> {
+  readonly startedAt: number
+  readonly subjects: ReadonlySet<string>
+}
+
+const reasons = {
+  prepared: 'only prepares a transaction',
+  operation: 'is not an append',
+  other: 'belongs to another partition or namespace',
+  time: 'lies outside the range',
+}
+
+export class OwedAppends implements AuditObserver {
+  readonly #range: AppendRange
+  readonly #key: Uint8Array | undefined
+  readonly #owed: TableList<StoredAppend>
+  /** For each command of a bundle: its index in {@link #owed}, a name in {@link reasons}, or the name of its verdict. */
+  readonly #bundles: TableMap<(number | string)[]>
+  /** By id: the subject, and the log time, generation and leaf at which the envelope was first put on a log. */
+  readonly #envelopes: TableMap<{ readonly subject: string; readonly keyset: string; readonly at: Order }>
+  /** The end of the last batch that erased a subject. Times come first, because generations do not order parallel groups. */
+  readonly #erasures: TableMap<Order>
+  readonly #retention = new RetentionPeriods()
+  readonly #logs = new Map<string, { readonly number: number; readonly size: number; logTime: number }>()
+  /** The namespaces in which the partition id has an applied append, at any time. */
+  readonly #namespacesOfId = new Set<string>()
+  #listed: readonly Listed[] = []
+  #end: AuditEnd | undefined
+
+  constructor(range: AppendRange, tables: Tables) {
+    this.#range = range
+    this.#key = range.partitionId === undefined ? undefined : fromHex(range.partitionId)
+    this.#owed = new TableList(tables.create())
+    this.#bundles = new TableMap(tables.create())
+    this.#envelopes = new TableMap(tables.create())
+    this.#erasures = new TableMap(tables.create())
+  }
+
+  ofLog(origin: string, size: number): (leaf: TrailLeaf) => void {
+    const log = { number: this.#logs.size, size, logTime: 0 }
+    this.#logs.set(origin, log)
+    const generation = Number(origin.slice(origin.lastIndexOf('/') + 1))
+    const erasedInBatch = new Set<string>()
+    return ({ index, record: bytes, signed }) => {
+      if (index >= size) return
+      if (kindOf(bytes) === leafKinds.batchRecord) {
+        const batch = decode(batchRecord, bytes)
+        log.logTime = batch.logTime
+        this.#retention.seeBatch(batch)
+        const at = [batch.logTime, generation, index]
+        for (const subject of erasedInBatch) {
+          if (isBefore(this.#erasures.get(subject) ?? [-1], at)) this.#erasures.set(subject, at)
+        }
+        erasedInBatch.clear()
+        return
+      }
+      const record = decode(leafRecord, bytes)
+      if (record.kind === leafKinds.keyEvent && (record.verdicts ?? []).every((each) => each === verdicts.applied)) {
+        this.#retention.seeEvent(decodeKeyEvent(signed).event.operation, record.logTime)
+      }
+      if (record.kind !== leafKinds.commandBundle) return
+      const { heads, client } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+      const { logTime } = record
+      const commands = heads.map((head, command) => {
+        if (record.verdicts?.[command] === verdicts.applied) {
+          this.#seeSubject(head, [logTime, generation, index], erasedInBatch)
+        }
+        const reason = this.#whyNotOwed(head, record, command)
+        if (reason !== undefined) return reason
+        const [position, order] = [`${origin}#${index}.${command}`, [generation, index, command]]
+        const stored = { client: toHex(client), head: toBase64(encode(commandHead, head)) }
+        return this.#owed.add({ position, order, logTime, ...stored })
+      })
+      this.#bundles.set(`${log.number}#${index}`, commands)
+    }
+  }
+
+  #whyNotOwed({ op, namespace, key }: CommandHead, record: LeafRecord, command: number): string | undefined {
+    const verdict = record.verdicts?.[command]
+    if (verdict !== verdicts.applied) return verdict === undefined ? 'operation' : verdictName(verdict)
+    if (op !== appendOperation) return 'operation'
+    if (this.#key !== undefined) {
+      if (key === undefined || !equalBytes(key, this.#key)) return 'other'
+      this.#namespacesOfId.add(namespace)
+    }
+    const { since, until } = this.#range
+    if (namespace !== this.#range.namespace) return 'other'
+    return record.logTime >= since && record.logTime < until ? undefined : 'time'
+  }
+
+  #seeSubject({ op, suite, keyset, key, args }: CommandHead, at: Order, erasedInBatch: Set<string>): void {
+    if (suite !== suites.hpkeXwing || args === undefined) return
+    try {
+      if (op === eraseOperation && key === undefined) {
+        const { subject } = decode(commandArguments, args)
+        if (subject !== undefined) erasedInBatch.add(`${toHex(keyset)}/${toHex(subject)}`)
+      } else if (op === envelopeOperation && rewrapIn({ args }) === undefined) {
+        const { subject } = decode(keyEnvelope, args)
+        if (subject === undefined) return
+        const id = toHex(labelledHash(labels.envelopeId, args))
+        if (!isBefore(at, this.#envelopes.get(id)?.at ?? [Infinity])) return
+        this.#envelopes.set(id, { subject: toHex(subject), keyset: toHex(keyset), at })
+      }
+    } catch (error) {
+      // An application's own machine may have an operation of the same name, which erases nothing.
+      if (!(error instanceof DecodeError)) throw error
+    }
+  }
+
+  seeEnd(end: AuditEnd): void {
+    this.#end = end
+    const { registry, directory } = end.ledger
+    const listed = (start: Omit<Listed, 'subjects'>, erasures: ListedErasures | undefined): Listed[] =>
+      erasures === undefined ? [] : [{ ...start, subjects: new Set(erasures.subjects.map(toHex)) }]
+    this.#listed = [
+      ...end.policy.groupStarts.flatMap(({ start: { startedAt, erasures } }) =>
+        listed({ startedAt, from: new Uint8Array(0) }, erasures),
+      ),
+      ...(directory?.entries ?? []).flatMap(({ group }) => {
+        const restored = restoredSuccessor(registry, group)
+        return restored === undefined ? [] : listed(decode(successorStart, restored.start), restored.erasures)
+      }),
+    ]
+  }
+
+  /**
+   * Checks that the audit has read every log that can hold an append of the range, up to the end of the range.
+   * @param trustsNamespace - the auditor has named the namespace. Otherwise the partition id must identify it.
+   * @throws CipherlogError `ERR_AUDIT_MISSING`; VerificationError `ERR_EXPORT_SCOPE`, `ERR_EXPORT_RANGE`.
+   */
+  requireCoverage(trustsNamespace: boolean): void {
+    if (this.#end === undefined) {
+      const message = 'The trail from before a restore is missing; give every older generation, with --older.'
+      throw new CipherlogError('ERR_AUDIT_MISSING', message)
+    }
+    const { namespace, partitionId, until } = this.#range
+    const { registry, directory } = this.#end.ledger
+    const isLog = (name: string): boolean =>
+      registry.namespace(name)?.machine === 'log' && registry.namespace(name)?.application === undefined
+    if (!isLog(namespace)) throw outOfScope(`The trail has no log namespace ${namespace}; check the trust policy.`)
+    const searchesAll = this.#key !== undefined && !trustsNamespace
+    const [root, ...groups] = directory?.entries ?? []
+    const serving = root?.successors === undefined ? [this.#end.policy.origin] : []
+    for (const entry of groups) {
+      const [origin, mayHold] = [originOfGroup(registry, entry), this.#mayHold(entry)]
+      if (mayHold && entry.successors === undefined) serving.push(origin)
+      if (this.#logs.has(origin) || !(mayHold || searchesAll)) continue
+      const remedy = mayHold ? 'audit a backup, or add it with --group' : 'name the namespace with --namespace'
+      const message = `The trail of group ${toHex(entry.group)} is missing, and may hold records of the export; ${remedy}.`
+      throw new CipherlogError('ERR_AUDIT_MISSING', message, { details: { origin } })
+    }
+    for (const origin of serving) {
+      const { logTime } = this.#logs.get(origin)!
+      if (logTime >= until) continue
+      const message = `The checkpoint of ${origin} ends at ${new Date(logTime).toISOString()}, before the end of the range; audit a trail that is newer than the export.`
+      throw new VerificationError('ERR_EXPORT_RANGE', message, { details: { origin, logTime } })
+    }
+    const found = [...this.#namespacesOfId].filter(isLog)
+    if (!searchesAll || found.join() === namespace) return
+    throw outOfScope(
+      `The export is of ${namespace}, but the partition ${partitionId} has records in ${found.join(', ') || 'no namespace'}; check the id, or name the namespace that you expect with --namespace.`,
+    )
+  }
+
+  #mayHold(entry: GroupEntry): boolean {
+    const first = routingKeyOf(this.#range.namespace, this.#key)
+    if (rangeContains(entry, first)) return true
+    return this.#key === undefined && compareBytes(entry.from.subarray(0, first.length), first) === 0
+  }
+
+  /** The owed append at a position, or the words that continue a sentence about why there is none. */
+  at(position: string): OwedAppend | string {
+    const [, origin = '', leaf, command] = /^(.*)#(0|[1-9]\d{0,14})\.(0|[1-9]\d{0,2})$/.exec(position) ?? []
+    const log = this.#logs.get(origin)
+    if (log === undefined) return 'is in no log of this cluster that the audit has read'
+    if (Number(leaf) >= log.size) return 'lies after the end of its log, or was lost in a restore'
+    const found = this.#bundles.get(`${log.number}#${leaf}`)?.[Number(command)]
+    if (typeof found === 'number') return this.get(found)
+    if (found === undefined) return 'is not a command'
+    return Object.hasOwn(reasons, found) ? reasons[found as keyof typeof reasons] : `was rejected (${found})`
+  }
+
+  get count(): number {
+    return this.#owed.length
+  }
+
+  get(index: number): OwedAppend {
+    const stored = this.#owed.get(index)!
+    return { ...stored, index, client: fromHex(stored.client), head: decode(commandHead, fromBase64(stored.head)) }
+  }
+
+  /** Why an export may lack an append. Only log times count, and never the auditor's clock. */
+  excuseOf({ head, logTime }: OwedAppend): 'erased' | 'expired' | undefined {
+    const envelope = head.envelope && this.#envelopes.get(toHex(head.envelope))
+    if (envelope !== undefined) {
+      const { subject, keyset, at } = envelope
+      const routingKey = routingKeyOf(head.namespace, head.key)
+      const covers = (listed: Listed): boolean =>
+        listed.subjects.has(subject) && at[0]! <= listed.startedAt && rangeContains(listed, routingKey)
+      if (isBefore(at, this.#erasures.get(`${keyset}/${subject}`) ?? [-1]) || this.#listed.some(covers)) return 'erased'
+    }
+    const hasGroups = this.#end!.ledger.directory !== undefined
+    const lifetime = { writtenAt: logTime, endedAt: logTime }
+    return this.#retention.allowsDrop(head.namespace, lifetime, hasGroups) ? 'expired' : undefined
+  }
+}
+
+export function isBefore(a: Order, b: Order): boolean {
+  const differs = a.findIndex((each, i) => each !== b[i])
+  return differs >= 0 && a[differs]! < b[differs]!
+}
+
+export const outOfScope = (message: string): VerificationError => new VerificationError('ERR_EXPORT_SCOPE', message)

@@ -1,0 +1,94 @@
+/** `cipherlog audit export`: verifies that an export with proofs is complete. */
+import { join } from 'node:path'
+import { counted } from '@cipherlog/core'
+import { ownMachines } from '../../admin/backup/own-machines.ts'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
+import { collect } from '../../arguments/arguments.ts'
+import { shortPosition } from '../../arguments/positions.ts'
+import { parseMoment } from '../../arguments/units.ts'
+import type { CliCommand } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import type { VerifiedExport } from '../../export/audit-export.ts'
+import { readTrustPolicy } from '../../files.ts'
+import { showSteps } from '../../terminal/progress-bar.ts'
+
+interface ExportOptions {
+  readonly policy?: string
+  readonly partitionId?: string
+  readonly namespace?: string
+  readonly since?: number
+  readonly until?: number
+  readonly trustWriter?: true
+  readonly older: readonly string[]
+  readonly group: readonly string[]
+  readonly archived?: boolean
+  readonly machinesDir?: string
+}
+
+const leftOutShownMax = 10
+
+export function addAuditExport(audit: CliCommand): void {
+  const moment = (text: string): number => parseMoment(text, Date.now())
+  audit
+    .command('export')
+    .summary('verify that an export is complete')
+    .description(
+      'verify that a file from `export --proof` lacks no record, and has none that is added, repeated or changed. The exit code is 1 if it is not valid',
+    )
+    .argument('<export>', 'the file')
+    .argument('<trail>', "a folder with a trail or a backup, the URL of a mirror, or a node's address")
+    .option('--partition-id <id>', 'the id that you have noted; without it, the export must be of a whole log', idOf)
+    .option('--policy <file>', 'the trust policy; default: the one in the cluster directory')
+    .option('--namespace <name>', 'the namespace that the export must be of')
+    .option('--since <time>', 'the export must begin at this time or earlier', moment)
+    .option('--until <time>', 'the export must end at this time or later', moment)
+    .option('--trust-writer', 'accept values from before rules 5, whose writer could have prepared a second content')
+    .option('--older <folder>', 'as for `audit verify`', collect, [])
+    .option('--group <folder>', 'as for `audit verify`', collect, [])
+    .option('--archived', 'as for `audit verify`')
+    .option('--machines-dir <folder>', 'as for `audit verify`')
+    .handle(async ({ output, directory }, file: string, trail: string, options: ExportOptions) => {
+      const { auditExportAt } = await import('../../export/audit-export.ts')
+      const { valueText } = await import('@cipherlog/client/verify/disclosure-text')
+      const verified = await auditExportAt(
+        file,
+        { ...options, trail, onWait: (text) => output.progress(text) },
+        {
+          ...options,
+          trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),
+          machines: await ownMachines(options.machinesDir),
+          onProgress: showSteps(output),
+        },
+      )
+      const { since, until, partition } = verified
+      const leftOut = verified.leftOut.map((each) => ({ ...each, logTime: new Date(each.logTime) }))
+      output.result(
+        { valid: true, ...verified, since: new Date(since), until: new Date(until), leftOut },
+        formatExport(verified, partition === undefined ? '' : `, sealed as ${valueText(partition)}`),
+      )
+    })
+}
+
+function idOf(text: string): string {
+  if (/^[0-9a-f]{32}$/i.test(text)) return text
+  throw new UsageError('A partition id has 32 hex digits; `cipherlog receipt verify` shows it.')
+}
+
+function formatExport(verified: VerifiedExport, sealedAs: string): string {
+  const { namespace, partitionId, since, until, records, erased, expired, leftOut, binding, trail } = verified
+  const time = (ms: number): string => new Date(ms).toISOString()
+  const more = erased + expired - leftOutShownMax
+  return [
+    `namespace ${namespace}`,
+    `partition ${partitionId === undefined ? 'all' : `${partitionId}${sealedAs}`}`,
+    `range     from ${time(since)} until ${time(until)}`,
+    `records   ${records} in the file, ${erased} erased, ${expired} past their retention`,
+    ...leftOut
+      .slice(0, leftOutShownMax)
+      .map(({ position, logTime, because }) => `left out  ${shortPosition(position)} of ${time(logTime)}: ${because}`),
+    ...(more > 0 ? [`left out  ${counted(more, 'further record')}`] : []),
+    `trail     ${trail.origin}, cosigned ${time(trail.cosignedAt! * 1000)}`,
+    `verdicts  ${trail.complete ? 'recomputed' : 'as the replicas have signed them'}`,
+    binding === 'committed' ? 'valid' : 'valid, if its writers were honest',
+  ].join('\n')
+}

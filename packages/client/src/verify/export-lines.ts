@@ -1,0 +1,108 @@
+/**
+ * The lines of an export with proofs (docs/reference/protocol.md "Exports with proofs"). The verifier writes each line again
+ * from what it has proven, and compares the bytes. So the text that a customer reads is the text that was verified.
+ *
+ * Invariant: these functions are a file format. Their results must not depend on the version of the runtime or of Unicode.
+ */
+import { concatBytes, fromBase64, toBase64, toHex, VerificationError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { bodiesBytesMax } from '@cipherlog/format'
+import type { Content, Value } from '../model/content.ts'
+
+/** A byte of CBOR takes fewer than ten bytes as JSON, and less than two in the proof. */
+export const lineBytesMax: number = 12 * bodiesBytesMax
+const headerBytesMax = 1024
+const messageKeyBytes = 32
+
+/** What an export claims to be complete for. */
+export interface ExportScope {
+  readonly namespace: string
+  /** 32 hex digits. Undefined for the whole namespace. */
+  readonly partitionId: string | undefined
+  /** Log times in milliseconds since 1970. `until` is the first time after the range. */
+  readonly since: number
+  readonly until: number
+}
+
+export interface ExportedRecord extends Omit<Content, 'name'> {
+  readonly position: string
+  readonly logTime: number
+  readonly client: Uint8Array
+  readonly messageKey: Uint8Array
+  readonly ciphertext: Uint8Array
+}
+
+export function headerLine({ namespace, partitionId, since, until }: ExportScope): string {
+  return lineOf({ cipherlogExport: 1, namespace, partitionId, since: new Date(since), until: new Date(until) })
+}
+
+export function recordLine(record: ExportedRecord): string {
+  const { position, logTime, client, partition, tags, value, messageKey, ciphertext } = record
+  const proof = toBase64(concatBytes(messageKey, ciphertext))
+  return lineOf({ position, time: new Date(logTime), client, partition, tags, value, proof })
+}
+
+/** Computes the last line. Its digest is no signature: it finds damage that leaves every other line true. */
+export class Trailer {
+  #digest: Uint8Array = new Uint8Array(32)
+
+  add(line: Uint8Array): void {
+    this.#digest = sha256(concatBytes(this.#digest, line))
+  }
+
+  line(records: number, leftOut: number): string {
+    return lineOf({ records, leftOut, digest: this.#digest })
+  }
+}
+
+export const isTrailer = (line: string): boolean => line.startsWith('{"records":')
+
+const headerPattern =
+  /^\{"cipherlogExport":1,"namespace":"([\w./-]+)"(?:,"partitionId":"([0-9a-f]{32})")?,"since":"([^"]+)","until":"([^"]+)"\}\n$/
+
+/** @throws VerificationError `ERR_EXPORT_FORMAT` */
+export function parseHeader(line: string): ExportScope {
+  const [, namespace, partitionId, since = '', until = ''] =
+    (line.length <= headerBytesMax && headerPattern.exec(line)) || []
+  const scope = { namespace: namespace!, partitionId, since: Date.parse(since), until: Date.parse(until) }
+  if (scope.since < scope.until && headerLine(scope) === line) return scope
+  throw malformed('Line 1 is not the header that `cipherlog export --proof` writes')
+}
+
+/** The unverified parts of a line from which the verifier makes it again. Undefined if the line has none. */
+export function parseRecord(line: string): Pick<ExportedRecord, 'position' | 'messageKey' | 'ciphertext'> | undefined {
+  const [, position] = /^\{"position":"([!#-[\]-~]{1,300})",/.exec(line) ?? []
+  const at = line.lastIndexOf(proofField)
+  if (position === undefined || at < 0 || !line.endsWith('"}\n')) return undefined
+  const text = line.slice(at + proofField.length, -3)
+  // A proof that cannot be decoded is reported like any other that does not fit its record.
+  const isBase64 = text.length % 4 === 0 && /^[\w+/]*(?:[AQgw]==|[AEIMQUYcgkosw048]=)?$/.test(text) && !text.includes('_')
+  const proof = isBase64 ? fromBase64(text) : new Uint8Array(0)
+  return { position, messageKey: proof.subarray(0, messageKeyBytes), ciphertext: proof.subarray(messageKeyBytes) }
+}
+
+/** @param what - a sentence without its full stop. */
+export function malformed(what: string): VerificationError {
+  return new VerificationError('ERR_EXPORT_FORMAT', `${what}; ask for the export again, and copy it unchanged.`)
+}
+
+const proofField = ',"proof":"'
+
+function lineOf(fields: Readonly<Record<string, Value | undefined>>): string {
+  return `${jsonOf(fields as Value)}\n`
+}
+
+function jsonOf(value: Value): string {
+  if (typeof value === 'string') return JSON.stringify(value).replaceAll(unsafe, escaped)
+  if (typeof value === 'number' && !Number.isFinite(value)) return `"${value}"`
+  if (typeof value !== 'object' || value === null) return Object.is(value, -0) ? '-0' : String(value)
+  if (value instanceof Uint8Array) return `"${toHex(value)}"`
+  if (value instanceof Date) return `"${value.toISOString()}"`
+  if (Array.isArray(value)) return `[${value.map(jsonOf).join()}]`
+  const fields = Object.entries(value).filter(([, inner]) => inner !== undefined)
+  return `{${fields.map(([name, inner]) => `${jsonOf(name)}:${jsonOf(inner)}`).join()}}`
+}
+
+/** Characters that JSON allows, but that a terminal obeys or that reorder or hide text. */
+const unsafe = /[\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/g
+const escaped = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
