@@ -82,7 +82,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['year', 1],
     ['new-values', 1],
     ['indexes', 3],
-    ['tenants', 1],
+    ['tenants', 2],
     ['growth', 8, '--release', '46edb00b'],
   ]
   test.each(benches)(

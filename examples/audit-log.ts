@@ -1,33 +1,54 @@
 /**
- * An audit log: who did what and when. Servers cannot read it, nobody can change it, and each entry can be proven. A
- * search reads only the time that it asks for.
+ * An audit log for many customers. Servers cannot read it, and each tenant's events are found without decrypting the others.
+ * A customer gets an export, and can check without any key that it lacks nothing.
  *
  *     npx node examples/audit-log.ts
  */
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { CipherlogError } from 'cipherlog'
+import { auditExport } from 'cipherlog/audit'
 import { openOwnLog } from './own-log.ts'
 
 interface Event {
-  readonly actor: string
   readonly action: string
   readonly target: string
 }
 
 await using own = await openOwnLog({ audit: 'log' })
 const { log } = own
-const audit = log.log<Event>('audit')
+const eventsOf = (tenant: string) => log.log<Event>('audit', { partition: tenant })
 
-await audit.append({ actor: 'ann', action: 'login', target: 'shop' })
-await audit.append({ actor: 'ben', action: 'export', target: 'customers' })
-const lunch = new Date()
-await new Promise((resolve) => setTimeout(resolve, 1_000))
-await audit.append({ actor: 'ann', action: 'delete', target: 'order-17' })
+const tenants = Array.from({ length: 20 }, (_, i) => `tenant-${i}`)
+await Promise.all(tenants.map((each) => eventsOf(each).append({ action: 'sign up', target: 'shop' })))
+const events = eventsOf('tenant-7')
+await events.append({ action: 'login', target: 'shop' }, { tags: { actor: 'user-1' } })
+await events.append({ action: 'download', target: 'customers' }, { tags: { actor: 'user-2' } })
+await events.append({ action: 'delete', target: 'order-17' }, { tags: { actor: 'user-1' } })
 
-// What happened since lunch.
-const { entries } = await log.read({ namespace: 'audit', since: lunch })
-for (const { value } of entries) console.log('since lunch:', value)
+// The customer notes this id once. The receipt of its first event shows it too.
+const partitionId = await events.partitionId()
 
-// The newest export, found from the end, with a receipt that an auditor can check offline.
-const { entries: newest } = await log.read<Event>({ namespace: 'audit', backwards: true, limit: 100 })
-const found = newest.find(({ value }) => value?.action === 'export')!
-const { position } = await found.receipt()
-console.log('the last export is proven:', position === found.position)
+const { entries } = await events.read({ tags: { actor: 'user-1' }, backwards: true, limit: 50 })
+console.log('user-1, newest first:', entries.map(({ value }) => value?.action).join(', '))
+
+// The provider makes an export. A large one is streamed: pipeline(events.exportWithProof(), createWriteStream(file)).
+const lines = await Array.fromAsync(events.exportWithProof())
+
+// The customer needs only the file, its id, the trust policy and the address of a node.
+await using scope = new AsyncDisposableStack()
+const folder = scope.adopt(await mkdtemp(join(tmpdir(), 'export-')), (path) => rm(path, { recursive: true }))
+async function check(received: readonly string[]): Promise<string> {
+  const file = join(folder, 'events.jsonl')
+  await writeFile(file, received)
+  try {
+    const { records } = await auditExport(file, log.replicas.preferred, { trustPolicy: log.trustPolicy, partitionId })
+    return `complete, with ${records} events`
+  } catch (error) {
+    if (!(error instanceof CipherlogError) || error.code !== 'ERR_EXPORT_INCOMPLETE') throw error
+    return `${Number(error.details['missing'])} event is missing`
+  }
+}
+console.log('the export:', await check(lines))
+console.log('without the download:', await check(lines.filter((line) => !line.includes('"download"'))))

@@ -133,6 +133,27 @@ describe('the calls', () => {
     await resumed.return()
   })
 
+  test('export a partition with proofs, and never all partitions by mistake', async () => {
+    const handle = cluster.log.log('events', { partition: 'exported' })
+    await handle.append('shown')
+    const { bytes } = await agent.call('GET', '/v1/export?namespace=events&partition=exported')
+    const file = join(folder, 'export')
+    await writeFile(file, bytes)
+    expect(Buffer.from(bytes).toString()).toContain('"value":"shown"')
+    await cipherlog(
+      'audit',
+      'export',
+      file,
+      cluster.profile.endpoints[0]!,
+      '--partition-id',
+      await handle.partitionId(),
+    )
+    const all = await agent.call('GET', '/v1/export?namespace=events')
+    expect(all).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'allPartitions'))
+    const early = await agent.call('GET', '/v1/export?namespace=events&partition=exported&until=2999-01-01')
+    expect(early).toMatchObject(failure(422, 'ERR_EXPORT_RANGE', 'has not ended'))
+  })
+
   test('disclose one record as a file, and refuse a contribution to a sum', async () => {
     const { log } = cluster
     const disclose = (position: string) => agent.call('GET', `/v1/disclosure?position=${encodeURIComponent(position)}`)

@@ -9,6 +9,7 @@ import type { Target } from './model.ts'
 import { backUp, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
+import { provenExport } from './operations/exporting.ts'
 import { checkRead, endWatches, resume } from './operations/following.ts'
 import { checkLookups } from './operations/indexes.ts'
 import { checkTickets } from './operations/machines.ts'
@@ -33,7 +34,12 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
   rights: checkRights,
 
   async backedUp(scene) {
+    const auditExport = await provenExport(scene, await scene.handle('veteran'), {
+      namespace: 'events',
+      partition: 'acme',
+    })
     await backUp(scene)
+    await auditExport(scene.kept.backups.at(-1)!.path)
     searchErased(scene, scene.kept.backups.at(-1)!.path)
     // A reader sees writes that the restore will lose.
     await writeEverywhere(scene)

@@ -66,6 +66,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'tenantTransaction',
     'tenantRace',
     'tenantRead',
+    'provenExport',
     'splitTenants',
     'mergeGroups',
     'rotateNames',

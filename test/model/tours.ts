@@ -8,6 +8,7 @@ const mail = 'ada@example.org'
 const pair = { by, first: { namespace: 'people', name: 'ada' }, second: price }
 const disclose = { op: 'disclose', by, write: 0, all: true }
 const acme = { by, namespace: 'events', partition: 'acme', tags: { actor: 'ada' } }
+const provenExport = { op: 'provenExport', by, namespace: 'events', partition: 'acme' }
 export const tour: readonly Step[] = [
   { op: 'raiseRules' },
   { op: 'watch' },
@@ -67,8 +68,10 @@ export const tour: readonly Step[] = [
   { op: 'restore' },
   { op: 'mergeGroups', group: 0 },
   { op: 'restart', node: 0 },
+  provenExport,
   { op: 'wait', hours: 2 },
   disclose,
+  { ...provenExport, partition: undefined },
   { op: 'failOnce', call: 'values', failure: 'lost' },
   { op: 'get', ...ada, replicas: 'quorum' },
   ...['get', 'list', 'page'].map((op) => ({ op, ...ada, confirmed: true })),
@@ -130,4 +133,5 @@ export const operatorsTour: readonly Step[] = [
   { op: 'removeNode', node: 0, fails: 0 },
   { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada' },
   disclose,
+  provenExport,
 ]

@@ -79,7 +79,11 @@ export async function auditTrail(source: TrailSource, options: AuditOptions): Pr
 }
 
 /** As {@link auditTrail}, with the tables of a store that no audit has used. */
-export async function auditInto(store: ReplayStore, source: TrailSource, options: AuditOptions & Watchers): Promise<AuditReport> {
+export async function auditInto(
+  store: ReplayStore,
+  source: TrailSource,
+  options: AuditOptions & Watchers,
+): Promise<AuditReport> {
   return (await audit(store, source, options)).report
 }
 
@@ -339,7 +343,12 @@ async function replayOlder(
     remarks.include(own, `generation ${generation}, `)
     if (replayed?.lastState === undefined) return 'unavailable'
     noteWraps(wrapDigests, replayed, groups)
-    older = { state: replayed.lastState, isOnTrust: replayed.state === undefined, policyChain: chainBefore(trusted, link), groups }
+    older = {
+      state: replayed.lastState,
+      isOnTrust: replayed.state === undefined,
+      policyChain: chainBefore(trusted, link),
+      groups,
+    }
   }
   return older
 }

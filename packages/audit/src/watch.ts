@@ -63,7 +63,11 @@ export interface LogWatch {
 
 /** @param log - undefined for the audited log itself. */
 export function watchLog(
-{ onProgress, onLeaf }: AuditWatchers, total: number, log?: string, observe?: (leaf: TrailLeaf) => void): LogWatch {
+  { onProgress, onLeaf }: AuditWatchers,
+  total: number,
+  log?: string,
+  observe?: (leaf: TrailLeaf) => void,
+): LogWatch {
   const named = log === undefined ? {} : { log }
   return {
     files(leaf, sound) {

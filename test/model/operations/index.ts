@@ -5,6 +5,7 @@ import { cluster } from './cluster.ts'
 import { custody } from './custody.ts'
 import { disclosing } from './disclosing.ts'
 import { erasing } from './erasing.ts'
+import { exporting } from './exporting.ts'
 import { following } from './following.ts'
 import { indexes } from './indexes.ts'
 import { keys } from './keys.ts'
@@ -35,7 +36,7 @@ const ofApplications = [
   machines,
   agent,
 ]
-const ofOutsiders = [disclosing]
+const ofOutsiders = [disclosing, exporting]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(

@@ -28,9 +28,9 @@ describe.concurrent('an example', () => {
     )
   })
 
-  test('an audit log: search by time, from the end, with a proof', async () => {
+  test('an audit log: a customer notices an event that was taken out of its export', async () => {
     expect(await runShared('audit-log.ts')).toBe(
-      "since lunch: { actor: 'ann', action: 'delete', target: 'order-17' }\nthe last export is proven: true\n",
+      'user-1, newest first: delete, login\nthe export: complete, with 4 events\nwithout the download: 1 event is missing\n',
     )
   })
 

@@ -31,7 +31,11 @@ interface Groups {
  * @param url - the URL of a node's trail, with a trailing slash. A static host has none of these.
  * @param trustIn - returns the trust policy under which the policy chain is read.
  */
-export async function trailsBeside(url: string, options: HttpTrailOptions, trustIn: (chain: Uint8Array) => TrustPolicy): Promise<TrailsBeside> {
+export async function trailsBeside(
+  url: string,
+  options: HttpTrailOptions,
+  trustIn: (chain: Uint8Array) => TrustPolicy,
+): Promise<TrailsBeside> {
   const note = await fetched(`${url}checkpoint`, options)
   const chain = await fetched(`${url}policy-chain`, options)
   const none = { olderGenerations: [], groups: [] }

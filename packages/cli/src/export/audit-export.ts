@@ -234,7 +234,8 @@ class RecordCheck {
       const because = this.#owed.excuseOf(append)
       counts[because ?? 'missing']++
       if (because === undefined) first ??= append
-      else if (leftOut.length < leftOutMax) leftOut.push({ position: append.position, logTime: append.logTime, because })
+      else if (leftOut.length < leftOutMax)
+        leftOut.push({ position: append.position, logTime: append.logTime, because })
     }
     const { erased, expired, missing } = counts
     if (first !== undefined) {
@@ -250,7 +251,7 @@ class RecordCheck {
 async function* linesOf(file: string): AsyncGenerator<Buffer, undefined> {
   let [pieces, bytes] = [new Array<Buffer>(), 0]
   for await (const chunk of (await openStream(file)) as AsyncIterable<Buffer>) {
-    for (let from = 0; from < chunk.length; ) {
+    for (let from = 0; from < chunk.length;) {
       const end = chunk.indexOf('\n', from) + 1
       const piece = chunk.subarray(from, end || chunk.length)
       from += piece.length

@@ -49,7 +49,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     'cipherlog import customers customers.csv --name-field id',
     'cipherlog import usage usage.csv --amount-field value --sum-by customer',
   ],
-  'cipherlog export': ['cipherlog export customers --out customers.csv', 'cipherlog export audit --after 488.0', 'cipherlog export audit --partition acme --since 2026-11-01 --until 2026-12-01 --proof --out november.jsonl'],
+  'cipherlog export': [
+    'cipherlog export customers --out customers.csv',
+    'cipherlog export audit --after 488.0',
+    'cipherlog export audit --partition acme --since 2026-11-01 --until 2026-12-01 --proof --out november.jsonl',
+  ],
   'cipherlog erase': ['cipherlog erase customers ada', 'cipherlog erase --subject ada --yes'],
   'cipherlog resume': ['cipherlog resume .cipherlog/unanswered-3fa85f6457174562.command'],
 
@@ -184,7 +188,9 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   'cipherlog audit': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
   'cipherlog audit verify': ['cipherlog audit verify .cipherlog/nodes/1/data/trail'],
-  'cipherlog audit export': ['cipherlog audit export november.jsonl https://10.0.0.1:7443 --partition-id 7f3a9c0e5b1d48f2a6c4e8b09d2f1a37'],
+  'cipherlog audit export': [
+    'cipherlog audit export november.jsonl https://10.0.0.1:7443 --partition-id 7f3a9c0e5b1d48f2a6c4e8b09d2f1a37',
+  ],
   'cipherlog audit policy': ['cipherlog audit policy'],
   'cipherlog bridge': ['cipherlog bridge in ORDERS orders'],
   'cipherlog bridge in': ['cipherlog bridge in ORDERS orders --server tls://nats.example.org:4222'],

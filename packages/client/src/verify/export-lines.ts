@@ -76,7 +76,8 @@ export function parseRecord(line: string): Pick<ExportedRecord, 'position' | 'me
   if (position === undefined || at < 0 || !line.endsWith('"}\n')) return undefined
   const text = line.slice(at + proofField.length, -3)
   // A proof that cannot be decoded is reported like any other that does not fit its record.
-  const isBase64 = text.length % 4 === 0 && /^[\w+/]*(?:[AQgw]==|[AEIMQUYcgkosw048]=)?$/.test(text) && !text.includes('_')
+  const isBase64 =
+    text.length % 4 === 0 && /^[\w+/]*(?:[AQgw]==|[AEIMQUYcgkosw048]=)?$/.test(text) && !text.includes('_')
   const proof = isBase64 ? fromBase64(text) : new Uint8Array(0)
   return { position, messageKey: proof.subarray(0, messageKeyBytes), ciphertext: proof.subarray(messageKeyBytes) }
 }

@@ -193,6 +193,7 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'AppendLog.append': (options) => log.log('audit').append('x', options),
   'AppendLog.append, to a partition': (options) => log.log('unknown', { partition: 'p' }).append('x', options),
   'AppendLog.read': (options) => log.log('audit', { partition: 'p' }).read(options),
+  'AppendLog.exportWithProof': (options) => log.log('audit', { partition: 'p' }).exportWithProof(options).next(),
   'AppendLog.partitionId': (options) => log.log('unknown', { partition: 'p' }).partitionId(options),
   'AppendLog.append, with a key': (options) => log.log('audit').append('x', { idempotencyKey: 'k', ...options }),
   'Counter.add': (options) => log.counter('usage').add(1n, options),

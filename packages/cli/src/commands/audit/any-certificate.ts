@@ -5,6 +5,7 @@
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
+import { Readable } from 'node:stream'
 
 const silenceMsMax = 60_000
 
@@ -49,5 +50,8 @@ async function fetchUnverified(url: string, { method, headers, body, signal }: R
     }
   }
   const range = answer.headers['content-range']
-  return new Response(chunks(), { status, headers: range === undefined ? {} : { 'content-range': range } })
+  return new Response(Readable.toWeb(Readable.from(chunks())) as ReadableStream<Uint8Array>, {
+    status,
+    headers: range === undefined ? {} : { 'content-range': range },
+  })
 }

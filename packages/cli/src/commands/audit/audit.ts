@@ -110,7 +110,11 @@ async function readCheckpoints(file: string, trustPolicy: TrustPolicy): Promise<
   const { beginsAsDisclosure, disclosureBytesMax } = await import('@cipherlog/format/disclosure')
   const { parseCheckpoint, parseNote } = await import('@cipherlog/merkle/verify')
   const bytes = await readBytes(file, disclosureBytesMax)
-  const seen = ({ origin, size, rootHash }: { origin: string; size: number; rootHash: Uint8Array }) => ({ origin, treeSize: size, rootHash })
+  const seen = ({ origin, size, rootHash }: { origin: string; size: number; rootHash: Uint8Array }) => ({
+    origin,
+    treeSize: size,
+    rootHash,
+  })
   // No text begins with the first byte of a small CBOR map.
   if (bytes[0]! >> 4 === 0xa) {
     const { verifyDisclosure, verifyReceipt } = await import('@cipherlog/client/verify')

@@ -102,4 +102,3 @@ async function requireDirectory(path: string): Promise<void> {
     `${path} is not a folder; name the folder that holds \`checkpoint\` and \`tile/\`.`,
   )
 }
-

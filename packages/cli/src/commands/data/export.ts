@@ -113,7 +113,9 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   const { tag, after, skipUnreadable, cell, cells, decimals } = options
   if (format !== 'jsonl') throw new UsageError('An export with --proof is JSON Lines; name a file that ends in .jsonl.')
   if ((tag ?? after ?? skipUnreadable ?? cell ?? cells ?? decimals) !== undefined) {
-    throw new UsageError('An export with --proof has every record of its range; select only by --partition, --since and --until.')
+    throw new UsageError(
+      'An export with --proof has every record of its range; select only by --partition, --since and --until.',
+    )
   }
   const momentOf = (text: string | undefined) => (text === undefined ? undefined : parseMoment(text, Date.now()))
   const range = { since: momentOf(since), until: momentOf(until), allPartitions: partition === undefined }
@@ -326,7 +328,12 @@ async function* tableOf(columns: ReadonlySet<string>, rows: AsyncIterable<Export
 }
 
 /** A file appears when it is complete. */
-async function writeTexts({ stdout, output }: Context, out: string | undefined, texts: AsyncIterable<string>, mode = 0o666) {
+async function writeTexts(
+  { stdout, output }: Context,
+  out: string | undefined,
+  texts: AsyncIterable<string>,
+  mode = 0o666,
+) {
   output.progress(undefined)
   if (out === undefined) {
     const shown = async function* (): AsyncGenerator<string> {

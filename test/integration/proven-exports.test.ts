@@ -1,0 +1,264 @@
+/** Exports with proofs and their audit, against a real node. The forger of these tests also recomputes the last line. */
+import { cp, readFile, stat, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { run } from '@cipherlog/cli'
+import { Cipherlog, Keyring, type AppendLog } from '@cipherlog/client'
+import { listGroups } from '@cipherlog/client/operator'
+import { headerLine, parseHeader, recordLine, Trailer } from '@cipherlog/client/verify/export-lines'
+import { decode, fromHex, systemRandom, utf8 } from '@cipherlog/core'
+import { disclosure } from '@cipherlog/format/disclosure'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { auditExport, type ExportAuditOptions } from '../../packages/cli/src/export/audit-export.ts'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { sealContent } from '../../packages/client/src/keys/seal-command.ts'
+import { encodeContent } from '../../packages/client/src/model/content.ts'
+import { eventually } from '../../packages/testkit/src/eventually.ts'
+import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+
+let cluster: ProcessCluster
+let log: Cipherlog
+let partitionId: string
+/** The header, three records and the last line. */
+let lines: string[]
+let rejected: string
+
+const file = (name: string) => join(dirname(cluster.directory), name)
+const tenant = (partition: string, namespace = 'audit') => log.log(namespace, { partition })
+const positionIn = (line: string) => (JSON.parse(line) as { position: string }).position
+const at = (position: string) => lines[1]!.replace(positionIn(lines[1]!), position)
+const failure = (code: string, text = '') => ({ code, message: expect.stringContaining(text) as string })
+
+async function cipherlog(line: string, exitCode = 0): Promise<string> {
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  expect(await run(['--dir', cluster.directory, ...line.split(' ')], io), io.err()).toBe(exitCode)
+  return exitCode === 0 ? io.out() : io.err()
+}
+
+const exported = (handle: AppendLog, options: Parameters<AppendLog['exportWithProof']>[0] = {}) =>
+  Array.fromAsync(handle.exportWithProof(options))
+
+async function audit(
+  content: readonly string[] | Uint8Array,
+  options: Partial<ExportAuditOptions> = {},
+  trail?: string,
+) {
+  await writeFile(file('export'), content instanceof Uint8Array ? content : content.join(''))
+  const demands = { trustPolicy: log.trustPolicy, partitionId, ...options }
+  return auditExport(file('export'), trail ?? cluster.profile.endpoints[0]!, demands)
+}
+
+function forged(header: string, records: readonly string[], leftOut = 0): string[] {
+  const trailer = new Trailer()
+  for (const line of [header, ...records]) trailer.add(utf8(line))
+  return [header, ...records, trailer.line(records.length, leftOut)]
+}
+
+beforeAll(async () => {
+  cluster = await startProcesses({ nodes: 1, rulesVersion: 4 })
+  for (const name of ['audit', 'older', 'brief']) await cipherlog(`namespaces create ${name} --machine log`)
+  await cipherlog('namespaces create plans --machine kv')
+  await cipherlog('append older 1')
+  await cipherlog('cluster rules 5 --yes')
+  log = await Cipherlog.open(cluster.directory, { passphrase })
+  await tenant('acme').append({ action: 'login' }, { tags: { actor: 'ada' }, idempotencyKey: 'first' })
+  await tenant('zenith').append('of another tenant')
+  await tenant('acme').append({
+    text: 'a\n\u001b\u009b\u202eé',
+    big: 2n ** 63n,
+    at: new Date(5),
+    bytes: Uint8Array.of(255),
+  })
+  await tenant('acme').append(null)
+  const refusal = await tenant('acme')
+    .append('other', { idempotencyKey: 'first' })
+    .then(
+      () => undefined,
+      (error: { position: string }) => error,
+    )
+  rejected = refusal!.position
+  partitionId = await tenant('acme').partitionId()
+  lines = await exported(tenant('acme'))
+}, 120_000)
+afterAll(async () => {
+  await log?.close()
+  await cluster.close()
+})
+
+describe('an export', () => {
+  test('has the readable records of one tenant, without control characters', async () => {
+    expect(lines).toHaveLength(5)
+    expect(JSON.parse(lines[1]!)).toMatchObject({
+      partition: 'acme',
+      tags: { actor: 'ada' },
+      value: { action: 'login' },
+    })
+    expect(lines[2]).toContain(
+      String.raw`"value":{"at":"1970-01-01T00:00:00.005Z","big":9223372036854775808,"text":"a\n\u001b\u009b\u202eé","bytes":"ff"}`,
+    )
+    expect(await audit(lines)).toMatchObject({ namespace: 'audit', partition: 'acme', records: 3, erased: 0, since: 0 })
+  })
+
+  test('of a range includes its start, and excludes its end', async () => {
+    const [since, until] = [lines[2]!, lines[3]!].map((line) => new Date((JSON.parse(line) as { time: string }).time))
+    const part = await exported(tenant('acme'), { since, until })
+    expect(part.slice(1, -1)).toEqual([lines[2]])
+    expect(await audit(part, { since, until })).toMatchObject({ records: 1 })
+    await expect(audit(part, { since: Number(since) - 1 })).rejects.toMatchObject(failure('ERR_EXPORT_SCOPE'))
+    await expect(audit(part, { until: Number(until) + 1 })).rejects.toMatchObject(failure('ERR_EXPORT_SCOPE'))
+    await expect(audit(forged(part[0]!, lines.slice(1, 3)))).rejects.toMatchObject(
+      failure('ERR_EXPORT_RECORD', 'outside the range'),
+    )
+  })
+
+  test('refuses a range that has not ended, and a handle whose partition is undefined by mistake', async () => {
+    const command = 'export audit --partition acme --proof --until 2999-01-01 --out'
+    expect(await cipherlog(`${command} ${file('future')}`, 1)).toContain('has not ended yet')
+    await expect(stat(file('future'))).rejects.toThrow('ENOENT')
+    expect(() => log.log('audit').exportWithProof()).toThrow('allPartitions')
+  })
+
+  test('fails if the client cannot open a record', async () => {
+    const keyring = new Keyring(log.keyring.entries.filter(({ type }) => type === 'nameKey'))
+    const other = await Cipherlog.connect({
+      endpoints: cluster.profile.endpoints,
+      trustPolicy: log.trustPolicy,
+      keyring,
+    })
+    onTestFinished(() => other.close())
+    const exporting = exported(other.log('audit', { partition: 'acme' }), { until: parseHeader(lines[0]!).until })
+    await expect(exporting).rejects.toMatchObject(failure('ERR_EXPORT_INCOMPLETE', positionIn(lines[1]!)))
+  })
+})
+
+describe('the audit of an export', () => {
+  test.each<[string, () => Promise<string[]> | string[], string, string]>([
+    ['a missing record', () => [lines[1]!, lines[3]!], 'INCOMPLETE', 'lacks 1 record'],
+    ['a repeated record', () => [lines[1]!, ...lines.slice(1, 4)], 'RECORD', 'is repeated'],
+    ['swapped records', () => [lines[2]!, lines[1]!, lines[3]!], 'RECORD', 'out of order'],
+    ['a changed value', () => [lines[1]!.replace('login', 'logon')], 'RECORD', 'another text'],
+    ['a second field', () => [lines[1]!.replace(',"proof"', ',"value":1,"proof"')], 'RECORD', 'another text'],
+    ['the proof of another record', () => [at(positionIn(lines[2]!))], 'RECORD', 'does not open'],
+    ['a rejected write', () => [at(rejected)], 'RECORD', 'was rejected (repeated)'],
+    ['a leaf that does not exist', () => [at(rejected.replace('#', '#999'))], 'RECORD', 'after the end'],
+    ["another tenant's record", async () => [(await exported(tenant('zenith')))[1]!], 'RECORD', 'another partition'],
+  ])('names %s', async (_, records, code, text) => {
+    await expect(audit(forged(lines[0]!, await records()))).rejects.toMatchObject(failure(`ERR_EXPORT_${code}`, text))
+  })
+
+  test('notices a changed byte in each field, a cut and an addition', async () => {
+    const text = [lines[0], lines[1]].join('')
+    const bytes = Buffer.from(lines.join(''))
+    const values = [...text.matchAll(/.(?=["}]*[,\n])(?<!["}])/g)].map(({ index }) => index)
+    expect(values.length).toBeGreaterThan(10)
+    const changed = [...values, bytes.length - 5, bytes.length - 1].map((index) => bytes.with(index, bytes[index]! ^ 1))
+    for (const content of [...changed, lines.slice(0, -1), [...lines, '\n'], []]) {
+      await expect(audit(content)).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_EXPORT_/) as string })
+    }
+  }, 60_000)
+
+  test('takes neither the id nor the namespace from the export', async () => {
+    const scope = failure('ERR_EXPORT_SCOPE')
+    await expect(audit(await exported(tenant('zenith')))).rejects.toMatchObject(scope)
+    await expect(audit(lines, { partitionId: undefined })).rejects.toMatchObject(scope)
+    const elsewhere = forged(headerLine({ ...parseHeader(lines[0]!), namespace: 'older' }), [])
+    await expect(audit(elsewhere)).rejects.toMatchObject(scope)
+    await expect(audit(elsewhere, { namespace: 'audit' })).rejects.toMatchObject(scope)
+  })
+
+  test('refuses a checkpoint that ends before the range', async () => {
+    const longer = forged(headerLine({ ...parseHeader(lines[0]!), until: Date.now() + 60_000 }), lines.slice(1, 4))
+    await expect(audit(longer)).rejects.toMatchObject(failure('ERR_EXPORT_RANGE', 'before the end of the range'))
+  })
+
+  test('covers a whole namespace, whose older values need --trust-writer', async () => {
+    await cipherlog(`export older --proof --out ${file('older')}`)
+    expect((await stat(file('older'))).mode & 0o077).toBe(0)
+    const command = `audit export ${file('older')} ${cluster.profile.endpoints[0]}`
+    expect(await cipherlog(command, 1)).toContain('ERR_POLICY_BINDING')
+    expect(JSON.parse(await cipherlog(`${command} --trust-writer --json`))).toMatchObject({
+      valid: true,
+      records: 1,
+      binding: 'writer',
+    })
+  })
+
+  test('excuses an erased record, but not a later one of the same subject', async () => {
+    const erasing = tenant('erasing')
+    const { position } = await erasing.append(1, { subject: 'bob' })
+    const before = await exported(erasing)
+    await log.eraseSubject('bob')
+    await erasing.append(2, { subject: 'bob' })
+    const [after, demands] = [await exported(erasing), { partitionId: await erasing.partitionId() }]
+    expect(await audit(before, demands)).toMatchObject({ records: 1, erased: 0 })
+    expect(await audit(after, demands)).toMatchObject({
+      records: 1,
+      erased: 1,
+      leftOut: [{ position, because: 'erased' }],
+    })
+    await expect(audit(forged(after[0]!, [], 2), demands)).rejects.toMatchObject(
+      failure('ERR_EXPORT_INCOMPLETE', positionIn(after[1]!)),
+    )
+  })
+
+  test('excuses only a record that has outlived its retention', async () => {
+    const brief = tenant('acme', 'brief')
+    await brief.append(1)
+    const demands = { partitionId: await brief.partitionId() }
+    await cipherlog('namespaces keep brief 1h --yes')
+    const [header] = await exported(brief)
+    await expect(audit(forged(header!, [], 1), demands)).rejects.toMatchObject(failure('ERR_EXPORT_INCOMPLETE'))
+    await cipherlog('namespaces keep brief 1s --yes')
+    await eventually(async () => {
+      const [later] = await exported(brief)
+      expect(await audit(forged(later!, [], 1), demands)).toMatchObject({ records: 0, expired: 1 })
+    })
+  })
+
+  test('refuses a record that is sealed for another partition than its id', async () => {
+    const mixed = tenant('mixed')
+    await mixed.append(1)
+    const demands = { partitionId: await mixed.partitionId() }
+    const [header, first] = await exported(mixed)
+    const commands = await log.lowLevel.sealAppend('audit', 0)
+    const { ciphertext: _ciphertext, ...plain } = commands.pop()!.head
+    const contentKey = log.keyring
+      .of('contentKey', log.cluster)
+      .find(({ envelope }) => String(envelope) === String(plain.envelope))!.key
+    const head = { ...plain, key: fromHex(demands.partitionId), commandId: systemRandom.bytes(16) }
+    const [client, content] = [log.identity!.client, encodeContent('', 2, 5, 'other')]
+    const sealed = sealContent({ cluster: log.cluster, client, head, contentKey, content, random: systemRandom })
+    await log.lowLevel.proposeBundle(await log.lowLevel.sealBundle([...commands, sealed]))
+    await expect(exported(mixed)).rejects.toMatchObject(failure('ERR_EXPORT_INCOMPLETE', 'ERR_VERIFY_NAME'))
+
+    const entry = (await mixed.read({ backwards: true })).entries[0]!
+    const proof = decode(disclosure, await log.disclose(entry.position))
+    const records = [first!, recordLine({ ...entry, ...proof, partition: 'other', value: 2 })]
+    const offered = forged(headerLine({ ...parseHeader(header!), until: entry.logTime + 1 }), records)
+    await expect(audit(offered, demands)).rejects.toMatchObject(failure('ERR_EXPORT_RECORD', 'sealed for another'))
+  })
+
+  test('needs the group of the partition, and refuses the leaf that prepares a transaction', async () => {
+    await cipherlog('cluster groups on --members-min 1 --yes')
+    await eventually(async () => cipherlog(`cluster groups split ${(await listGroups(log)).at(-1)!.group} --at plans`))
+    const done = await log.transaction((tx) => {
+      tx.put(log.kv('plans'), 'acme', 'large')
+      tx.append(tenant('acme'), 'upgrade')
+    })
+    await done.writes()
+    const all = await exported(tenant('acme'))
+    expect(await audit(all)).toMatchObject({ records: 4 })
+
+    const [origin, leaf] = positionIn(all[4]!).split(/#|\.(?=\d+$)/)
+    const causes = []
+    for (let earlier = Number(leaf) - 1; earlier > 1; earlier--) {
+      const offered = forged(all[0]!, [all[4]!.replace(`${origin}#${leaf}`, `${origin}#${earlier}`)])
+      causes.push(await audit(offered).catch((error: Error) => error.message))
+    }
+    expect(causes).toContainEqual(expect.stringContaining('only prepares a transaction'))
+
+    await cipherlog(`backup ${file('backups')}`)
+    expect(await audit(all, {}, file('backups/latest'))).toMatchObject({ records: 4, trail: { complete: true } })
+    await cp(file('backups/latest/trail'), file('root-only/trail'), { recursive: true })
+    await expect(audit(all, {}, file('root-only/trail'))).rejects.toMatchObject(failure('ERR_AUDIT_MISSING', 'group'))
+  }, 120_000)
+})

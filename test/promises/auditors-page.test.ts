@@ -1,0 +1,78 @@
+/**
+ * The commands of docs/operating/audit.md work against a default cluster, by its address, in a folder that has only the trust
+ * policy and the files that the auditor is given. A comment `# → text` gives a line that the block must print.
+ */
+import { copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { run } from '@cipherlog/cli'
+import { Cipherlog } from '@cipherlog/client'
+import { expect, onTestFinished, test } from 'vitest'
+import { remoteTrail } from '../../packages/cli/src/services/monitor/remote-trail.ts'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { eventually } from '../../packages/testkit/src/eventually.ts'
+import { passphrase, startProcesses } from '../integration/processes.ts'
+import { codeBlocksOf, outputPattern } from '../support/manual.ts'
+
+async function cipherlog(words: readonly string[], env = {}): Promise<string> {
+  const io = testIo(env)
+  expect(await run(words, io), `${words.join(' ')}: ${io.err()}`).toBe(0)
+  return io.out()
+}
+
+test('an outsider follows the page from the trust policy to a complete export', async () => {
+  const cluster = await startProcesses()
+  onTestFinished(() => cluster.close())
+  const [workingDirectory, folder] = [process.cwd(), await mkdtemp(join(tmpdir(), 'cipherlog-auditor-'))]
+  onTestFinished(() => {
+    process.chdir(workingDirectory)
+    return rm(folder, { recursive: true })
+  })
+  process.chdir(folder)
+  const asOperator = (line: string) =>
+    cipherlog(['--dir', cluster.directory, ...line.split(' ')], { CIPHERLOG_PASSPHRASE: passphrase })
+  await asOperator('namespaces create activity --machine log')
+  await asOperator('namespaces create consents --machine kv')
+  const since = new Date(Date.now() - 60_000).toISOString()
+  const log = await Cipherlog.open(cluster.directory, { passphrase })
+  onTestFinished(() => log.close())
+  const acme = log.log('activity', { partition: 'acme' })
+  const receipt = await (await acme.append({ action: 'sign up' })).receipt()
+  await acme.append({ action: 'login' }, { subject: 'ada' })
+  await log.log('activity', { partition: 'zenith' }).append({ action: 'login' })
+  await acme.append({ action: 'pay' })
+  await log.eraseSubject('ada')
+  const { position } = await log.kv('consents').put('bob', { newsletter: true })
+  const until = new Date(Date.now() + 1).toISOString()
+
+  await copyFile(join(cluster.directory, 'trust-policy.cbor'), 'trust-policy.cbor')
+  await writeFile('first.receipt', receipt.bytes)
+  await writeFile('first.receipt.bundle', receipt.bundle)
+  await asOperator(`disclose ${position} --out consent.disclosure`)
+  await asOperator(`export activity --partition acme --since ${since} --until ${until} --proof --out november.jsonl`)
+
+  // Replicas publish one after the other, and an auditor comes later than that.
+  const published = cluster.profile.endpoints.map((url) => remoteTrail(url))
+  await eventually(async () => {
+    const notes = await Promise.all(published.map((trail) => trail.get('checkpoint', 65_536)))
+    expect(new Set(notes.map((note) => Buffer.from(note!).toString().split('\n')[1])).size).toBe(1)
+  })
+  const real = {
+    'https://10.0.0.1:7443': cluster.profile.endpoints[0]!,
+    '7f3a9c0e5b1d48f2a6c4e8b09d2f1a37': await acme.partitionId(),
+    '--command 1': `--command ${receipt.position.split('.').at(-1)}`,
+    '2026-11-01': since,
+    '2026-12-01': until,
+  }
+  const pattern = new RegExp(Object.keys(real).join('|'), 'g')
+  const blocks = await codeBlocksOf('docs/operating/audit.md')
+  expect(blocks.map(({ language }) => language)).toEqual(Array.from({ length: 5 }, () => 'sh'))
+  for (const { code } of blocks) {
+    const text = code.replaceAll(pattern, (found) => real[found as keyof typeof real])
+    const lines = text.replaceAll('\\\n', '').trimEnd().split('\n')
+    let printed = ''
+    for (const line of lines.filter((each) => !each.startsWith('#')))
+      printed += await cipherlog(line.split(/ +/).slice(1))
+    expect(printed).toMatch(outputPattern(lines.flatMap((line) => /^# → (.*)/.exec(line)?.[1] ?? [])))
+  }
+}, 180_000)
