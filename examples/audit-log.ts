@@ -34,7 +34,8 @@ const { entries } = await events.read({ tags: { actor: 'user-1' }, backwards: tr
 console.log('user-1, newest first:', entries.map(({ value }) => value?.action).join(', '))
 
 // The provider makes an export. A large one is streamed: pipeline(events.exportWithProof(), createWriteStream(file)).
-const lines = await Array.fromAsync(events.exportWithProof())
+const lines: string[] = []
+for await (const line of events.exportWithProof()) lines.push(line)
 
 // The customer needs only the file, its id, the trust policy and the address of a node.
 await using scope = new AsyncDisposableStack()

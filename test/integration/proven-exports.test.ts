@@ -1,5 +1,5 @@
 /** Exports with proofs and their audit, against a real node. The forger of these tests also recomputes the last line. */
-import { cp, readFile, stat, writeFile } from 'node:fs/promises'
+import { cp, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, Keyring, type AppendLog } from '@cipherlog/client'
@@ -34,8 +34,11 @@ async function cipherlog(line: string, exitCode = 0): Promise<string> {
   return exitCode === 0 ? io.out() : io.err()
 }
 
-const exported = (handle: AppendLog, options: Parameters<AppendLog['exportWithProof']>[0] = {}) =>
-  Array.fromAsync(handle.exportWithProof(options))
+async function exported(handle: AppendLog, options: Parameters<AppendLog['exportWithProof']>[0] = {}) {
+  const all: string[] = []
+  for await (const line of handle.exportWithProof(options)) all.push(line)
+  return all
+}
 
 async function audit(
   content: readonly string[] | Uint8Array,
@@ -78,7 +81,7 @@ beforeAll(async () => {
   rejected = refusal!.position
   partitionId = await tenant('acme').partitionId()
   lines = await exported(tenant('acme'))
-}, 120_000)
+})
 afterAll(async () => {
   await log?.close()
   await cluster.close()
@@ -154,7 +157,7 @@ describe('the audit of an export', () => {
     for (const content of [...changed, lines.slice(0, -1), [...lines, '\n'], []]) {
       await expect(audit(content)).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_EXPORT_/) as string })
     }
-  }, 60_000)
+  })
 
   test('takes neither the id nor the namespace from the export', async () => {
     const scope = failure('ERR_EXPORT_SCOPE')
@@ -260,5 +263,5 @@ describe('the audit of an export', () => {
     expect(await audit(all, {}, file('backups/latest'))).toMatchObject({ records: 4, trail: { complete: true } })
     await cp(file('backups/latest/trail'), file('root-only/trail'), { recursive: true })
     await expect(audit(all, {}, file('root-only/trail'))).rejects.toMatchObject(failure('ERR_AUDIT_MISSING', 'group'))
-  }, 120_000)
+  })
 })

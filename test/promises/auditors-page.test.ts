@@ -75,4 +75,4 @@ test('an outsider follows the page from the trust policy to a complete export', 
       printed += await cipherlog(line.split(/ +/).slice(1))
     expect(printed).toMatch(outputPattern(lines.flatMap((line) => /^# → (.*)/.exec(line)?.[1] ?? [])))
   }
-}, 180_000)
+})

@@ -43,7 +43,8 @@ export async function provenExport(
   )
   const handle = log.log(namespace, { partition: hasPartitions && scope.partition })
   const allPartitions = handle.partition === undefined
-  const lines = await Array.fromAsync(handle.exportWithProof({ allPartitions }))
+  const lines: string[] = []
+  for await (const line of handle.exportWithProof({ allPartitions })) lines.push(line)
   const rows = lines.slice(1, -1).map((line) => JSON.parse(line) as Write & { position: string })
   const appends = scene.model.stored.commands.filter(
     (each) => each.namespace === namespace && (allPartitions || each.partition === handle.partition),

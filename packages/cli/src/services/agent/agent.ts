@@ -293,7 +293,9 @@ async function sendLines(lines: AsyncIterable<string>, response: ServerResponse,
       if (!response.write(Buffer.from(line))) await once(response, 'drain', { signal })
     }
   } catch (error) {
-    if (response.headersSent) response.destroy()
+    if (response.headersSent || signal.aborted) response.destroy()
+    // A caller that leaves, or an agent that stops, is no fault.
+    if (signal.aborted) return
     throw error
   }
   response.end()
