@@ -207,10 +207,10 @@ describe('the audit of an export', () => {
     const brief = tenant('acme', 'brief')
     await brief.append(1)
     const demands = { partitionId: await brief.partitionId() }
-    await cipherlog('namespaces keep brief 1h --yes')
+    await cipherlog('namespaces keep brief 1h')
     const [header] = await exported(brief)
     await expect(audit(forged(header!, [], 1), demands)).rejects.toMatchObject(failure('ERR_EXPORT_INCOMPLETE'))
-    await cipherlog('namespaces keep brief 1s --yes')
+    await cipherlog('namespaces keep brief 1s')
     await eventually(async () => {
       const [later] = await exported(brief)
       expect(await audit(forged(later!, [], 1), demands)).toMatchObject({ records: 0, expired: 1 })
@@ -252,14 +252,14 @@ describe('the audit of an export', () => {
     expect(await audit(all)).toMatchObject({ records: 4 })
 
     const [origin, leaf] = positionIn(all[4]!).split(/#|\.(?=\d+$)/)
-    const causes = []
-    for (let earlier = Number(leaf) - 1; earlier > 1; earlier--) {
+    const causes: unknown[] = []
+    for (let earlier = Number(leaf) - 1; earlier > 1 && !String(causes.at(-1)).includes('prepares'); earlier--) {
       const offered = forged(all[0]!, [all[4]!.replace(`${origin}#${leaf}`, `${origin}#${earlier}`)])
       causes.push(await audit(offered).catch((error: Error) => error.message))
     }
     expect(causes).toContainEqual(expect.stringContaining('only prepares a transaction'))
 
-    await cipherlog(`backup ${file('backups')}`)
+    await cipherlog(`backup ${file('backups')} --keep 1`)
     expect(await audit(all, {}, file('backups/latest'))).toMatchObject({ records: 4, trail: { complete: true } })
     await cp(file('backups/latest/trail'), file('root-only/trail'), { recursive: true })
     await expect(audit(all, {}, file('root-only/trail'))).rejects.toMatchObject(failure('ERR_AUDIT_MISSING', 'group'))
