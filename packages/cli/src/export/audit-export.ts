@@ -22,7 +22,7 @@ import { CipherlogError, counted, equalBytes, PolicyError, toHex, utf8, Verifica
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
-import { auditTrails, notValid, openTrails, type TrailPlaces } from '../commands/audit/trails.ts'
+import { auditTrails, notValid, openTrails, type TrailPlaces } from '../replay/trails.ts'
 import { openStream } from '../files.ts'
 
 export interface ExportAuditOptions {

@@ -81,7 +81,7 @@ export async function* provenExport(
   // An iteration that was stopped ends as if there were no more.
   replicas.connection()
   signal.throwIfAborted()
-  if (withheld && !(await mayRead(view, self, namespace))) throw incomplete('some records', 'ERR_POLICY_READ')
+  if (withheld && !(await mayRead(view, self, namespace))) throw incomplete('some records', 'its grant has ended')
   // The auditor needs a checkpoint that covers the erasures, and the time at which retention has dropped a record.
   if (leftOut > 0) await inEachLog((each) => stamp(each, whole))
   yield trailer.line(records, leftOut)
@@ -138,7 +138,7 @@ async function stamp({ view, replicas }: LogContext, { session, readMsMax }: Exp
   })
 }
 
-function incomplete(what: string, problem: string): CipherlogError {
-  const message = `The export is not complete: this client cannot open ${what} (${problem}). Use a client that has the keys and the grant read.`
-  return new CipherlogError('ERR_EXPORT_INCOMPLETE', message, { details: { problem } })
+function incomplete(what: string, why: string): CipherlogError {
+  const message = `The export is not complete: this client cannot open ${what} (${why}). Use a client that has the keys and the grant read.`
+  return new CipherlogError('ERR_EXPORT_INCOMPLETE', message)
 }

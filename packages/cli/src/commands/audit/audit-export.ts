@@ -50,11 +50,16 @@ export function addAuditExport(audit: CliCommand): void {
     .handle(async ({ output, directory }, file: string, trail: string, options: ExportOptions) => {
       const { auditExportAt } = await import('../../export/audit-export.ts')
       const { valueText } = await import('@cipherlog/client/verify/disclosure-text')
+      const { older, group, archived, partitionId, namespace, trustWriter } = options
       const verified = await auditExportAt(
         file,
-        { ...options, trail, onWait: (text) => output.progress(text) },
+        { trail, older, group, archived, onWait: (text) => output.progress(text) },
         {
-          ...options,
+          partitionId,
+          namespace,
+          since: options.since,
+          until: options.until,
+          trustWriter,
           trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),
           machines: await ownMachines(options.machinesDir),
           onProgress: showSteps(output),

@@ -71,12 +71,14 @@ export function addAudit(program: CliCommand): void {
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
-        import('./trails.ts'),
+        import('../../replay/trails.ts'),
         import('../../replay/kept-store.ts'),
         import('@cipherlog/storage'),
       ])
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
-      const trails = await openTrails({ ...options, trail, onWait: (text) => output.progress(text) }, trustPolicy)
+      const { older, group, archived } = options
+      const onWait = (text: string): void => output.progress(text)
+      const trails = await openTrails({ trail, older, group, archived, onWait }, trustPolicy)
       // Programs get a report for any folder. For a person it would list every file as unknown.
       if (!output.json && existsSync(trail)) requireTrail(trail, directory)
       const auditOptions = {

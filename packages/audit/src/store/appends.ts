@@ -28,11 +28,11 @@ import {
 } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
 import { decodeKeyEvent, originOfGroup, rangeContains, routingKeyOf } from '@cipherlog/registry'
-import { kindOf } from './leaf-check.ts'
-import { RetentionPeriods } from './retention-periods.ts'
-import { TableList, TableMap, type Tables } from './store/tables.ts'
-import type { TrailLeaf } from './trail-leaves.ts'
-import type { AuditEnd, AuditObserver } from './watch.ts'
+import { kindOf } from '../leaf-check.ts'
+import { RetentionPeriods } from '../retention-periods.ts'
+import { TableList, TableMap, type Tables } from './tables.ts'
+import type { TrailLeaf } from '../trail-leaves.ts'
+import type { AuditEnd, AuditObserver } from '../watch.ts'
 
 export interface AppendRange {
   readonly namespace: string

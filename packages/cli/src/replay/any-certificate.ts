@@ -31,8 +31,13 @@ export function fetchWithAnyCertificate(): typeof fetch {
 async function fetchUnverified(url: string, { method, headers, body, signal }: RequestInit): Promise<Response> {
   const failure = (cause: unknown): unknown =>
     signal?.aborted === true ? signal.reason : new TypeError(`${url} cannot be fetched`, { cause })
-  const options = { method, headers: headers as Record<string, string>, signal: signal ?? undefined }
-  const sent = request(url, { ...options, rejectUnauthorized: false, timeout: silenceMsMax })
+  const sent = request(url, {
+    method,
+    headers: headers as Record<string, string>,
+    signal: signal ?? undefined,
+    rejectUnauthorized: false,
+    timeout: silenceMsMax,
+  })
   sent.on('timeout', () => sent.destroy(new Error('The server is silent.')))
   // After the head of the answer, its body reports the failure.
   sent.on('error', () => {}).end(body as string | undefined)

@@ -8,8 +8,8 @@ import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { auditInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { UsageError } from '../../exit-codes.ts'
-import { unlessMissing } from '../../files.ts'
+import { UsageError } from '../exit-codes.ts'
+import { unlessMissing } from '../files.ts'
 import { TrailUrls, type Trails } from './trail-urls.ts'
 
 export interface TrailPlaces {
@@ -18,7 +18,7 @@ export interface TrailPlaces {
   /** Folders that replace those beside the trail. */
   readonly older?: readonly string[]
   readonly group?: readonly string[]
-  readonly archived?: boolean
+  readonly archived?: boolean | undefined
   /** Is told when a server does not answer. */
   readonly onWait?: (text: string) => void
 }
@@ -26,6 +26,10 @@ export interface TrailPlaces {
 interface OpenTrails extends Trails {
   readonly urls: TrailUrls
 }
+
+type Options = Parameters<typeof auditInto>[2]
+type Checks = Required<Pick<Options, 'trustPolicy' | 'machines' | 'onProgress'>> &
+  Pick<Options, 'earlier' | 'replay' | 'observer'>
 
 export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy): Promise<OpenTrails> {
   const { trail: given, older: olderFolders = [], group: groupFolders = [] } = places
@@ -53,11 +57,22 @@ export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy):
 export async function auditTrails(
   store: ReplayStore,
   { trail, older: olderGenerations, groups, urls }: OpenTrails,
-  options: Parameters<typeof auditInto>[2],
+  { trustPolicy, machines, earlier = [], replay = true, onProgress, observer }: Checks,
 ): Promise<AuditReport> {
   const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
   try {
-    const report = await auditInto(store, trail, { ...options, now: Date.now, verifier, olderGenerations, groups })
+    const report = await auditInto(store, trail, {
+      trustPolicy,
+      machines,
+      earlier,
+      replay,
+      onProgress,
+      observer,
+      now: Date.now,
+      verifier,
+      olderGenerations,
+      groups,
+    })
     urls.requireAnswers()
     return report
   } finally {
