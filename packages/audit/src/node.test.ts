@@ -33,6 +33,17 @@ describe('trailDirectory()', () => {
     expect(await trailDirectory(directory).read('checkpoint', 6, 0)).toHaveLength(0)
   })
 
+  test('still has the listed checkpoint and partial tile after a running node has replaced them', async () => {
+    await mkdir(join(directory, 'tile/0/001.p'))
+    await writeFile(join(directory, 'tile/0/001.p/1'), 'one hash')
+    const source = trailDirectory(directory)
+    await source.list()
+    await rm(join(directory, 'tile/0/001.p'), { recursive: true })
+    await writeFile(join(directory, 'checkpoint'), 'the next note')
+    expect(await source.read('tile/0/001.p/1', 4, 4)).toEqual(utf8('hash'))
+    expect(await source.read('checkpoint', 0, 6)).toEqual(utf8('a note'))
+  })
+
   test('reports symbolic links instead of following them, whether they leave the trail or form a cycle', async () => {
     await symlink('/dev/zero', join(directory, 'policy-chain'))
     await symlink(directory, join(directory, 'tile/again'))

@@ -18,30 +18,78 @@ const openFlags =
   ((constants.O_NOFOLLOW as number | undefined) ?? 0) |
   ((constants.O_NONBLOCK as number | undefined) ?? 0)
 
-/** A trail in `directory`. */
+/** A running node replaces these files with each checkpoint. The tiles that it writes later cover the notes too. */
+const notes = ['checkpoint.witnessed', 'checkpoint', 'policy-chain']
+const isPartialTile = (path: string): boolean => /\.p\/\d+$/.test(path)
+/** Further files are read when the audit needs them. */
+const heldBytesMax = 16 * 1024 * 1024
+const listingsMax = 8
+
+/** A trail in `directory`. A node may go on writing to it, because the files that it replaces are read with the listing. */
 export function trailDirectory(directory: string): TrailSource {
-  const locate = (path: string): string => join(directory, ...path.split('/'))
+  const folder = filesIn(directory)
+  let held = new Map<string, Uint8Array>()
   return {
     async list() {
+      for (let listings = 1; ; listings++) {
+        held = new Map()
+        let room = heldBytesMax
+        const hold = async (path: string, bytes: number | undefined): Promise<boolean> => {
+          if (bytes === undefined || bytes > room) return bytes !== undefined
+          room -= bytes
+          try {
+            held.set(path, await folder.read(path, 0, bytes))
+          } catch (error) {
+            // The audit reports a file that stays unreadable.
+            if (!(error instanceof CipherlogError)) throw error
+          }
+          return held.has(path)
+        }
+        let isWhole = true
+        for (const path of notes) {
+          const bytes = await sizeOf(join(directory, path))
+          if (bytes === undefined) continue
+          isWhole &&= (await hold(path, bytes)) && bytes === (await sizeOf(join(directory, path)))
+        }
+        const files = await folder.list(async ({ path, bytes }) => {
+          if (path.endsWith('.p') || isPartialTile(path)) isWhole = (await hold(path, bytes)) && isWhole
+        })
+        if (!isWhole && listings < listingsMax) continue
+        return files.map(({ path, bytes }) => ({ path, bytes: held.get(path)?.length ?? bytes }))
+      }
+    },
+    read: async (path, start, length) =>
+      held.get(path)?.slice(start, start + length) ?? folder.read(path, start, length),
+  }
+}
+
+function filesIn(directory: string) {
+  const locate = (path: string): string => join(directory, ...path.split('/'))
+  return {
+    async list(onFile: (file: TrailFile) => Promise<void>): Promise<TrailFile[]> {
       const files: TrailFile[] = []
       const pending = ['']
       for (let folder = pending.pop(); folder !== undefined; folder = pending.pop()) {
         const names = await namesIn(locate(folder), folder)
         if (names === undefined) {
           files.push({ path: folder, bytes: undefined })
+          await onFile(files.at(-1)!)
           continue
         }
         for (const entry of names) {
           const path = folder === '' ? entry.name : `${folder}/${entry.name}`
           if (entry.isDirectory()) pending.push(path)
-          else files.push({ path, bytes: entry.isFile() ? await sizeOf(locate(path)) : undefined })
+          else {
+            files.push({ path, bytes: entry.isFile() ? await sizeOf(locate(path)) : undefined })
+            await onFile(files.at(-1)!)
+          }
           if (files.length > filesMax)
             throw sourceError(directory, `holds more than ${filesMax} files, so it is not a trail`)
         }
       }
       return files
     },
-    async read(path, start, length) {
+    async read(path: string, start: number, length: number): Promise<Uint8Array> {
       try {
         const file = await open(locate(path), openFlags)
         try {

@@ -139,6 +139,30 @@ test('the command and the agent find records, and name the slips that would give
   expect(await Promise.all(wrong.map(async (query) => (await found(query)).status))).toEqual([400, 400, 400, 400, 404])
 })
 
+test('an import that a unique index has stopped writes each record once after its file is corrected', async () => {
+  const namespace = await newNamespace()
+  await cluster.operator.createIndex(namespace, 'plate', { fields: ['plate'], unique: true })
+  const file = join(dirname(cluster.directory), 'corrected.csv')
+  const importing = async (rows: string) => {
+    await writeFile(file, `id,plate\n${rows.replaceAll(' ', '\n')}\n`)
+    return cipherlog(`import ${namespace} ${file} --name-field id`)
+  }
+  expect(await importing('a,1 b,1 c,3 d,4 e, f,')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('and 4 later ones') as string,
+  })
+  const resumed = await importing('a,1 c,3 d,40 e, f, g,7')
+  expect(resumed).toMatchObject({ code: 0, out: expect.stringMatching(/^2 records applied/) as string })
+  expect(resumed.err).toContain('no longer has 1 record that the import wrote')
+  const listed = await collect(cluster.log.kv<Car>(namespace).list())
+  expect(
+    listed
+      .map(({ name, value }) => `${name},${value.plate}`)
+      .toSorted()
+      .join(' '),
+  ).toBe('a,1 c,3 d,40 e, f, g,7')
+})
+
 test('a reader of all namespaces gets the records, and not their entries', async () => {
   const namespace = await newNamespace()
   await cluster.operator.createIndex(namespace, 'plate', { fields: ['plate'] })
@@ -157,6 +181,8 @@ test('a writer that cannot read is named first, and is refused until the last in
   expect(await cipherlog(create)).toMatchObject({ code: 1, err: expect.stringContaining('sensor') as string })
   expect((await cipherlog(`${create} --lock-out-writers`)).code).toBe(0)
   expect(await put()).toBe('ERR_KEY_MISSING')
+  const added = await cipherlog(`clients add late --grant ${namespace}:put --secret`)
+  expect(added.err).toContain(`cannot write to ${namespace}`)
   expect((await cipherlog(`indexes drop ${namespace} year`)).code).toBe(0)
   expect(await put()).toBe('applied')
 })

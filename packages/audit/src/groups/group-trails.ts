@@ -191,7 +191,7 @@ async function auditGroup(
   for (const root of ofLogs.take(checkpoint.origin).map(earlierRoot)) {
     known.push(root)
     if (root.size <= size) continue
-    const message = `${root.source} has ${root.size} leaves, but this trail has only ${size}. The trail is an older one; fetch the newest.`
+    const message = `${root.source} has ${root.size} leaves, but this trail has only ${size}. Fetch the newest trail. If this is the newest, the log has lost leaves, for example in a restore.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', root.where, message)
   }
   const tally: Tally = { leaves: {}, verdicts: {}, erased }

@@ -98,6 +98,30 @@ export async function warnOfResets(context: Context, grants: readonly Grant[]): 
   })
 }
 
+/** A write to a namespace with indexes reads the old record first, so a client without keys cannot make it. */
+export async function warnOfIndexes(context: Context, grants: readonly Grant[]): Promise<void> {
+  const writing = grants.filter(({ operations }) => operations.includes('put') || operations.includes('delete'))
+  if (writing.length === 0) return
+  const { covers } = await import('@cipherlog/registry')
+  await withAnonymousClient(context, ({ view: { current } }) => {
+    const names = current.registry
+      .namespaces()
+      .map(({ name }) => name)
+      .filter((name) => {
+        const { namespace, definitions } = current.registry.indexesOf(name) ?? {}
+        return (
+          namespace === name && definitions !== undefined && writing.some((grant) => covers(grant.namespaces, name))
+        )
+      })
+    if (names.length > 0) {
+      context.output.warn(
+        `This client cannot write to ${names.join(', ')}, because only a reader can keep the indexes there. If it must, revoke it and add it again with --read.`,
+      )
+    }
+    return Promise.resolve()
+  })
+}
+
 /** The namespaces with a rule in which these grants allow a deletion. */
 export async function resettableBy(
   grants: readonly Grant[],

@@ -9,18 +9,20 @@ import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { Cipherlog, Done } from '@cipherlog/client'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, counted, errorCode } from '@cipherlog/core'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { openStream } from '../files.ts'
 import { importRecords, type ImportOutcome, type ImportRecord } from './import-records.ts'
 import { emptyChain, ImportStateFile, type ImportState } from './import-state.ts'
+import { digestOf, WrittenLater } from './written-later.ts'
 import { progressBar } from '../terminal/progress-bar.ts'
 import { withLog } from '../session.ts'
 
 export interface SourceRecord extends ImportRecord {
   /** Its location in the source, such as `line 7`. */
   readonly location: string
+  readonly text: string
   /** A hash over the texts of all records up to this one. */
   readonly chain: string
   /** Idempotency key of its own fields. */
@@ -75,18 +77,23 @@ export async function runImport<R extends SourceRecord>(
   const earlier = await stateFile?.read()
   const before = given === undefined ? earlier : undefined
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
-  const count = fromStdin ? undefined : await countRecords(read(await open(), name), name, unit, before)
+  const checked = fromStdin ? undefined : await checkRecords(read(await open(), name), name, unit, before)
+  const { count, later = new Map<number, string>(), gone = 0 } = checked ?? {}
   if (before !== undefined && before.line > 0)
     output.note(`Resuming after ${unit} ${before.line}, where an import of ${name} stopped.`)
+  if (gone > 0)
+    output.warn(
+      `${name} no longer has ${counted(gone, 'record')} that the import wrote. The log keeps what was written.`,
+    )
 
-  const later = new Set(before?.later)
   let state: ImportState = {
     file: resolve(source),
     namespace,
     id: id ?? earlier?.id ?? randomUUID(),
     line: before?.line ?? 0,
     chain: before?.chain ?? emptyChain,
-    later: [...later],
+    later: [...later.keys()],
+    laterDigests: [...later.values()],
   }
   const first = given ?? (before?.line ?? 0) + 1
   const began = performance.now()
@@ -115,8 +122,10 @@ export async function runImport<R extends SourceRecord>(
         write(log, record, {
           idempotencyKey: record.key ?? (isNamed ? `${state.id} ${record.chain}` : undefined),
         }),
-      onWritten: async ({ number, chain }, afterFailure) => {
-        state = afterFailure ? { ...state, later: [...state.later, number] } : { ...state, line: number, chain }
+      onWritten: async ({ number, chain, text }, afterFailure) => {
+        state = afterFailure
+          ? { ...state, later: [...state.later, number], laterDigests: [...state.laterDigests!, digestOf(text)] }
+          : { ...state, line: number, chain }
         const now = performance.now()
         output.progress(count === undefined ? `${++done} records` : progressBar(++done, count, now - began))
         if (now < savedAt + saveEveryMs) return
@@ -142,37 +151,43 @@ async function takesKeys({ keyring, view }: Cipherlog): Promise<boolean> {
 }
 
 /**
- * @returns the number of records that are not written yet. @throws UsageError on the first one that cannot be sealed.
+ * @returns the number of records that are not written yet, and those that were written after a failed one.
+ * @throws UsageError on the first one that cannot be sealed.
  */
-async function countRecords(
+async function checkRecords(
   records: AsyncIterable<readonly SourceRecord[]>,
   name: string,
   unit: string,
   before: ImportState | undefined,
-): Promise<number> {
+): Promise<{ readonly count: number } & ReturnType<WrittenLater['finish']>> {
+  const written = new WrittenLater(before)
   let [count, seen] = [0, before === undefined || before.line === 0]
   for await (const group of records) {
-    for (const { number, chain } of group) {
-      if (number === before?.line) seen = chain === before.chain
-      if (number > (before?.line ?? 0)) count++
+    for (const record of group) {
+      if (record.number === before?.line) seen = record.chain === before.chain
+      if (record.number <= (before?.line ?? 0)) continue
+      count++
+      written.see(record)
     }
   }
-  if (seen) return count - (before?.later.length ?? 0)
+  const { later, gone } = written.finish()
+  if (seen) return { count: count - later.size, later, gone }
   throw new UsageError(
-    `${name} has changed since its import stopped after ${unit} ${before!.line}; give --from-${unit} to say where to begin.`,
+    `${name} has changed since its import stopped after ${unit} ${before!.line}, or the options differ; give --from-${unit} to say where to begin.`,
   )
 }
 
 /** Says which records are on the log, and how to continue. */
 function stopped(
   { failed }: ImportOutcome<SourceRecord>,
-  { line, later }: ImportState,
+  { line, later: written }: ImportState,
   name: string,
   unit: string,
   fromStdin: boolean,
 ): CipherlogError {
+  const later = written.filter((number) => number > line)
   const upTo = line === 0 ? 'No record is on the log' : `The records up to ${unit} ${line} are on the log`
-  const others = later.length === 0 ? '' : `, and ${later.length} behind it`
+  const others = later.length === 0 ? '' : `, and ${counted(later.length, 'later one')}`
   const howToContinue = fromStdin ? `continue with --from-${unit} ${line + 1}` : 'the same command continues from there'
   const details = { [unit]: line, later }
   if (failed === undefined)

@@ -19,6 +19,8 @@ const schema = z.strictObject({
   chain: z.string(),
   /** Later lines whose records are on the log too. */
   later: z.array(z.int().min(1)),
+  /** The hash of the text of each of these. */
+  laterDigests: z.array(z.string()).optional(),
 })
 
 export type ImportState = z.infer<typeof schema>

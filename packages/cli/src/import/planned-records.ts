@@ -100,6 +100,7 @@ export async function* plannedRecords(
       return {
         number: ++number,
         size: text.length,
+        text,
         location,
         chain,
         partition: (keepsPartition ? partition : undefined) ?? plan.partition,
@@ -129,11 +130,13 @@ function partsOf(sums: ReadonlyMap<string, bigint>, unit: bigint, chainOfAll: st
     do {
       const amount = rest > partMax ? partMax : rest < -partMax ? -partMax : rest
       rest -= amount
-      const chain = nextChain(parts.at(-1)?.chain ?? chainOfAll, `${cell}\n${amount}`)
+      const text = `${cell}\n${amount}`
+      const chain = nextChain(parts.at(-1)?.chain ?? chainOfAll, text)
       const location = `sum of ${JSON.stringify(cell)}`
       parts.push({
         number: parts.length + 1,
         size: cell.length,
+        text,
         location,
         chain,
         key: undefined,

@@ -54,7 +54,17 @@ export async function* readRecords(
         chain = nextChain(chain, text)
         const key = keyField && keyOfRecord(value, keyField, `${name}, line ${line}`)
         const about = subjectOfRecord(value, plan, `${name}, line ${line}`)
-        records.push({ number: line, location: `line ${line}`, value, size: text.length, chain, isJson, key, about })
+        records.push({
+          number: line,
+          location: `line ${line}`,
+          value,
+          text,
+          size: text.length,
+          chain,
+          isJson,
+          key,
+          about,
+        })
       }
     } finally {
       // Also yields the records that precede an invalid line.

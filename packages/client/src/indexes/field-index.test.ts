@@ -46,7 +46,7 @@ describe('an index on one field', () => {
     expect(finds(indexOn(['field'], { ignoreCase: true }), { field: value }, wanted)).toBe(true)
   })
 
-  test.each<Value>([{}, { field: null }, { field: { a: 1 } }, { field: [] }, 'text', null])(
+  test.each<Value>([{}, { field: '' }, { field: null }, { field: { a: 1 } }, { field: [] }, 'text', null])(
     'has no entry for %j',
     (record) => {
       expect(indexOn(['field']).tokensOf({}, record)).toEqual([])
@@ -69,7 +69,7 @@ describe('an index on one field', () => {
     expect(new Set(tokens).size).toBe(3)
   })
 
-  test.each([null, undefined, {}, '\ud800', ['a', 'b'], []])('refuses a lookup of %j', (wanted) => {
+  test.each([null, undefined, {}, '', '\ud800', ['a', 'b'], []])('refuses a lookup of %j', (wanted) => {
     expect(() => indexOn(['field']).tokenFor({}, wanted as LookupValue)).toThrow(TypeError)
   })
 })

@@ -85,7 +85,7 @@ export class FieldIndex {
       const text = textOf(value, ignoreCase)
       if (text?.isWellFormed() === true) return text
       throw new TypeError(
-        `an index finds well-formed text, numbers, booleans, dates and bytes, not ${kindOf(value).toLowerCase()}`,
+        `an index finds well-formed text, numbers, booleans, dates and bytes, not ${value === '' ? 'empty text' : kindOf(value).toLowerCase()}`,
       )
     })
     return this.#hash(labels.indexToken, partition, texts)
@@ -122,8 +122,9 @@ function valuesAt(value: Value | undefined, path: string | undefined): unknown[]
   return dot !== -1 && Object.hasOwn(fields, first) ? valuesAt(fields[first], path.slice(dot + 1)) : []
 }
 
-/** A letter for the type, and the value. Undefined for null and for objects, which have no entry. */
+/** A letter for the type, and the value. Null and objects have no entry, and neither has empty text, which is how CSV omits a field. */
 function textOf(value: unknown, ignoreCase: boolean): string | undefined {
+  if (value === '') return undefined
   if (typeof value === 'string') return `s${(ignoreCase ? folded(value) : value).normalize('NFC')}`
   if (typeof value === 'number') return `n${Number.isInteger(value) ? BigInt(value) : value}`
   if (typeof value === 'bigint') return `n${value}`

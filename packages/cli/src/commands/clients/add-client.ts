@@ -16,7 +16,14 @@ import { contextOf, type Context, type Io } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, requireAbsent, writeNew } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
-import { checkGrants, collectGrants, everything, isForPolls, warnOfResets } from '../../arguments/grants.ts'
+import {
+  checkGrants,
+  collectGrants,
+  everything,
+  isForPolls,
+  warnOfIndexes,
+  warnOfResets,
+} from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 import { withOperator } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
@@ -103,6 +110,7 @@ export function addAddClient(clients: Command, io: Io): void {
       const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
       await warnOfResets(context, grants)
+      if (!reads) await warnOfIndexes(context, grants)
       const { reads: _, ...registered } = registration
       if (
         reads &&

@@ -40,6 +40,14 @@ export function addRevokeClient(clients: CliCommand): void {
           const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
           output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
+        const { registry } = log.view.current
+        for (const namespace of opens.flatMap(({ namespaces }) => namespaces)) {
+          const indexes = registry.indexesOf(namespace)
+          if (indexes?.namespace !== namespace || indexes.definitions === undefined) continue
+          output.note(
+            `${name} can test guesses against the indexes of ${namespace}. Once its keys are replaced, run \`cipherlog indexes rebuild\` for each.`,
+          )
+        }
         const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
         return {
           event,

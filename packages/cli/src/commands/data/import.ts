@@ -1,6 +1,6 @@
 /** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
 import type { Cipherlog } from '@cipherlog/client'
-import { toHex } from '@cipherlog/core'
+import { counted, toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
@@ -90,10 +90,10 @@ export function addImport(program: CliCommand): void {
           return log.kv(namespace, { partition }).put(name, value, { ...keyed, ...about, expiresAt })
         },
       })
-      const what = plan.isSummed === true ? 'sums' : 'records'
+      const what = plan.isSummed === true ? 'sum' : 'record'
       output.result(
         { records: written, duplicates, last, ...(notes.size === 0 ? {} : { notes: [...notes] }) },
-        `${written} ${what} applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
+        `${counted(written, what)} applied${last === undefined ? '' : `, the last at ${shortPosition(last)}`}`,
       )
       if (duplicates > 0) output.note(`${duplicates} were already on the log, and were skipped.`)
     })
