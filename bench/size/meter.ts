@@ -20,10 +20,10 @@ export class Meter implements Disposable {
   readonly #begun = new WeakSet()
   #requests = 0
   readonly #listeners = Object.entries({
-    'net.client.socket': (message: unknown) => void this.#sockets.add((message as { socket: Socket }).socket),
-    'http2.client.stream.created': () => void this.#requests++,
+    'net.client.socket': (message: unknown): void => void this.#sockets.add((message as { socket: Socket }).socket),
+    'http2.client.stream.created': (): void => void this.#requests++,
     // Gets and proposals travel on streams that stay open, where each further chunk is a request.
-    'http2.client.stream.bodyChunkSent': (message: unknown) => {
+    'http2.client.stream.bodyChunkSent': (message: unknown): void => {
       const { stream } = message as { stream: object }
       if (this.#begun.has(stream)) this.#requests++
       this.#begun.add(stream)
