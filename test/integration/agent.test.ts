@@ -176,6 +176,14 @@ describe('the calls', () => {
     expect(second.json).not.toHaveProperty('next')
   })
 
+  test('find a record by its field', async () => {
+    await createKv(cluster, 'cars')
+    await cipherlog('indexes', 'create', 'cars', 'plate', '--field', 'plate')
+    await agent.call('PUT', '/v1/kv/cars/one', { body: { plate: 'AB' } })
+    const { json } = await agent.call('GET', '/v1/indexes/cars/plate?value=AB')
+    expect(json).toMatchObject({ entries: [{ name: 'one', value: { plate: 'AB' } }] })
+  })
+
   test('are all in the OpenAPI file, and each was checked against it', async () => {
     expect((await agent.call('GET', '/v1/ready')).status).toBe(200)
     expect((await agent.call('GET', '/v1/openapi.json')).json).toEqual(description)

@@ -55,7 +55,7 @@ test('receipt verify shows a disclosed record as text, and says what is not prov
 
   const bytes = await readFile(file('plot'))
   await writeFile(file('changed'), bytes.with(-1, bytes.at(-1)! ^ 1))
-  const failed = { code: 1, out: '', err: expect.stringContaining('ERR_VERIFY_MESSAGE_KEY') as string }
+  const failed = { code: 1, out: '', err: expect.stringContaining('ERR_DECODE_CHECKSUM') as string }
   expect(await attempt(['receipt', 'verify', file('changed')])).toEqual(failed)
   expect(await attempt(['disclose', 'plot-7', '--out', file('none')])).toMatchObject({ code: 2 })
 })

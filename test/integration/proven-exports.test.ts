@@ -120,6 +120,13 @@ describe('an export', () => {
     expect(() => log.log('audit').exportWithProof()).toThrow('allPartitions')
   })
 
+  test.each(['', ' --proof'])('of a misspelt partition warns that it is empty%s', async (flag) => {
+    const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+    const words = `export audit --partition acne${flag}`.split(' ')
+    expect(await run(['--dir', cluster.directory, ...words], io)).toBe(0)
+    expect(io.err()).toContain('check the spelling')
+  })
+
   test('fails if the client cannot open a record', async () => {
     const keyring = new Keyring(log.keyring.entries.filter(({ type }) => type === 'nameKey'))
     const other = await Cipherlog.connect({
@@ -156,6 +163,27 @@ describe('the audit of an export', () => {
     const changed = [...values, bytes.length - 5, bytes.length - 1].map((index) => bytes.with(index, bytes[index]! ^ 1))
     for (const content of [...changed, lines.slice(0, -1), [...lines, '\n'], []]) {
       await expect(audit(content)).rejects.toMatchObject({ code: expect.stringMatching(/^ERR_EXPORT_/) as string })
+    }
+  })
+
+  test('names the cause if an editor has saved the file', async () => {
+    for (const saved of [['\ufeff', ...lines], lines.map((line) => line.replace('\n', '\r\n'))]) {
+      await expect(audit(saved)).rejects.toMatchObject(failure('ERR_EXPORT_FORMAT', 'An editor'))
+    }
+  })
+
+  test('passes on the folder of a node that is taking writes', async () => {
+    const done = new AbortController()
+    const writing = (async () => {
+      while (!done.signal.aborted) await log.kv('plans').put('busy', 1)
+    })()
+    try {
+      for (let round = 0; round < 3; round++) {
+        expect(await audit(lines, {}, cluster.nodes[0]!.trailDirectory)).toMatchObject({ records: 3, restores: [] })
+      }
+    } finally {
+      done.abort()
+      await writing
     }
   })
 

@@ -3,6 +3,7 @@ import { constants, type Dirent } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
+import { packTableBytes, tableUpTo } from './packs.ts'
 import { sourceError, type TrailFile, type TrailSource } from './trail-source.ts'
 
 /** Largest number of files that are listed. A trail of 100 million leaves has fewer. */
@@ -21,14 +22,19 @@ const openFlags =
 /** A running node replaces these files with each checkpoint. The tiles that it writes later cover the notes too. */
 const notes = ['checkpoint.witnessed', 'checkpoint', 'policy-chain']
 const isPartialTile = (path: string): boolean => /\.p\/\d+$/.test(path)
+const isPack = (path: string): boolean => /^tile\/(?:bundle|body)\//.test(path)
 /** Further files are read when the audit needs them. */
 const heldBytesMax = 16 * 1024 * 1024
 const listingsMax = 8
 
-/** A trail in `directory`. A node may go on writing to it, because the files that it replaces are read with the listing. */
+/**
+ * A trail in `directory`. A node may go on writing to it: the files that it replaces are read with the listing, and a pack that
+ * grows is shown as it was listed.
+ */
 export function trailDirectory(directory: string): TrailSource {
   const folder = filesIn(directory)
   let held = new Map<string, Uint8Array>()
+  const packBytes = new Map<string, number>()
   return {
     async list() {
       for (let listings = 1; ; listings++) {
@@ -52,14 +58,19 @@ export function trailDirectory(directory: string): TrailSource {
           isWhole &&= (await hold(path, bytes)) && bytes === (await sizeOf(join(directory, path)))
         }
         const files = await folder.list(async ({ path, bytes }) => {
+          if (isPack(path) && bytes !== undefined) packBytes.set(path, bytes)
           if (path.endsWith('.p') || isPartialTile(path)) isWhole = (await hold(path, bytes)) && isWhole
         })
         if (!isWhole && listings < listingsMax) continue
         return files.map(({ path, bytes }) => ({ path, bytes: held.get(path)?.length ?? bytes }))
       }
     },
-    read: async (path, start, length) =>
-      held.get(path)?.slice(start, start + length) ?? folder.read(path, start, length),
+    async read(path, start, length) {
+      const bytes = held.get(path)?.slice(start, start + length) ?? (await folder.read(path, start, length))
+      const listed = start === 0 && length === packTableBytes ? packBytes.get(path) : undefined
+      const hasGrown = listed !== undefined && ((await sizeOf(join(directory, path))) ?? 0) > listed
+      return hasGrown ? tableUpTo(bytes, listed) : bytes
+    },
   }
 }
 

@@ -52,6 +52,15 @@ export function parsePackTable(
   return { offsets, usedBeyond: fileBytes > offsets.at(-1)! }
 }
 
+/** The table that a growing pack had when its file had `fileBytes`. */
+export function tableUpTo(table: Uint8Array, fileBytes: number): Uint8Array {
+  const earlier = table.slice()
+  for (let at = 0; at < packTableBytes; at += 8) {
+    if (readU32(table, at) + readU32(table, at + 4) > fileBytes) earlier.fill(0, at, at + 8)
+  }
+  return earlier
+}
+
 /** The first `leaves` leaves of tile `index`'s pack; undefined, with a problem, if it is malformed. */
 export async function openPack(
   reader: TrailReader,

@@ -12,6 +12,7 @@ import { by, logNamespaces, oneOf, operation } from './operation.ts'
 import { isOwed } from './reads.ts'
 
 /** Without a partition, all are exported. */
+type Audited = Record<'records' | 'erased' | 'expired', number> & { readonly restores: readonly string[] }
 type Scope = Pick<Write, 'namespace' | 'partition'>
 
 export const exporting = {
@@ -64,8 +65,9 @@ export async function provenExport(
     // A cluster may have begun under rules whose values have no commitment.
     const words = ['audit', 'export', file, trail, ...id, '--namespace', namespace, '--trust-writer']
     writeFileSync(file, lines.join(''))
-    const { records, erased, expired } = await scene.cluster.command<Record<string, number>>(...words)
-    assert.deepEqual([records, erased! + expired!], [rows.length, appends.length - rows.length], 'an audited export')
+    const { records, erased, expired, restores } = await scene.cluster.command<Audited>(...words)
+    if (scene.taken.includes('restore')) assert.ok(restores.length > 0, 'the restores that an audited export names')
+    assert.deepEqual([records, erased + expired], [rows.length, appends.length - rows.length], 'an audited export')
     if (owed !== undefined) {
       writeFileSync(file, lines.filter((line) => !line.includes(`"${owed}"`)).join(''))
       const namesIt = ({ message }: Error): boolean => message.includes('lacks 1 record') && message.includes(owed)

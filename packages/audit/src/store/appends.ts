@@ -186,6 +186,19 @@ export class OwedAppends implements AuditObserver {
     ]
   }
 
+  /** The log times of the restores that may have lost appends of the range. Call it after {@link requireCoverage}. */
+  get restores(): number[] {
+    const { policy, ledger } = this.#end!
+    const ofGroups = (ledger.directory?.entries ?? []).flatMap((entry) => {
+      const restored = this.#mayHold(entry) ? restoredSuccessor(ledger.registry, entry.group) : undefined
+      return restored === undefined ? [] : [decode(successorStart, restored.start)]
+    })
+    return [...policy.groupStarts.map(({ start }) => start), ...ofGroups]
+      .map(({ startedAt }) => startedAt)
+      .filter((time) => time >= this.#range.since)
+      .toSorted((a, b) => a - b)
+  }
+
   /**
    * Checks that the audit has read every log that can hold an append of the range, up to the end of the range.
    * @param trustsNamespace - the auditor has named the namespace. Otherwise the partition id must identify it.

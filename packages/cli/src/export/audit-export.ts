@@ -61,6 +61,8 @@ export interface VerifiedExport {
   readonly expired: number
   /** The first 100 records that are left out. */
   readonly leftOut: readonly { position: string; logTime: number; because: 'erased' | 'expired' }[]
+  /** The log times of the restores since the start of the range. Records that a restore has lost are in no export. */
+  readonly restores: readonly number[]
   /** `writer` if a record has one content only if its writer was honest. */
   readonly binding: 'committed' | 'writer'
   /** The audit of the trail. Unless it is `complete`, verdicts rest on the signatures of the replicas. */
@@ -92,6 +94,9 @@ export async function auditExportAt(
   const lines = linesOf(file)
   try {
     const header = (await lines.next()).value ?? Buffer.alloc(0)
+    if (/^\ufeff|\r\n$/.test(header.toString())) {
+      throw malformed('An editor has saved the file with a byte order mark or with other line ends')
+    }
     const scope = parseHeader(header.toString())
     requireScope(scope, options)
     const trails = await openTrails(places, trustPolicy)
@@ -121,7 +126,7 @@ export async function auditExportAt(
       if (last !== trailer.line(found.records, found.erased + found.expired)) {
         throw malformed('The last line does not match the others, so the file was changed')
       }
-      return { ...scope, ...found, trail }
+      return { ...scope, ...found, restores: owed.restores, trail }
     })
   } finally {
     await lines.return(undefined)
@@ -224,7 +229,7 @@ class RecordCheck {
   }
 
   /** Accounts for the appends that the export does not show. */
-  finish(): Omit<VerifiedExport, keyof ExportScope | 'trail'> {
+  finish(): Omit<VerifiedExport, keyof ExportScope | 'restores' | 'trail'> {
     const counts = { erased: 0, expired: 0, missing: 0 }
     const leftOut: VerifiedExport['leftOut'][number][] = []
     let first: OwedAppend | undefined

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { CipherlogError, RefusedError } from '@cipherlog/core'
+import { CipherlogError, RefusedError, systemClock, type TimedClock } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
@@ -70,7 +70,7 @@ test('reads that arrive while two requests are in flight wait for one of them, a
 test('the first callers served by a large answer send their next reads before the remaining callers are served', async () => {
   const finishedAtRequest: number[] = []
   let finished = 0
-  await connect((...args) => {
+  const dial: Dial = (...args) => {
     const connection = dialManyValues(world.testLog, requests)(...args)
     const values = connection.values!
     const noting: typeof values = (query) => {
@@ -78,7 +78,14 @@ test('the first callers served by a large answer send their next reads before th
       return values(query)
     }
     return Object.assign(connection, { values: noting })
-  })
+  }
+  // A read that is late enough to be hedged continues a few ticks after the others, so only timers without a delay fire.
+  const clock: TimedClock = {
+    now: () => world.testLog.clock.now(),
+    monotonic: () => 0,
+    after: (ms, run) => (ms > 0 ? () => undefined : systemClock.after(ms, run)),
+  }
+  log = await world.connect({ dial, clock })
   const readTwice = async (name: string) => {
     await log.kv('orders').get(name)
     finished++

@@ -51,7 +51,7 @@ export async function* provenExport(
   const inEachLog = <T>(work: (each: LogContext) => Promise<T>): Promise<T[]> =>
     view.logs.unlessEnded(async () => Promise.all((await contextsFor(log, namespace)).map(work)))
 
-  const until = demanded ?? Math.max(...(await inEachLog((each) => stamp(each, whole)))) + 1
+  const until = demanded ?? Math.max(...(await inEachLog((each) => present(each, whole)))) + 1
   if (since >= until) throw new RangeError('since must be earlier than until, which is the present by default')
   await inEachLog((each) => cover(each, whole, until))
 
@@ -104,6 +104,13 @@ async function lineOf({ view, reader }: LogContext, entry: StoredEntry): Promise
   } catch (error) {
     if (errorCode(error) === 'ERR_ERASED') return undefined
     throw error
+  }
+}
+
+async function present(log: LogContext, whole: ExportContext): Promise<number> {
+  for (let stamps = 1; ; stamps++) {
+    const now = await stamp(log, whole)
+    if (log.clock.now() - now < waitMsMax || stamps === stampsMax) return now
   }
 }
 

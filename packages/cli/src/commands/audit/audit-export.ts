@@ -67,8 +67,9 @@ export function addAuditExport(audit: CliCommand): void {
       )
       const { since, until, partition } = verified
       const leftOut = verified.leftOut.map((each) => ({ ...each, logTime: new Date(each.logTime) }))
+      const restores = verified.restores.map((at) => new Date(at))
       output.result(
-        { valid: true, ...verified, since: new Date(since), until: new Date(until), leftOut },
+        { valid: true, ...verified, since: new Date(since), until: new Date(until), leftOut, restores },
         formatExport(verified, partition === undefined ? '' : `, sealed as ${valueText(partition)}`),
       )
     })
@@ -92,6 +93,9 @@ function formatExport(verified: VerifiedExport, sealedAs: string): string {
       .slice(0, leftOutShownMax)
       .map(({ position, logTime, because }) => `left out  ${shortPosition(position)} of ${time(logTime)}: ${because}`),
     ...(more > 0 ? [`left out  ${counted(more, 'further record')}`] : []),
+    ...verified.restores.map(
+      (at) => `restore   at ${time(at)}: the records that it has lost, if any, are in no export`,
+    ),
     `trail     ${trail.origin}, cosigned ${time(trail.cosignedAt! * 1000)}`,
     `verdicts  ${trail.complete ? 'recomputed' : 'as the replicas have signed them'}`,
     binding === 'committed' ? 'valid' : 'valid, if its writers were honest',

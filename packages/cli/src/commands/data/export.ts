@@ -93,6 +93,7 @@ export function addExport(program: CliCommand): void {
           `${counted(records, 'record')} written to ${out}`,
         )
       }
+      if (records + unreadable + (erased ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (unreadable > 0) {
         context.output.note(`The export leaves out ${counted(unreadable, 'record')} that this client cannot open.`)
       }
@@ -106,6 +107,12 @@ export function addExport(program: CliCommand): void {
             : `To export newer records later, repeat the command with --after ${shortPosition(last)}`,
         )
     })
+}
+
+/** A misspelt partition looks like one without records. */
+function warnOfEmptyPartition({ output }: Context, { partition }: ExportOptions): void {
+  if (partition !== undefined)
+    output.warn('The export is empty. If you expected records, check the spelling of the partition.')
 }
 
 async function exportWithProof(context: Context, namespace: string, options: ExportOptions): Promise<void> {
@@ -139,9 +146,10 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   const result = { file: out, records, erased, partitionId: scope.partitionId, since: scope.since, until: scope.until }
   if (out === undefined) output.note(summary)
   else output.result(result, `${summary} written to ${out}`)
+  if (records + erased === 0) warnOfEmptyPartition(context, options)
   if (erased > 0) output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
   const id = scope.partitionId === undefined ? '' : ` --partition-id ${scope.partitionId}`
-  output.note(`To verify it: cipherlog audit export ${out ?? 'FILE'} TRAIL${id}`)
+  output.note(`To verify it: cipherlog audit export ${out ?? 'FILE'} TRAIL --policy trust-policy.cbor${id}`)
 }
 
 async function rowsOf(

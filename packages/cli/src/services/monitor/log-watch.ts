@@ -145,7 +145,7 @@ export class LogWatch {
     if (end === undefined || end.treeSize < state.size) {
       throw new PolicyError(
         'ERR_POLICY_RESTORED',
-        `The cluster was restored from a backup of ${end?.treeSize ?? 0} leaves, but this monitor has seen ${state.size}: the later leaves are lost. To accept that, remove the state file.`,
+        `The cluster was restored from a backup of ${end?.treeSize ?? 0} leaves, but this monitor has seen ${state.size}: the later leaves are lost. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`,
         { details: { origin: policy.origin, knownOrigin: state.origin, knownCheckpoint: state.checkpoint } },
       )
     }
