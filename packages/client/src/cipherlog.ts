@@ -82,7 +82,6 @@ import { RegistryView } from './verify/registry-view.ts'
 import { inMemory } from './verify/trusted-state.ts'
 import { Consumers, consumeOptionKinds, type ConsumeOptions } from './watch/consume.ts'
 import type { StoredOffset } from './watch/consumer-offset.ts'
-import { disclose } from './watch/disclose.ts'
 import type { LogContext, WatchEntry } from './watch/log-entry.ts'
 import { readLog, readOptionKinds, type LogPage, type ReadOptions } from './watch/read-log.ts'
 import { watch, watchOptionKinds, type CaughtUp, type WatchOptions } from './watch/watch.ts'
@@ -560,6 +559,7 @@ export class Cipherlog {
       trustPolicy: this.trustPolicy,
       self: this.identity?.client,
     }
+    const { disclose } = await import('./watch/disclose.ts')
     return readWithDeadline(this.replicas, options, () => disclose(context, position))
   }
 

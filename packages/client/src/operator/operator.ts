@@ -31,7 +31,7 @@ import { addClients, type AddClientsOptions, type ListedClient, type RegisteredC
 import { EventSender } from './event-sender.ts'
 import type { GenesisOptions } from './genesis.ts'
 import { enableGroups, setPlacement, type GroupsOptions } from './groups.ts'
-import { IndexAdmin, type IndexReport, type IndexWorkOptions, type NewIndex } from './indexes.ts'
+import type { IndexAdmin, IndexReport, IndexWorkOptions, NewIndex } from './indexes.ts'
 import { destroyKeyVersion, rotateDueKeys, type ReplacedKey } from './key-life.ts'
 import { activateKeyVersion, createKeyset, rotateKey } from './keysets.ts'
 import { addRecoveryKit, type AddedKit } from './kit/add-kit.ts'
@@ -495,6 +495,7 @@ export class Operator {
     options: IndexWorkOptions & CallOptions,
     work: (admin: IndexAdmin) => Promise<IndexReport>,
   ): Promise<IndexReport> {
+    const { IndexAdmin } = await import('./indexes.ts')
     const indexes = await Kv.indexesOf(this.#log.kv(namespace))
     return this.#within(options, (operator) => work(new IndexAdmin(operator.#events, indexes, namespace, options)))
   }

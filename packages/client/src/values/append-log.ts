@@ -14,7 +14,7 @@ import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import type { Moment } from '../watch/log-time.ts'
-import { provenExport, type ExportContext } from '../watch/proven-export.ts'
+import type { ExportContext } from '../watch/proven-export.ts'
 import { readOptionKinds, type LogPage, type ReadOptions } from '../watch/read-log.ts'
 import { readAppends, watchAppends, type AppendScope } from '../watch/selected-appends.ts'
 import { watchOptionKinds, type CaughtUp, type WatchOptions } from '../watch/watch.ts'
@@ -139,8 +139,11 @@ export class AppendLog<T = Value> {
     if ((this.partition === undefined) !== (options.allPartitions === true)) {
       throw new TypeError('export either the handle of a partition, or a handle without one with allPartitions: true')
     }
-    const context = this.#context
-    return eachWithDeadline(context.log.clock, options, (left) => provenExport(context, this, options, left))
+    const [context, scope] = [this.#context, { namespace: this.namespace, partition: this.partition }]
+    return eachWithDeadline(context.log.clock, options, async function* (left) {
+      const { provenExport } = await import('../watch/proven-export.ts')
+      yield* provenExport(context, scope, options, left)
+    })
   }
 
   /**
