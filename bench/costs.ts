@@ -1,6 +1,5 @@
 /**
- * The total cost compared with the plain baseline: a summary for the README, and the tables of
- * docs/reference/performance.md.
+ * The total cost compared with the plain baseline: a summary, and the tables of the benches that it joins.
  */
 import type { Bench, BenchContext } from './bench.ts'
 import { loadTables, measureLoad, metrics, sidesOf, valueBytes, type LoadFigures } from './load.ts'

@@ -56,7 +56,7 @@ async function lookups(context: BenchContext): Promise<Table> {
       )
     }
     const count = quick ? 10 : 200
-    // Evenly spread, so that the lookups share hardly any bundle.
+    // Evenly spread, so that the lookups share as few bundles as the size allows.
     const findEach = async () => {
       for (let i = 0; i < count; i++) await find(Math.floor((i * size) / count))
     }
