@@ -34,7 +34,7 @@ export interface AuditWatchers {
   readonly onRemark?: (kind: 'problem' | 'finding', remark: AuditRemark) => void
 }
 
-/** What the replay of the root log has found out about the cluster's logs. */
+/** What the replay of the root log has learned about the cluster's logs. */
 export interface AuditEnd {
   readonly policy: PolicyView
   readonly ledger: Pick<Ledger, 'registry' | 'directory'>

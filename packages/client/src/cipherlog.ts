@@ -545,7 +545,7 @@ export class Cipherlog {
 
   /**
    * Returns a file that shows one record to an outsider, and proves who wrote it and when: see `verifyDisclosure` in
-   * `cipherlog/verify`. Whoever has the file can read this record for ever, and no other one.
+   * `cipherlog/verify`. Anyone with the file can read this record permanently, and no other one.
    * @param position - the `position` of an applied put, delete or append.
    * @throws CipherlogError `ERR_NOT_DISCLOSABLE` for any other command; `ERR_ERASED` if the content was erased or is past
    *   its retention; `ERR_NOT_FOUND`, `ERR_KEY_MISSING`; PolicyError `ERR_POLICY_READ`, `ERR_POLICY_RESTORED`.

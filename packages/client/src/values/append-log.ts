@@ -128,7 +128,7 @@ export class AppendLog<T = Value> {
 
   /**
    * Yields the lines of a file with the records of a range of time, each line with its line feed. With the file and a trail,
-   * `auditExport` in `cipherlog/audit` shows an outsider that no record is missing, added or changed. Whoever has the file
+   * `auditExport` in `cipherlog/audit` shows an outsider that no record is missing, added or changed. Anyone with the file
    * can read these records for ever. Discard the lines if the iteration throws.
    * @param options.timeoutMs - the time to wait for each line.
    * @throws CipherlogError `ERR_EXPORT_RANGE` if the range has not ended yet by log time; `ERR_EXPORT_INCOMPLETE` if this

@@ -10,7 +10,7 @@ export function addDisclose(program: CliCommand): void {
     .command('disclose')
     .summary('write a file that proves one record to an outsider')
     .description(
-      'write a file that shows one record, and proves who wrote it and when. Whoever has the file can read this record, and no other',
+      'write a file that shows one record, and proves who wrote it and when. Anyone with the file can read this record, and no other',
     )
     .argument('<position>', 'the position of a put, delete or append, such as 17.0')
     .requiredOption('--out <file>', 'the new file')
