@@ -1,4 +1,4 @@
-import { encode } from '@cipherlog/core'
+import { decode, encode } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   commandArguments,
@@ -248,3 +248,25 @@ test('a restore that lists a partition id as an erased name explains no missing 
   bodies.finish(remarks, false)
   expect(remarks.problems.map(({ code }) => code)).toEqual(['ERR_AUDIT_BODY'])
 })
+
+test.each(['a command', 'a restore'])(
+  'the erasure of a subject by %s explains missing bodies in the predecessors of its group, but not in other groups',
+  (by) => {
+    const bodies = new ErasedBodies()
+    // Group 1 is split into 2 and 3, and 3 into 4 and 5.
+    for (const [i, predecessor] of [0, 1, 1, 3, 3].entries()) bodies.seeGroup(i + 1, [predecessor])
+    for (const generation of [0, 1, 2, 3, 4]) {
+      const args = encode(keyEnvelope, { ...decode(keyEnvelope, fixed), commit: new Uint8Array(32).fill(generation) })
+      const heads = [
+        { ...steps.envelope, args },
+        { ...put(generation), envelope: labelledHash(labels.envelopeId, args) },
+      ]
+      bodies.see(1, { ...bundleOf(...heads), generation }, [applied, applied], [1], 0)
+    }
+    if (by === 'a restore') bodies.seeListed(5, { names: [], subjects: [subject] })
+    else bodies.see(1, { ...bundleOf(steps.erase), generation: 5 }, [applied], [], 0)
+    const remarks = new Remarks()
+    expect(bodies.finish(remarks, false)).toBe(3)
+    expect(remarks.problems.map(({ where }) => where)).toEqual(['generation 2, leaf 1', 'generation 4, leaf 1'])
+  },
+)

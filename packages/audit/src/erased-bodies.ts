@@ -51,8 +51,10 @@ export class ErasedBodies {
   readonly #missing: TableList<MissingBody>
   /** The namespaces that have a missing body. */
   readonly namespaces = new Set<string>()
-  /** The newest erasure of each key and of each subject. */
-  readonly #erasures: TableMap<Position>
+  /** By key or subject: its newest erasure in each log. */
+  readonly #erasures: TableMap<Position[]>
+  /** By the generation of a group: the generations of all logs whose data it has inherited. */
+  readonly #ancestors = new Map<number, ReadonlySet<number>>()
   readonly retention = new RetentionPeriods()
   /** By key: the indexes of the missing values whose replacement has not been read yet. */
   readonly #unreplaced: TableMap<number[]>
@@ -76,9 +78,13 @@ export class ErasedBodies {
     this.#envelopes = new TableMap(tables.create())
   }
 
-  /**
-   * @param generation - the generation of the first log that began with these erasures. They apply to all logs before it.
-   */
+  /** Records the groups that a group succeeds, by their generations. They must have been recorded before it. */
+  seeGroup(generation: number, predecessors: readonly number[]): void {
+    const ancestors = predecessors.flatMap((each) => [each, ...(this.#ancestors.get(each) ?? [])])
+    this.#ancestors.set(generation, new Set(ancestors))
+  }
+
+  /** @param generation - the generation of a log that began with these erasures. They apply to the logs that precede it. */
   seeListed(generation: number, { names, subjects }: ListedErasures): void {
     this.#listed.push({
       generation,
@@ -89,10 +95,7 @@ export class ErasedBodies {
 
   /** Records the end of a batch. The erasure of a subject covers all envelopes before the end of its batch. */
   seeBatchEnd(leaf: number): void {
-    for (const subject of this.#erasedInBatch) {
-      const erasure = this.#erasures.get(subject)!
-      if (erasure.generation === this.#generation) this.#erasures.set(subject, { ...erasure, leaf })
-    }
+    for (const subject of this.#erasedInBatch) this.#seeErasure(subject, leaf, 0)
     this.#erasedInBatch.clear()
   }
 
@@ -144,12 +147,16 @@ export class ErasedBodies {
         const subject = args && argumentsIn(args)?.subject
         const name = key === undefined ? subject && subjectName(keyset, subject) : keyName(namespace, key)
         if (name === undefined) continue
-        const before = this.#erasures.get(name)
-        const position = { generation, leaf, command }
-        if (before === undefined || isBefore(before, position)) this.#erasures.set(name, position)
+        this.#seeErasure(name, leaf, command)
         if (key === undefined) this.#erasedInBatch.add(name)
       }
     }
+  }
+
+  #seeErasure(name: string, leaf: number, command: number): void {
+    const generation = this.#generation
+    const ofOtherLogs = (this.#erasures.get(name) ?? []).filter((each) => each.generation !== generation)
+    this.#erasures.set(name, [...ofOtherLogs, { generation, leaf, command }])
   }
 
   #seeWrite(key: string, write: Position & { readonly logTime: number }): void {
@@ -176,13 +183,13 @@ export class ErasedBodies {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
       const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
-      const subject = added?.subject
-      const since = added !== undefined && isBefore(added, missing) ? added : missing
       const isErased =
         this.#isListed(missing, missing.key, undefined) ||
-        this.#isListed(since, undefined, subject) ||
         this.#isErasedAfter(missing, missing.key) ||
-        this.#isErasedAfter(since, subject)
+        (added !== undefined &&
+          [added, missing].some(
+            (since) => this.#isListed(since, undefined, added.subject) || this.#isErasedAfter(since, added.subject),
+          ))
       const { generation, leaf, command, namespace, writtenAt } = missing
       const write = missing.key === undefined ? undefined : this.#firstWrites.get(missing.key)
       const endedAt = Math.min(missing.endedAt, write && isBefore(missing, write) ? write.logTime : Infinity)
@@ -211,14 +218,24 @@ export class ErasedBodies {
   }
 
   #isErasedAfter(position: Position, name: string | undefined): boolean {
-    const erasure = name === undefined ? undefined : this.#erasures.get(name)
-    return erasure !== undefined && isBefore(position, erasure)
+    const erasures = name === undefined ? [] : (this.#erasures.get(name) ?? [])
+    return erasures.some((erasure) =>
+      erasure.generation === position.generation
+        ? isBefore(position, erasure)
+        : this.#precedes(position.generation, erasure.generation),
+    )
+  }
+
+  /** Generations alone do not order groups, because a group keeps running while newer ones begin beside it. */
+  #precedes(generation: number, other: number): boolean {
+    const ancestors = this.#ancestors.has(generation) ? this.#ancestors.get(other) : undefined
+    return ancestors?.has(generation) ?? generation < other
   }
 
   #isListed({ generation }: Position, key: string | undefined, subject: string | undefined): boolean {
     return this.#listed.some(
       (listed) =>
-        generation < listed.generation &&
+        this.#precedes(generation, listed.generation) &&
         ((key !== undefined && listed.names.has(key)) ||
           (subject !== undefined && listed.subjects.has(subject.slice(subject.indexOf('/') + 1)))),
     )

@@ -5,8 +5,8 @@
  * After a restore, the directory still lists the groups from before. They are audited with the generation of the root log
  * in which they ended.
  */
-import { decode, emptyBytes, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
-import { group0, successorStart, type GroupEntry, type GroupStart, type Seen } from '@cipherlog/format'
+import { emptyBytes, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
+import { group0, type GroupEntry, type GroupStart, type Seen } from '@cipherlog/format'
 import {
   restoredErasures,
   restoredSuccessor,
@@ -78,6 +78,11 @@ export async function auditGroups(
   for (const entry of entries.slice(1)) {
     const group = toHex(entry.group)
     if (audited.has(group)) continue
+    const before = entries.filter(({ successors = [] }) => successors.some((id) => equalBytes(id, entry.group)))
+    options.erased.seeGroup(
+      entry.generation,
+      before.map(({ generation }) => generation),
+    )
     const trail = trails.get(originOfGroup(ledger.registry, entry))
     if (trail === undefined) {
       const message = 'The trail of this group was not provided, so its data was not checked.'
@@ -85,7 +90,6 @@ export async function auditGroups(
       audited.set(group, { report: reportOf(entry) })
       continue
     }
-    const before = entries.filter(({ successors = [] }) => successors.some((id) => equalBytes(id, entry.group)))
     const ended = before.map(({ group: id }) => (equalBytes(id, group0) ? root : audited.get(toHex(id))?.result))
     const start = beginning(entry, ended, root, options.erased)
     const end = ends.find((each) => equalBytes(each.group, entry.group))?.end
@@ -130,7 +134,7 @@ export async function openGroupTrails(sources: readonly TrailSource[], remarks: 
 
 /** The initial state of the group; undefined if a predecessor was not replayed to its end. */
 function beginning(
-  { group }: GroupEntry,
+  { group, generation }: GroupEntry,
   before: readonly (ReplayResult | undefined)[],
   { ledger, state: rootState, roots }: ReplayResult,
   erased: ErasedBodies,
@@ -150,11 +154,7 @@ function beginning(
   const restored = ledger.successors.find(isNext) ?? restoredSuccessor(ledger.registry, group)
   if (restored === undefined || states[0] === undefined) return undefined
   const erasures = restoredErasures(rootState!, restored)
-  if (erasures !== undefined) {
-    // All groups that a restore begins have higher generations than those before it.
-    const first = ledger.successors.find(isNext) === undefined ? restored : ledger.successors[0]!
-    erased.seeListed(decode(successorStart, first.start).generation, erasures)
-  }
+  if (erasures !== undefined) erased.seeListed(generation, erasures)
   const inherit = async (state: State): Promise<Successor> => {
     await copyPairs(states[0]!, state)
     return takeRootRegistry(state, rootState!, restored)
