@@ -175,6 +175,19 @@ test.each(['hidden addresses', 'its address'])(
     const log = await open(cluster, behind)
     const keys = (await log.status()).replicas.map(({ endpoint }) => log.replicas.connection(endpoint).peerKey)
     expect(new Set(keys)).toEqual(new Set(log.view.signers.members.map(({ tlsKey }) => tlsKey)))
-    await expectCallsAfter(cluster, behind, [() => undefined, async () => cluster.kill(await leaderOf(cluster))])
+    let killed = 0
+    await expectCallsAfter(cluster, behind, [
+      () => undefined,
+      async () => cluster.kill((killed = await leaderOf(cluster))),
+    ])
+
+    // Clients that start while only one node runs find the others when those return.
+    await cluster.kill((killed % 3) + 1)
+    const early = await Promise.all([open(cluster, behind), open(cluster, behind)])
+    for (const each of early) await each.status({ timeoutMs: 5000 })
+    await cluster.start(killed)
+    await log.kv('orders').put('order', 'last')
+    expect((await early[0].kv('orders').get('order', { confirmed: true }))?.value).toBe('last')
+    expect((await early[1].kv('orders').get('order', { replicas: 'quorum' }))?.value).toBe('last')
   },
 )

@@ -8,14 +8,14 @@ const nodes = ['a', 'b', 'c'].map((name) => ({ peerId: name.repeat(32), apiAddre
 const [a, b, c] = nodes.map(({ apiAddress }) => apiAddress) as [string, string, string]
 const alias = 'https://alias'
 
-/** Three nodes. The alias leads to the first. */
-async function network(endpoints: string[], blocked: string[] = [], forwards = true) {
-  const world = { ms: 0, blocked, down: '', dialled: [] as string[] }
+/** Three nodes. The alias leads to the first. Unlike one that is down, dead nodes are still reported as connected. */
+async function network(endpoints: string[], blocked: string[] = [], forwards = true, dead: string[] = []) {
+  const world = { ms: 0, blocked, down: '', dead, dialled: [] as string[] }
   const status = async (route: string) => {
     const [address, peerId] = route.split('#') as [string, string?]
     const node =
       nodes.find((each) => (peerId && forwards ? each.peerId === peerId : each.apiAddress === address)) ?? nodes[0]!
-    if (world.blocked.includes(address) || node.apiAddress === world.down)
+    if (world.blocked.includes(address) || [world.down, ...world.dead].includes(node.apiAddress))
       throw new CipherlogError('ERR_UNAVAILABLE', 'No answer.')
     const peers = nodes.map((each) => ({ ...each, connected: each.apiAddress !== world.down }))
     return { peerId: node.peerId, peers } as unknown as ReplicaStatus
@@ -60,4 +60,24 @@ test('a node of an earlier release, which answers in place of the named one, is 
   const { routes, all } = await network([alias], [a, b, c], false)
   routes.lost(b)
   expect(await all()).toEqual([a, b, c])
+})
+
+const forwarded = nodes.map(({ peerId }) => `${alias}#${peerId}`)
+
+test('hidden nodes are found although one has just died', async () => {
+  expect(await (await network([alias], [a, b, c], true, [b])).all()).toEqual(forwarded)
+})
+
+test('a survey that reached no other node is repeated with growing pauses, until one answers', async () => {
+  const { world, routes, all } = await network([alias], [a, b, c], true, [b, c])
+  const probedAt: number[] = []
+  for (; world.ms < 15_000; world.ms += 500) {
+    world.dialled = []
+    routes.used(alias)
+    expect(await all()).toEqual([a, b, c])
+    if (world.dialled.length > 0) probedAt.push(world.ms)
+  }
+  expect(probedAt).toEqual([1000, 3000, 7000])
+  world.dead = [b]
+  expect([routes.continueSurvey(), await all(), routes.continueSurvey()]).toEqual([true, forwarded, false])
 })

@@ -17,6 +17,8 @@ const searchPauseMs = 1_000
 /** The interval at which a node that was cut off is tried directly again. */
 const returnMs = 60_000
 const nodesMax = 512
+/** A node that has just died is still reported as connected. Of seven members, three may be down. */
+const probedNodesMax = 4
 
 export interface NamedNode {
   readonly peerId: string
@@ -45,8 +47,12 @@ export class NodeRoutes {
   readonly #probes = new Set<Pick<Connection, 'close'>>()
   /** The endpoint behind which all nodes are hidden. */
   #balancer: string | undefined
-  /** Resolves once {@link NodeRoutes.survey} has decided, or its endpoint has proved slow. */
+  /** The survey that runs, or that has reached no other node. `repeatAt` is on the monotonic clock. */
+  #undecided: { readonly endpoint: string; pauseMs: number; repeatAt: number } | undefined
+  /** Resolves once {@link NodeRoutes.survey} has made its first attempt, or its endpoint has proved slow. */
   settled: Promise<void> | undefined
+  /** Called when the nodes turn out to be hidden, which changes the results of {@link NodeRoutes.addressOf}. */
+  onBalancer: (() => void) | undefined
 
   constructor(options: NodeRoutesOptions) {
     this.#options = options
@@ -85,35 +91,57 @@ export class NodeRoutes {
   /** Finds out whether the nodes are hidden behind an endpoint, which was asked for this status. */
   survey(endpoint: string, asking: Promise<ReplicaStatus>): void {
     const answered = this.#status(() => ({ status: () => asking }), directMsMax)
-    // The caller reports the error.
-    const surveyed = asking.then(
-      (status) => this.#survey(endpoint, status),
-      () => undefined,
-    )
+    const surveyed = this.#survey(endpoint, asking, searchPauseMs)
     this.settled = answered.then((status) => status && surveyed)
   }
 
-  async #survey(endpoint: string, { peerId: self, peers }: ReplicaStatus): Promise<void> {
+  /**
+   * Repeats in the background a survey that has reached no other node, if its pause is over.
+   * @returns whether more addresses may still be found.
+   */
+  continueSurvey(): boolean {
+    const undecided = this.#undecided
+    if (undecided === undefined) return false
+    const { clock, connection } = this.#options
+    if (clock.monotonic() >= undecided.repeatAt) {
+      undecided.repeatAt = Infinity
+      const asking = this.#status(() => connection(undecided.endpoint), forwardedMsMax)
+      void this.#survey(undecided.endpoint, asking, undecided.pauseMs)
+    }
+    return true
+  }
+
+  async #survey(endpoint: string, asking: Promise<ReplicaStatus | undefined>, pauseMs: number): Promise<void> {
+    const survey = { endpoint, pauseMs, repeatAt: Infinity }
+    this.#undecided = survey
+    // The calls of the application report an endpoint that does not answer.
+    const status = await asking.catch(() => undefined)
+    if (status !== undefined && (await this.#decides(endpoint, status))) this.#undecided = undefined
+    // Probes cost connections, and they never succeed with nodes of a release that does not forward.
+    else if (status !== undefined && othersOf(status).length > 0) survey.pauseMs = Math.min(2 * pauseMs, returnMs)
+    survey.repeatAt = this.#options.clock.monotonic() + pauseMs
+  }
+
+  /** @returns false if no other node answers, either directly or through the endpoint. */
+  async #decides(endpoint: string, status: ReplicaStatus): Promise<boolean> {
     const { endpoints } = this.#options
+    const { peers } = status
     const isOwnAddress = peers.filter((peer) => this.addressOf(peer) === endpoint).length === 1
-    if (
-      isOwnAddress ||
-      this.#balancer !== undefined ||
-      endpoints.length >= peers.length ||
-      !endpoints.includes(endpoint)
-    )
-      return
-    const other = peers.find(({ peerId, connected }) => connected && peerId !== self)
-    if (other === undefined) return
-    const direct = this.addressOf(other)
-    const hasOwnAddress =
-      isAddress(direct) && peers.every((peer) => peer === other || peer.apiAddress !== other.apiAddress)
-    if (hasOwnAddress && (await this.#reaches(direct, other.peerId, directMsMax))) return
-    if (!(await this.#reaches(`${endpoint}#${other.peerId}`, other.peerId, forwardedMsMax))) return
-    this.#balancer = endpoint
-    this.#peerIds.clear()
-    this.#through.clear()
-    for (const peer of peers) this.addressOf(peer)
+    if (isOwnAddress || endpoints.length >= peers.length || !endpoints.includes(endpoint)) return true
+    for (const other of othersOf(status)) {
+      if (this.#balancer !== undefined) break
+      const direct = this.addressOf(other)
+      const hasOwnAddress =
+        isAddress(direct) && peers.every((peer) => peer === other || peer.apiAddress !== other.apiAddress)
+      if (hasOwnAddress && (await this.#reaches(direct, other.peerId, directMsMax))) return true
+      if (!(await this.#reaches(`${endpoint}#${other.peerId}`, other.peerId, forwardedMsMax))) continue
+      this.#balancer = endpoint
+      this.#peerIds.clear()
+      this.#through.clear()
+      for (const peer of peers) this.addressOf(peer)
+      this.onBalancer?.()
+    }
+    return this.#balancer !== undefined
   }
 
   /** A request to this address got no answer. */
@@ -135,6 +163,7 @@ export class NodeRoutes {
 
   /** A request to this address is about to be sent. */
   used(address: string): void {
+    this.continueSurvey()
     if (this.#balancer === undefined && this.isForwarded(address))
       this.#search(address, returnMs, (peerId) => this.#returnsToDirect(address, peerId))
   }
@@ -190,3 +219,6 @@ export class NodeRoutes {
     }
   }
 }
+
+const othersOf = ({ peerId: self, peers }: ReplicaStatus): ReplicaStatus['peers'] =>
+  peers.filter(({ peerId, connected }) => connected && peerId !== self).slice(0, probedNodesMax)

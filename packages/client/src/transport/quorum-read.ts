@@ -59,7 +59,9 @@ export async function quorumRead<T>(
         asked.add(address)
       }
       const left = deadline - clock.monotonic()
-      if (left <= 0 || answers.awaited.length === 0) throw tooFew(found.size, members.length, which, last)
+      const mayFindMore = replicas.routes?.continueSurvey() === true
+      if (left <= 0 || (answers.awaited.length === 0 && !mayFindMore))
+        throw tooFew(found.size, members.length, which, last)
       const answer = await answers.next(Math.min(left, pollMs))
       if (answer === undefined) continue
       if ('value' in answer) {

@@ -290,11 +290,15 @@ export class Logs {
       .then((directory) => {
         this.#directory = directory
         this.#ended = undefined
-        for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(directory, entry, ofGroup))
+        this.#learnAddresses()
         return directory
       })
       .finally(() => (this.#renewing = undefined))
     return this.#renewing
+  }
+
+  #learnAddresses(): void {
+    for (const [entry, ofGroup] of this.#replicasOfGroups) ofGroup.learn(addressesOf(this.#directory!, entry, ofGroup))
   }
 
   /** Closes the connections to groups, and saves their trusted state. */
@@ -367,6 +371,7 @@ export class Logs {
     )
     const trusted = await this.#trustedStateOf(entry)
     const { routes } = ofRoot
+    if (routes !== undefined) routes.onBalancer = () => this.#learnAddresses()
     await routes?.settled
     const addresses = addressesOf(this.#directory!, entry, ofRoot)
     const endpoints = addresses.length === 0 ? ofRoot.addresses : addresses

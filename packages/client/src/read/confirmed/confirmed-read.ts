@@ -84,6 +84,7 @@ export class ConfirmedRead {
           if ('error' in answer) this.#failed(answer.address, answer.error)
         } else if (!this.#fetchFromNext(disputed)) {
           round++
+          replicas.routes?.continueSurvey()
           this.#askAll(true)
         }
       }
