@@ -17,7 +17,7 @@
  * docs/coding/failures.md "Keep writes in order" has the resulting promise, and order.test.ts checks it.
  */
 import { tracing } from '@cipherlog/api/tracing'
-import { toHex } from '@cipherlog/core'
+import { toHex, TransientMap } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
 import type { Call, ResolvedWrite, SealedWrite } from './write.ts'
 
@@ -37,7 +37,8 @@ export class WriteQueue {
   #isRunning = false
   /** Wakes {@link #run} from its wait. */
   #wake: (() => void) | undefined
-  readonly #inFlight = new Map<Call, readonly SealedWrite[]>()
+  /** By the number of the call. */
+  readonly #inFlight = new TransientMap<number, readonly SealedWrite[]>()
   /** Those of the calls in flight (rule 1). */
   #keyVersions = ''
   #isHeld = false
@@ -94,7 +95,7 @@ export class WriteQueue {
     if (!this.mayFollow(keyVersions)) return false
     if (this.#names === undefined && writes.some(canFailAlone)) {
       this.#names = new Map()
-      for (const earlier of this.#inFlight.values()) this.#count(earlier, 1)
+      for (const [, earlier] of this.#inFlight.entries()) this.#count(earlier, 1)
     }
     if (this.#names !== undefined) {
       const own = sealedUnderOf(writes)
@@ -104,15 +105,14 @@ export class WriteQueue {
       this.#count(writes, 1)
     }
     this.#keyVersions = keyVersions
-    this.#inFlight.set(call, writes)
+    this.#inFlight.set(call.number, writes)
     return true
   }
 
   /** Ends the flight of a call. If the call returns to the queue, it must be added first. */
   release(call: Call): void {
-    const writes = this.#inFlight.get(call)
+    const writes = this.#inFlight.take(call.number)
     if (writes === undefined) return
-    this.#inFlight.delete(call)
     if (this.#inFlight.size === 0) this.#names = undefined
     if (this.#names !== undefined) this.#count(writes, -1)
     this.#wake?.()

@@ -110,6 +110,9 @@ export function blindTag(
   return labelledMac(nameKey, labels.tag, cborArray(cluster, namespace, partition, name, value)).slice(0, 16)
 }
 
+/** V8 allocates a buffer when native code first uses a short array, which costs more than the MAC. So one array serves all. */
+const sharedMac = new Uint8Array(32)
+
 /** Writes the 32 bytes of HMAC(nameKey, label, CBOR[cluster, namespace, ...texts]). */
 function writeMac(
   { nameKey, cluster, namespace }: Parameters<typeof blindName>[0],
@@ -126,7 +129,6 @@ function writeMac(
   for (const text of texts) nameWriter.text(text)
   const message = nameWriter.finishView()
   // One call instead of two hashes: every command blinds a name.
-  if (native === undefined) to.set(hmacSha256(nameKey, message), at)
-  // It writes the last 32 bytes.
-  else native.hmacSha256(nameKey, message, at + 32 === to.length ? to : to.subarray(at, at + 32))
+  native?.hmacSha256(nameKey, message, sharedMac)
+  to.set(native === undefined ? hmacSha256(nameKey, message) : sharedMac, at)
 }
