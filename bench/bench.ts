@@ -18,6 +18,8 @@ export interface Bench {
 export interface Choices {
   /** Concurrent callers, each of which waits for its answer. */
   readonly callers?: number
+  /** The folder of another checkout, after its `npm ci`. Default: this one, which shows the noise. */
+  readonly checkout?: string
   /** Commands that a log is filled with. */
   readonly entries?: number
   /** Paths of etcd programs besides the one in PATH. The fastest of them all is reported. */

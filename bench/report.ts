@@ -9,6 +9,8 @@ export interface Measured {
   readonly suffix?: string
   /** Reported instead of the median of the values. */
   readonly middle?: number
+  /** Two standard errors of `middle`, printed instead of the lowest and highest value. */
+  readonly error?: number
 }
 
 /** Undefined: there is nothing to measure. */
@@ -45,6 +47,21 @@ export function ratio(a: Measured, b: Measured): Measured {
   }
 }
 
+/** The geometric mean of the rounds' ratios. It resolves smaller differences than {@link ratio} if the machine's speed drifts. */
+export function pairedRatio(a: readonly number[], b: readonly number[]): Measured {
+  const { values } = ratio(measured(a), measured(b))
+  const { length } = values
+  const mean = values.reduce((sum, value) => sum + Math.log(value), 0) / length
+  const squares = values.reduce((sum, value) => sum + (Math.log(value) - mean) ** 2, 0)
+  const middle = Math.exp(mean)
+  return {
+    values,
+    suffix: '×',
+    middle,
+    ...(length > 1 && { error: 2 * middle * Math.sqrt(squares / (length - 1) / length) }),
+  }
+}
+
 export function median({ values, middle }: Measured): number {
   if (middle !== undefined) return middle
   const sorted = values.toSorted((a, b) => a - b)
@@ -73,7 +90,8 @@ function tableToMarkdown({ title, columns, rows, notes }: Table): string {
 function cellText(cell: Cell): string {
   if (cell === undefined) return '–'
   if (typeof cell === 'string') return cell
-  const { values, suffix = '' } = cell
+  const { values, suffix = '', error } = cell
+  if (error !== undefined) return `${median(cell).toFixed(2)}${suffix} ± ${error.toFixed(2)}`
   const [middle, low, high] = [short(median(cell)), short(Math.min(...values)), short(Math.max(...values))]
   return low === high ? `${middle}${suffix}` : `${middle}${suffix} (${low}–${high})`
 }
@@ -96,6 +114,6 @@ export function toJson(report: Report): string {
 function cellJson(cell: Cell): unknown {
   if (cell === undefined) return null
   if (typeof cell === 'string') return cell
-  const { values } = cell
-  return { median: median(cell), lowest: Math.min(...values), highest: Math.max(...values), values }
+  const { values, error } = cell
+  return { median: median(cell), lowest: Math.min(...values), highest: Math.max(...values), error, values }
 }

@@ -22,6 +22,7 @@ import { costs } from './costs.ts'
 import { etcd } from './etcd/etcd.ts'
 import { idle } from './etcd/idle.ts'
 import { steady } from './etcd/steady.ts'
+import { versions } from './etcd/versions.ts'
 import { failover } from './failover.ts'
 import { fastPaths } from './fast-paths/fast-paths.ts'
 import { fhe } from './fhe.ts'
@@ -65,6 +66,7 @@ const benches: readonly Bench[] = [
   placement,
   costs,
   etcd,
+  versions,
   ycsb,
   growth,
   indexes,
@@ -96,6 +98,7 @@ const { values: options, positionals } = parseArgs({
     json: { type: 'boolean', default: false },
     quick: { type: 'boolean', default: false },
     callers: { type: 'string' },
+    checkout: { type: 'string' },
     entries: { type: 'string' },
     etcd: { type: 'string' },
     groups: { type: 'string' },
@@ -109,6 +112,7 @@ const bench = benches.find(({ name }) => name === positionals[0])
 const rounds = Number(options.rounds ?? (options.quick ? 1 : (bench?.rounds ?? 5)))
 const choices: Choices = {
   ...(options.callers === undefined ? {} : { callers: Number(options.callers) }),
+  ...(options.checkout === undefined ? {} : { checkout: options.checkout }),
   ...(options.entries === undefined ? {} : { entries: Number(options.entries) }),
   ...(options.etcd === undefined ? {} : { etcd: options.etcd.split(',') }),
   ...(options.groups === undefined ? {} : { groups: Number(options.groups) }),

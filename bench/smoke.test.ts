@@ -64,6 +64,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['parsers', 1],
     ['client', 1],
     ['fast-paths', 1],
+    ['versions', 1, '--only', '1/16,list'],
     ['cold', 1],
     ['agent', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],

@@ -22,7 +22,7 @@ const txnPuts = 128
 const youngMs = 30_000
 
 /** Values that are there to be read. */
-const stored = 10_000
+export const stored = 10_000
 
 type Reads = 'get' | 'list'
 
@@ -80,7 +80,7 @@ const readRows: readonly Row[] = [
   readRow('list', 1, `a page of ${valuesPerList} values`),
 ]
 
-const rows = [...sealedRows, ...otherRows, ...readRows]
+export const rows = [...sealedRows, ...otherRows, ...readRows]
 const quickRows = ['1/1', '64/64', 'txn-256', 'receipts', 'get-16', 'list']
 
 /** The figures of one side in one round. */

@@ -1,11 +1,12 @@
 /**
- * The CPU that each fast path saves. Two systems take turns: one as it is, and one without that path. Both are new for
- * each path, because an older process has better compiled code and a larger log.
+ * The CPU that each fast path saves. One system runs as it is, and one without that path. They run at the same time,
+ * because the speed of a shared machine drifts by more than a path saves. Both are new for each path, because an older
+ * process has better compiled code and a larger log.
  */
 import { join } from 'node:path'
-import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
-import { cpuSecondsOf, settled } from '../cpu.ts'
-import { measured, type Cell } from '../report.ts'
+import { alone, type Bench, type BenchContext } from '../bench.ts'
+import { cpuSecondsOf } from '../cpu.ts'
+import { measured, pairedRatio, type Cell } from '../report.ts'
 import { SealedGenerator, type SealedWindow } from '../sealed-generator.ts'
 import { SealedCluster } from '../sealed.ts'
 import { fastPathList, importFlag, type FastPath } from './switches.ts'
@@ -33,7 +34,7 @@ export const fastPaths: Bench = {
   about: 'CPU per call that each fast path saves, when it alone is switched off',
   takes: ['only'],
   rows: [...fastPathList, ...loadList].map(({ name }) => name),
-  rounds: 4,
+  rounds: 12,
   async run(context) {
     const { only = [] } = context.choices
     const [paths, loads] = [chosen(fastPathList, only), chosen(loadList, only)]
@@ -45,12 +46,12 @@ export const fastPaths: Bench = {
     }
     return [
       {
-        title: 'CPU per call that a fast path saves',
-        columns: ['fast path', 'load', 'with it, µs', 'saved in the client, µs', 'saved in the nodes, µs', 'saved'],
+        title: 'CPU per call with a fast path, as a ratio to that without it',
+        columns: ['fast path', 'load', 'with it, µs', 'client', 'nodes', 'together'],
         rows,
         notes: [
-          'A load of puts is named identities/proposers. Each saving is the median of the differences within a round. The last ' +
-            'column is a share of the CPU that the client and all nodes use without the path. A range that includes 0 shows no gain.',
+          "A load of puts is named identities/proposers. A ratio is the geometric mean of the rounds' ratios, with two standard errors. " +
+            'The rows `none` compare two equal systems, and show how much processes differ by chance.',
         ],
       },
     ]
@@ -72,27 +73,23 @@ async function compare(context: BenchContext, off: readonly FastPath[], loads: r
   // If one fails, the other must still hand its processes to the scope.
   await Promise.allSettled(starting)
   const systems = await Promise.all(starting)
-  const [warmUpMs, windowMs] = quick ? [100, 200] : [1_500, 500]
+  const [warmUpMs, windowMs] = quick ? [100, 200] : [4_000, 1_000]
   const rows: Cell[][] = []
   for (const load of loads) {
     say(`${name}: ${load.name}`)
     await Promise.all(systems.map((system) => system(load, warmUpMs)))
-    const costs: Cost[][] = [[], []]
-    for (let round = 0; round < rounds; round++) {
-      await inTurns(
-        round,
-        systems.map((system, i) => async () => void costs[i]!.push(await system(load, windowMs))),
-      )
-    }
-    const each = (of: (fast: Cost, plain: Cost) => number) =>
-      measured(costs[0]!.map((fast, round) => of(fast, costs[1]![round]!)))
+    const pairs: Cost[][] = []
+    for (let round = 0; round < rounds; round++)
+      pairs.push(await Promise.all(systems.map((system) => system(load, windowMs))))
+    const [fast, plain] = [pairs.map((pair) => pair[0]!), pairs.map((pair) => pair[1]!)]
+    const ratioOf = (part: (cost: Cost) => number) => pairedRatio(fast.map(part), plain.map(part))
     rows.push([
       name,
       load.name,
-      each(total),
-      each((fast, plain) => plain.client - fast.client),
-      each((fast, plain) => plain.nodes - fast.nodes),
-      { ...each((fast, plain) => 100 * (1 - total(fast) / total(plain))), suffix: ' %' },
+      measured(fast.map(total)),
+      ratioOf(({ client }) => client),
+      ratioOf(({ nodes }) => nodes),
+      ratioOf(total),
     ])
   }
   return rows
@@ -129,8 +126,6 @@ async function start(
       warmUpMs: 0,
       windowMs,
     })
-    // Work that follows the last answer counts here, and must not disturb the other system.
-    await settled(cluster.pids)
     const after = await used()
     return { client: ((after[0] - before[0]) * 1e6) / calls, nodes: ((after[1] - before[1]) * 1e6) / calls }
   }

@@ -17,6 +17,7 @@ export interface FastPath {
 const inBoth = (...replacement: Replacement) => ({ inClient: replacement, inNodes: replacement })
 
 export const fastPathList: readonly FastPath[] = [
+  { name: 'none' },
   { name: 'native-sealing', inClient: ['crypto/src/seal/native.ts', './twins/native-sealing.ts'] },
   { name: 'native-sha256', ...inBoth('crypto/src/hash/sha256-node.ts', './twins/native-sha256.ts') },
   { name: 'node-tables', setting: 'CIPHERLOG_TUNING_SIGNATURE_TABLE_BYTES_MAX=0' },

@@ -34,6 +34,8 @@ async function lookups(context: BenchContext): Promise<Table> {
   const meter = scope.use(new Meter())
   const deployment = await Deployment.create((await loadSoftware(context))[0]!, join(folder, 'find'), 1, scope)
   const sizes = quick ? [40, 400] : [20_000, 200_000]
+  const counts = quick ? [5, 10] : [20, 200]
+  const costNames = ['requests', 'KB that the node reads', 'KB received'] as const
   const bySize: Measured[][] = []
   for (const size of sizes) {
     const namespace = `cars-${size}`
@@ -46,33 +48,38 @@ async function lookups(context: BenchContext): Promise<Table> {
     const began = performance.now()
     await deployment.operator.createIndex(namespace, 'owner', { fields: ['owner'] })
     const built = size / ((performance.now() - began) / 1000)
-    await deployment.restart()
-    const cars = (await deployment.connect()).kv(namespace)
-    const find = async (n: number) => {
-      const { entries } = await cars.findPage('owner', `owner-${n}`)
-      assert.deepEqual(
-        entries.map(({ name }) => name),
-        [`car-${n}`],
-      )
+    const figures: number[] = []
+    for (const count of counts) {
+      await deployment.restart()
+      const cars = (await deployment.connect()).kv(namespace)
+      const find = async (n: number) => {
+        const { entries } = await cars.findPage('owner', `owner-${n}`)
+        assert.deepEqual(
+          entries.map(({ name }) => name),
+          [`car-${n}`],
+        )
+      }
+      // Evenly spread, so that the lookups share as few bundles as the size allows.
+      const findEach = async () => {
+        for (let i = 0; i < count; i++) await find(Math.floor((i * size) / count))
+      }
+      await find(size - 1)
+      const costs = await meter.measure(deployment.pids[0]!, count, findEach)
+      figures.push(...costNames.map((name) => costs[name]))
     }
-    const count = quick ? 10 : 200
-    // Evenly spread, so that the lookups share as few bundles as the size allows.
-    const findEach = async () => {
-      for (let i = 0; i < count; i++) await find(Math.floor((i * size) / count))
-    }
-    await find(size - 1)
-    const costs = await meter.measure(deployment.pids[0]!, count, findEach)
-    bySize.push(
-      [costs.requests, costs['KB that the node reads'], costs['KB received'], built].map((value) => measured([value])),
-    )
+    bySize.push([...figures, built].map((value) => measured([value])))
   }
-  const titles = ['requests', 'KB that the node reads', 'KB received', 'records indexed per second by `indexes create`']
+  const titles = [
+    ...counts.flatMap((count) => costNames.map((name) => `${name}, mean of ${count} lookups`)),
+    'records indexed per second by `indexes create`',
+  ]
   return {
     title: 'A lookup of one record',
     columns: ['cost', ...sizes.map((size) => `${short(size)} records`), 'growth'],
     rows: titles.map((title, i) => [title, bySize[0]![i], bySize[1]![i], ratio(bySize[1]![i]!, bySize[0]![i]!)]),
     notes: [
       'One node, after a restart, and a new client with warm keys. The targets are at most 3 requests, and at most 2× for the node.',
+      'The longer series has more lookups than the smaller namespace has bundles, so most of them are served from caches there.',
     ],
   }
 }
