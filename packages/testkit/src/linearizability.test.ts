@@ -220,3 +220,15 @@ describe('small histories at random', () => {
     expect(Math.min(verdicts.good, verdicts.bad)).toBeGreaterThan(500)
   })
 })
+
+it('a history of 40,000 appends is checked within the default heap', () => {
+  const values = Array.from({ length: 40_000 }, (_, n) => `line ${n}`)
+  const at = (time: number) => ({ client: 'a', calledAt: time, returnedAt: time })
+  const history: LogOperation[] = values.map((value, position) => ({
+    ...at(position),
+    input: { type: 'append', value },
+    output: { position },
+  }))
+  history.push({ ...at(values.length), input: { type: 'read' }, output: { values } })
+  expect(checkLinearizable(logModel, history)).toEqual({ linearizable: true })
+})

@@ -9,6 +9,7 @@
  *
  * Invariant: an operation without a known end may take effect at any time after its call, or never.
  */
+import { hash } from 'node:crypto'
 
 /** One operation as its client saw it. */
 export interface Operation<Input, Output> {
@@ -77,7 +78,7 @@ export function checkLinearizable<State, Input, Output>(
       const after = model.step(state, input, output)
       if (after !== undefined) {
         flip(ordered, event.of)
-        const configuration = `${ordered.join()} ${model.keyOf(after)}`
+        const configuration = `${hash('sha256', ordered, 'base64')} ${model.keyOf(after)}`
         if (!seen.has(configuration)) {
           if (seen.size === configurationsMax) {
             throw new RangeError(`${configurationsMax} configurations did not decide a history of ${history.length}`)
@@ -203,19 +204,32 @@ export type LogOutput =
   | { readonly values: readonly string[] }
 export type LogOperation = Operation<LogInput, LogOutput>
 
+/** A log by its length and a hash chain of its values. A copy of the values in each state would take quadratic memory. */
+interface LogState {
+  readonly length: number
+  readonly digest: string
+}
+
+const emptyLog: LogState = { length: 0, digest: '' }
+
+const appended = ({ length, digest }: LogState, value: string): LogState => ({
+  length: length + 1,
+  digest: hash('sha256', JSON.stringify([digest, value]), 'base64'),
+})
+
 /** Values in the order in which they were appended. */
-export const logModel: Model<readonly string[], LogInput, LogOutput> = {
-  initial: [],
+export const logModel: Model<LogState, LogInput, LogOutput> = {
+  initial: emptyLog,
   step(state, input, output) {
     if (input.type === 'append') {
       if (output !== undefined && !('position' in output && output.position === state.length)) return undefined
-      return [...state, input.value]
+      return appended(state, input.value)
     }
     if (output === undefined) return state
     const same = 'values' in output && output.values.length === state.length
-    return same && output.values.every((value, at) => value === state[at]) ? state : undefined
+    return same && output.values.reduce(appended, emptyLog).digest === state.digest ? state : undefined
   },
-  keyOf: (state) => JSON.stringify(state),
+  keyOf: ({ digest }) => digest,
 }
 
 // Reports
