@@ -150,11 +150,10 @@ export class Envelopes {
   }
 
   /** The envelope is not on the log, or may not be. Once this resolves, the next seal makes another one. */
-  async forget(
-    keyset: Uint8Array,
-    keyEpoch: number,
-    { envelope, subject, log }: Pick<ContentKey, 'envelope' | 'subject' | 'log'>,
-  ): Promise<void> {
+  async forget(keyset: Uint8Array, keyEpoch: number, contentKey: ContentKey): Promise<void> {
+    const { envelope, subject, log } = contentKey
+    // A writer may still hold a key that has left the cache.
+    contentKey.isForgotten = true
     this.#options.keyring.removeContentKey(this.#options.cluster, envelope)
     this.#opened.delete(toHex(envelope))
     const keys = this.#sealing
