@@ -264,4 +264,22 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'history', by: 'admin', namespace: 'people', name: 'ada' },
     split('people'),
   ),
+  'a running program cannot read a log after the restore of a group whose lost leaves it has seen': {
+    nodes: 3,
+    steps: [
+      put('admin', 'people', ofAda),
+      { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada', hasList: false },
+      { op: 'tenantTransaction', by: 'fresh', namespace: 'events' },
+    ],
+  },
+  'a writer keeps using an erased envelope whose key has left its cache': {
+    nodes: 1,
+    smallCaches: true,
+    steps: [
+      put('veteran', 'prices', ofAda),
+      ...['bob', 'cy', 'dan'].map((subject) => put('veteran', 'people', { subject })),
+      eraseSubject,
+      put('veteran', 'prices', ofAda),
+    ],
+  },
 }

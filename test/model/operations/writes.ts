@@ -78,7 +78,9 @@ export const writes = {
     const kv = kvOf(await scene.handle(step.by), step)
     const all = [...names, 'cy', 'dan'].map((name) => putOf(scene, { ...step, name }))
     const first = scene.model.stored.commands.length
-    await send(scene, step, all, () =>
+    // With indexes, only the writes to one name keep their order.
+    const hasNoOrder = scene.model.stored.indexes.some(({ namespace }) => namespace === step.namespace)
+    await send(scene, { ...step, hasNoOrder }, all, () =>
       Promise.all(all.map(({ name, value }) => kv.put(name, value as Value, { subject: step.subject }))),
     )
     for (const { position } of scene.model.stored.commands.slice(first)) scene.kept.concurrent.add(position)
@@ -163,6 +165,7 @@ function optionsOf({ subject, ifPosition }: Write, { hours }: { readonly hours?:
 interface Sender {
   readonly by: Handle
   readonly key?: string | undefined
+  readonly hasNoOrder?: boolean
 }
 
 export function send(scene: Scene, step: Sender, all: readonly Write[], call: (log: Cipherlog) => Promise<Done[]>) {
@@ -177,7 +180,7 @@ export function record(scene: Scene, step: Sender, all: readonly Write[], done: 
   const { ciphertexts, wraps, envelopes } = scene.cluster.wire.take()
   const applied = [...all.entries()]
   // Writes in flight keep the order of their calls, unless the SDK has to seal them again under another content key.
-  if (ciphertexts.length > all.length && envelopes > 1) {
+  if (step.hasNoOrder === true || (ciphertexts.length > all.length && envelopes > 1)) {
     applied.sort(([a], [b]) => done[a]!.position.localeCompare(done[b]!.position, 'en', { numeric: true }))
   }
   for (const [i, write] of applied) {

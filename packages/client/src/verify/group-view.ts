@@ -13,7 +13,7 @@ import {
   type GroupEntry,
   type SuccessorStart,
 } from '@cipherlog/format'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
 import { receiptBytesMax, verifyGroupCheckpoint, type VerifiedCheckpoint } from '@cipherlog/registry'
 import type { Connection } from '../transport/connection.ts'
 import { checkExtends } from './consistency.ts'
@@ -24,7 +24,7 @@ import type { Lineage } from './lineage.ts'
 import { isSameLog, type LogId, type LogView } from './log-view.ts'
 import type { Logs } from './logs.ts'
 import type { ProvenView, RegistryView } from './registry-view.ts'
-import { proveLeaf } from './stored-command.ts'
+import { verifyRecord } from './stored-command.ts'
 
 /** The number of cached checkpoints of ended logs. All leaves of such a log are proven by its last checkpoint. */
 const openedMax = 16
@@ -78,7 +78,8 @@ export class GroupView implements LogView {
     await this.accept(connection, (await connection.checkpoint()).checkpoint)
     const { signed } = await connection.leaf(0)
     const { leafRecord, tlogProof } = decode(groupReceipt, await connection.receipt(0, startMsMax), receiptBytesMax)
-    await proveLeaf(this, connection, { index: 0, record: leafRecord, tlogProof })
+    const { checkpoint, proof } = parseTlogProof(tlogProof)
+    verifyRecord(await this.accept(connection, checkpoint), 0, leafRecord, proof)
     const { digest } = decode(leafRecordCodec, leafRecord)
     if (!equalBytes(sha256(signed), digest)) {
       throw new VerificationError(
@@ -153,9 +154,19 @@ export class GroupView implements LogView {
     const { size: treeSize, rootHash } = checkpoint
     const offered = { treeSize, rootHash, checkpoint: note }
     const { head } = this.trusted
-    if (head !== undefined) this.trusted.setCheckpoint(await checkExtends(connection, head, offered))
-    else await this.trusted.setHead({ ...this.current.registry.head, ...offered })
+    if (head === undefined) await this.trusted.setHead({ ...this.current.registry.head, ...offered })
+    else if (treeSize >= head.treeSize || !this.#isEndedAt(treeSize))
+      this.trusted.setCheckpoint(await checkExtends(connection, head, offered))
     return checkpoint
+  }
+
+  /**
+   * Whether the root log has recorded this size as the end of the group. After a restore, the client may have seen later
+   * leaves, which no replica has any more.
+   */
+  #isEndedAt(treeSize: number): boolean {
+    const { successors, recorded } = this.#entry
+    return successors !== undefined && recorded?.treeSize === treeSize
   }
 
   open(connection: Connection, note: string): Promise<VerifiedCheckpoint> {
