@@ -92,7 +92,7 @@ export function openRequest(line: string): OpenedRequest {
   const isSigned =
     verifyLabelled(request.publicKey, labels.joinRequest, bytes, signatures.client) &&
     verifyLabelled(request.reader.signingKey, labels.joinRequest, bytes, signatures.reader)
-  if (!isSigned) throw unfit('is not signed by the keys that it names; ask its sender for a new request')
+  if (!isSigned) throw invalid('is not signed by the keys that it names; ask its sender for a new request')
   return { ...request, isSigned }
 }
 
@@ -128,11 +128,11 @@ export async function acceptInvitation(keyring: Keyring, line: string): Promise<
     const plaintext = await openFromSender({ secretKey, enc, info, ciphertext }).catch(noResult)
     if (plaintext === undefined) continue
     const content = decode(invitationContent, plaintext, lineBytesMax)
-    if (!equalBytes(content.trustPolicy.cluster, cluster)) throw unfit('names two clusters; ask for another one')
+    if (!equalBytes(content.trustPolicy.cluster, cluster)) throw invalid('names two clusters; ask for another one')
     addKeys(keyring, cluster, content)
     return content
   }
-  throw unfit('answers the request of another keyring; send a request of your own to the operator')
+  throw invalid('answers the request of another keyring; send a request of your own to the operator')
 }
 
 function addKeys(keyring: Keyring, cluster: Uint8Array, { nameKeys, keysets }: InvitationContent): void {
@@ -158,18 +158,18 @@ export function decodeLine<T>(line: string, prefix: string, codec: Codec<T>): T 
 }
 
 const base64In = (text: string): string => text.replaceAll(/[^A-Za-z0-9+/=]/g, '')
-const lacksPrefix = (prefix: string): CipherlogError => unfit(`does not begin with ${prefix} Copy the whole line`)
+const lacksPrefix = (prefix: string): CipherlogError => invalid(`does not begin with ${prefix} Copy the whole line`)
 
 function decodeText<T>(text: string, codec: Codec<T>): T {
   try {
     return decode(codec, fromBase64(text), lineBytesMax)
   } catch (cause) {
     if (!(cause instanceof CipherlogError)) throw cause
-    throw unfit('is incomplete or was changed on its way; copy the whole line', cause)
+    throw invalid('is incomplete or was changed on its way; copy the whole line', cause)
   }
 }
 
-function unfit(what: string, cause?: unknown): CipherlogError {
+function invalid(what: string, cause?: unknown): CipherlogError {
   return new CipherlogError('ERR_INVITATION', `The line ${what}.`, { cause })
 }
 

@@ -118,7 +118,7 @@ export async function createTrusteesKeyset(
   const { plan, clients, ready } = file
   const missing = clients.filter((_, i) => !ready.some(([trustee]) => trustee === i))
   if (missing.length > 0)
-    throw unfit(`The key lacks the signature of ${missing.map(nameOf).join(', ')}; have them contribute.`)
+    throw invalid(`The key lacks the signature of ${missing.map(nameOf).join(', ')}; have them contribute.`)
   const { keyset, label } = plan
   const known = (await log.view.refresh()).registry.keyset(keyset)
   if (known?.current.activatedBy !== undefined) {
@@ -195,9 +195,9 @@ async function openFile(log: Cipherlog, text: string): Promise<OpenedFile> {
   const file = decodeFile(text)
   const { plan, dealings, ready } = file
   if (!equalBytes(plan.cluster, log.cluster))
-    throw unfit('The trustees make this key for another cluster; connect to that one.')
+    throw invalid('The trustees make this key for another cluster; connect to that one.')
   const problem = problemOfThreshold(plan.threshold, plan.trustees.length)
-  if (problem !== undefined) throw unfit(problem)
+  if (problem !== undefined) throw invalid(problem)
   const clients = await clientsOf(log, plan)
   for (const indexes of [dealings.map(([{ dealer }]) => dealer), ready.map(([trustee]) => trustee)]) {
     if (new Set(indexes).size < indexes.length || indexes.some((index) => index >= clients.length)) throw damaged()
@@ -254,18 +254,18 @@ async function clientsOf({ view }: Cipherlog, { trustees }: TrusteesPlan): Promi
   const clients = trustees.map((id) => {
     const client = registry.client(id)
     if (client === undefined || client.revoked !== undefined) {
-      throw unfit(`The trustee ${toHex(id)} is no client of this cluster, or is revoked; begin a key with others.`)
+      throw invalid(`The trustee ${toHex(id)} is no client of this cluster, or is revoked; begin a key with others.`)
     }
     const { reader } = client
     if (reader === undefined) {
-      throw unfit(
+      throw invalid(
         `The client ${nameOf(client)} has no reader keys; add it as a reader: \`cipherlog clients add --read\`.`,
       )
     }
     return { ...client, reader }
   })
   if (new Set(clients.map(({ reader }) => toHex(reader.signingKey))).size < clients.length) {
-    throw unfit('A trustee is named twice; name each once.')
+    throw invalid('A trustee is named twice; name each once.')
   }
   return clients
 }
@@ -292,11 +292,11 @@ function infoOf(plan: TrusteesPlan, dealer: number, recipient: number): Uint8Arr
 
 const nameOf = ({ id, label }: ClientEntry): string => label ?? toHex(id)
 
-const unfit = (message: string, cause?: unknown): CipherlogError =>
+const invalid = (message: string, cause?: unknown): CipherlogError =>
   new CipherlogError('ERR_TRUSTEES', message, { cause })
 
 const damaged = (cause?: unknown): CipherlogError =>
-  unfit('This is no file of trustees, or it was changed on its way; ask its sender for it again.', cause)
+  invalid('This is no file of trustees, or it was changed on its way; ask its sender for it again.', cause)
 
 const wrongDealing = (dealer: ClientEntry, what: string): CipherlogError =>
-  unfit(`The dealing of ${nameOf(dealer)} ${what}; nothing was signed. Begin a new key.`)
+  invalid(`The dealing of ${nameOf(dealer)} ${what}; nothing was signed. Begin a new key.`)

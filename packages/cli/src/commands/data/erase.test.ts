@@ -14,7 +14,7 @@ test('a script that waits for an erasure learns from the exit code that a replic
   const io = testIo()
   const output = createOutput(false, io)
   expect(() => showErased(output, { positions, isDone: true, replicas: [signed] }, true)).not.toThrow()
-  const open = { positions, isDone: false, replicas: [signed, silent] }
+  const open = { positions, isDone: false, replicas: [signed, { ...signed, replica: silent.replica }, signed, silent] }
   expect(() => showErased(output, open, true)).toThrow(
     expect.objectContaining({ exitCode: exitCodes.unavailable }) as CommandEnded,
   )

@@ -181,7 +181,11 @@ export function showErased(
   status: ErasureStatus & { readonly positions: readonly string[] },
   hasWaited: boolean,
 ): void {
-  const rows = status.replicas.map((replica) => [replica.replica.slice(0, 8), stateOf(replica)])
+  // A node answers once for each of its groups, and is done when all of them are.
+  const rows = [...Map.groupBy(status.replicas, ({ replica }) => replica)].map(([replica, answers]) => [
+    replica.slice(0, 8),
+    stateOf(answers.find(({ isDone }) => !isDone) ?? answers[0]!),
+  ])
   output.result(status, table(['replica', 'erased'], rows))
   if (status.isDone) return
   output.note(
