@@ -126,6 +126,19 @@ async function commandLine(pid: number): Promise<string> {
   } catch (error) {
     // ps exits with 1 if it finds no process.
     if ((error as { code?: unknown }).code === 1) return ''
+    if (isMissing(error) && process.platform === 'linux') return commandLineInProc(pid)
+    throw error
+  }
+}
+
+/** Slim container images have no `ps`. */
+async function commandLineInProc(pid: number): Promise<string> {
+  const read = () => readFileSync(`/proc/${pid}/cmdline`, 'utf8')
+  try {
+    // The file is empty for a moment while a process loads its program.
+    return read() || (await sleep(100).then(read))
+  } catch (error) {
+    if (isMissing(error) || (error as NodeJS.ErrnoException).code === 'ESRCH') return ''
     throw error
   }
 }

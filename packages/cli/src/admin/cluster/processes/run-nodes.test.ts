@@ -61,10 +61,9 @@ test('`down` finds a node that restarts while `down` checks whether the old proc
   await writeFile(node.pidFile, `${pid}\n`)
   const script = `#!/bin/sh
 case "$*" in *" ${pid}") echo ${again.pid} > '${node.pidFile}'; exit 1;; esac
-PATH="$REAL_PATH" exec ps "$@"
+exec cat "/proc/$5/cmdline"
 `
   await writeFile(join(tools, 'ps'), script, { mode: 0o755 })
-  vi.stubEnv('REAL_PATH', process.env['PATH'])
   vi.stubEnv('PATH', `${tools}:${process.env['PATH']}`)
   try {
     expect(await stopRunning(node)).toBe(true)
@@ -85,4 +84,16 @@ test('a pid file is removed only if it still names the same process', async () =
   removePidFile(node, '12\n')
   removePidFile(node, '12\n')
   expect(await readdir(node.directory)).toEqual([])
+})
+
+test('`down` stops a node on a machine without ps', async ({ onTestFinished }) => {
+  const node = nodeFiles(directory, 6)
+  await mkdir(node.directory, { recursive: true })
+  const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
+  const ended = new Promise((resolve) => child.once('exit', (_code, signal) => resolve(signal)))
+  onTestFinished(() => void child.kill('SIGKILL'))
+  onTestFinished(() => void vi.unstubAllEnvs())
+  await writeFile(node.pidFile, `${child.pid}\n`)
+  vi.stubEnv('PATH', node.directory)
+  expect([await stopRunning(node), await ended, await runningPid(node)]).toEqual([true, 'SIGTERM', undefined])
 })
