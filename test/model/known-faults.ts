@@ -282,4 +282,10 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       put('veteran', 'prices', ofAda),
     ],
   },
+  'a write that breaks a unique index hides that its idempotency key was used': onOneNode(
+    { op: 'createIndex', namespace: 'people', index: 'mail' },
+    ...['ada', 'bob'].map((name) =>
+      put('admin', 'people', { op: 'claim', name, mail: 'ada@example.org', key: 'job-1' }),
+    ),
+  ),
 }

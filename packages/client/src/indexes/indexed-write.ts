@@ -36,8 +36,8 @@ async function attempt(writer: Writer, committer: Committer, call: Call, isFirst
   const given = await Promise.all((call.writes as readonly AtomicWrite[]).map(async (write) => write.now()))
   const hasCondition = (index: number) => given[index]?.args?.condition !== undefined
   const repeated = (first: FirstCommand) => given.map((_, i) => first.next(i))
-  const resolveKey = async (mustAsk = false) =>
-    writer.idempotent.resolve(call, await writer.contexts.resolve(given, deadline), mustAsk)
+  const resolveKey = async (isRefused = false) =>
+    writer.idempotent.resolve(call, await writer.contexts.resolve(given, deadline), isRefused)
 
   let carrier: ResolvedWrite | undefined
   if (idempotencyKey !== undefined) {

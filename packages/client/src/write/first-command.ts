@@ -22,6 +22,8 @@ export interface KeyedWrite {
   readonly keyed: KeyedArguments
   /** If false, no log is asked when the namespace is in a single log. */
   readonly askFirst: boolean
+  /** The SDK has refused the command, so its log will not decide the key. */
+  readonly isRefused: boolean
   readonly deadline: Deadline | undefined
 }
 
@@ -46,7 +48,7 @@ async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCo
   if (others.length === 0 && !write.askFirst) return undefined
   // A group that has not synced the newest name key may still accept the command of an older client.
   const since = current.registry.nameKeys.at(-1)?.eventNumber
-  const logDecides = !hasRule(current.registry.namespace(namespace))
+  const logDecides = !write.isRefused && !hasRule(current.registry.namespace(namespace))
   const inOwn = firstIn(own, context, write)
   const found = await Promise.all([
     logDecides ? inOwn.catch(unlessLogDecides) : inOwn,

@@ -44,10 +44,14 @@ export class IdempotentWrites {
   /**
    * Asks the log for the key first, so that a job that runs again adds nothing to the log and proves no amount twice.
    * If two processes write at once, or if the log is not asked, the log decides.
-   * @param mustAsk - asks the log even during an import.
+   * @param isRefused - the write will not be sent, so the log is asked even during an import, and must answer.
    * @returns the equal command that has used the key, or else the first write, which carries the key for all of them.
    */
-  async resolve(call: Call, writes: readonly ResolvedWrite[], mustAsk = false): Promise<FirstCommand | ResolvedWrite> {
+  async resolve(
+    call: Call,
+    writes: readonly ResolvedWrite[],
+    isRefused = false,
+  ): Promise<FirstCommand | ResolvedWrite> {
     const writer = this.#writer
     const { isAtomic, deadline, rejections } = call
     const { write, context } = writes[0]!
@@ -58,8 +62,15 @@ export class IdempotentWrites {
     const keyed = await argumentsWith(call.idempotencyKey!, command, writer, write.args)
     // A proof is expensive. Under a rule, a repetition might not even be provable from the values that the first call left.
     const isProven = write.seal !== undefined || hasRule(context.namespace)
-    const askFirst = mustAsk || isProven || (isAtomic ? writer.view.logs.areMany : this.#newKeys < newKeysAskedMax)
-    const known = await knownCommand(writer.done, { client: writer.client, target, keyed, askFirst, deadline })
+    const askFirst = isRefused || isProven || (isAtomic ? writer.view.logs.areMany : this.#newKeys < newKeysAskedMax)
+    const known = await knownCommand(writer.done, {
+      client: writer.client,
+      target,
+      keyed,
+      askFirst,
+      isRefused,
+      deadline,
+    })
     this.#newKeys = known === undefined ? this.#newKeys + 1 : 0
     if (known !== undefined) return known
     const last = rejections?.at(-1)
