@@ -1,4 +1,5 @@
 /** A cluster with many logs that moves its groups by itself, while clients write and read. */
+import { statSync } from 'node:fs'
 import { cp, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -92,6 +93,10 @@ test('three nodes grow to six under load, and the load is balanced', async ({ on
   await auditAll()
 }, 600_000)
 
+/** The killed node may have created a partial tile without writing it. Only its next start would remove that file. */
+const isUnwrittenTile = (path: string): boolean =>
+  path.startsWith(cluster.nodes[1]!.dataDirectory) && /\.p\/\d+$/.test(path) && statSync(path).size === 0
+
 /** Audits the trail of the root log with those of all groups, as copies of what the nodes have. */
 async function auditAll(): Promise<void> {
   const groups = (await listGroups(cluster.log)).slice(1).map(({ group }) => group)
@@ -113,7 +118,7 @@ async function auditAll(): Promise<void> {
       )
       const written = trails.filter(({ size }) => size > 0).sort((a, b) => a.size - b.size)
       // A node that was stopped during its backfill also has the files of that work.
-      const filter = (path: string): boolean => !/(?:\/trail-from|\.tmp)$/.test(path)
+      const filter = (path: string): boolean => !/(?:\/trail-from|\.tmp)$/.test(path) && !isUnwrittenTile(path)
       for (const { trail } of written) await cp(trail, copy, { recursive: true, filter })
       return copy
     }
