@@ -4,10 +4,13 @@ import { pathToFileURL } from 'node:url'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { cpuSecondsOf } from '../cpu.ts'
 import { measured, pairedRatio, type Cell } from '../report.ts'
-import type { SealedWindow } from '../sealed-generator.ts'
+import type * as generatorModule from '../sealed-generator.ts'
+import type * as clusterModule from '../sealed.ts'
 import { rows, stored } from './etcd.ts'
 
-type Load = Pick<SealedWindow, 'identities' | 'proposers' | 'receipts' | 'reads'> & { readonly name: string }
+type Load = Pick<generatorModule.SealedWindow, 'identities' | 'proposers' | 'receipts' | 'reads'> & {
+  readonly name: string
+}
 type System = (load: Load, windowMs: number) => Promise<{ readonly rate: number; readonly cpu: number }>
 
 const loadList = rows.flatMap(({ name, atOnce, reads, how }): Load[] =>
@@ -65,8 +68,8 @@ export const versions: Bench = {
 /** Starts the nodes and the load of a checkout, with that checkout's own code. */
 async function start(context: BenchContext, checkout: string, name: string): Promise<System> {
   const moduleOf = (file: string): Promise<unknown> => import(pathToFileURL(resolve(checkout, 'bench', file)).href)
-  const { SealedCluster } = (await moduleOf('sealed.ts')) as typeof import('../sealed.ts')
-  const { SealedGenerator } = (await moduleOf('sealed-generator.ts')) as typeof import('../sealed-generator.ts')
+  const { SealedCluster } = (await moduleOf('sealed.ts')) as typeof clusterModule
+  const { SealedGenerator } = (await moduleOf('sealed-generator.ts')) as typeof generatorModule
   const cluster = await SealedCluster.create(join(context.folder, name), context)
   const generator = await SealedGenerator.create(cluster, context.scope)
   await generator.store(context.quick ? 300 : stored)
