@@ -31,7 +31,11 @@ export const versions: Bench = {
     const loads = loadList
       .filter(({ name }) => choices.only?.includes(name) ?? true)
       .toSorted((a, b) => a.identities - b.identities)
-    const systems = [await start(context, own, 'own'), await start(context, choices.checkout ?? own, 'other')]
+    // Both start together, because the one that started first would serve up to a fifth fewer gets.
+    const starting = [start(context, own, 'own'), start(context, choices.checkout ?? own, 'other')]
+    // If one fails, the other must still hand its processes to the scope.
+    await Promise.allSettled(starting)
+    const systems = await Promise.all(starting)
     const table: Cell[][] = []
     for (const load of loads) {
       say(load.name)
