@@ -192,9 +192,22 @@ export class EventSender {
       this.#ended?.throwIfAborted()
       const made = typeof operation === 'function' ? await operation() : operation
       const signed = signKeyEvent(await this.build(made), signers, role)
-      this.log.view.current.registry.checkUnplaced(signed)
+      await this.#check(signed)
       return this.#propose(signed, options, release)
     })
+  }
+
+  /** A refusal may rest on an outdated registry. A newer one refuses the event's number instead, so that it is built again. */
+  async #check(signed: Uint8Array): Promise<void> {
+    const { view } = this.log
+    const known = view.current.registry
+    try {
+      known.checkUnplaced(signed)
+    } catch (error) {
+      const newer = await view.find(({ registry }) => (registry.head.number > known.head.number ? registry : undefined))
+      if (newer === undefined) throw error
+      newer.checkUnplaced(signed)
+    }
   }
 
   /** As {@link Operator.quarantine}. */

@@ -6,6 +6,7 @@ import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { circuits, prover } from '../fixtures/test-prover.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { keyAges } from '../verify/key-ages.ts'
+import { Operator } from './operator.ts'
 
 const day = 86_400_000
 const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))
@@ -127,4 +128,12 @@ test('a version is destroyed once no sum needs it, and its secret leaves the key
   expect([1, 2].map((epoch) => keyring.keyVersion(cluster, keyset, epoch)?.length)).toEqual([undefined, 32])
   expect(await destroy(), 'another reader runs it later').toBeUndefined()
   expect(await (await connect({ prover })).counter('revenue').read({ cell: 'today' })).toMatchObject({ value: 17n })
+})
+
+test('a version can be retired by a handle that has not yet seen its successor', async () => {
+  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const late = new Operator(await connect(), { signers: [testLog.genesis.operator] })
+  await expect(late.retireKeyVersion(keyset, 1)).rejects.toMatchObject({ code: 'ERR_REGISTRY_KEY_STATE' })
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  expect((await late.retireKeyVersion(keyset, 1)).number).toBe(testLog.ledger.registry.head.number)
 })
