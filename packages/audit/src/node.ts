@@ -2,7 +2,7 @@
 import { constants, type Dirent } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
 import { packTableBytes, tableUpTo } from './packs.ts'
 import { sourceError, type TrailFile, type TrailSource } from './trail-source.ts'
 
@@ -26,6 +26,7 @@ const isPack = (path: string): boolean => /^tile\/(?:bundle|body)\//.test(path)
 /** Further files are read when the audit needs them. */
 const heldBytesMax = 16 * 1024 * 1024
 const listingsMax = 8
+const writeMs = 20
 
 /**
  * A trail in `directory`. A node may go on writing to it: the files that it replaces are read with the listing, and a pack that
@@ -61,7 +62,10 @@ export function trailDirectory(directory: string): TrailSource {
           if (isPack(path) && bytes !== undefined) packBytes.set(path, bytes)
           if (path.endsWith('.p') || isPartialTile(path)) isWhole = (await hold(path, bytes)) && isWhole
         })
-        if (!isWhole && listings < listingsMax) continue
+        // A node creates a tile a moment before it writes it.
+        const isWriting = files.some(({ path, bytes }) => bytes === 0 && path.startsWith('tile/') && !isPack(path))
+        if (isWriting) await sleep(systemClock, listings * writeMs)
+        if ((isWriting || !isWhole) && listings < listingsMax) continue
         return files.map(({ path, bytes }) => ({ path, bytes: held.get(path)?.length ?? bytes }))
       }
     },
