@@ -1,5 +1,5 @@
 /** Offline verification under Node: the whole main entry, trails in folders, and a verifier on threads. */
-import { constants, type Dirent } from 'node:fs'
+import { constants, type Dirent, type Stats } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
@@ -26,7 +26,11 @@ const isPack = (path: string): boolean => /^tile\/(?:bundle|body)\//.test(path)
 /** Further files are read when the audit needs them. */
 const heldBytesMax = 16 * 1024 * 1024
 const listingsMax = 8
-const writeMs = 20
+/** A file grows by whole pages while it is written. */
+const pageBytes = 4096
+/** How long a busy node may take from creating a tile to its first page, and from one page to the next. */
+const firstPageMs = 2000
+const nextPageMs = 100
 
 /**
  * A trail in `directory`. A node may go on writing to it: the files that it replaces are read with the listing, and a pack that
@@ -62,10 +66,7 @@ export function trailDirectory(directory: string): TrailSource {
           if (isPack(path) && bytes !== undefined) packBytes.set(path, bytes)
           if (path.endsWith('.p') || isPartialTile(path)) isWhole = (await hold(path, bytes)) && isWhole
         })
-        // A node creates a tile a moment before it writes it.
-        const isWriting = files.some(({ path, bytes }) => bytes === 0 && path.startsWith('tile/') && !isPack(path))
-        if (isWriting) await sleep(systemClock, listings * writeMs)
-        if ((isWriting || !isWhole) && listings < listingsMax) continue
+        if (!isWhole && listings < listingsMax) continue
         return files.map(({ path, bytes }) => ({ path, bytes: held.get(path)?.length ?? bytes }))
       }
     },
@@ -95,7 +96,8 @@ function filesIn(directory: string) {
           const path = folder === '' ? entry.name : `${folder}/${entry.name}`
           if (entry.isDirectory()) pending.push(path)
           else {
-            files.push({ path, bytes: entry.isFile() ? await sizeOf(locate(path)) : undefined })
+            const measure = path.startsWith('tile/') && !isPack(path) ? sizeOnceWritten : sizeOf
+            files.push({ path, bytes: entry.isFile() ? await measure(locate(path)) : undefined })
             await onFile(files.at(-1)!)
           }
           if (files.length > filesMax)
@@ -139,10 +141,26 @@ async function namesIn(location: string, folder: string): Promise<Dirent[] | und
   }
 }
 
-async function sizeOf(location: string): Promise<number | undefined> {
+/** A node writes a tile under its final name, so this waits while a new tile may still be empty or half written. */
+async function sizeOnceWritten(location: string): Promise<number | undefined> {
+  const deadline = systemClock.now() + firstPageMs
+  for (;;) {
+    const now = systemClock.now()
+    const stats = await statsOf(location)
+    if (stats === undefined || stats.size % pageBytes !== 0 || now > deadline) return stats?.size
+    // Unlike the time of modification, this one cannot be set by the archive that a trail came in.
+    if (Math.abs(now - stats.ctimeMs) > (stats.size === 0 ? firstPageMs : nextPageMs)) return stats.size
+    await sleep(systemClock, 5)
+  }
+}
+
+const sizeOf = async (location: string): Promise<number | undefined> => (await statsOf(location))?.size
+
+/** Undefined unless it is a regular file. */
+async function statsOf(location: string): Promise<Stats | undefined> {
   try {
     const stats = await lstat(location)
-    return stats.isFile() ? stats.size : undefined
+    return stats.isFile() ? stats : undefined
   } catch (error) {
     if (systemCode(error) === undefined) throw error
     return undefined
