@@ -129,6 +129,20 @@ describe('a node in a cluster with many logs', () => {
     expect((await many.write(alice, 'a')).verdicts).toEqual([verdicts.applied])
   })
 
+  it('finds a split point among all acknowledged keys on a follower, and among its own keys without a quorum', async () => {
+    many = await ManyLogs.start()
+    const { nodes } = many
+    const alice = await many.writer()
+    const leader = await many.group()
+    const splitPoints = () => Promise.all(many!.up.map(({ groups }) => groups.splitPointOf(leader.ledger.group)))
+    await until(() => nodes.every((node) => has(node, 'before')), 'each node has the group')
+    for (let n = 0; n < 12; n++) await many.write(alice, `name ${n}`)
+    const { at } = (await leader.ledger.splitPoint())!
+    expect(await splitPoints()).toEqual([at, at, at])
+    for (const node of nodes.slice(1)) await node.stop()
+    expect(await splitPoints()).toEqual([at])
+  })
+
   it('splits a group by an order of the root log, and each half has its data', async () => {
     many = await ManyLogs.start()
     const { nodes } = many

@@ -2,7 +2,7 @@
  * The root log and the groups of a node together: which of them run here (running-groups.ts), the work that their
  * leaders do for each other, and the orders that operators give.
  */
-import { RefusedError, toHex } from '@cipherlog/core'
+import { RefusedError, errorCode, toHex } from '@cipherlog/core'
 import type { OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
@@ -182,7 +182,15 @@ export class NodeGroups {
    * divided.
    */
   async splitPointOf(group: Uint8Array): Promise<Uint8Array | undefined> {
-    return (await this.find(toHex(group))?.ledger.splitPoint())?.at
+    const member = this.find(toHex(group))
+    try {
+      // A follower applies acknowledged writes only after a while, unless a caller waits for them.
+      if (member?.ledger.hasEnded === false) await member.replica.caughtUp()
+    } catch (error) {
+      // A group without a leader can still be given an order, and the keys here are then the best advice.
+      if (!['ERR_NOT_LEADER', 'ERR_UNAVAILABLE', 'ERR_BUSY'].includes(errorCode(error) ?? '')) throw error
+    }
+    return (await member?.ledger.splitPoint())?.at
   }
 
   /**
