@@ -26,8 +26,9 @@ const isPack = (path: string): boolean => /^tile\/(?:bundle|body)\//.test(path)
 /** Further files are read when the audit needs them. */
 const heldBytesMax = 16 * 1024 * 1024
 const listingsMax = 8
-/** A file grows by whole pages while it is written. */
-const pageBytes = 4096
+/** A file grows by whole pages of 4,096 bytes while it is written. A full tile of hashes has two. */
+const mayGrow = (path: string, bytes: number): boolean =>
+  bytes % 4096 === 0 && (path.startsWith('tile/entries/') || (/^tile\/\d/.test(path) && bytes < 8192))
 /** How long a busy node may take from creating a tile to its first page, and from one page to the next. */
 const firstPageMs = 2000
 const nextPageMs = 100
@@ -96,8 +97,7 @@ function filesIn(directory: string) {
           const path = folder === '' ? entry.name : `${folder}/${entry.name}`
           if (entry.isDirectory()) pending.push(path)
           else {
-            const measure = path.startsWith('tile/') && !isPack(path) ? sizeOnceWritten : sizeOf
-            files.push({ path, bytes: entry.isFile() ? await measure(locate(path)) : undefined })
+            files.push({ path, bytes: entry.isFile() ? await sizeOnceWritten(path, locate(path)) : undefined })
             await onFile(files.at(-1)!)
           }
           if (files.length > filesMax)
@@ -142,12 +142,12 @@ async function namesIn(location: string, folder: string): Promise<Dirent[] | und
 }
 
 /** A node writes a tile under its final name, so this waits while a new tile may still be empty or half written. */
-async function sizeOnceWritten(location: string): Promise<number | undefined> {
+async function sizeOnceWritten(path: string, location: string): Promise<number | undefined> {
   const deadline = systemClock.now() + firstPageMs
   for (;;) {
     const now = systemClock.now()
     const stats = await statsOf(location)
-    if (stats === undefined || stats.size % pageBytes !== 0 || now > deadline) return stats?.size
+    if (stats === undefined || !mayGrow(path, stats.size) || now > deadline) return stats?.size
     // Unlike the time of modification, this one cannot be set by the archive that a trail came in.
     if (Math.abs(now - stats.ctimeMs) > (stats.size === 0 ? firstPageMs : nextPageMs)) return stats.size
     await sleep(systemClock, 5)
