@@ -127,7 +127,7 @@ export class EventSender {
 
   /** As {@link Operator.propose}. */
   async propose(signed: Uint8Array, options: Omit<WaitOptions, keyof CallOptions>): Promise<AppliedEvent> {
-    this.log.view.current.registry.checkUnplaced(signed)
+    await this.#check(signed)
     return this.#propose(signed, options)
   }
 

@@ -1,4 +1,6 @@
 import { suites } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import { assembleKeyEvent, operatorSignature } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { Keyring } from '../keys/keyring.ts'
 import type { ReplicaStatus } from '../transport/connection.ts'
@@ -136,4 +138,13 @@ test('a version can be retired by a handle that has not yet seen its successor',
   await expect(late.retireKeyVersion(keyset, 1)).rejects.toMatchObject({ code: 'ERR_REGISTRY_KEY_STATE' })
   await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
   expect((await late.retireKeyVersion(keyset, 1)).number).toBe(testLog.ledger.registry.head.number)
+})
+
+test('a signed event can be sent by a handle that has not yet seen the event before it', async () => {
+  const { operator, keyring, keyset, testLog, connect } = await rules3()
+  const late = new Operator(await connect(), { signers: [] })
+  await operator.rotateKey({ keyset, readers: [keyring], graceMs: 0 })
+  const bytes = await operator.build({ type: 'endKeyVersion', keyset, keyEpoch: 1, to: keyEnds.retired })
+  const signed = assembleKeyEvent(bytes, [operatorSignature(bytes, testLog.genesis.operator)])
+  expect((await late.propose(signed)).number).toBe(testLog.ledger.registry.head.number)
 })
