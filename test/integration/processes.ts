@@ -17,6 +17,7 @@ import {
 import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'
+import { freePorts } from '../../packages/server/src/host/net/listen.ts'
 
 export const passphrase = 'a passphrase of the tests'
 
@@ -54,12 +55,26 @@ export interface ProcessOptions {
   readonly startWith?: (node: NodeFiles) => readonly string[]
 }
 
+/**
+ * The releases ignore `CIPHERLOG_PORT_RANGE`, so they could choose a port that another worker takes while its node is
+ * stopped. With a base port they use the ports that follow it, and those 100 higher.
+ */
+async function freeBasePort(nodes: number): Promise<number> {
+  const offsets = Array.from({ length: nodes }, (_, i) => [i, i + 100]).flat()
+  const free = await freePorts(2 * (100 + nodes))
+  const base = free.find((port) => offsets.every((offset) => free.includes(port + offset)))
+  if (base === undefined) throw new Error(`The range of this worker has no row of free ports for ${nodes} nodes.`)
+  return base
+}
+
 export async function startProcesses(options: ProcessOptions = {}): Promise<ProcessCluster> {
   const parent = await mkdtemp(join(tmpdir(), 'cipherlog-processes-'))
   const directory = join(parent, 'cluster')
   const { prepare, startWith, rulesVersion, create = createCluster } = options
   const rules = rulesVersion === undefined ? {} : { rulesVersion }
-  await create(directory, { name: 'test.example', nodes: options.nodes ?? 3, passphrase, logN: 14, ...rules })
+  const count = options.nodes ?? 3
+  const ports = create === createCluster ? {} : { basePort: await freeBasePort(count) }
+  await create(directory, { name: 'test.example', nodes: count, passphrase, logN: 14, ...rules, ...ports })
   const nodes = await listNodes(directory)
   const how = startWith === undefined ? {} : { startWith }
   let profile: Profile
