@@ -263,3 +263,20 @@ test.each([undefined, 'bank'])(
     expect(failures).toBeGreaterThan(3)
   },
 )
+
+test.for([false, true])(
+  'a range of time can begin in the millisecond of a split (backwards: %s)',
+  async (backwards) => {
+    const time = testLog.clock.time + 1000
+    Object.defineProperty(testLog.clock, 'time', { get: () => time, set() {} })
+    await log.kv('rates').put('before', 1)
+    await split()
+    await (await log.kv('rates').put('after', 2)).receipt()
+    const read = async (range: object) =>
+      (await log.read({ namespace: 'rates', backwards, ...range })).entries
+        .filter(({ op }) => op === 'put')
+        .map(({ logTime }) => logTime)
+    expect(await read({ since: time })).toEqual([time, time])
+    expect(await read({ until: time })).toEqual([])
+  },
+)

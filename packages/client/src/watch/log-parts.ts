@@ -182,7 +182,8 @@ async function statesAt(logs: readonly Log[], ms: number): Promise<ReadonlyMap<L
   const ofSuccessors = new Map<string, Promise<LogState>[]>(logs.map(({ origin }) => [origin, []]))
   const stateOf = async ({ context, generation, origin }: Log): Promise<LogState> => {
     if ((await Promise.all(ofSuccessors.get(origin)!)).some((state) => state !== 'not begun')) return 'ended'
-    return (await context.view.lineage.startedAt(generation)) > ms ? 'not begun' : 'serving'
+    // A predecessor may have commands of the very millisecond in which this log began.
+    return (await context.view.lineage.startedAt(generation)) >= ms ? 'not begun' : 'serving'
   }
   for (const log of logs.toReversed()) {
     const state = stateOf(log)

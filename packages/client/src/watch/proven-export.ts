@@ -64,10 +64,9 @@ export async function* provenExport(
   const self = whole.session?.identity.client
   const hadGrant = await mayRead(view, self, namespace)
   let [records, leftOut, withheld] = [0, 0, false]
-  // A log that ended in the very millisecond `since` may have commands of that time.
-  for await (const entry of follow(log, { namespace, since: since - 1, until }, signal, whole.readMsMax)) {
+  for await (const entry of follow(log, { namespace, since, until }, signal, whole.readMsMax)) {
     if (entry.caughtUp === true || entry.op !== appendOperation) continue
-    if (entry.verdict !== verdicts.applied || entry.logTime < since) continue
+    if (entry.verdict !== verdicts.applied) continue
     // A replica does not say why it withholds a body. From a client that may read, it withholds only what is gone.
     const isWithheld = entry.problem === 'ERR_POLICY_READ' && hadGrant
     withheld ||= isWithheld
