@@ -272,6 +272,13 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       { op: 'tenantTransaction', by: 'fresh', namespace: 'events' },
     ],
   },
+  'a node that has left a group keeps naming its leader, so that the group cannot be restored': {
+    nodes: 3,
+    steps: [
+      { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: false, fails: 2 },
+      { op: 'restoreGroup', group: 0, from: 'node' },
+    ],
+  },
   'a writer keeps using an erased envelope whose key has left its cache': {
     nodes: 1,
     smallCaches: true,

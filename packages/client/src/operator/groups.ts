@@ -10,7 +10,7 @@ import { withDeadline } from '../model/deadline.ts'
 import { memberAt } from '../transport/quorum-read.ts'
 import type { Cipherlog } from '../cipherlog.ts'
 import { noResult } from '../model/errors.ts'
-import type { ReplicaStatus } from '../transport/connection.ts'
+import type { Connection, ReplicaStatus } from '../transport/connection.ts'
 import { hasDirectory } from '../verify/directory.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 
@@ -143,5 +143,11 @@ async function groupInfo(log: Cipherlog, entry: GroupEntry): Promise<GroupInfo> 
 
 async function statusOf({ view, clock }: Cipherlog, entry: GroupEntry): Promise<ReplicaStatus> {
   const { replicas } = await view.logs.of(entry)
-  return withDeadline(clock, { timeoutMs: answerMsMax }, () => replicas.read((replica) => replica.status()))
+  const ask = async (replica: Connection): Promise<ReplicaStatus> => {
+    const status = await replica.status()
+    if (entry.members.members.some(({ peerId }) => toHex(peerId) === status.peerId)) return status
+    // A node that was moved out may still run its replica, which gets no news and so keeps naming the last leader.
+    throw new CipherlogError('ERR_UNAVAILABLE', `Node ${status.peerId} is not a member of the group; ask another one.`)
+  }
+  return withDeadline(clock, { timeoutMs: answerMsMax }, () => replicas.read(ask))
 }
