@@ -7,12 +7,12 @@ import { listGroups } from '@cipherlog/client/operator'
 import { encode, fromHex, systemRandom } from '@cipherlog/core'
 import { commandArguments } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { sealContent } from '../../packages/client/src/keys/seal-command.ts'
-import { encodeContent } from '../../packages/client/src/model/content.ts'
-import { startAgent } from '../support/agent.ts'
-import { interceptedDial } from '../support/intercept.ts'
-import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { sealContent } from '../../../packages/client/src/keys/seal-command.ts'
+import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import { startAgent } from '../../support/agent.ts'
+import { interceptedDial } from '../../support/intercept.ts'
+import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog

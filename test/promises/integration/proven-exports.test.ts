@@ -8,12 +8,12 @@ import { headerLine, parseHeader, recordLine, Trailer } from '@cipherlog/client/
 import { decode, fromHex, systemRandom, utf8 } from '@cipherlog/core'
 import { disclosure } from '@cipherlog/format/disclosure'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { auditExport, type ExportAuditOptions } from '../../packages/cli/src/export/audit-export.ts'
-import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { sealContent } from '../../packages/client/src/keys/seal-command.ts'
-import { encodeContent } from '../../packages/client/src/model/content.ts'
-import { eventually } from '../../packages/testkit/src/eventually.ts'
-import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+import { auditExport, type ExportAuditOptions } from '../../../packages/cli/src/export/audit-export.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { sealContent } from '../../../packages/client/src/keys/seal-command.ts'
+import { encodeContent } from '../../../packages/client/src/model/content.ts'
+import { eventually } from '../../../packages/testkit/src/eventually.ts'
+import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog

@@ -5,9 +5,9 @@ import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
 import { verifyDisclosure } from '@cipherlog/client/verify'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { eventually } from '../../packages/testkit/src/eventually.ts'
-import { passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { eventually } from '../../../packages/testkit/src/eventually.ts'
+import { passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let log: Cipherlog
