@@ -29,7 +29,8 @@ describe('createLogger()', () => {
     })
     const { logger, lines } = capture('debug')
     logger.error({ error, err: error, body: secret, nested: { deep: [{ seed: secret }], raw: secret.buffer } }, 'No.')
-    expect(lines[0]).not.toMatch(/171|abab|q6ur/i)
+    // The milliseconds of the time can be 171 too.
+    expect(lines[0]!.replace(/"time":"[^"]*"/, '')).not.toMatch(/171|abab|q6ur/i)
     const line = JSON.parse(lines[0]!) as { error: { code: string; details: unknown; cause: { code: string } } }
     expect(line.error).toMatchObject({
       code: 'ERR_X',
