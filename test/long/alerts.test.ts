@@ -139,14 +139,17 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await caughtUp(cluster, node)
   }
 
-  test('raises no alert for a healthy cluster', async () => {
+  test('raises no alert for a healthy new cluster, except that it has no backup', async () => {
     await load.progress(50)
     // What is said of the machine that runs the tests may be true: a busy one has a slow disk, and others fill it.
     const ofHost = new Set(['files-few', 'swapped', 'clock-free', 'keys-readable', 'disk-slow', 'disk-full-soon'])
     const alertsOfHost = new Set(['CipherlogSlowDisk', 'CipherlogDiskNearlyFull'])
     const found = async () => (await Promise.all(everyone.map(findings))).flat().filter(({ code }) => !ofHost.has(code))
     await expect.poll(found).toEqual([])
-    expect([...(await prometheus.firing()).keys()].filter((name) => !alertsOfHost.has(name))).toEqual([])
+    // Before Prometheus has scraped the nodes and waited out its rules, it has no alert for any cluster.
+    await prometheus.fires('CipherlogNoBackup')
+    const alerts = async () => [...(await prometheus.firing()).keys()].filter((name) => !alertsOfHost.has(name))
+    await expect.poll(alerts).toEqual(['CipherlogNoBackup'])
     await page.getByText(/ is the leader, and all reachable nodes are up to date/).waitFor()
   })
 
