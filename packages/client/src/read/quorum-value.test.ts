@@ -3,6 +3,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Dial } from '../transport/connection.ts'
+import { olderState } from '../transport/replicas.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis, type Call } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
@@ -88,6 +89,32 @@ test('a read of all replicas waits for one that lags', async () => {
   await writer.kv('orders').put('7', 'new')
   expect(await read('7', 'all')).toBe('new')
   expect(isLate).toBe(false)
+})
+
+test('a read of all replicas reports that one lags, also if its time ends during a retry', async () => {
+  await writer.kv('orders').put('7', 'old')
+  await freezeFirst()
+  await writer.kv('orders').put('7', 'new')
+  const { intercept, endpoints } = world.testLog
+  let asked = 0
+  // The first answer is compared with the others, the second is refused as too old, and the third never arrives.
+  world.testLog.intercept = (call, next) =>
+    call.method === 'value' && call.endpoint === endpoints[0] && ++asked > 2
+      ? new Promise(() => undefined)
+      : intercept(call, next)
+  await expect(read('7', 'all')).rejects.toMatchObject({ code: 'ERR_REPLICA_BEHIND' })
+})
+
+test('a read of all replicas reports that one is down, also if another has lagged and caught up', async () => {
+  await writer.kv('orders').put('7', 'new')
+  const { endpoints } = world.testLog
+  let asked = 0
+  world.testLog.intercept = (call, next) => {
+    if (call.endpoint === endpoints[2]) return new Promise(() => undefined)
+    if (call.method === 'value' && call.endpoint === endpoints[0] && ++asked === 1) throw olderState('orders')
+    return next()
+  }
+  await expect(read('7', 'all')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
 })
 
 test('a value that has expired is absent for a quorum too', async () => {

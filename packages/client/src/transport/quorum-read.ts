@@ -30,15 +30,19 @@ export async function quorumRead<T>(
   const needed = which === 'all' ? members.length : signers.quorum
   const deadline = clock.monotonic() + readMsMax
   let isOver = false
+  /** The latest error of each address that has not answered. The deadline can pass while one is being retried. */
+  const errors = new Map<string, unknown>()
   const askUntilAnswered = async (address: string): Promise<{ readonly member: string | undefined; value: T }> => {
     for (let attempt = 0; ; attempt++) {
       try {
         const connection = replicas.connection(address)
         const value = await ask(connection)
         replicas.events.answered(address)
+        errors.delete(address)
         return { member: await memberAt(connection, signers), value }
       } catch (error) {
         replicas.events.failed(address, error, replicas.addresses)
+        errors.set(address, error)
         const pause = replicas.backoff(attempt, error)
         if (isOver || faultOf(error) !== 'transient' || clock.monotonic() + pause > deadline) throw error
         await sleep(clock, pause)
@@ -50,7 +54,6 @@ export async function quorumRead<T>(
   const found = new Map<string, T>()
   /** Addresses without a valid answer. */
   const invalid = new Set<string>()
-  let last: unknown
   await replicas.routes?.settled
   try {
     while (found.size < needed) {
@@ -61,7 +64,7 @@ export async function quorumRead<T>(
       const left = deadline - clock.monotonic()
       const mayFindMore = replicas.routes?.continueSurvey() === true
       if (left <= 0 || (answers.awaited.length === 0 && !mayFindMore))
-        throw tooFew(found.size, members.length, which, last)
+        throw tooFew(found.size, members.length, which, [...errors.values()])
       const answer = await answers.next(Math.min(left, pollMs))
       if (answer === undefined) continue
       if ('value' in answer) {
@@ -69,10 +72,9 @@ export async function quorumRead<T>(
         if (member !== undefined) found.set(member, value)
         continue
       }
-      last = answer.error
-      const fault = faultOf(last)
+      const fault = faultOf(answer.error)
       if (fault === 'invalid') invalid.add(answer.address)
-      if (fault === 'final' || invalid.size > members.length - needed) throw last
+      if (fault === 'final' || invalid.size > members.length - needed) throw answer.error
     }
     return [...found.values()]
   } finally {
@@ -93,10 +95,11 @@ export async function memberAt(connection: Connection, { members }: CosignerSet)
   return member && toHex(member.peerId)
 }
 
-function tooFew(count: number, members: number, which: ReplicasAsked, cause: unknown): unknown {
+function tooFew(count: number, members: number, which: ReplicasAsked, errors: readonly unknown[]): CipherlogError {
   // The replica answers, but still has an older state than this client has seen.
-  if (cause instanceof BehindError) return cause
+  const behind = errors.find((error) => error instanceof BehindError)
+  if (behind !== undefined) return behind
   const wanted = which === 'all' ? 'all of them' : 'a quorum'
   const message = `${count} of ${members} replicas have answered, and this read needs ${wanted}. Start the others, or ask fewer with \`replicas\`.`
-  return new CipherlogError('ERR_UNAVAILABLE', message, { cause })
+  return new CipherlogError('ERR_UNAVAILABLE', message, { cause: errors.at(-1) })
 }
