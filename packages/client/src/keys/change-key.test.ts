@@ -5,6 +5,7 @@ import { Keyring } from './keyring.ts'
 import type { CommandOutcomeUnknownError } from '../write/sent-commands.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 const rules3 = async () => testWorld(await testGenesis({ rulesVersion: 3 }))
 /** A keyring of its own, as on another machine, or in a process that starts anew. */
@@ -145,7 +146,7 @@ test('a crash before the event is announced uses the same key again', async () =
 
 test('a command without an answer is applied once, although the key has changed since', async () => {
   const { connect, testLog } = await rules3()
-  const log = await connect({ proposeMsMax: 100 })
+  const log = await connect({ proposeMsMax: 100, clock: waitingClock(testLog.clock) })
   const orders = log.kv('orders')
   await orders.put('a', 0)
   const lost = async (isApplied: boolean): Promise<CommandOutcomeUnknownError> => {

@@ -7,6 +7,7 @@ import { olderState } from '../transport/replicas.ts'
 import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis, type Call } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 let writer: Cipherlog
@@ -20,7 +21,7 @@ afterEach(() => writer.close())
 
 /** What a client reads that has seen nothing yet. The first replica is the one that it would ask. */
 async function read(name: string, replicas: 'one' | 'quorum' | 'all', options: { readonly dial?: Dial } = {}) {
-  const log = await world.connect({ dial, readMsMax: 400, ...options })
+  const log = await world.connect({ dial, readMsMax: 400, clock: waitingClock(world.testLog.clock), ...options })
   try {
     return (await log.kv('orders').get(name, { replicas }))?.value
   } finally {

@@ -13,6 +13,7 @@ import {
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 import type { Done } from './done.ts'
 import { headBytesMax } from './seal-bundle.ts'
 
@@ -188,7 +189,7 @@ describe('exactly once', () => {
   })
 
   test('at the deadline, a command that may have been appended has an unknown outcome', async () => {
-    log = await world.connect({ proposeMsMax: 100 })
+    log = await world.connect({ proposeMsMax: 100, clock: waitingClock(world.testLog.clock) })
     await log.log('audit').append('first')
     world.testLog.intercept = (call, next) =>
       call.method === 'propose' ? Promise.reject(new ProposalOutcomeUnknownError()) : next()
@@ -199,7 +200,7 @@ describe('exactly once', () => {
   })
 
   test('at the deadline, a command that was never sent is reported as unsent', async () => {
-    log = await world.connect({ proposeMsMax: 100 })
+    log = await world.connect({ proposeMsMax: 100, clock: waitingClock(world.testLog.clock) })
     world.testLog.intercept = (call, next) =>
       call.method === 'propose' ? Promise.reject(new CipherlogError('ERR_UNAVAILABLE', 'down')) : next()
     await expect(log.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
@@ -323,7 +324,7 @@ describe('answers', () => {
   })
 
   test('if no answer verifies, none is accepted', async () => {
-    log = await world.connect({ proposeMsMax: 100 })
+    log = await world.connect({ proposeMsMax: 100, clock: waitingClock(world.testLog.clock) })
     world.testLog.intercept = async (call, next) => {
       const answer = (await next()) as object
       return call.method === 'propose' ? { ...answer, applied: new Uint8Array(3) } : answer

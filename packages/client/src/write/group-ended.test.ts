@@ -4,12 +4,13 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
   world = await testWorld(await testGenesis({ rulesVersion: 3 }))
-  log = await world.connect()
+  log = await world.connect({ clock: waitingClock(world.testLog.clock) })
   await world.operator.enableGroups()
   await log.log('audit').append('before')
 })
@@ -19,7 +20,7 @@ afterEach(() => log.close())
 async function split(ms: number): Promise<void> {
   const [group] = world.testLog.groups
   await group!.split(routingKeyOf('orders'))
-  setTimeout(() => void group!.record(), ms)
+  log.replicas.clock.after(ms, () => void group!.record())
 }
 
 test('a watch continues in the next group', async () => {
@@ -38,7 +39,7 @@ test.each([false, true])('a page has everything (backwards: %s)', async (backwar
   expect(entries.map(({ value }) => value)).toEqual(['before'])
 })
 
-test('a value, a list and a history are read', async () => {
+test('a value is read from the next group', async () => {
   const orders = log.kv('orders')
   await orders.put('7', 'paid')
   await split(300)
@@ -46,7 +47,7 @@ test('a value, a list and a history are read', async () => {
 })
 
 test('a write fails by its deadline if no other log takes over', async () => {
-  const hasty = await world.connect({ proposeMsMax: 500 })
+  const hasty = await world.connect({ proposeMsMax: 500, clock: waitingClock(world.testLog.clock) })
   await world.testLog.groups[0]!.split(routingKeyOf('orders'))
   await expect(hasty.log('audit').append('too late')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
   await hasty.close()

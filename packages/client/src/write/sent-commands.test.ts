@@ -4,6 +4,7 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { CommandOutcomeUnknownError } from './sent-commands.ts'
 import type { Intercept } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 const pass: Intercept = (_call, next) => next()
 let world: TestWorld
@@ -21,7 +22,7 @@ const mute =
   }
 
 async function unanswered(arrives: boolean, write: (log: Cipherlog) => Promise<unknown>) {
-  log = await world.connect({ proposeMsMax: 100 })
+  log = await world.connect({ proposeMsMax: 100, clock: waitingClock(world.testLog.clock) })
   await log.kv('orders').put('before', 0)
   world.testLog.intercept = mute(arrives)
   const error: unknown = await write(log).then(
@@ -60,7 +61,7 @@ describe('a command without an answer', () => {
   })
 
   test('finds its own outcome among the commands of its bundle', async () => {
-    log = await world.connect({ proposeMsMax: 100 })
+    log = await world.connect({ proposeMsMax: 100, clock: waitingClock(world.testLog.clock) })
     await log.log('audit').append('before')
     world.testLog.intercept = mute(true)
     const outcomes = await Promise.allSettled([1, 2, 3].map((amount) => log.log('audit').append(amount)))
@@ -102,7 +103,7 @@ describe('a command without an answer', () => {
   })
 
   test('is reported as unsent if only the opening of its session got no answer', async () => {
-    log = await world.connect({ proposeMsMax: 100 })
+    log = await world.connect({ proposeMsMax: 100, clock: waitingClock(world.testLog.clock) })
     world.testLog.intercept = mute(true)
     await expect(log.log('audit').append(1)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
     expect(world.testLog.proposals(3)).toEqual([])

@@ -8,6 +8,7 @@ import type { Dial } from '../transport/connection.ts'
 import { CommandOutcomeUnknownError } from './sent-commands.ts'
 import type { Call, Intercept, TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 let log: Cipherlog
@@ -175,7 +176,7 @@ describe('when a leader appends a bundle but reports a refusal', () => {
   })
 
   test('the outcome is unknown if the leader blocks every honest answer', async () => {
-    await connect({ proposeMsMax: 150 })
+    await connect({ proposeMsMax: 150, clock: waitingClock(world.testLog.clock) })
     world.testLog.intercept = (call, next) =>
       call.method === 'session'
         ? Promise.reject(new RefusedError('ERR_BUSY', 'busy'))

@@ -21,6 +21,7 @@ import type { LogPage } from '../../../../packages/client/src/watch/read-log.ts'
 import { CommandOutcomeUnknownError } from '../../../../packages/client/src/write/sent-commands.ts'
 import { testGenesis, type Call, type TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 let testLog: TestLog
@@ -201,7 +202,7 @@ describe('a bundle in flight when its log ends', () => {
 
   test('can be resolved later, also by another process', async () => {
     await log.close()
-    log = await world.connect({ proposeMsMax: 150 })
+    log = await world.connect({ proposeMsMax: 150, clock: waitingClock(world.testLog.clock) })
     await log.log('audit').append('second')
     let isCut = false
     switchAt('after', async () => void (isCut = true))

@@ -11,6 +11,7 @@ import {
 } from '../../../../packages/client/src/fixtures/test-bank.fixture.ts'
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
 import type { Kv } from '../../../../packages/client/src/values/kv.ts'
 import type { Transaction } from '../../../../packages/client/src/transactions/attempt.ts'
 
@@ -228,7 +229,7 @@ describe('nothing is written', () => {
   })
 
   test('by a callback that does not end in time, even if it ends later', async () => {
-    const impatient = await world.connect({ proposeMsMax: 20 })
+    const impatient = await world.connect({ proposeMsMax: 20, clock: waitingClock(world.testLog.clock) })
     const ended = Promise.withResolvers<void>()
     const slow = (on: Cipherlog) => async (tx: Transaction) => {
       tx.delete(on.kv('orders', { partition: 'ada' }), 'eur')

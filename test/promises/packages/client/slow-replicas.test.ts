@@ -1,10 +1,11 @@
-import { CipherlogError, systemClock, systemRandom } from '@cipherlog/core'
+import { CipherlogError, sleep, systemClock, systemRandom } from '@cipherlog/core'
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import { HedgeDelay } from '../../../../packages/client/src/transport/hedged-request.ts'
 import { Replicas } from '../../../../packages/client/src/transport/replicas.ts'
 import { type Intercept, JumpingClock } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
+import { waitingClock } from '../../../../packages/client/src/fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 beforeEach(async () => (world = await testWorld()))
@@ -85,7 +86,7 @@ describe('a replica that is busy', () => {
     world.testLog.intercept = async ({ endpoint, method }, next) => {
       if (endpoint !== preferred || method !== 'value') return next()
       if (isStuck(reads++)) return new Promise(() => undefined)
-      turn = turn.then(() => new Promise((resolve) => setTimeout(resolve, 10)))
+      turn = turn.then(() => sleep(log.replicas.clock, 10))
       await turn
       return next()
     }
@@ -94,7 +95,7 @@ describe('a replica that is busy', () => {
   }
 
   test('is given more time, and no second replica is asked', async () => {
-    const log = await world.connect({ readMsMax: 10_000 })
+    const log = await world.connect({ readMsMax: 10_000, clock: waitingClock(world.testLog.clock) })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').get('a')
     const asked = await busy(log)
@@ -104,7 +105,7 @@ describe('a replica that is busy', () => {
   })
 
   test('is not waited for if it answers later requests first', async () => {
-    const log = await world.connect({ readMsMax: 10_000 })
+    const log = await world.connect({ readMsMax: 10_000, clock: waitingClock(world.testLog.clock) })
     await log.kv('orders').put('a', 1)
     await log.kv('orders').get('a')
     const asked = await busy(log, (read) => read === 0)
