@@ -86,14 +86,17 @@ export async function logTail(node: NodeFiles, lines = 3): Promise<string[]> {
   if (log === undefined) return []
   try {
     const { size } = await log.stat()
-    const text = await readFrom(log, Math.max(0, size - tailBytes))
-    return text
-      .split('\n')
-      .filter((line) => line.trim() !== '')
-      .slice(-lines)
+    return lastLines(await readFrom(log, Math.max(0, size - tailBytes)), lines)
   } finally {
     await log.close()
   }
+}
+
+function lastLines(text: string, count: number): string[] {
+  return text
+    .split('\n')
+    .filter((line) => line.trim() !== '')
+    .slice(-count)
 }
 
 /** @deprecated Use {@link logTail}. */
@@ -131,20 +134,22 @@ async function waitUntilUp(
   for (;;) {
     // The log is read after this check, so that its last line is not missed.
     const over = ended
-    const apiUrl = announcedUrl(await readFrom(log, from))
+    const output = await readFrom(log, from)
+    const apiUrl = announcedUrl(output)
     if (apiUrl !== undefined) return apiUrl
-    if (over !== undefined) throw await startFailed(node, `ended with ${over}`)
+    if (over !== undefined) throw startFailed(node, `ended with ${over}`, output)
     if (performance.now() > deadline) {
       await end(child, exited, 'SIGKILL')
-      throw await startFailed(node, `did not serve within ${upMsMax / 1000} s`)
+      throw startFailed(node, `did not serve within ${upMsMax / 1000} s`, output)
     }
     await sleep(pollMs)
   }
 }
 
-async function startFailed(node: NodeFiles, how: string): Promise<CipherlogError> {
-  const tail = await logTail(node)
-  const last = tail.at(-1) ?? 'its log is empty'
+/** @param output - of this start only, because a line of an earlier run would name the wrong cause. */
+function startFailed(node: NodeFiles, how: string, output: string): CipherlogError {
+  const tail = lastLines(output, 3)
+  const last = tail.at(-1) ?? 'it has logged nothing'
   const problem = last.startsWith('ERR_WAL_LOST:')
     ? `has lost its data: mount its disk, or if that is gone, replace the node with \`cipherlog cluster replace ${node.number}\``
     : `${how}: ${last.replace(/\.$/, '')}`

@@ -25,6 +25,17 @@ test("startNodes() records a node's pid before it serves, so that `down` finds i
   expect(await readdir(node.directory)).toEqual(['node.log'])
 })
 
+test.each([
+  ['', 'ended with 3: it has logged nothing.'],
+  ['No space is left.', 'ended with 3: No space is left.'],
+])('a failed start reports its own output (%j), and not that of an earlier run', async (output, expected) => {
+  const node = nodeFiles(directory, 7)
+  await mkdir(node.directory, { recursive: true })
+  await writeFile(node.logFile, 'ERR_WAL_LOST: The disk is not mounted.\n')
+  const failing = () => ['sh', '-c', `echo ${output}; exit 3`]
+  await expect(startNodes([node], { startWith: failing })).rejects.toThrow(expected)
+})
+
 test('a process that exits does not hide a newer process of the same node', async () => {
   const node = nodeFiles(directory, 3)
   await mkdir(node.directory, { recursive: true })
