@@ -10,7 +10,7 @@ const reasons: Readonly<Record<string, string>> = {
     ceremony verify, trustees begin, polls list, polls result, receipt verify, audit policy, audit watch, audit evidence, demo tamper`,
   'It only calls a method of the SDK or the operator, which has a step.': `put, delete, append, add, resume, namespaces keep,
     clients change-key, keys create, keys rekey, trustees contribute, trustees register, polls create, polls vote, polls open`,
-  'It serves the SDK to other programs, and keeps no state of its own (integration/agent.test.ts, long/bridge.test.ts).':
+  'It serves the SDK to other programs, and keeps no state of its own (agent-calls.test.ts, long/bridge.test.ts).':
     'agent, bridge in, bridge out',
   'The model creates its clusters with the same function, and starts their nodes itself (long/operations.test.ts).':
     'init, up, down',

@@ -1,8 +1,7 @@
 /** Waits until nodes that have just started can commit, and registers the client of the cluster folder. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { readProfile } from '@cipherlog/client/profile'
-import { CipherlogError, errorCode, NotLeaderError, toHex } from '@cipherlog/core'
+import { CipherlogError, errorCode, NotLeaderError, sleep, systemClock, toHex } from '@cipherlog/core'
 import type { Context } from '../../context.ts'
 import { bestEffort, withAnonymousClient, withLog } from '../../session.ts'
 
@@ -37,7 +36,7 @@ export async function problemOf(register: () => Promise<void>, stopSignal: Abort
         if (!withoutQuorum.has(errorCode(error))) return error
         if (performance.now() > deadline) return noQuorum(error)
       }
-      await sleep(pollMs)
+      await sleep(systemClock, pollMs)
     }
     return undefined
   }

@@ -5,11 +5,6 @@ import { afterEach, beforeEach, describe, expect, it, test, vi } from 'vitest'
 import type { ClusterAdmin } from './admin.ts'
 import { bringIn, isUnlisted, listCosigner, promote, requireReplaceable, type NewMember } from './change-members.ts'
 
-// The fake clock does not reach Node's own promises of timers.
-vi.mock('node:timers/promises', () => ({
-  setTimeout: (ms: number) => new Promise((resolve) => setTimeout(resolve, ms)),
-}))
-
 const address = { peerId: '0a'.repeat(16), peers: '127.0.0.1:7444', api: 'https://127.0.0.1:7443' }
 const key = new Uint8Array(32)
 const member = { peerId: fromHex(address.peerId), tlsKey: key, logKey: key, cosignerKey: key, answerKey: key }

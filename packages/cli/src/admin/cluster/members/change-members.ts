@@ -10,10 +10,9 @@
  * A cluster with many logs can have more nodes than cosigners. The others are listed for groups, and follow the root log
  * as learners.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { listNodes, Operator } from '@cipherlog/client/operator'
 import type { Cipherlog } from '@cipherlog/client'
-import { CipherlogError, equalBytes, errorCode, fromHex, readU32, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode, fromHex, readU32, sleep, systemClock, toHex } from '@cipherlog/core'
 import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import type { NodeEntry } from '@cipherlog/registry'
 import type { ClusterAdmin, ClusterStatus } from './admin.ts'
@@ -110,7 +109,7 @@ async function requireQuorumWithout(admin: ClusterAdmin, peerId: string): Promis
       const message = `Without ${peerId} the voters that answer are no quorum, and the cluster would stop: ${hint}. Nothing was changed.`
       throw new CipherlogError('ERR_MEMBERSHIP_QUORUM', message, { details: { peerId, missing } })
     }
-    await sleep(pollMs)
+    await sleep(systemClock, pollMs)
   }
 }
 
@@ -248,7 +247,7 @@ export async function waitUntilCaughtUp(admin: ClusterAdmin, peerId: string, pro
       const message = `${peerId} holds ${matchIndex} of ${commitIndex} entries after ${catchUpMsMax / 60_000} minutes; check its log file, then repeat the command.`
       throw new CipherlogError('ERR_TIMEOUT', message, { details: { peerId, matchIndex, commitIndex } })
     }
-    await sleep(pollMs)
+    await sleep(systemClock, pollMs)
   }
 }
 
@@ -278,7 +277,7 @@ export async function waitUntilPublished(
         details: { peerId, transitionSize, ...(publishedSize === undefined ? {} : { publishedSize }) },
       })
     }
-    await sleep(pollMs)
+    await sleep(systemClock, pollMs)
   }
 }
 
@@ -336,7 +335,7 @@ async function changeWithTrail(
       first ??= lacking
       progress('trail', first - lacking, first)
     }
-    await sleep(pollMs)
+    await sleep(systemClock, pollMs)
   }
 }
 

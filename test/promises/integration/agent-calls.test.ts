@@ -7,9 +7,9 @@ import { text } from 'node:stream/consumers'
 import { run } from '@cipherlog/cli'
 import { verifyDisclosure } from '@cipherlog/client/verify'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { answered, description, startAgent, type Sent, type TestAgent } from '../support/agent.ts'
-import { createKv, passphrase, startProcesses, type ProcessCluster } from './processes.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { answered, description, startAgent, type Sent, type TestAgent } from '../../support/agent.ts'
+import { createKv, passphrase, startProcesses, type ProcessCluster } from '../../integration/processes.ts'
 
 let cluster: ProcessCluster
 let agent: TestAgent
