@@ -148,8 +148,8 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     await expect.poll(found).toEqual([])
     // Before Prometheus has scraped the nodes and waited out its rules, it has no alert for any cluster.
     await prometheus.fires('CipherlogNoBackup')
-    const alerts = async () => [...(await prometheus.firing()).keys()].filter((name) => !alertsOfHost.has(name))
-    await expect.poll(alerts).toEqual(['CipherlogNoBackup'])
+    const alerts = [...(await prometheus.firing()).keys()].filter((name) => !alertsOfHost.has(name))
+    expect(alerts).toEqual(['CipherlogNoBackup'])
     await page.getByText(/ is the leader, and all reachable nodes are up to date/).waitFor()
   })
 

@@ -1,4 +1,4 @@
-/** What `cipherlog up --detach` leaves running when it fails. */
+/** Tests which nodes keep running after `cipherlog up --detach` has failed. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -2,6 +2,7 @@
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
+import { dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
@@ -10,7 +11,7 @@ let world: TestWorld
 let log: Cipherlog
 beforeEach(async () => {
   world = await testWorld(await testGenesis({ rulesVersion: 3 }))
-  log = await world.connect({ clock: waitingClock(world.testLog.clock) })
+  log = await world.connect({ dial: dialManyValues(world.testLog), clock: waitingClock(world.testLog.clock) })
   await world.operator.enableGroups()
   await log.log('audit').append('before')
 })
@@ -39,11 +40,13 @@ test.each([false, true])('a page has everything (backwards: %s)', async (backwar
   expect(entries.map(({ value }) => value)).toEqual(['before'])
 })
 
-test('a value is read from the next group', async () => {
+test('a value, a list and a history are read from the next group', async () => {
   const orders = log.kv('orders')
   await orders.put('7', 'paid')
   await split(300)
-  expect((await orders.get('7'))?.value).toBe('paid')
+  const reads = [orders.get('7'), Array.fromAsync(orders.list()), Array.fromAsync(orders.history('7'))]
+  const paid = { value: 'paid' }
+  expect(await Promise.all(reads)).toMatchObject([paid, [paid], [paid]])
 })
 
 test('a write fails by its deadline if no other log takes over', async () => {
