@@ -44,9 +44,9 @@ test('a value, a list and a history are read from the next group', async () => {
   const orders = log.kv('orders')
   await orders.put('7', 'paid')
   await split(300)
-  const reads = [orders.get('7'), Array.fromAsync(orders.list()), Array.fromAsync(orders.history('7'))]
+  const reads = [orders.get('7'), orders.list().next(), orders.history('7').next()]
   const paid = { value: 'paid' }
-  expect(await Promise.all(reads)).toMatchObject([paid, [paid], [paid]])
+  expect(await Promise.all(reads)).toMatchObject([paid, { value: paid }, { value: paid }])
 })
 
 test('a write fails by its deadline if no other log takes over', async () => {
