@@ -126,11 +126,11 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
   })
 
   test('shows a disclosed record as text, names the damage of a changed one, and asks before it trusts a writer', async () => {
-    const disclose = async (rulesVersion: number) => {
+    const disclose = async (rulesVersion: number, version?: 1) => {
       const world = await testWorld(await testGenesis({ rulesVersion }))
       await using log = await world.connect()
       const { position } = await log.kv('orders').put('<b>plot</b>', '<img src=x onerror="foreign=1">\u202e\nvalid')
-      return [encodeTrustPolicy(log.trustPolicy), await log.disclose(position)] as const
+      return [encodeTrustPolicy(log.trustPolicy), await log.disclose(position, { version })] as const
     }
     await using opened = await open(`${cluster.endpoints[0]!}/#audit`)
     const { page, complaints } = opened
@@ -150,9 +150,15 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(await shown.locator('img, b').count()).toBe(0)
     expect(await shown.textContent()).toContain('that this record is the newest')
 
-    await drop(disclosure.with(-1, disclosure.at(-1)! ^ 1))
+    expect(await shown.textContent()).toContain("the writer's signature for the content")
+
+    await drop(...(await disclose(5, 1)))
+    await page.locator('.summary.warning').getByText('former replicas could have forged it').waitFor()
+
+    // The file ends with an empty list of key changes, after an operator's signature.
+    await drop(policy, disclosure.with(-3, disclosure.at(-3)! ^ 1))
     await heading('This disclosure is not valid')
-    await page.getByRole('main').getByText('ERR_DECODE_CHECKSUM').waitFor()
+    await page.getByRole('main').getByText('ERR_VERIFY_WRITER').waitFor()
     expect(await shown.count()).toBe(0)
 
     await drop(...(await disclose(4)))

@@ -44,6 +44,8 @@ export type Operation<T extends KeyOperation['type']> = Extract<KeyOperation, { 
 export interface ClientEntry {
   /** 16 bytes. */
   readonly id: Uint8Array
+  /** The number of the event that added it. */
+  readonly eventNumber: number
   /** Ed25519, 32 bytes. */
   readonly publicKey: Uint8Array
   /** Keys that it had before, the newest first. Their signatures stay valid. */
@@ -192,7 +194,7 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
   switch (operation.type) {
     case 'addClient': {
       const { client: id, publicKey, grants, label, reader, kemKey } = operation
-      state.clients.set(toHex(id), { id, publicKey, grants, label, reader, kemKey })
+      state.clients.set(toHex(id), { id, eventNumber: stamp.number, publicKey, grants, label, reader, kemKey })
       claimKeys(state, [useOfClient(id, publicKey)])
       return claimReaders(state, reader === undefined ? [] : [reader])
     }

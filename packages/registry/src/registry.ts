@@ -320,6 +320,16 @@ export class Registry {
     return { signed, digest, generation, leafIndex, logTime }
   }
 
+  /** The bytes of the leaf of an event that was applied. */
+  signedEvent(number: number): Uint8Array {
+    return this.#events[number]!.signed
+  }
+
+  /** The number of the event that replaced one of the `earlierKeys` of a client. */
+  endOfClientKey(publicKey: Uint8Array): number | undefined {
+    return this.#state.endEvents.get(toHex(publicKey))
+  }
+
   /** SHA-256 of an applied event without signatures; for event 0 it is `cluster`. */
   eventDigest(number: number): Uint8Array | undefined {
     return this.#events[number]?.digest

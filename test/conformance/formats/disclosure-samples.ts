@@ -1,8 +1,8 @@
-/** A sample of the layout of a disclosure. Its ciphertext and key are placeholders. */
+/** Samples of the layout of a disclosure. Their ciphertext and key are placeholders. */
 import { encode, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import * as format from '@cipherlog/format'
-import { disclosure } from '@cipherlog/format/disclosure'
+import { clientKeyProof, disclosure, disclosureV1 } from '@cipherlog/format/disclosure'
 import { sample, type Sample } from './sample.ts'
 import * as world from './world.ts'
 
@@ -13,14 +13,23 @@ const receipt = encode(format.receipt, {
   policyChain: encode(format.policyChain, [world.signedGenesisBytes, []]),
 })
 
+const record = {
+  receipt,
+  bundle: encode(format.signedCommandBundle, world.signedBundleValue),
+  command: 1,
+  ciphertext: sha256(utf8('ciphertext')),
+  messageKey: sha256(utf8('message key')),
+  receiptSha256: sha256(receipt),
+}
+
+const writerKey = {
+  operatorChanges: [],
+  addClient: encode(format.signedKeyEvent, world.addClient.signed),
+  keyChanges: [],
+}
+
 export const disclosureSamples: readonly Sample[] = [
-  sample(disclosure, {
-    version: 1,
-    receipt,
-    bundle: encode(format.signedCommandBundle, world.signedBundleValue),
-    command: 1,
-    ciphertext: sha256(utf8('ciphertext')),
-    messageKey: sha256(utf8('message key')),
-    receiptSha256: sha256(receipt),
-  }),
+  sample(disclosureV1, { version: 1, ...record }),
+  sample(disclosure, { version: 2, ...record, writerKey }),
+  sample(clientKeyProof, writerKey),
 ]

@@ -1,7 +1,7 @@
 /** What travels inside another format fits the limit it has there, with every field at its own limit. */
 import type { Codec } from '@cipherlog/core'
 import * as format from '@cipherlog/format'
-import { disclosure, disclosureBytesMax } from '@cipherlog/format/disclosure'
+import { clientKeyProof, disclosure, disclosureBytesMax, disclosureV1 } from '@cipherlog/format/disclosure'
 import { hardState, hardStateBytesMax } from '@cipherlog/format/hard-state'
 import { expect, it } from 'vitest'
 import { encodedBytesMax } from '../../../scripts/format-docs/size.ts'
@@ -44,9 +44,26 @@ it.each<[string, Codec<unknown>, number]>([
   ['the receipt of a group, in a disclosure', format.groupReceipt, limitIn(disclosure, 'receipt')],
   ['a signed bundle, in a disclosure', format.signedCommandBundle, limitIn(disclosure, 'bundle')],
   ['a disclosure', disclosure, disclosureBytesMax],
+  ['a disclosure of version 1', disclosureV1, disclosureBytesMax],
   ['a log entry', format.logEntry, format.logEntryBytesMax],
   ['a membership change, in a log entry', format.membershipChange, format.membershipChangeBytesMax],
   ['a HardState', hardState, hardStateBytesMax],
 ])('%s', (_, codec, limit) => {
   expect(encodedBytesMax(codec)).toBeLessThanOrEqual(limit)
+})
+
+it('every signed event that adds a client or sets operators, in the proof of a key', () => {
+  const { shape } = format.keyOperation
+  if (shape.kind !== 'choice' || clientKeyProof.shape.kind !== 'record') throw new TypeError('the shapes have changed')
+  const around = (outer: Codec<unknown>, inner: number) => encodedBytesMax(outer) - inner
+  const signedBytesMax = (type: string) =>
+    around(format.signedKeyEvent, format.keyEventBytesMax) +
+    around(format.keyEvent, encodedBytesMax(format.keyOperation)) +
+    // The tag of the case takes three bytes.
+    3 +
+    encodedBytesMax(shape.cases.find(({ name }) => name === type)!.codec)
+  const changes = clientKeyProof.shape.fields[0]!.codec.shape
+  if (changes.kind !== 'array') throw new TypeError('the changes of operators are no array')
+  expect(signedBytesMax('setOperators')).toBeLessThanOrEqual(encodedBytesMax(changes.item) - 3)
+  expect(signedBytesMax('addClient')).toBeLessThanOrEqual(limitIn(clientKeyProof, 'addClient'))
 })

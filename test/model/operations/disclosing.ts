@@ -1,7 +1,9 @@
 /** Disclosures of single records, and the receipts of what is read. */
 import assert from 'node:assert/strict'
 import type { Cipherlog } from '@cipherlog/client'
-import { verifyDisclosure } from '@cipherlog/client/verify'
+import { verifyDisclosure, type VerifiedDisclosure } from '@cipherlog/client/verify'
+import { decode, encode } from '@cipherlog/core'
+import { disclosure as codec, disclosureV1 } from '@cipherlog/format/disclosure'
 import { ruledNamespace, type Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { by, codeOf, kvOf, oneOf, operation, pick, picked, skipped } from './operation.ts'
@@ -61,9 +63,19 @@ async function checkDisclosure({ model, kept }: Scene, log: Cipherlog, command: 
     [position, namespace, op, name, partition, command.value, command.expiresAt !== undefined],
     'a disclosed record',
   )
+  assert.equal(shown.restsOn, 'signature', 'the proof of a disclosed record')
   assert.deepEqual(shown.tags, command.tags, 'the tags of a disclosed record')
   const isInPartition = op === 'append' && partition !== undefined
   const partitionId = isInPartition ? await log.log(namespace, { partition }).partitionId() : undefined
   assert.equal(shown.partitionId, partitionId, 'the partition id of a disclosed record')
+  checkFirstVersion(log, disclosure, shown)
   kept.disclosures.push({ disclosure, shown })
+}
+
+/** Anybody can strip the writer's key from a file. The verifier must then say so, and refuse the file on request. */
+function checkFirstVersion(log: Cipherlog, file: Uint8Array, shown: VerifiedDisclosure): void {
+  const disclosure = encode(disclosureV1, { ...decode(codec, file), version: 1 })
+  assert.deepEqual(verified(log, disclosure), { ...shown, restsOn: 'quorum' }, 'a disclosure of version 1')
+  const demands = { trustPolicy: log.trustPolicy, trustWriter: true, requireSignature: true }
+  assert.throws(() => verifyDisclosure({ disclosure, ...demands }), { code: 'ERR_POLICY_SIGNATURE' })
 }

@@ -4,6 +4,8 @@ import { dirname, join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog } from '@cipherlog/client'
 import { verifyDisclosure } from '@cipherlog/client/verify'
+import { decode, encode } from '@cipherlog/core'
+import { disclosure as codec } from '@cipherlog/format/disclosure'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { eventually } from '../../../packages/testkit/src/eventually.ts'
@@ -54,10 +56,28 @@ test('receipt verify shows a disclosed record as text, and says what is not prov
   expect(JSON.parse(out)).toMatchObject({ position, operation: 'put', name: 'plot-7', value, binding: 'committed' })
 
   const bytes = await readFile(file('plot'))
-  await writeFile(file('changed'), bytes.with(-1, bytes.at(-1)! ^ 1))
+  await writeFile(file('changed'), encode(codec, { ...decode(codec, bytes), receiptSha256: new Uint8Array(32) }))
   const failed = { code: 1, out: '', err: expect.stringContaining('ERR_DECODE_CHECKSUM') as string }
   expect(await attempt(['receipt', 'verify', file('changed')])).toEqual(failed)
   expect(await attempt(['disclose', 'plot-7', '--out', file('none')])).toMatchObject({ code: 2 })
+})
+
+test('receipt verify says what a file rests on, and --require-signature refuses version 1 and a receipt', async () => {
+  const put = await cipherlog('put', 'deeds', 'plot-8', 'Bob', '--receipt', file('receipt'), '--json')
+  const { position } = JSON.parse(put) as { position: string }
+  await cipherlog('disclose', position, '--out', file('v2'))
+  await cipherlog('disclose', position, '--out', file('v1'), '--file-version', '1')
+  const shown = async (...words: string[]): Promise<unknown> =>
+    JSON.parse(await cipherlog('receipt', 'verify', ...words, '--json'))
+  expect(await shown(file('v2'), '--require-signature')).toMatchObject({ restsOn: 'signature' })
+  expect(await shown(file('v1'))).toMatchObject({ restsOn: 'quorum', value: 'Bob' })
+  expect(await cipherlog('receipt', 'verify', file('v1'))).toMatch(
+    /\nvalid, if no quorum of present or former replicas has forged it\n$/,
+  )
+  const refused = { code: 1, out: '', err: expect.stringContaining('ERR_POLICY_SIGNATURE') as string }
+  for (const name of ['v1', 'receipt']) {
+    expect(await attempt(['receipt', 'verify', file(name), '--require-signature'])).toEqual(refused)
+  }
 })
 
 test('a value from before rules 5 is shown only with --trust-writer', async () => {

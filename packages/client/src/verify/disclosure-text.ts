@@ -17,6 +17,7 @@ export interface DisclosureText {
 export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
   const { position, namespace, op, name, partition, partitionId, tags, value, client, logTime, expiresAt, binding } =
     verified
+  const isSigned = verified.restsOn === 'signature'
   const facts = {
     position,
     'log time': timeText(logTime),
@@ -29,6 +30,9 @@ export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
     value: value === undefined ? undefined : valueText(value),
     expires: expiresAt === undefined ? undefined : timeText(expiresAt),
     binding: binding === 'committed' ? 'the ciphertext has no other content' : 'only if the writer was honest',
+    'rests on': isSigned
+      ? "the writer's signature for the content, and a quorum of replicas for the time and the verdict"
+      : "a quorum of replicas alone: this file has version 1, which lacks the writer's key",
   }
   return {
     facts: Object.entries(facts).flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const])),
@@ -36,7 +40,9 @@ export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
       ...(binding === 'writer' ? ['that its writer has prepared no second content for somebody else'] : []),
       'that this record is the newest, or that the log still has it',
       op === 'append' ? 'that readers can open it' : 'that readers can open it, or find it under this name',
-      "that the replicas were right about the client's signature and rights, which an audit checks",
+      isSigned
+        ? "that the time, the verdict and the writer's rights are true: a quorum of present or former replicas could misstate them, which an audit reveals"
+        : 'that this client wrote it: a quorum of present or former replicas could have forged the whole file, which an audit reveals',
     ],
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Verifies disclosures (docs/reference/protocol.md "Disclosures") offline, with the trust policy alone.
  *
- * Invariant: every field of a result is covered by the quorum's signature. A receipt also has bytes that no signature
+ * Invariant: every field of a result is covered by the quorum's signature, or by the writer's and the operators'. A receipt also has bytes that no signature
  * covers, such as the lines of further signers, so the result says nothing about who has signed the checkpoint or when.
  */
 import {
@@ -19,8 +19,9 @@ import { openWithMessageKey } from '@cipherlog/crypto/seal/value'
 import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@cipherlog/format'
 import type { CommandHead, TrustPolicy, Verdict } from '@cipherlog/format'
 import { contextBytes } from '@cipherlog/format/command-bundle'
-import { disclosure as disclosureCodec, disclosureBytesMax } from '@cipherlog/format/disclosure'
+import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { verifyReceipt } from '@cipherlog/registry'
+import { verifyBundleSigner } from '@cipherlog/registry/client-key-proof'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { decodeContent, type Tags, type Value } from '../model/content.ts'
 
@@ -51,6 +52,12 @@ export interface VerifiedDisclosure<T = Value> {
    * which is possible for values that were written before rules 5.
    */
   readonly binding: 'committed' | 'writer'
+  /**
+   * What proves the writer and the content. `signature`: the writer's own signature, under a key that operators have
+   * registered. `quorum`: only the keys of a quorum of present or former replicas, because the file has version 1. The
+   * position, the time and the verdict always rest on such a quorum.
+   */
+  readonly restsOn: 'signature' | 'quorum'
   /** The signed tree that contains the command. */
   readonly checkpoint: { readonly origin: string; readonly size: number; readonly rootHash: Uint8Array }
 }
@@ -59,19 +66,31 @@ export interface VerifiedDisclosure<T = Value> {
  * Verifies the result of `log.disclose`, and returns the record. It does not prove that the value is the newest, that
  * readers can open it, or that they find it under its name.
  * @param parts.trustWriter - also accepts a value without a key commitment, whose `binding` is then `writer`.
+ * @param parts.requireSignature - refuses a file of version 1, which replicas can forge without the writer.
  * @throws as `verifyReceipt`; DecodeError `ERR_DECODE_*`; CipherlogError `ERR_NOT_DISCLOSABLE`.
- * @throws VerificationError `ERR_VERIFY_NOT_APPLIED`, `ERR_VERIFY_BODY`, `ERR_VERIFY_MESSAGE_KEY`.
- * @throws PolicyError `ERR_POLICY_RESTORED`; `ERR_POLICY_BINDING` if the value needs `trustWriter`.
+ * @throws VerificationError `ERR_VERIFY_NOT_APPLIED`, `ERR_VERIFY_BODY`, `ERR_VERIFY_MESSAGE_KEY`, `ERR_VERIFY_WRITER`.
+ * @throws PolicyError `ERR_POLICY_RESTORED`, `ERR_POLICY_SIGNATURE`; `ERR_POLICY_BINDING` if the value needs `trustWriter`.
  */
 export function verifyDisclosure<T = Value>(parts: {
   readonly disclosure: Uint8Array
   readonly trustPolicy: TrustPolicy
   readonly trustWriter?: boolean | undefined
+  readonly requireSignature?: boolean | undefined
 }): VerifiedDisclosure<T> {
-  const { disclosure, trustPolicy, trustWriter } = parts
+  const { disclosure, trustPolicy, trustWriter, requireSignature } = parts
   checkArgument('the disclosure', disclosure, 'Uint8Array')
-  checkOptions('verifyDisclosure', { trustWriter }, { trustWriter: ['boolean'] })
-  const fields = decode(disclosureCodec, disclosure, disclosureBytesMax)
+  checkOptions(
+    'verifyDisclosure',
+    { trustWriter, requireSignature },
+    { trustWriter: ['boolean'], requireSignature: ['boolean'] },
+  )
+  const fields = decodeDisclosure(disclosure)
+  if (fields.version === 1 && requireSignature === true) {
+    throw new PolicyError(
+      'ERR_POLICY_SIGNATURE',
+      "The disclosure has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for a file of version 2.",
+    )
+  }
   const { receipt, bundle, command, ciphertext, messageKey } = fields
   const verified = verifyReceipt({ receipt, bundle, command, trustPolicy })
   const { position, head, leafRecord, checkpoint } = verified
@@ -87,6 +106,7 @@ export function verifyDisclosure<T = Value>(parts: {
   const op = disclosableOperation(position, head)
   const { logTime } = leafRecord
   const client = leafRecord.client!.slice()
+  if (fields.version === 2) verifyBundleSigner({ receipt, proof: fields.writerKey, client, signedBundle: bundle })
   const { content, binding } = openDisclosed({ cluster: trustPolicy.cluster, client, head, ciphertext, messageKey })
   // This check comes last, because every other one names a more exact cause.
   if (!equalBytes(sha256(receipt), fields.receiptSha256)) {
@@ -113,6 +133,7 @@ export function verifyDisclosure<T = Value>(parts: {
     logTime,
     ...(expiry && { expiresAt: expiryTime(expiry, logTime) }),
     binding,
+    restsOn: fields.version === 1 ? 'quorum' : 'signature',
     checkpoint: { origin: checkpoint.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
   }
 }

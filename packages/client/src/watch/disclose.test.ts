@@ -2,13 +2,21 @@ import assert from 'node:assert/strict'
 import { createCipheriv, createDecipheriv } from 'node:crypto'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { concatBytes, decode, encode, errorCode, systemRandom, toHex } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
 import { messageKeyOf, padme } from '@cipherlog/crypto/seal'
-import { receipt as receiptCodec } from '@cipherlog/format'
-import { disclosure as codec, disclosureBytesMax } from '@cipherlog/format/disclosure'
+import {
+  leafRecord as leafCodec,
+  receipt as receiptCodec,
+  signedCommandBundle,
+  type LeafRecord,
+} from '@cipherlog/format'
+import { disclosure as codec, disclosureBytesMax, disclosureV1 } from '@cipherlog/format/disclosure'
+import { leafHash } from '@cipherlog/merkle/verify'
+import { encodeReceipt } from '@cipherlog/registry'
 import type { Cipherlog } from '../cipherlog.ts'
 import { bankWorld, endLocksBeforeReads, partAccounts } from '../fixtures/test-bank.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
-import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { everything, testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 import { Envelopes } from '../keys/envelopes.ts'
 import { Keyring } from '../keys/keyring.ts'
 import { contextOf, withBodies } from '../keys/seal-command.ts'
@@ -39,6 +47,17 @@ const changed = (file: Uint8Array, fields: Partial<ReturnType<typeof codec.read>
 async function forced(of: Cipherlog, position: string, valid: Uint8Array): Promise<Uint8Array> {
   const { receipt, command } = await commandAt(of, position)
   return changed(valid, { receipt: receipt.bytes, bundle: receipt.bundle, command })
+}
+
+/** The file with another bundle or leaf, in a tree of one leaf that the replicas have signed. */
+function forgedByHosts(file: Uint8Array, bundle: Uint8Array, changes: Partial<LeafRecord> = {}) {
+  const fields = decode(codec, file)
+  const { leafRecord: honest, policyChain } = decode(receiptCodec, fields.receipt)
+  const leafRecord = encode(leafCodec, { ...decode(leafCodec, honest), digest: sha256(bundle), ...changes })
+  const tree = { size: 1, rootHash: leafHash(leafRecord) } as Parameters<TestWorld['testLog']['note']>[0]
+  const checkpoint = world.testLog.note(tree)
+  const receipt = encodeReceipt({ leafRecord, leafIndex: 0, inclusionProof: [], checkpoint, policyChain })
+  return { ...fields, bundle, receipt, receiptSha256: sha256(receipt) }
 }
 
 /** Flips one bit of each byte in turn. @returns the codes of the failures, and `same` if a changed file had the same result. */
@@ -79,10 +98,54 @@ describe('a disclosure', () => {
       logTime: leafRecord.logTime,
       expiresAt: leafRecord.logTime + 3_600_000,
       binding: 'committed',
+      restsOn: 'signature',
       checkpoint: { origin: log.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
     })
     expect(await shown(deletion)).toMatchObject({ op: 'delete', name: 'a', partition: 'acme', value: undefined })
     expect(await shown(append)).toMatchObject({ op: 'append', namespace: 'audit', name: '', value: 'signed in' })
+  })
+
+  test('that replicas have forged fails, and passes as version 1 only if the verifier does not require the signature', async () => {
+    const file = await log.disclose((await log.log('audit').append('paid')).position)
+    const [bytes] = decode(signedCommandBundle, decode(codec, file).bundle)
+    const forged = forgedByHosts(file, encode(signedCommandBundle, [bytes, systemRandom.bytes(64)]))
+    expect(() => verify(encode(codec, forged))).toThrow(withCode('ERR_VERIFY_WRITER', 'has not signed'))
+
+    const disclosure = encode(disclosureV1, { ...forged, version: 1 })
+    expect(verify(disclosure)).toMatchObject({ value: 'paid', restsOn: 'quorum' })
+    expect(disclosureText(verify(disclosure)).notProven.join()).toContain('former replicas could have forged')
+    const demands = { trustPolicy: log.trustPolicy, requireSignature: true }
+    expect(() => verifyDisclosure({ disclosure, ...demands })).toThrow(withCode('ERR_POLICY_SIGNATURE'))
+    expect(verifyDisclosure({ disclosure: file, ...demands }).value).toBe('paid')
+  })
+
+  test('fails if replicas name another writer, although they can name another time', async () => {
+    const file = await log.disclose((await log.kv('orders').put('signed', 1)).position)
+    const { bundle } = decode(codec, file)
+    const { client } = await world.operator.addClient({ grants: [everything] })
+    expect(() => verify(encode(codec, forgedByHosts(file, bundle, { client })))).toThrow(withCode('ERR_VERIFY_WRITER'))
+    expect(verify(encode(codec, forgedByHosts(file, bundle, { logTime: 5 }))).logTime).toBe(5)
+  })
+
+  test('proves the key that a writer had at the time, also after its revocation', async () => {
+    const own = await testWorld()
+    const writer = await own.connect()
+    const before = await writer.kv('orders').put('before', 1)
+    await writer.changeKey()
+    const after = await writer.kv('orders').put('after', 2)
+    await own.operator.submit({ type: 'revokeClient', client: own.identity.client, reason: 'left' })
+    const files = await Promise.all([before, after].map(({ position }) => writer.disclose(position)))
+    expect(files.map((file) => decode(codec, file).writerKey.keyChanges.length)).toEqual([0, 1])
+    expect(files.map((file) => verify(file, writer).value)).toEqual([1, 2])
+  })
+
+  test('has version 1 on request, and no unknown version', async () => {
+    const { position } = await log.kv('orders').put('for 0.2.0', 1)
+    const file = await log.disclose(position, { version: 1 })
+    expect(decode(disclosureV1, file).version).toBe(1)
+    expect(verify(file)).toEqual({ ...verify(await log.disclose(position)), restsOn: 'quorum' })
+    await expect(log.disclose(position, { version: 3 as 2 })).rejects.toThrow(RangeError)
+    expect(() => verify(file.with(2, 3))).toThrow(withCode('ERR_DECODE_VERSION'))
   })
 
   test('opens no other value of the same envelope and bundle', async () => {
@@ -97,7 +160,7 @@ describe('a disclosure', () => {
     const file = await log.disclose((await log.kv('orders').put('d', 'text')).position)
     const outcomes = outcomesOfChanges(file, log)
     expect(outcomes.get('same')).toBeUndefined()
-    const causes = ['BODY', 'BUNDLE', 'INCLUSION', 'MESSAGE_KEY'].map((cause) => `ERR_VERIFY_${cause}`)
+    const causes = ['BODY', 'BUNDLE', 'INCLUSION', 'MESSAGE_KEY', 'WRITER'].map((cause) => `ERR_VERIFY_${cause}`)
     expect([...outcomes.keys()]).toEqual(expect.arrayContaining([...causes, 'ERR_DECODE_CHECKSUM']))
     expect(() => verify(concatBytes(file, new Uint8Array(1)))).toThrow(withCode('ERR_DECODE_TRAILING'))
     expect(() => verify(file.subarray(0, -1))).toThrow(withCode('ERR_DECODE_TRUNCATED'))

@@ -3,11 +3,17 @@
  *
  * Invariant: the ciphertext comes from the log that serves the command's key now. Only that log knows every erasure of it.
  */
-import { CipherlogError, encode, PolicyError } from '@cipherlog/core'
+import { CipherlogError, encode, invariant, PolicyError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { readPolicies, splitBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
-import { disclosure as disclosureCodec } from '@cipherlog/format/disclosure'
+import {
+  disclosure as disclosureCodec,
+  disclosureV1,
+  keyChangesMax,
+  type ClientKeyProof,
+} from '@cipherlog/format/disclosure'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
+import { proveKeyOfBundle } from '@cipherlog/registry/client-key-proof'
 import type { Reader } from '../read/reader.ts'
 import { BehindError } from '../transport/replicas.ts'
 import { disclosableOperation, notApplied, notDisclosable, verifyDisclosure } from '../verify/disclosure.ts'
@@ -28,7 +34,7 @@ interface DiscloseContext {
 }
 
 /** The verified disclosure of the command at a position. */
-export async function disclose(context: DiscloseContext, position: string): Promise<Uint8Array> {
+export async function disclose(context: DiscloseContext, position: string, version: 1 | 2): Promise<Uint8Array> {
   const { view, reader, trustPolicy } = context
   const found = await commandAt(context, position)
   const { receipt, bundle, command } = found
@@ -38,6 +44,7 @@ export async function disclose(context: DiscloseContext, position: string): Prom
   const namespace = await view.find(({ registry }) => registry.namespace(head.namespace))
   if (hasRule(namespace)) throw notDisclosable(position, 'belongs to a namespace with a circuit')
   if (namespace?.application !== undefined) throw notDisclosable(position, "belongs to an application's state machine")
+  const writerKey = version === 1 ? undefined : writerKeyOf(view, found)
 
   const disclosure = await view.logs.reading(
     () => routingKeyOf(head.namespace, head.key),
@@ -46,11 +53,21 @@ export async function disclose(context: DiscloseContext, position: string): Prom
       if (ciphertext === undefined) throw await whyWithheld(context, position, head)
       const messageKey = await reader.of(log).messageKey(bundle.client, head, ciphertext)
       const proof = { receipt: receipt.bytes, receiptSha256: sha256(receipt.bytes), bundle: receipt.bundle, command }
-      return encode(disclosureCodec, { version: 1, ...proof, ciphertext, messageKey })
+      return writerKey === undefined
+        ? encode(disclosureV1, { version: 1, ...proof, ciphertext, messageKey })
+        : encode(disclosureCodec, { version: 2, ...proof, ciphertext, messageKey, writerKey })
     },
   )
   verifyDisclosure({ disclosure, trustPolicy, trustWriter: true })
   return disclosure
+}
+
+function writerKeyOf(view: RegistryView, { receipt: { bundle, position } }: CommandWithReceipt): ClientKeyProof {
+  const proof = proveKeyOfBundle(view.current.registry, bundle)
+  invariant(proof !== undefined, 'the signature of a proven command was verified with the registry')
+  if (proof.keyChanges.length <= keyChangesMax) return proof
+  const message = `The writer of ${position} had changed its key more than ${keyChangesMax} times, which no disclosure can prove. Ask for version 1, which rests on the replicas alone.`
+  throw new CipherlogError('ERR_NOT_DISCLOSABLE', message, { details: { position } })
 }
 
 /** Undefined if the replica withholds it. A range of leaves is requested, because the SDK signs such a request if it must. */

@@ -97,6 +97,11 @@ export function openReceipt(parts: {
   return openLeaf({ leafRecord, leafIndex, proof, checkpoint, group, bundle: parts.bundle, endedAt })
 }
 
+/** The encoded policy chain in a receipt of either kind. Nothing is verified. @throws {@link DecodeError} */
+export function policyChainIn(receipt: Uint8Array): Uint8Array {
+  return (isOfGroup(receipt) ? decode(groupReceiptCodec, receipt) : decode(receiptCodec, receipt)).policyChain
+}
+
 /** A receipt begins with its version: a map, key 0, and the number. */
 function isOfGroup(bytes: Uint8Array): boolean {
   return bytes[1] === 0 && bytes[2] === 2

@@ -1,9 +1,15 @@
 /** `cipherlog disclose`: writes a file that proves one record to an outsider. */
+import { integer } from '../../arguments/arguments.ts'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { asUsageError } from '../../exit-codes.ts'
 import { requireWritable, writeNew } from '../../files.ts'
 import { withLog } from '../../session.ts'
+
+interface DiscloseOptions {
+  readonly out: string
+  readonly fileVersion?: 1 | 2
+}
 
 export function addDisclose(program: CliCommand): void {
   program
@@ -14,14 +20,23 @@ export function addDisclose(program: CliCommand): void {
     )
     .argument('<position>', 'the position of a put, delete or append, such as 17.0')
     .requiredOption('--out <file>', 'the new file')
-    .handle(async (context, given: string, { out }: { readonly out: string }) => {
+    .option(
+      '--file-version <n>',
+      "1 is for verifiers of release 0.2.0, and does not prove the writer's signature; default: 2",
+      integer(1, 2),
+    )
+    .handle(async (context, given: string, { out, fileVersion: version }: DiscloseOptions) => {
       const { verifyDisclosure } = await import('@cipherlog/client/verify')
       await requireWritable(out)
       const { disclosure, trustPolicy } = await withLog(context, async (log) => ({
-        disclosure: await log.disclose(await longPosition(log, given)),
+        disclosure: await log.disclose(await longPosition(log, given), { version }),
         trustPolicy: log.trustPolicy,
       })).catch((error: unknown) => Promise.reject(asUsageError(error)))
-      const { position, namespace, op, binding } = verifyDisclosure({ disclosure, trustPolicy, trustWriter: true })
+      const { position, namespace, op, binding, restsOn } = verifyDisclosure({
+        disclosure,
+        trustPolicy,
+        trustWriter: true,
+      })
       // The file is as secret as the value.
       await writeNew(out, disclosure, 0o600)
       const { output } = context
@@ -29,7 +44,7 @@ export function addDisclose(program: CliCommand): void {
         output.warn('This value does not commit to its key, so the recipient must trust its writer: --trust-writer.')
       }
       output.result(
-        { position, namespace, operation: op, binding, file: out },
+        { position, namespace, operation: op, binding, restsOn, file: out },
         `disclosed the ${op} in ${namespace} at ${shortPosition(position)}`,
       )
       output.note(`Anyone with the trust policy can verify and read it: cipherlog receipt verify ${out}`)

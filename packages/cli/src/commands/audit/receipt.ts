@@ -1,6 +1,6 @@
 /** `cipherlog receipt verify`: verifies offline that a leaf is in the log, or what a disclosed record says. */
 import { join } from 'node:path'
-import { CipherlogError, DecodeError, toHex } from '@cipherlog/core'
+import { CipherlogError, DecodeError, PolicyError, toHex } from '@cipherlog/core'
 import {
   appendOperation,
   partitionIdBytes,
@@ -20,6 +20,7 @@ interface VerifyOptions {
   readonly bundle?: string
   readonly command?: number
   readonly trustWriter?: true
+  readonly requireSignature?: true
 }
 
 /** A decoding error alone does not tell the user that they have named the wrong file. */
@@ -47,6 +48,7 @@ export function addReceipt(program: CliCommand): void {
       '--trust-writer',
       'accept a disclosed value from before rules 5, whose writer could have prepared a second content',
     )
+    .option('--require-signature', "refuse a disclosure of version 1, which does not prove the writer's signature")
     .handle(async ({ output, directory }, file: string, options: VerifyOptions) => {
       if (options.command !== undefined && options.bundle === undefined) {
         throw new UsageError('--command counts the commands of a bundle; name it with --bundle.')
@@ -57,6 +59,10 @@ export function addReceipt(program: CliCommand): void {
       const bytes = await readBytes(file, disclosureBytesMax)
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       if (beginsAsDisclosure(bytes)) return showDisclosure(output, bytes, trustPolicy, options)
+      if (options.requireSignature === true) {
+        const message = `${file} is not a disclosure, and only a disclosure proves the writer's signature. Ask for one, or leave out --require-signature.`
+        throw new PolicyError('ERR_POLICY_SIGNATURE', message)
+      }
       const input = {
         receipt: bytes,
         trustPolicy,
@@ -113,20 +119,24 @@ async function showDisclosure(
   output: Output,
   disclosure: Uint8Array,
   trustPolicy: TrustPolicy,
-  { bundle, trustWriter }: VerifyOptions,
+  { bundle, trustWriter, requireSignature }: VerifyOptions,
 ): Promise<void> {
   if (bundle !== undefined) throw new UsageError('A disclosure contains its bundle; leave out --bundle and --command.')
   const { verifyDisclosure } = await import('@cipherlog/client/verify')
   const { disclosureText } = await import('@cipherlog/client/verify/disclosure-text')
-  const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter })
+  const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter, requireSignature })
   const { facts, notProven } = disclosureText(verified)
   const { op: operation, logTime, expiresAt, ...others } = verified
   const times = { logTime: new Date(logTime), expiresAt: expiresAt === undefined ? undefined : new Date(expiresAt) }
+  const conditions = [
+    ...(verified.binding === 'writer' ? ['its writer was honest'] : []),
+    ...(verified.restsOn === 'quorum' ? ['no quorum of present or former replicas has forged it'] : []),
+  ]
   const text = [
     ...facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`),
     'It does not prove',
     ...notProven.map((each) => `- ${each}`),
-    verified.binding === 'committed' ? 'valid' : 'valid, if its writer was honest',
+    conditions.length === 0 ? 'valid' : `valid, if ${conditions.join(' and ')}`,
   ]
   output.result({ ...others, operation, ...times, applied: true, notProven }, text.join('\n'))
 }

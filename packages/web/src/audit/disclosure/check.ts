@@ -1,9 +1,9 @@
 /** Verifies a dropped disclosure, in the auditor's worker. */
 import { verifyDisclosure } from '@cipherlog/client/verify'
 import { disclosureText, type DisclosureText } from '@cipherlog/client/verify/disclosure-text'
-import { CipherlogError, decode, toHex } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { disclosure as disclosureCodec } from '@cipherlog/format/disclosure'
+import { decodeDisclosure } from '@cipherlog/format/disclosure'
 import { partsOf } from '../receipt-steps.ts'
 import { trustIn } from '../trust-in.ts'
 
@@ -12,7 +12,7 @@ export type CheckedDisclosure =
   | (DisclosureText & {
       readonly valid: true
       readonly says: string
-      /** Whether the result rests on the file's own claim about its cluster, or on an honest writer. */
+      /** Whether the result rests on the file's own claim about its cluster, on an honest writer, or on the replicas alone. */
       readonly hasCaveat: boolean
     })
 
@@ -23,14 +23,18 @@ export function checkDisclosure(
   trustWriter: boolean,
 ): CheckedDisclosure {
   try {
-    const trustPolicy = policy ?? trustIn(partsOf(decode(disclosureCodec, disclosure).receipt).policyChain)
+    const trustPolicy = policy ?? trustIn(partsOf(decodeDisclosure(disclosure).receipt).policyChain)
     const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter })
     const cluster = toHex(trustPolicy.cluster)
-    const says =
+    const signed =
       policy === undefined
         ? `The replicas of the cluster ${cluster} have signed this record. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
         : `The replicas of the cluster that you trust, ${cluster.slice(0, 16)}…, have signed this record.`
-    const hasCaveat = policy === undefined || verified.binding === 'writer'
+    const says =
+      verified.restsOn === 'signature'
+        ? `${signed} Its writer has signed it too.`
+        : `${signed} The file has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for version 2.`
+    const hasCaveat = policy === undefined || verified.binding === 'writer' || verified.restsOn === 'quorum'
     return { valid: true, says, hasCaveat, ...disclosureText(verified) }
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error

@@ -1,0 +1,97 @@
+/**
+ * Proves the signing key of one client without the registry (docs/reference/protocol.md "Disclosures").
+ *
+ * Invariant: no step rests on a key of a node. The proof shows that operators have registered the key, or that the client
+ * has named it. It cannot show that those operators were still in office, or that the key was still valid.
+ */
+import { CipherlogError, decode, encode, equalBytes, invariant, toHex, VerificationError } from '@cipherlog/core'
+import { labels } from '@cipherlog/crypto/hash'
+import { verifyLabelled } from '@cipherlog/crypto/signature'
+import { commandBundle, policyChain, signedCommandBundle, type KeyEvent } from '@cipherlog/format'
+import { clientKeyClaim } from '@cipherlog/format/client-key'
+import type { ClientKeyProof } from '@cipherlog/format/disclosure'
+import { checkCluster, checkOperatorSet, decodeKeyEvent } from '../events/key-event.ts'
+import { checkEventSignatures, operatorsAfter, operatorsOfGenesis, type OperatorSet } from '../events/operator-sets.ts'
+import { openGenesis, type OpenedGenesis } from '../model/genesis.ts'
+import type { Registry } from '../registry.ts'
+import { policyChainIn } from './receipt.ts'
+
+/** The proof of the key that has signed a bundle. Undefined if the registry knows no such key of the bundle's client. */
+export function proveKeyOfBundle(registry: Registry, signedBundle: Uint8Array): ClientKeyProof | undefined {
+  const [bytes, signature] = decode(signedCommandBundle, signedBundle)
+  const entry = registry.client(decode(commandBundle, bytes).client)
+  if (entry === undefined) return undefined
+  const keys = [entry.publicKey, ...(entry.earlierKeys ?? [])].toReversed()
+  const signer = keys.findLastIndex((key) => verifyLabelled(key, labels.bundle, bytes, signature))
+  if (signer < 0) return undefined
+  return {
+    operatorChanges: registry.cosignerSets
+      .filter(({ operatorsChange, eventNumber }) => operatorsChange === true && eventNumber < entry.eventNumber)
+      .map(({ eventNumber }) => registry.signedEvent(eventNumber)),
+    addClient: registry.signedEvent(entry.eventNumber),
+    keyChanges: keys.slice(0, signer).map((key) => {
+      const { operation } = decodeKeyEvent(registry.signedEvent(registry.endOfClientKey(key)!)).event
+      invariant(operation.type === 'changeClientKey', 'only a change of the key ends the key of a client')
+      return [operation.publicKey, operation.signature]
+    }),
+  }
+}
+
+/**
+ * Verifies that a client has signed a bundle for this cluster, with the key at the end of the proof.
+ * @param parts.receipt - a verified receipt. It only supplies the genesis, which its verification has compared with the trust policy.
+ * @param parts.client - the writer that the replicas name.
+ * @throws VerificationError `ERR_VERIFY_WRITER`; DecodeError if the bundle is malformed.
+ */
+export function verifyBundleSigner(parts: {
+  readonly receipt: Uint8Array
+  readonly proof: ClientKeyProof
+  readonly client: Uint8Array
+  readonly signedBundle: Uint8Array
+}): void {
+  const { proof, client } = parts
+  const openedGenesis = openGenesis(decode(policyChain, policyChainIn(parts.receipt))[0])
+  const { cluster } = openedGenesis
+  const [bytes, signature] = decode(signedCommandBundle, parts.signedBundle)
+  const bundle = decode(commandBundle, bytes)
+  if (!equalBytes(bundle.cluster, cluster)) throw notOfWriter(client, 'the bundle is for another cluster')
+  if (!equalBytes(bundle.client, client)) throw notOfWriter(client, 'the bundle names another client')
+  let key = firstKey(openedGenesis, proof, client)
+  for (const [next, endorsement] of proof.keyChanges) {
+    if (!verifyLabelled(key, labels.clientKey, encode(clientKeyClaim, [cluster, client, next]), endorsement)) {
+      throw notOfWriter(client, 'a change of its key is not signed by the key before')
+    }
+    key = next
+  }
+  if (!verifyLabelled(key, labels.bundle, bytes, signature))
+    throw notOfWriter(client, 'its key has not signed the bundle')
+}
+
+function firstKey({ cluster, genesis }: OpenedGenesis, proof: ClientKeyProof, client: Uint8Array): Uint8Array {
+  const open = (signed: Uint8Array, operators: OperatorSet): KeyEvent => {
+    try {
+      const opened = decodeKeyEvent(signed)
+      checkCluster(opened.event, cluster)
+      checkOperatorSet(opened.event, operators.version)
+      checkEventSignatures(opened, operators)
+      return opened.event
+    } catch (cause) {
+      if (!(cause instanceof CipherlogError)) throw cause
+      throw notOfWriter(client, `a key event is not signed by the operators of this cluster (${cause.code})`, cause)
+    }
+  }
+  let operators = operatorsOfGenesis(genesis)
+  for (const signed of proof.operatorChanges) {
+    const event = open(signed, operators)
+    if (event.operation.type !== 'setOperators') throw notOfWriter(client, 'a change of operators sets no operators')
+    operators = operatorsAfter(operators, event)
+  }
+  const { operation } = open(proof.addClient, operators)
+  if (operation.type === 'addClient' && equalBytes(operation.client, client)) return operation.publicKey
+  throw notOfWriter(client, 'the key event does not add that client')
+}
+
+function notOfWriter(client: Uint8Array, why: string, cause?: unknown): VerificationError {
+  const message = `The file does not prove that client ${toHex(client)} has written the record: ${why}. Do not accept it, and keep it as evidence.`
+  return new VerificationError('ERR_VERIFY_WRITER', message, { cause, details: { client } })
+}
