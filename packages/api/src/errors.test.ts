@@ -94,6 +94,14 @@ describe('errors on the wire', () => {
     expect(error.details['d0']).toHaveLength(1024)
   })
 
+  it.each(['ERR_REJECTED_CHANGED', 'ERR_OPEN_FAILED', 'ERR_KEY_MISSING', 'ERR_NOT_UNIQUE', 'ERR_VERIFY_COMMIT'])(
+    'never have the code %s, which only a client can conclude',
+    (code) => {
+      for (const refused of [false, true])
+        expect(fromErrorDetail(create(ErrorDetailSchema, { code, refused })).code).toBe('ERR_INTERNAL')
+    },
+  )
+
   it('without a Cipherlog detail get their code from the Connect status', () => {
     expect(fromConnectError(new ConnectError('x', Code.Unavailable)).code).toBe('ERR_UNAVAILABLE')
     expect(fromConnectError(new ConnectError('x', Code.ResourceExhausted)).code).toBe('ERR_REQUEST_TOO_LARGE')

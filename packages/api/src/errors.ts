@@ -54,6 +54,12 @@ const classOf = (code: string) =>
   classes.find(([prefix]) => (prefix.endsWith('_') ? code.startsWith(prefix) : code === prefix))
 
 const codePattern = /^ERR_[A-Z0-9_]{1,60}$/
+/**
+ * Codes that a client concludes from what it has verified or opened. No replica sends them. Callers would take one for a fact,
+ * and for example repeat an update that was applied.
+ */
+const ofClients =
+  /^ERR_(?:REJECTED_|OPEN_|INDEX_|VERIFY_(?:NAME|COMMIT|COMMITMENT)$|(?:KEY_MISSING|NOT_UNIQUE|CELL_FAILED|CLOSED)$)/
 /** Largest length of a message or detail from a peer. Longer ones are truncated. */
 const textLengthMax = 1024
 const detailsMax = 32
@@ -98,7 +104,7 @@ function detailText(value: unknown): string {
 
 /** The error that `detail` describes. It comes from a server and is not verified. */
 export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): CipherlogError {
-  const code = codePattern.test(detail.code) ? detail.code : 'ERR_INTERNAL'
+  const code = codePattern.test(detail.code) && !ofClients.test(detail.code) ? detail.code : 'ERR_INTERNAL'
   const details: Record<string, unknown> = {}
   for (const [name, value] of Object.entries(detail.details).slice(0, detailsMax)) {
     details[name] = value.slice(0, textLengthMax)

@@ -1,15 +1,29 @@
 /**
  * Fetches key envelopes from one log. Those that are needed at the same time share a request.
  *
- * Invariant: an envelope that a shared answer lacks is requested alone. Only that request says why it cannot be read, so one
- * erased or damaged envelope never fails the others, and replicas of earlier releases still serve all of them.
+ * Invariants: an envelope that a shared answer lacks is requested alone. Only that request says why it cannot be read, so one
+ * erased or damaged envelope never fails the others, and replicas of earlier releases still serve all of them. Nothing signs
+ * wraps or the claim that they are erased, so an envelope counts as useless only if a quorum of members agrees.
  */
 import type { EnvelopeBytes } from '@cipherlog/api'
-import { CipherlogError, decode, DecodeError, equalBytes, Semaphore, toHex, VerificationError } from '@cipherlog/core'
+import {
+  CipherlogError,
+  decode,
+  DecodeError,
+  equalBytes,
+  errorCode,
+  Semaphore,
+  toHex,
+  VerificationError,
+} from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@cipherlog/format'
-import { faultOf, type Replicas } from '../transport/replicas.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
+import type { Connection } from '../transport/connection.ts'
+import { quorumRead } from '../transport/quorum-read.ts'
+import { BehindError, faultOf } from '../transport/replicas.ts'
 import { SharedRequests } from '../transport/shared-requests.ts'
+import type { OpenLog } from '../verify/logs.ts'
 
 /** 64 wraps of 1.2 KB. */
 const wrapsBytesMax = 131_072
@@ -28,19 +42,51 @@ export interface FetchedEnvelope {
 type Fetched = Map<string, FetchedEnvelope>
 
 export class EnvelopeFetcher {
-  readonly #replicas: Replicas
+  readonly #log: OpenLog
   readonly #ofNamespace = new Map<string, SharedRequests<Uint8Array, Fetched>>()
   readonly #singles = new Semaphore(singleAtOnceMax)
 
-  constructor(replicas: Replicas) {
-    this.#replicas = replicas
+  constructor({ view, replicas }: OpenLog) {
+    this.#log = { view, replicas }
   }
 
   /**
+   * Fetches an envelope for `use`. If it is erased or `use` finds a problem, the envelopes of a quorum are tried.
    * @param namespace - a namespace of the envelope's keyset. Without it, the envelope is requested alone.
-   * @throws CipherlogError `ERR_ERASED`, `ERR_NOT_FOUND`; VerificationError `ERR_VERIFY_ENVELOPE`.
+   * @param isFinal - whether an error of `use` would be the same with any wraps.
+   * @throws CipherlogError `ERR_ERASED`, `ERR_NOT_FOUND`; VerificationError `ERR_VERIFY_ENVELOPE`; BehindError if the members
+   *   disagree; the error of `use`.
    */
-  async fetch(id: Uint8Array, namespace: string | undefined): Promise<FetchedEnvelope> {
+  async fetchFor<T>(
+    id: Uint8Array,
+    namespace: string | undefined,
+    use: (fetched: FetchedEnvelope) => T | Promise<T>,
+    isFinal?: (error: CipherlogError) => boolean,
+  ): Promise<T> {
+    try {
+      return await use(await this.#fetch(id, namespace))
+    } catch (error) {
+      if (!isErased(error) && (!isProblemOfValue(error) || isFinal?.(error) === true)) throw error
+    }
+    const ask = (connection: Connection) =>
+      envelopeOn(connection, id).catch((error: unknown) => (isErased(error) ? error : Promise.reject(error as Error)))
+    const errors: CipherlogError[] = []
+    for (const answer of await this.#singles.take(() => quorumRead(this.#log, 'quorum', ask))) {
+      try {
+        if (answer instanceof CipherlogError) errors.push(answer)
+        else return await use(answer)
+      } catch (error) {
+        if (!isProblemOfValue(error)) throw error
+        errors.push(error)
+      }
+    }
+    if (errors.every(({ code }) => code === errors[0]!.code)) throw errors[0]!
+    throw new BehindError(
+      'The replicas disagree on a key envelope; read again, and check the replicas if this persists.',
+    )
+  }
+
+  async #fetch(id: Uint8Array, namespace: string | undefined): Promise<FetchedEnvelope> {
     if (namespace === undefined) return this.#fetchOne(id)
     let requests = this.#ofNamespace.get(namespace)
     if (requests === undefined) {
@@ -51,13 +97,7 @@ export class EnvelopeFetcher {
   }
 
   #fetchOne(id: Uint8Array): Promise<FetchedEnvelope> {
-    return this.#singles.take(() =>
-      this.#replicas.read(async (connection) => {
-        const answer = await connection.envelope(id)
-        if (equalBytes(envelopeIdOf(answer.fixed), id)) return decodeEnvelope(answer)
-        throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica returned the wrong envelope; ask another one.')
-      }),
-    )
+    return this.#singles.take(() => this.#log.replicas.read((connection) => envelopeOn(connection, id)))
   }
 
   async #fetchMany(namespace: string, ids: Uint8Array[]): Promise<Fetched> {
@@ -79,7 +119,7 @@ export class EnvelopeFetcher {
   }
 
   #request(namespace: string, ids: Uint8Array[]): Promise<EnvelopeBytes[]> {
-    return this.#replicas.read(async (connection) => {
+    return this.#log.replicas.read(async (connection) => {
       try {
         return (await connection.envelopesById?.({ namespace, ids })) ?? []
       } catch (error) {
@@ -95,6 +135,15 @@ export class EnvelopeFetcher {
 export function envelopeIdOf(fixed: Uint8Array): Uint8Array {
   return labelledHash(labels.envelopeId, fixed)
 }
+
+async function envelopeOn(connection: Connection, id: Uint8Array): Promise<FetchedEnvelope> {
+  const answer = await connection.envelope(id)
+  if (equalBytes(envelopeIdOf(answer.fixed), id)) return decodeEnvelope(answer)
+  throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica returned the wrong envelope; ask another one.')
+}
+
+const isErased = (error: unknown): error is CipherlogError & { readonly code: 'ERR_ERASED' } =>
+  errorCode(error) === 'ERR_ERASED'
 
 function decodeEnvelope({ fixed, wraps }: EnvelopeBytes): FetchedEnvelope {
   return { envelope: decode(keyEnvelope, fixed, 1024), wraps: decode(wrapsCodec, wraps, wrapsBytesMax) }

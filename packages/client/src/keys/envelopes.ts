@@ -9,6 +9,7 @@
  */
 import {
   BoundedCache,
+  CipherlogError,
   emptyBytes,
   encode,
   equalBytes,
@@ -29,17 +30,19 @@ import {
   wraps as wrapsCodec,
   type CommandHead,
   type KeyEnvelope,
+  type KeyVersion,
   type NamespaceDefinition,
   type Wrap,
 } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { keyMissing } from '../model/errors.ts'
-import { EnvelopeFetcher, envelopeIdOf } from './envelope-fetcher.ts'
+import { EnvelopeFetcher, envelopeIdOf, type FetchedEnvelope } from './envelope-fetcher.ts'
 import { secretOfVersion } from './key-shares.ts'
 import type { Keyring } from './keyring.ts'
 import type { ActiveVersion } from '../verify/namespaces.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
+import type { ProvenView } from '../verify/registry-view.ts'
 import type { Replicas } from '../transport/replicas.ts'
 import { envelopeCommand } from './seal-command.ts'
 import type { SealedCommand } from '../write/session.ts'
@@ -167,26 +170,26 @@ export class Envelopes {
 
   /**
    * The content key of an envelope, for a reader or its writer.
-   * @param replicas - the replicas of a log with a command that names the envelope.
+   * @param log - a log with a command that names the envelope.
    * @throws CipherlogError `ERR_KEY_MISSING` if no wrap is for a key of this keyring; `ERR_NOT_FOUND`.
    * @throws VerificationError `ERR_VERIFY_ENVELOPE` if a replica returns another envelope, `ERR_VERIFY_COMMIT` if its
-   *   writer encrypted different keys for different readers.
+   *   writer encrypted different keys for different readers; CipherlogError `ERR_OPEN_FAILED` if its writer stored useless wraps.
    */
-  async open(id: Uint8Array, replicas = this.#options.replicas): Promise<Uint8Array> {
-    return (await this.openWithSubject(id, replicas)).key
+  async open(id: Uint8Array, log: OpenLog = this.#options): Promise<Uint8Array> {
+    return (await this.openWithSubject(id, log)).key
   }
 
   /**
    * As {@link Envelopes.open}, with the subject that the envelope names.
    * @param namespace - that of the command. Envelopes of one namespace can share a request.
    */
-  openWithSubject(id: Uint8Array, replicas: Replicas, namespace?: string): Promise<OpenedEnvelope> {
+  openWithSubject(id: Uint8Array, log: OpenLog, namespace?: string): Promise<OpenedEnvelope> {
     const known = this.known(id)
     if (known !== undefined) return Promise.resolve(known)
     const name = toHex(id)
     let opening = this.#opening.get(name)
     if (opening === undefined) {
-      opening = this.#fetchAndOpen(id, replicas, namespace).finally(() => this.#opening.delete(name))
+      opening = this.#fetchAndOpen(id, log, namespace).finally(() => this.#opening.delete(name))
       this.#opening.set(name, opening)
     }
     return opening
@@ -201,12 +204,12 @@ export class Envelopes {
   }
 
   /** Begins to open the envelopes of commands that the caller will open one after the other. Errors appear only then. */
-  prefetch(heads: Iterable<Pick<CommandHead, 'namespace' | 'envelope'>>, replicas: Replicas): void {
+  prefetch(heads: Iterable<Pick<CommandHead, 'namespace' | 'envelope'>>, log: OpenLog): void {
     let last = emptyBytes
     for (const { namespace, envelope } of heads) {
       if (envelope === undefined || equalBytes(envelope, last)) continue
       last = envelope
-      this.openWithSubject(envelope, replicas, namespace).catch(() => undefined)
+      this.openWithSubject(envelope, log, namespace).catch(() => undefined)
     }
   }
 
@@ -215,28 +218,34 @@ export class Envelopes {
     return this.#unwrapCount
   }
 
-  async #fetchAndOpen(id: Uint8Array, replicas: Replicas, namespace: string | undefined): Promise<CachedKey> {
-    const { envelope, wraps } = await this.#fetcherOf(replicas).fetch(id, namespace)
-    return this.#unwrapping.take(async () => {
-      const opened = await this.#unwrap(id, envelope, wraps)
-      this.#opened.set(toHex(id), opened)
-      if (++this.#unwrapCount % unwrapsPerTurnMax === 0) await sleep(replicas.clock, 0)
-      return opened
-    })
+  #fetchAndOpen(id: Uint8Array, log: OpenLog, namespace: string | undefined): Promise<CachedKey> {
+    const { keyring, cluster } = this.#options
+    const unwrap = ({ envelope, wraps }: FetchedEnvelope) =>
+      this.#unwrapping.take(async () => {
+        const opened = await this.#unwrap(id, envelope, wraps)
+        this.#opened.set(toHex(id), opened)
+        if (++this.#unwrapCount % unwrapsPerTurnMax === 0) await sleep(log.replicas.clock, 0)
+        return opened
+      })
+    // Without any secret of the keyset, the wraps of other replicas cannot help.
+    const isStranger = ({ code, details }: CipherlogError) =>
+      code === 'ERR_KEY_MISSING' &&
+      !keyring.of('keyVersion', cluster).some(({ keyset }) => equalBytes(keyset, details['keyset'] as Uint8Array))
+    return this.#fetcherOf(log).fetchFor(id, namespace, unwrap, isStranger)
   }
 
-  #fetcherOf(replicas: Replicas): EnvelopeFetcher {
-    let fetcher = this.#fetchers.get(replicas)
-    if (fetcher === undefined) this.#fetchers.set(replicas, (fetcher = new EnvelopeFetcher(replicas)))
+  #fetcherOf(log: OpenLog): EnvelopeFetcher {
+    let fetcher = this.#fetchers.get(log.replicas)
+    if (fetcher === undefined) this.#fetchers.set(log.replicas, (fetcher = new EnvelopeFetcher(log)))
     return fetcher
   }
 
   /** The blinded subject that an envelope names. It needs no key. @throws CipherlogError `ERR_ERASED`. */
-  async subjectOf(id: Uint8Array, replicas: Replicas, namespace: string): Promise<Uint8Array | undefined> {
+  async subjectOf(id: Uint8Array, log: OpenLog, namespace: string): Promise<Uint8Array | undefined> {
     const name = toHex(id)
     const known = this.known(id) ?? this.#subjects.get(name)
     if (known !== undefined) return known.subject
-    const subject = (await this.#fetcherOf(replicas).fetch(id, namespace)).envelope.subject?.slice()
+    const subject = await this.#fetcherOf(log).fetchFor(id, namespace, ({ envelope }) => envelope.subject?.slice())
     this.#subjects.set(name, { subject })
     return subject
   }
@@ -309,8 +318,7 @@ export class Envelopes {
     const fixed = fixedPart(cluster, client, keyset, keyEpoch, key, subject)
     const id = envelopeIdOf(fixed)
     const list: Wrap[] = []
-    const { memberKeys = [], publicKey: shared } = version
-    for (const publicKey of shared === undefined ? memberKeys.map((member) => member.key) : [shared]) {
+    for (const publicKey of readerKeysOf(version)) {
       const readerKey = readerKeyId(publicKey)
       const info = wrapInfoOf(id, keyEpoch, readerKey)
       const { enc, ciphertext } = await sealToReader({ publicKey, info, plaintext: key, random })
@@ -358,10 +366,30 @@ export class Envelopes {
       }
       return { key: contentKey, subject: subject?.slice(), version: cacheKeyOf(keyset, wrap.wrapEpoch) }
     }
+    if (await this.#omitsReaders(envelope, wraps)) {
+      const message =
+        'The envelope is not encrypted for all readers of its keyset; its writer is faulty. Tell an operator.'
+      throw new CipherlogError('ERR_OPEN_FAILED', message, { details: { envelope: id, client } })
+    }
     throw keyMissing(`a key of keyset ${toHex(keyset)} that the envelope is wrapped to`, {
       keyset,
       wrapEpochs: wraps.map(({ wrapEpoch }) => wrapEpoch),
     })
+  }
+
+  /** An honest writer or rewrap encrypts for every key of one version, which is not older than the envelope. */
+  async #omitsReaders({ keyset, keyEpoch }: KeyEnvelope, wraps: readonly Wrap[]): Promise<boolean> {
+    const { view } = this.#options
+    const versionsIn = ({ registry }: ProvenView) =>
+      registry.keyset(keyset)?.versions.has(keyEpoch) === true ? registry.keyset(keyset)!.versions : undefined
+    const versions = versionsIn(view.current) ?? (await view.find(versionsIn))
+    const isComplete = (epoch: number): boolean => {
+      const version = epoch < keyEpoch ? undefined : versions?.get(epoch)?.version
+      const hasWrap = (key: Uint8Array) =>
+        wraps.some((wrap) => wrap.wrapEpoch === epoch && equalBytes(wrap.readerKeyId, readerKeyId(key)))
+      return version !== undefined && readerKeysOf(version).every(hasWrap)
+    }
+    return versions !== undefined && ![...new Set(wraps.map(({ wrapEpoch }) => wrapEpoch))].some(isComplete)
   }
 
   /**
@@ -395,6 +423,11 @@ export class Envelopes {
     }
     return id
   }
+}
+
+/** The X-Wing keys for which a content key is encrypted. */
+function readerKeysOf({ publicKey, memberKeys = [] }: KeyVersion): Uint8Array[] {
+  return publicKey === undefined ? memberKeys.map(({ key }) => key) : [publicKey]
 }
 
 function fixedPart(

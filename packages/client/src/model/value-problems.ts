@@ -11,9 +11,17 @@ const codes: ReadonlySet<string> = new Set([
   'ERR_VERIFY_COMMITMENT',
 ])
 
+const ofRequests = new WeakSet<CipherlogError>()
+
+/** Records that a request has failed with this error. A replica chooses the code of its error, and can send malformed bytes. */
+export function noteFailedRequest(error: CipherlogError): void {
+  ofRequests.add(error)
+}
+
 /** Whether the value's writer or this keyring is the reason, so that neither another replica nor waiting could help. */
 export function isProblemOfValue(error: unknown): error is CipherlogError {
-  return error instanceof DecodeError || (error instanceof CipherlogError && codes.has(error.code))
+  if (!(error instanceof CipherlogError) || ofRequests.has(error)) return false
+  return error instanceof DecodeError || codes.has(error.code)
 }
 
 /** @param put - the writer of the value, and its position if that is known. */

@@ -13,8 +13,18 @@ import type { Registry } from '@cipherlog/registry'
 import { wrapInfoOf } from '../keys/envelopes.ts'
 import type { Keyring } from '../keys/keyring.ts'
 
+/** @param copies - the envelope as the members of a quorum have listed it. One replica must not make it look damaged. */
+export async function areDamaged(
+  copies: readonly ListedEnvelope[],
+  registry: Registry,
+  keyrings: readonly Keyring[],
+): Promise<boolean> {
+  for (const copy of copies) if (!(await isDamaged(copy, registry, keyrings))) return false
+  return true
+}
+
 /** Whether the wrap for one of these keyrings does not hold the content key, or no wrap is for any reader at all. */
-export async function isDamaged(
+async function isDamaged(
   { fixed, wraps }: ListedEnvelope,
   registry: Registry,
   keyrings: readonly Keyring[],

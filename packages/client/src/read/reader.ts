@@ -179,7 +179,7 @@ export class Reader {
 
   /** Fetches the envelopes of commands of this log together, before they are opened one after the other. */
   prefetchEnvelopes(heads: readonly CommandHead[]): void {
-    if (heads.length > 1) this.envelopes.prefetch(heads, this.#options.replicas)
+    if (heads.length > 1) this.envelopes.prefetch(heads, this.#options)
   }
 
   /** For reads of many values. */
@@ -226,6 +226,17 @@ export class Reader {
       }
     }
     return newest
+  }
+
+  /** As {@link Reader.newest}, for an answer on which a write depends although no log can check it. */
+  async newestByQuorum(scope: NameScope, name: string): Promise<NewestCommand | undefined> {
+    try {
+      return await this.newest(scope, name, { linearizable: true, replicas: 'one', confirmed: true })
+    } catch (error) {
+      // Replicas of earlier releases cannot sign.
+      if (errorCode(error) !== 'ERR_UNIMPLEMENTED') throw error
+      return this.newest(scope, name, { linearizable: true, replicas: 'quorum' })
+    }
   }
 
   /** The newest command of each of these forms of a name under each name key that has one, the current key first. */
@@ -453,20 +464,20 @@ export class Reader {
     const { envelopes, view } = this.#options
     return view.logs.reading(
       () => routingKeyOf(head.namespace, head.key),
-      (log) => envelopes.subjectOf(head.envelope!, log.replicas, head.namespace),
+      (log) => envelopes.subjectOf(head.envelope!, log, head.namespace),
     )
   }
 
   /** This log may have ended since it returned the command. The log that now serves the key has its envelopes. */
   async #openEnvelope({ namespace, key }: CommandHead, id: Uint8Array): Promise<OpenedEnvelope> {
-    const { envelopes, replicas, view } = this.#options
+    const { envelopes, view } = this.#options
     try {
-      return await envelopes.openWithSubject(id, replicas, namespace)
+      return await envelopes.openWithSubject(id, this.#options, namespace)
     } catch (error) {
       if (errorCode(error) !== logEnded) throw error
       return view.logs.reading(
         () => routingKeyOf(namespace, key),
-        (log) => envelopes.openWithSubject(id, log.replicas, namespace),
+        (log) => envelopes.openWithSubject(id, log, namespace),
       )
     }
   }

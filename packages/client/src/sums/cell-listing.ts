@@ -4,13 +4,15 @@
  * single read.
  */
 import { valuesMax, type CellsQuery } from '@cipherlog/api'
-import { CipherlogError, compareBytes, decode, toHex, VerificationError } from '@cipherlog/core'
+import { CipherlogError, decode, toHex, VerificationError } from '@cipherlog/core'
 import { sealedCellName } from '@cipherlog/format'
 import type { OptionKinds } from '../model/arguments.ts'
 import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { keyOfCursor } from '../read/list-cursor.ts'
-import { checkedLimit, notKnown, outOfOrder, type ListSlice } from '../read/listing.ts'
+import { checkedLimit, notKnown, type ListSlice } from '../read/listing.ts'
+import { inOrder, quorumPage, type KeyedPage } from '../read/quorum-page.ts'
+import type { Connection } from '../transport/connection.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace, type MachineName } from '../verify/namespaces.ts'
 import type { GivenNames } from './cell-names.ts'
@@ -73,7 +75,10 @@ const problems: ReadonlySet<string> = new Set(['ERR_KEY_MISSING', 'ERR_CELL_FAIL
 /** Sums that are read at the same time. */
 const sumsTogether = 32
 
-type CellListContext = Pick<CellsContext, 'view' | 'names' | 'reader'>
+interface CellListContext extends Pick<CellsContext, 'view' | 'names' | 'reader'> {
+  /** A quorum is asked for each page, so that one replica cannot leave out a cell. */
+  readonly isByQuorum?: boolean
+}
 
 interface NamedCell {
   /** All stored keys of its name, the newest first. */
@@ -141,22 +146,23 @@ interface Page {
 async function readPage(context: CellListContext, query: CellsQuery): Promise<Page> {
   const { namespace } = query
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, query.after)
-  const { view, replicas } = log
-  const seenSize = view.trusted.head!.treeSize
-  return replicas.read(async (connection) => {
+  const seenSize = log.view.trusted.head!.treeSize
+  const ask = async (connection: Connection): Promise<KeyedPage<GivenNames>> => {
     if (connection.cells === undefined) throw notKnown('list sums')
     const { cells, more, appliedLeafCount } = await connection.cells(query)
-    let last = query.after
-    for (const { key } of cells) {
-      // Otherwise a replica could repeat cells forever.
-      if (compareBytes(key, last) <= 0) throw outOfOrder()
-      last = key
-    }
-    if (more && cells.length === 0) throw outOfOrder()
+    inOrder({ items: cells, more }, query.after)
     if (appliedLeafCount < seenSize) throw olderState(namespace)
-    const decoded = cells.map(({ key, names }) => ({ key, names: names.map((name) => decode(sealedCellName, name)) }))
-    return { cells: decoded, next: more ? decoded.at(-1)!.key : lastOfLog }
-  })
+    return {
+      items: cells.map(({ key, names }) => ({ key, names: names.map((name) => decode(sealedCellName, name)) })),
+      more,
+    }
+  }
+  const askQuorum = async (): Promise<KeyedPage<GivenNames>> => {
+    const { items, more } = await quorumPage(log, query, ask)
+    return { items: items.map(({ answers }) => answers.find((cell) => cell !== undefined)!), more }
+  }
+  const { items: cells, more } = await (context.isByQuorum === true ? askQuorum() : log.replicas.read(ask))
+  return { cells, next: more ? cells.at(-1)!.key : lastOfLog }
 }
 
 /** The entries with their sums, without those that cannot be opened. */

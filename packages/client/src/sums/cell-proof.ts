@@ -20,6 +20,8 @@ import { leafHash, parseTlogProof, rootFromInclusionProof } from '@cipherlog/mer
 import { routingKeyOf } from '@cipherlog/registry'
 import { secretOfVersion } from '../keys/key-shares.ts'
 import type { Keyring } from '../keys/keyring.ts'
+import type { Connection } from '../transport/connection.ts'
+import { quorumRead } from '../transport/quorum-read.ts'
 import { olderState, publishingMs } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -104,34 +106,41 @@ export function verifyCellProof(
 /**
  * Reads a proven cell. It is not older than this client's last write to it, its last read of it, and the newest
  * checkpoint that the client has seen.
+ * @param asked - with `quorum`, the newest answer of a quorum counts.
  * @returns undefined if the replica knows no such cell. Nothing proves that.
  */
-export function readCell({ view }: { readonly view: LogView }, wanted: WantedCell): Promise<CellState | undefined> {
+export function readCell(
+  { view }: { readonly view: LogView },
+  wanted: WantedCell,
+  asked: 'one' | 'quorum' = 'one',
+): Promise<CellState | undefined> {
   return view.logs.reading(
     () => routingKeyOf(wanted.namespace, wanted.key),
-    (log) => readCellOf(log, wanted),
+    (log) => readCellOf(log, wanted, asked),
   )
 }
 
-async function readCellOf({ view, replicas }: OpenLog, wanted: WantedCell): Promise<CellState | undefined> {
+async function readCellOf(log: OpenLog, wanted: WantedCell, asked: 'one' | 'quorum'): Promise<CellState | undefined> {
+  const { view, replicas } = log
   const { namespace, key } = wanted
   const known = view.trusted.position(namespace, key)
-  const state = await replicas.read(
-    async (connection) => {
-      const proven = await connection.cell({ namespace, key })
-      if (proven === undefined) {
-        if (known !== undefined) throw olderState(namespace)
-        return undefined
-      }
-      const { cell, record } = verifyCellProof(proven, wanted, view.group)
-      const { index } = parseTlogProof(proven.tlogProof)
-      const { batchRecord, tlogProof } = proven
-      const checkpoint = await proveLeaf(view, connection, { index, record: batchRecord, tlogProof })
-      if (known !== undefined && index < known.leaf) throw olderState(namespace)
-      return { cell, log: view, batchLeaf: index, batchRecord: record, treeSize: checkpoint.size }
-    },
-    { worksMs: publishingMs },
-  )
+  const ask = async (connection: Connection): Promise<CellState | undefined> => {
+    const proven = await connection.cell({ namespace, key })
+    if (proven === undefined) {
+      if (known !== undefined) throw olderState(namespace)
+      return undefined
+    }
+    const { cell, record } = verifyCellProof(proven, wanted, view.group)
+    const { index } = parseTlogProof(proven.tlogProof)
+    const { batchRecord, tlogProof } = proven
+    const checkpoint = await proveLeaf(view, connection, { index, record: batchRecord, tlogProof })
+    if (known !== undefined && index < known.leaf) throw olderState(namespace)
+    return { cell, log: view, batchLeaf: index, batchRecord: record, treeSize: checkpoint.size }
+  }
+  const states =
+    asked === 'one' ? [await replicas.read(ask, { worksMs: publishingMs })] : await quorumRead(log, asked, ask)
+  // `sort` puts undefined last.
+  const [state] = states.sort((a, b) => b!.batchLeaf - a!.batchLeaf)
   if (state !== undefined) view.trusted.record(namespace, key, { leaf: state.batchLeaf, command: 0 })
   return state
 }

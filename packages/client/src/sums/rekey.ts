@@ -17,7 +17,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'
-import { activeVersion, requireRules, type MachineName } from '../verify/namespaces.ts'
+import { activeVersion, refreshByQuorum, requireRules, type MachineName } from '../verify/namespaces.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
@@ -164,7 +164,7 @@ function isUsable(sum: Uint8Array): boolean {
 
 /** {@link Cipherlog.sumsUnder} describes it. */
 export async function sumsUnder(context: CellsContext, keyset: Uint8Array, keyEpoch: number): Promise<LeftSlice[]> {
-  await context.view.refresh()
+  await refreshByQuorum(context.view)
   const slices = await oldSlices(context, await cellsOf(context, keyset), keyEpoch + 1)
   return slices.filter(({ slice }) => slice.keyEpoch === keyEpoch).map(described)
 }
@@ -177,13 +177,13 @@ function described({ cell: { namespace, name, key }, slice }: OldSlice): LeftSli
   return { namespace: namespace.name, cell: name ?? toHex(key), keyEpoch: slice.keyEpoch }
 }
 
-/** Every cell of the keyset's namespaces. The replicas claim that none is missing, but this is not proven. */
+/** Every cell of the keyset's namespaces. A quorum is asked, because the key of a cell that is left out may be destroyed. */
 async function cellsOf(context: CellsContext, keyset: Uint8Array): Promise<FoundCell[]> {
   const cells: FoundCell[] = []
   for (const namespace of context.view.current.registry.namespaces()) {
     if (!equalBytes(namespace.keyset, keyset) || namespace.application !== undefined) continue
     const target = { namespace: namespace.name, machine: namespace.machine as MachineName }
-    for await (const { name, unnamed, cursor } of listCells(context, target, {}, {})) {
+    for await (const { name, unnamed, cursor } of listCells({ ...context, isByQuorum: true }, target, {}, {})) {
       cells.push({ namespace, key: fromHex(cursor), name: unnamed === true ? undefined : name })
     }
   }
@@ -196,7 +196,7 @@ async function oldSlices(context: CellsContext, cells: readonly FoundCell[], key
   for (let at = 0; at < cells.length; at += readsTogether) {
     const some = cells.slice(at, at + readsTogether)
     const states = await Promise.all(
-      some.map(({ namespace, key }) => readCell(context, { namespace: namespace.name, key })),
+      some.map(({ namespace, key }) => readCell(context, { namespace: namespace.name, key }, 'quorum')),
     )
     for (const [i, state] of states.entries()) {
       const slices = state?.cell.slices.filter((slice) => slice.keyEpoch < keyEpoch) ?? []

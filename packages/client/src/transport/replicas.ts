@@ -20,6 +20,7 @@ import {
 } from '@cipherlog/core'
 import type { ReadSigner } from '../keys/read-signer.ts'
 import { noteFault } from '../model/deadline.ts'
+import { noteFailedRequest } from '../model/value-problems.ts'
 import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import type { Connection, Dial, ReplicaStatus } from './connection.ts'
@@ -105,6 +106,7 @@ export class Replicas {
   constructor(options: ReplicasOptions) {
     this.#options = options
     this.events = new ConnectionEvents(options.onConnection, options.onExhausted, (address, error) => {
+      noteFailedRequest(error)
       if (faultOf(error) === 'transient') noteFault(options.clock, address, error)
       if (this.events.isLost(address)) this.routes?.lost(address)
     })

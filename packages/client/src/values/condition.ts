@@ -91,7 +91,7 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
   const { position: wanted, otherKey } = args!.condition!
   // Something was written under the current name key, so earlier keys do not matter.
   if (otherKey === undefined && log.view.lastSeen(namespace, place.key!) !== undefined) return write
-  const newest = await reader.newest(write, name, { linearizable: true, replicas: 'one' })
+  const newest = await reader.newestByQuorum(write, name)
   const { current } = reader.names.versionsOf(namespace)
   if (newest === undefined || isGone(newest.put)) return write
   const { put, version } = newest

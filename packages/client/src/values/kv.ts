@@ -24,7 +24,7 @@ import {
 import type { Read, Reader } from '../read/reader.ts'
 import type { ReplicasAsked } from '../transport/quorum-read.ts'
 import { readEachWithDeadline, readWithDeadline, retryTransient } from '../transport/read-retries.ts'
-import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { findNamespace, refreshByQuorum, requireRules } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
 import { subjectAndExpiryAfter, updateOptionKinds, type UpdateOptions } from '../write/update-options.ts'
@@ -167,10 +167,20 @@ export class Kv<T = Value> {
     return await withDeadline(this.#writer.clock, options, (deadline) => this.#put(name, value, options, deadline))
   }
 
-  #put(name: string, value: WrittenValue<T>, options: PutOptions, deadline: Deadline | undefined): Promise<Done> {
-    if (!this.#isKnown) return this.#find(deadline).then(() => this.#put(name, value, options, deadline))
+  #put(
+    name: string,
+    value: WrittenValue<T>,
+    options: PutOptions,
+    deadline: Deadline | undefined,
+    isRetried = false,
+  ): Promise<Done> {
+    if (!this.#isKnown) return this.#find(deadline).then(() => this.#put(name, value, options, deadline, isRetried))
     // The caller may change the value from here on.
-    return this.#write(this.#putOf(name, value, options), { deadline, idempotencyKey: options.idempotencyKey })
+    return this.#write(this.#putOf(name, value, options), {
+      deadline,
+      idempotencyKey: options.idempotencyKey,
+      isRetried,
+    })
   }
 
   /**
@@ -329,7 +339,7 @@ export class Kv<T = Value> {
           if (value === undefined) return undefined
           const ofWrite = { ...subjectAndExpiryAfter(read, options), ifPosition: read?.position }
           try {
-            return await this.#put(name, value, ofWrite, deadline)
+            return await this.#put(name, value, ofWrite, deadline, true)
           } catch (error) {
             if (errorCode(error) !== 'ERR_REJECTED_CHANGED' || attempt === updateAttemptsMax) throw error
           }
@@ -384,7 +394,7 @@ export class Kv<T = Value> {
       if (!this.#isKnown) await this.#find(deadline)
       await requireRules(this.#writer.view, erasuresSince, 'erasures')
       // Another client may have replaced the name key.
-      await this.#writer.contexts.beforeSending(deadline, () => this.#writer.view.refresh())
+      await this.#writer.contexts.beforeSending(deadline, () => refreshByQuorum(this.#writer.view))
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
       const { namespace } = this
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, deadline)

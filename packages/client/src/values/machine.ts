@@ -245,7 +245,7 @@ export class Machine<D extends MachineDefinition = MachineDefinition, T = Value>
     if (failure !== undefined) throw notSent(call.op, failure.cause)
     return this.#writer.write(
       { place, content: this.#writer.encode(call.name, salted), encodedArgs: args },
-      { deadline },
+      { deadline, isRetried: true },
     )
   }
 

@@ -5,13 +5,11 @@
  *
  * A key is confirmed only if it fits the commitment of its envelope. So a reader who encrypts another key harms nobody.
  */
-import type { EnvelopesQuery, ListedEnvelope, ListedEnvelopes } from '@cipherlog/api'
-import { CipherlogError, decode, encode, equalBytes, errorCode, PolicyError, toHex } from '@cipherlog/core'
+import { type CipherlogError, decode, encode, equalBytes, errorCode, PolicyError, toHex } from '@cipherlog/core'
 import { labelledHash, labels, sha256 } from '@cipherlog/crypto/hash'
 import { readerKeyId, sealToReader } from '@cipherlog/crypto/seal'
 import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import {
-  commandsPerBundleMax,
   keyEnvelope,
   rewrap as rewrapCodec,
   rewrapClaim,
@@ -31,7 +29,8 @@ import { withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
-import { holdsKey, isDamaged } from '../read/damaged-envelopes.ts'
+import { areDamaged, holdsKey } from '../read/damaged-envelopes.ts'
+import { envelopePages, type StoredEnvelope } from '../read/envelope-pages.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { Bundler, type CommandOutcome } from '../write/bundler.ts'
 import type { SealedCommand } from '../write/session.ts'
@@ -130,10 +129,7 @@ export async function envelopesUnder(
     counts.clear()
     for (const log of await view.logs.newestOf()) {
       for await (const page of envelopePages(log, namespace.name)) {
-        for (const { wraps } of page) {
-          const oldest = oldestEpochOf(wraps)
-          counts.set(oldest, (counts.get(oldest) ?? 0) + 1)
-        }
+        for (const { oldestEpoch } of page) counts.set(oldestEpoch, (counts.get(oldestEpoch) ?? 0) + 1)
       }
     }
     return counts
@@ -154,31 +150,15 @@ export function envelopesNeeding(
     let count = 0
     for (const log of await view.logs.newestOf()) {
       for await (const page of envelopePages(log, namespace.name)) {
-        for (const listed of page.filter(({ wraps }) => oldestEpochOf(wraps) === keyEpoch)) {
+        for (const { copies } of page) {
+          const under = copies.filter(({ oldestEpoch }) => oldestEpoch === keyEpoch)
           // Opening takes milliseconds, and one sound envelope decides.
-          if (count > 0 || !(await isDamaged(listed, registry, keyrings))) count++
+          if (under.length > 0 && (count > 0 || !(await areDamaged(under, registry, keyrings)))) count++
         }
       }
     }
     return count
   })
-}
-
-function oldestEpochOf(wraps: Uint8Array): number {
-  return Math.min(...decode(wrapsCodec, wraps).map(({ wrapEpoch }) => wrapEpoch))
-}
-
-async function* envelopePages({ replicas }: OpenLog, namespace: string): AsyncGenerator<readonly ListedEnvelope[]> {
-  for (let after: Uint8Array | undefined = new Uint8Array(0); after !== undefined;) {
-    // A rewrap and its confirmation go into one bundle.
-    const query: EnvelopesQuery = { namespace, after, max: commandsPerBundleMax / 2, linearizable: true }
-    const page: ListedEnvelopes = await replicas.read((connection) => {
-      if (connection.envelopes !== undefined) return connection.envelopes(query)
-      throw new CipherlogError('ERR_UNIMPLEMENTED', 'The replica cannot list key envelopes; update it.')
-    })
-    yield page.envelopes
-    after = page.next
-  }
 }
 
 function taskOf({ keyring }: Cipherlog, registry: Registry, keyset: Uint8Array, client: Uint8Array): Task {
@@ -229,15 +209,15 @@ class Page {
     this.#total = total
   }
 
-  async work(envelopes: readonly ListedEnvelope[], bundler: Bundler): Promise<void> {
+  async work(envelopes: readonly StoredEnvelope[], bundler: Bundler): Promise<void> {
     const commands: SealedCommand[] = []
     /** For each command: whether applying it completes its envelope. */
     const isLast: boolean[] = []
     const { namespace, keyEpoch } = this.#task
-    const due = envelopes.filter(({ wraps, offered }) => offered === undefined && oldestEpochOf(wraps) !== keyEpoch)
+    const due = envelopes.filter(({ oldestEpoch, offered }) => offered === undefined && oldestEpoch !== keyEpoch)
     this.#context.envelopes.prefetch?.(
-      due.map(({ fixed }) => ({ namespace, envelope: labelledHash(labels.envelopeId, fixed) })),
-      this.#log.replicas,
+      due.map(({ key }) => ({ namespace, envelope: key })),
+      this.#log,
     )
     for (const listed of envelopes) {
       const made = await this.#next(listed)
@@ -259,12 +239,10 @@ class Page {
   }
 
   /** The commands that an envelope needs now. */
-  async #next(listed: ListedEnvelope): Promise<SealedCommand[]> {
-    const { fixed, wraps, offered } = listed
+  async #next({ key: id, fixed, offered, copies }: StoredEnvelope): Promise<SealedCommand[]> {
     const { keyEpoch, signingKey, isOnlyReader } = this.#task
-    const id = labelledHash(labels.envelopeId, fixed)
     const envelope = decode(keyEnvelope, fixed, 1024)
-    if (decode(wrapsCodec, wraps).every(({ wrapEpoch }) => wrapEpoch === keyEpoch)) {
+    if (copies.every(({ wraps }) => decode(wrapsCodec, wraps).every(({ wrapEpoch }) => wrapEpoch === keyEpoch))) {
       this.#total.done++
       return []
     }
@@ -279,7 +257,7 @@ class Page {
       if (state === 'wrong') this.#total.faulty.push({ envelope: id, madeBy: offered.madeBy })
     }
     try {
-      const contentKey = await this.#context.envelopes.open(id, this.#log.replicas)
+      const contentKey = await this.#context.envelopes.open(id, this.#log)
       const made = await this.#rewrap(id, contentKey)
       return isOnlyReader ? [made, this.#confirm(id, labelledHash(labels.envelopeId, made.head.args!))] : [made]
     } catch (error) {
@@ -288,7 +266,7 @@ class Page {
       if (code === 'ERR_ERASED') return []
       if (code !== 'ERR_KEY_MISSING' && code !== 'ERR_OPEN_FAILED' && code !== 'ERR_VERIFY_COMMIT') throw error
       const { view, keyring } = this.#context.by
-      if (await isDamaged(listed, view.current.registry, [keyring])) {
+      if (await areDamaged(copies, view.current.registry, [keyring])) {
         this.#total.damaged = [...(this.#total.damaged ?? []), { envelope: id, client: envelope.client }]
       } else if (code === 'ERR_KEY_MISSING') this.#total.lacking++
       else throw error

@@ -22,7 +22,7 @@ import { parseSubjectId } from '../model/subject-id.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
 import type { OpenLog } from '../verify/logs.ts'
-import { requireRules, versionForErasure } from '../verify/namespaces.ts'
+import { refreshByQuorum, requireRules, versionForErasure } from '../verify/namespaces.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import { settled, type Done } from '../write/done.ts'
@@ -83,7 +83,7 @@ function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: stri
 export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
   const { keyring, cluster, view, names } = writer
   // Another client may have replaced the name key, and written under the new one.
-  const refresh = () => withDeadline(writer.clock, options, () => view.refresh())
+  const refresh = () => withDeadline(writer.clock, options, () => refreshByQuorum(view))
   await refresh()
   for (const done: Done[] = []; ;) {
     const { nameKeys: replacements } = view.current.registry
@@ -116,7 +116,7 @@ export async function subjectOfValue(
   if (!mayRead) return undefined
   try {
     return await writer.contexts.beforeSending(deadline, async () => {
-      const newest = await reader.newest(scope, name, { linearizable: true, replicas: 'one' })
+      const newest = await reader.newestByQuorum(scope, name)
       return newest === undefined || isGone(newest.put) ? undefined : reader.subjectOf(newest.put)
     })
   } catch (error) {

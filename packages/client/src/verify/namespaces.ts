@@ -11,6 +11,8 @@ import {
   grantsOfCheck,
   rangeCircuits,
 } from '@cipherlog/registry'
+import type { Connection } from '../transport/connection.ts'
+import { quorumRead } from '../transport/quorum-read.ts'
 import type { LogView } from './log-view.ts'
 import type { ProvenView } from './registry-view.ts'
 
@@ -21,6 +23,17 @@ export interface ActiveVersion {
   readonly keyset: Uint8Array
   readonly keyEpoch: number
   readonly version: KeyVersion
+}
+
+/**
+ * Proves the newest registry, for a call whose effect the log does not compare with its key events. One replica could hide the
+ * events of the last minute behind an older checkpoint, so a quorum is asked for their number.
+ */
+export async function refreshByQuorum(view: LogView): Promise<void> {
+  const numberOn = async (connection: Connection) => (await connection.status()).registryNumber
+  const [numbers] = await Promise.all([quorumRead(view.logs.root, 'quorum', numberOn), view.refresh()])
+  // A number that no replica can prove is passed over.
+  for (const number of numbers) await view.find(({ registry }) => registry.eventDigest(number))
 }
 
 /**

@@ -194,7 +194,7 @@ export class RegistryView implements LogView {
     const deadline = clock.monotonic() + publishingMs
     for (let attempt = 0; (await this.refresh()).registry.head.number < replicas.syncedEvent; attempt++) {
       // A group syncs only published events. So the replica that named this one lied, and it must not block all writes.
-      if (clock.monotonic() > deadline) return replicas.forgetSyncedEvent()
+      if (clock.monotonic() > deadline && attempt > 0) return replicas.forgetSyncedEvent()
       replicas.next(replicas.preferred)
       await sleep(clock, replicas.backoff(attempt))
     }

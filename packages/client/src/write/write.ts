@@ -71,6 +71,8 @@ export interface WriteCallOptions {
   /** A command that is unsent at the deadline is never sent. */
   readonly deadline?: Deadline | undefined
   readonly idempotencyKey?: string | undefined
+  /** The caller writes again after the verdict `changed`, so that verdict must be proven. */
+  readonly isRetried?: boolean | undefined
 }
 
 /** The writes of one call, until the caller has the result. */

@@ -10,9 +10,10 @@
  * stage ({@link file://./write-queue.ts} states the order of writes). In a namespace with indexes, it then commits as a
  * transaction ({@link file://../indexes/indexed-write.ts}).
  *
- * Invariant: sealing a write again creates a new command, so it happens only after a final rejection of the old one.
+ * Invariant: sealing a write again creates a new command, so it happens only after a proven rejection of the old one,
+ * or under an idempotency key.
  */
-import type { Random, TimedClock } from '@cipherlog/core'
+import { CipherlogError, type Random, type TimedClock } from '@cipherlog/core'
 import { verdicts, type TrustPolicy } from '@cipherlog/format'
 import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import { checkOperation, hasRule, routingKeyOf } from '@cipherlog/registry'
@@ -23,7 +24,7 @@ import { requireIdentity, type Identity } from '../keys/identity.ts'
 import type { Keyring } from '../keys/keyring.ts'
 import { Names } from '../keys/names.ts'
 import { encodeContent, type Tags, type Value } from '../model/content.ts'
-import type { Deadline } from '../model/deadline.ts'
+import { cancellable, type Deadline } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import { composed } from '../model/unicode-forms.ts'
@@ -33,7 +34,8 @@ import type { ActiveVersion } from '../verify/namespaces.ts'
 import { fetchReceipt } from '../verify/receipt.ts'
 import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import { BundleOutcomeUnknownError, type CommandOutcome } from './bundler.ts'
-import { doneOf, earlier, type Done, type DoneContext } from './done.ts'
+import { outcomeUnknown } from './delivery.ts'
+import { doneOf, earlier, provenReceipt, type Done, type DoneContext } from './done.ts'
 import { IdempotentWrites } from './idempotent-writes.ts'
 import type { RouteOptions, Router } from './router.ts'
 import { headCommand, openCommand, SealContexts, sealedCommand } from './seal-context.ts'
@@ -161,7 +163,7 @@ export class Writer {
    */
   write(write: Write, options: WriteCallOptions): Promise<Done>
   write(writes: Write[], options: WriteCallOptions): Promise<Done[]>
-  write(given: Write | Write[], { deadline, idempotencyKey }: WriteCallOptions): Promise<Done | Done[]> {
+  write(given: Write | Write[], { deadline, idempotencyKey, isRetried }: WriteCallOptions): Promise<Done | Done[]> {
     const isAtomic = Array.isArray(given)
     const writes = isAtomic ? given : [given]
     const result = Promise.withResolvers<Done | Done[]>()
@@ -172,6 +174,7 @@ export class Writer {
       isAtomic,
       deadline,
       idempotencyKey,
+      isRetried,
       result,
       isIndexed: false,
       rejections: undefined,
@@ -369,7 +372,10 @@ export class Writer {
       const { args, keyed } = writes[0]!
       const reseals = await Promise.all(outcomes.map((outcome, i) => this.needsResealing(writes[i]!, outcome)))
       call.rejections = [...(call.rejections ?? []), { verdict, turn: keyed?.turn }]
-      if (reseals.includes(true) && hasAttemptsLeft(call, writes, verdict)) {
+      const isResealed = reseals.includes(true) && hasAttemptsLeft(call, writes, verdict)
+      if (isResealed || (call.isRetried === true && verdict === verdicts.changed))
+        await this.#proveRejection(call, outcomes[failed]!)
+      if (isResealed) {
         this.#order.hold()
         this.#order.add(call, this.#resolve(call))
         return this.#order.release(call)
@@ -387,6 +393,16 @@ export class Writer {
     } catch (error) {
       this.#order.release(call)
       result.reject(error)
+    }
+  }
+
+  /** A leader could apply a command and report a rejection. Without an idempotency key, the next attempt would apply it again. */
+  async #proveRejection({ deadline, idempotencyKey }: Call, outcome: CommandOutcome): Promise<void> {
+    if (idempotencyKey !== undefined) return
+    try {
+      await cancellable(deadline, (signal) => provenReceipt(this.done, outcome, signal))
+    } catch (error) {
+      throw error instanceof CipherlogError && error.code !== 'ERR_VERIFY_ANSWER' ? outcomeUnknown(error) : error
     }
   }
 
