@@ -2,7 +2,22 @@
  * Field indexes (rules 5). The definitions and the entries are sealed values of a companion namespace, so servers see
  * neither fields nor their values. Only `set-indexes` is public.
  */
-import { array, boolean, bytes, constant, record, text, tuple, uint, type TypeOf } from '@cipherlog/core'
+import {
+  array,
+  boolean,
+  bytes,
+  concatBytes,
+  constant,
+  encode,
+  equalBytes,
+  record,
+  text,
+  tuple,
+  uint,
+  utf8,
+  type TypeOf,
+} from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { bodiesBytesMax, keyBytesMax } from './command-bundle.ts'
 import { formatVersion, id16, namespaceName } from './common.ts'
 
@@ -22,7 +37,7 @@ export const setIndexes = record(
     replaces: [2, uint()],
   },
   {
-    /** In hex, the name of the definitions in the companion's partition `definitions`. Absent: there is no index. */
+    /** The id of the definitions, which in hex is their name in the companion's partition `definitions`. Absent: there is no index. */
     definitions: [3, id16],
   },
 )
@@ -64,6 +79,29 @@ export const indexDefinitions = record('index-definitions', {
   version: [0, constant(formatVersion)],
   indexes: [1, array(indexDefinition, indexesMax)],
 })
+
+const idPrefix = utf8('idx')
+
+/**
+ * The id by which a key event commits to definitions: `idx`, one byte for `inherited`, and the first 12 bytes of the hash of
+ * the definitions without their scans.
+ * @param inherited - the number of leading indexes that come from definitions with a random id. A writer may have chosen their
+ *   fields and keys.
+ */
+export function definitionsIdOf(indexes: readonly IndexDefinition[], inherited: number): Uint8Array {
+  const bare = indexes.map(({ scan: _scan, ...definition }) => definition)
+  const hash = labelledHash(
+    labels.indexDefinitions,
+    encode(indexDefinitions, { version: formatVersion, indexes: bare }),
+  )
+  return concatBytes(idPrefix, Uint8Array.of(inherited), hash.subarray(0, 12))
+}
+
+/** As in {@link definitionsIdOf}. Undefined for the random ids of version 0.2.0, which commit to nothing. */
+export function inheritedCountOf(id: Uint8Array): number | undefined {
+  const count = id[idPrefix.length]!
+  return equalBytes(id.subarray(0, idPrefix.length), idPrefix) && count <= indexesMax ? count : undefined
+}
 
 /**
  * The value of an entry. Its partition is the token in hex. Its name is `unique` in a unique index, and otherwise

@@ -139,6 +139,100 @@ test('the command and the agent find records, and name the slips that would give
   expect(await Promise.all(wrong.map(async (query) => (await found(query)).status))).toEqual([400, 400, 400, 400, 404])
 })
 
+test('records that keep an index from becoming ready stay writable, and no write hides their duplicate', async () => {
+  const namespace = await newNamespace()
+  const cars = cluster.log.kv<Car>(namespace)
+  const names = ['a', 'b', 'c']
+  for (const name of names) await cars.put(name, { plate: 'SAME' })
+  const create = () => codeOf(cluster.operator.createIndex(namespace, 'plate', { fields: ['plate'], unique: true }))
+  expect(await create()).toBe('ERR_NOT_UNIQUE')
+  for (const name of names) await cars.update(name, (car) => ({ ...car, year: 1 }), { expiresIn: '1h' })
+  await cluster.log.transaction((tx) => names.forEach((name) => tx.put(cars, name, { plate: 'SAME', year: 2 })))
+  expect(await codeOf(cars.put('d', { plate: 'SAME' }))).toBe('ERR_NOT_UNIQUE')
+  await cars.put('a', { plate: 'OWN' })
+  expect(await create()).toBe('ERR_NOT_UNIQUE')
+  await cars.delete('b')
+  expect(await create()).toBe('applied')
+  expect(await namesOf(cars, 'plate', 'SAME')).toEqual(['c'])
+
+  const owners = Array.from({ length: 300 }, (_, i) => `owner-${i}`)
+  await cars.put('bus', { owners })
+  await expect(cluster.operator.createIndex(namespace, 'owner', { fields: ['owners'] })).rejects.toThrow(/"bus"/)
+  await cars.update('bus', (bus) => ({ ...bus, year: 3 }))
+  await expect(cars.put('van', { owners })).rejects.toThrow(/more than 255 values/)
+  await cars.put('bus', { owners: owners.slice(0, 2) })
+  await cluster.operator.createIndex(namespace, 'owner', { fields: ['owners'] })
+  expect(await namesOf(cars, 'owner', 'owner-1')).toEqual(['bus'])
+})
+
+test('lookups keep the elements of an array apart, and ı from i, also in a transaction', async () => {
+  const namespace = await newNamespace()
+  const fields = ['seats.row', 'seats.place']
+  await cluster.operator.createIndex(namespace, 'seat', { fields, unique: true, ignoreCase: true })
+  const tickets = cluster.log.kv(namespace)
+  await tickets.put('one', {
+    seats: [
+      { row: 1, place: 'I' },
+      { row: 2, place: 'K' },
+    ],
+  })
+  await tickets.put('two', { seats: [{ row: 1, place: 'K' }] })
+  const wanted = [
+    [1, 'i'],
+    [1, 'k'],
+    [2, 'i'],
+    [1, 'ı'],
+  ]
+  const namesBy = async (find: (each: LookupValue) => Promise<{ name: string } | undefined>) =>
+    (await Promise.all(wanted.map(find))).map((found) => found?.name)
+  const expected = ['one', 'two', undefined, undefined]
+  expect(await namesBy((each) => tickets.findOne('seat', each))).toEqual(expected)
+  const done = await cluster.log.transaction((tx) => namesBy((each) => tx.findOne(tickets, 'seat', each)))
+  expect(done.value).toEqual(expected)
+})
+
+test('the command and the agent find dates and bytes, and the command names the type that records have', async () => {
+  const namespace = await newNamespace()
+  await cluster.operator.createIndex(namespace, 'scan', { fields: ['tag', 'at'] })
+  const [tag, at] = [Uint8Array.of(0x20, 0x24), '2031-02-03T04:05:06.007Z']
+  await cluster.log.kv(namespace).put('typed', { tag, at: new Date(at) })
+  const find = (words: string) => cipherlog(`find ${namespace} scan ${words}`)
+  const hint = expect.stringContaining('add --type bytes --type date') as string
+  expect(await find(`2024 ${at}`)).toMatchObject({ code: 2, err: hint })
+  expect((await find('2024 2031-02-03T05:05:06.007+01:00 --type bytes --type date')).out).toMatch(/^typed = /)
+  await cluster.log.kv(namespace).put('plain', { tag: 2024, at })
+  expect(await find(`2024 ${at}`)).toMatchObject({
+    code: 0,
+    out: expect.stringMatching(/^plain = /) as string,
+    err: hint,
+  })
+  const slips = [
+    `2024 ${at} --type bytes`,
+    `202 ${at} --type bytes --type date`,
+    `2024 ${at} --type hex --type date`,
+    `2024 ${at} --type json --type json --text`,
+    ...['2031-02-30', '2031-02-03T04:05:06', '3.2.2031'].map((date) => `2024 ${date} --type bytes --type date`),
+  ]
+  for (const words of slips) expect((await find(words)).code, words).toBe(2)
+
+  const agent = await startAgent(cluster.directory)
+  onTestFinished(async () => void (await agent.stop()))
+  const found = (type: string) => agent.call('GET', `/v1/indexes/${namespace}/scan?json=["2024","${at}"]&type=${type}`)
+  expect((await found('bytes,date')).json).toMatchObject({ entries: [{ name: 'typed' }] })
+  for (const type of ['bytes', 'date,date', 'bytes,time']) expect((await found(type)).status, type).toBe(400)
+})
+
+test('a check counts the records of each index, and warns of one that has none', async () => {
+  const namespace = await newNamespace()
+  for (const name of ['plate', 'year']) await cluster.operator.createIndex(namespace, name, { fields: [name] })
+  await Promise.all(['a', 'b'].map((name) => cluster.log.kv(namespace).put(name, { year: 1, tag: { plate: name } })))
+  expect(await cipherlog(`indexes check ${namespace}`)).toMatchObject({
+    code: 0,
+    out: expect.stringMatching(/index plate: 0\.\n.* index year: 2\./) as string,
+    err: expect.stringContaining('No record has the fields of the index plate') as string,
+  })
+})
+
 test('an import that a unique index has stopped writes each record once after its file is corrected', async () => {
   const namespace = await newNamespace()
   await cluster.operator.createIndex(namespace, 'plate', { fields: ['plate'], unique: true })

@@ -2,20 +2,17 @@
  * The definitions of a namespace's indexes. A key event names the sealed value that holds them, so a handle reads them
  * once for each event. Only the progress of their scans changes in between.
  */
-import { CipherlogError, decode, DecodeError, toHex } from '@cipherlog/core'
-import { indexDefinitions, type IndexDefinition } from '@cipherlog/format/indexes'
+import { CipherlogError, DecodeError } from '@cipherlog/core'
+import type { IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
-import type { Value } from '../model/content.ts'
 import type { Reader } from '../read/reader.ts'
 import { FieldIndex } from './field-index.ts'
-
-/** Tokens are hex, so no entry is in this partition. */
-export const definitionsPartition = 'definitions'
+import { definitionsPartition, readDefinitions, type StoredDefinitions } from './stored-definitions.ts'
 
 /** Writes are cheaper once an index is ready, so a writer looks again after this time. */
 const unreadyMsMax = 10_000
 
-export interface Definitions {
+export interface Definitions extends Omit<StoredDefinitions, 'all'> {
   /** Undefined if the namespace has never had an index. */
   readonly entry: NamespaceIndexes | undefined
   readonly indexes: readonly FieldIndex[]
@@ -23,7 +20,9 @@ export interface Definitions {
 
 interface Loaded {
   readonly entry: NamespaceIndexes
-  readonly indexes: Promise<readonly FieldIndex[]>
+  readonly definitions: Promise<Definitions>
+  /** As they were first read under this event. */
+  original: readonly IndexDefinition[] | undefined
   /** By the monotonic clock. */
   validUntil: number
 }
@@ -46,20 +45,24 @@ export class DefinitionCache {
     if (entry?.definitions === undefined) return { entry, indexes: [] }
     let loaded = this.#loaded.get(namespace)
     if (isFresh || loaded?.entry.eventNumber !== entry.eventNumber || loaded.validUntil <= replicas.clock.monotonic()) {
-      const next: Loaded = { entry, indexes: this.#read(entry, entry.definitions), validUntil: Infinity }
-      next.indexes.then(
-        (all) => all.every(({ isReady }) => isReady) || (next.validUntil = replicas.clock.monotonic() + unreadyMsMax),
+      const original = loaded?.entry.eventNumber === entry.eventNumber ? loaded.original : undefined
+      const next: Loaded = { entry, definitions: this.#read(entry, original), original, validUntil: Infinity }
+      next.definitions.then(
+        ({ indexes }) => {
+          if (indexes.length > 0) next.original = indexes.map(({ definition }) => definition)
+          if (!indexes.every(({ isReady }) => isReady)) next.validUntil = replicas.clock.monotonic() + unreadyMsMax
+        },
         // The callers get the error, and the next one reads again.
         () => (next.validUntil = 0),
       )
       this.#loaded.set(namespace, (loaded = next))
     }
     try {
-      return { entry, indexes: await loaded.indexes }
+      return await loaded.definitions
     } catch (error) {
       // A client that cannot open the definitions gets no rejection, which would show it that the indexes are dropped.
       if (
-        !isLockedOut(error) ||
+        !(isLockedOut(error) || error instanceof DecodeError) ||
         (await view.refresh()).registry.indexesOf(namespace)?.eventNumber === entry.eventNumber
       )
         throw error
@@ -104,14 +107,11 @@ export class DefinitionCache {
     )
   }
 
-  /** The read is confirmed, because one replica must not make a writer leave out an index. */
-  async #read(entry: NamespaceIndexes, id: Uint8Array): Promise<readonly FieldIndex[]> {
-    const { namespace, companion } = entry
-    const asked = { linearizable: true, replicas: 'one', confirmed: true } as const
+  async #read(entry: NamespaceIndexes, original: Loaded['original']): Promise<Definitions> {
+    const { namespace } = entry
     try {
-      const read = await this.#reader.read({ namespace: companion, partition: definitionsPartition }, toHex(id), asked)
-      // The restore of a group can lose the definitions.
-      return read === undefined ? [] : definitionsIn(read.value).map((each) => new FieldIndex(each, entry))
+      const { all, ...stored } = await readDefinitions(this.#reader, entry, original)
+      return { entry, indexes: all.map((each) => new FieldIndex(each, entry)), ...stored }
     } catch (cause) {
       if (!isLockedOut(cause)) throw cause
       throw new CipherlogError(
@@ -125,12 +125,6 @@ export class DefinitionCache {
 
 const isLockedOut = (error: unknown): error is CipherlogError =>
   error instanceof CipherlogError && (error.code === 'ERR_KEY_MISSING' || error.code === 'ERR_POLICY_READ')
-
-/** @throws DecodeError if a faulty writer has replaced the definitions. */
-export function definitionsIn(value: Value): readonly IndexDefinition[] {
-  if (value instanceof Uint8Array) return decode(indexDefinitions, value).indexes
-  throw new DecodeError('ERR_DECODE_CONTENT', 'A faulty writer has replaced the definitions of the indexes.')
-}
 
 export function unknownIndex(namespace: string, name: string, indexes: readonly FieldIndex[]): CipherlogError {
   const names = [...new Set(indexes.map(({ definition }) => definition.name))]

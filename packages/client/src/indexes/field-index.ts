@@ -4,16 +4,15 @@
  */
 import { encode, toHex } from '@cipherlog/core'
 import { labelledMac, labels, type Label } from '@cipherlog/crypto/hash'
-import { commandsPerBundleMax } from '@cipherlog/format'
 import { indexHashInput, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
 import type { NameScope } from '../keys/names.ts'
 import type { Value } from '../model/content.ts'
-import { isBytes, isDate, isPlain, kindOf } from '../model/realm.ts'
+import { isBytes, isDate, kindOf } from '../model/realm.ts'
 import { composed } from '../model/unicode-forms.ts'
+import { rowsOf, tokensMax } from './rows.ts'
 
-/** A record and its entries are one transaction. */
-export const tokensMax = commandsPerBundleMax - 1
+export { tokensMax }
 
 /** A value by which an index finds records. */
 export type FieldValue = string | number | bigint | boolean | Date | Uint8Array
@@ -58,23 +57,23 @@ export class FieldIndex {
   /** One token for each combination of the record's values. Undefined if they are more than {@link tokensMax}. */
   tokensOf({ partition }: Pick<NameScope, 'partition'>, record: Value): string[] | undefined {
     const { fields, ignoreCase } = this.definition
-    const columns = fields.map((path) => [
-      ...new Set(valuesAt(record, path).flatMap((value) => textOf(value, ignoreCase) ?? [])),
-    ])
-    const count = columns.reduce((product, { length }) => product * length, 1)
-    if (count > tokensMax) return undefined
-    if (count === 0) return []
-    const rows = columns.reduce<string[][]>(
-      (begun, texts) => begun.flatMap((row) => texts.map((text) => [...row, text])),
-      [[]],
-    )
-    return rows.map((texts) => this.#hash(labels.indexToken, partition, texts))
+    const rows = rowsOf(record, fields, (value) => textOf(value, ignoreCase ? foldedForToken : undefined))
+    return rows?.map((texts) => this.#hash(labels.indexToken, partition, texts))
+  }
+
+  /** Whether a record has the values of a lookup. Equal tokens do not show that, because they take `ı` for `i`. */
+  matches(record: Value, wanted: LookupValue): boolean {
+    const { fields, ignoreCase } = this.definition
+    const fold = ignoreCase ? folded : undefined
+    const texts = listOf(wanted).map((value) => textOf(value, fold))
+    const rows = rowsOf(record, fields, (value, field) => (textOf(value, fold) === texts[field] ? '' : undefined))
+    return rows?.length === 1
   }
 
   /** The token of a lookup. @throws TypeError unless it has one value for each field. */
   tokenFor({ partition }: Pick<NameScope, 'partition'>, wanted: LookupValue): string {
     const { name, fields, ignoreCase } = this.definition
-    const values: readonly unknown[] = Array.isArray(wanted) ? wanted : [wanted]
+    const values = listOf(wanted)
     if (values.length !== fields.length) {
       const given = `${values.length} ${values.length === 1 ? 'was' : 'were'} given`
       throw new TypeError(
@@ -82,7 +81,7 @@ export class FieldIndex {
       )
     }
     const texts = Array.from(values, (value) => {
-      const text = textOf(value, ignoreCase)
+      const text = textOf(value, ignoreCase ? foldedForToken : undefined)
       if (text?.isWellFormed() === true) return text
       throw new TypeError(
         `an index finds well-formed text, numbers, booleans, dates and bytes, not ${value === '' ? 'empty text' : kindOf(value).toLowerCase()}`,
@@ -107,25 +106,12 @@ export class FieldIndex {
   }
 }
 
-/**
- * The values at a path such as `owners.email`. An array stands for each of its elements. A field whose own name has dots,
- * as a column of a CSV file may, comes before a nested one.
- */
-function valuesAt(value: Value | undefined, path: string | undefined): unknown[] {
-  if (Array.isArray(value)) return (value as readonly Value[]).flatMap((each) => valuesAt(each, path))
-  if (path === undefined) return [value]
-  if (typeof value !== 'object' || value === null || !isPlain(value)) return []
-  const fields = value as Readonly<Record<string, Value>>
-  if (Object.hasOwn(fields, path)) return valuesAt(fields[path], undefined)
-  const dot = path.indexOf('.')
-  const first = path.slice(0, dot)
-  return dot !== -1 && Object.hasOwn(fields, first) ? valuesAt(fields[first], path.slice(dot + 1)) : []
-}
+const listOf = (wanted: LookupValue): readonly unknown[] => (Array.isArray(wanted) ? wanted : [wanted])
 
 /** A letter for the type, and the value. Null and objects have no entry, and neither has empty text, which is how CSV omits a field. */
-function textOf(value: unknown, ignoreCase: boolean): string | undefined {
+function textOf(value: unknown, fold: ((text: string) => string) | undefined): string | undefined {
   if (value === '') return undefined
-  if (typeof value === 'string') return `s${(ignoreCase ? folded(value) : value).normalize('NFC')}`
+  if (typeof value === 'string') return `s${(fold?.(value) ?? value).normalize('NFC')}`
   if (typeof value === 'number') return `n${Number.isInteger(value) ? BigInt(value) : value}`
   if (typeof value === 'bigint') return `n${value}`
   if (typeof value === 'boolean') return `b${value}`
@@ -133,5 +119,11 @@ function textOf(value: unknown, ignoreCase: boolean): string | undefined {
   return isBytes(value) ? `x${toHex(value)}` : undefined
 }
 
-/** JavaScript has no case folding. Through upper case, `ß` meets `ss`, and the two small sigmas meet. */
-const folded = (text: string): string => text.normalize('NFD').toLowerCase().toUpperCase().toLowerCase()
+/**
+ * JavaScript has no case folding. Through upper case, `ß` meets `ss`, and the two small sigmas meet. So do `ı` and `i`,
+ * which Unicode keeps apart. Stored tokens depend on this function, so it cannot change.
+ */
+const foldedForToken = (text: string): string => text.normalize('NFD').toLowerCase().toUpperCase().toLowerCase()
+
+/** Equal for the texts that Unicode's full case folding makes equal (The Unicode Standard, section 3.13, D145). */
+const folded = (text: string): string => text.split('ı').map(foldedForToken).join('ı')

@@ -5,7 +5,7 @@ import { checkedLimit, listNames, pageOf, type Listed } from '../read/listing.ts
 import type { HowAsked, Reader } from '../read/reader.ts'
 import type { DefinitionCache } from './definitions.ts'
 import type { FieldIndex, LookupValue } from './field-index.ts'
-import { entryAt, entryIn, holderOf, type StoredEntry } from './records.ts'
+import { entryAt, entryIn, holderOf, unlessFaulty, type StoredEntry } from './records.ts'
 
 /** These are in memory together, and each may have 4 MiB. */
 const recordsAtOnce = 64
@@ -60,7 +60,7 @@ export async function* find(
     const records = reader.mayPrefetch ? await Promise.all(page.entries.map(read)) : undefined
     for (const [i, entry] of page.entries.entries()) {
       const record = records === undefined ? await read(entry) : records[i]
-      if (record === undefined) continue
+      if (record === undefined || !index.matches(record.read.value, lookup.value)) continue
       const { name, partition, read: found } = record
       const listed = Object.assign(found, { name, cursor: entry.cursor }, partition !== undefined && { partition })
       yield confirmed ? Object.assign(listed, { newest: 'confirmed' }) : listed
@@ -95,7 +95,7 @@ async function entriesOf(
   }
   const after = cursor?.slice(prefix.length)
   const { entries, next } = await pageOf(max, (limit) =>
-    listNames(reader.context, place, { confirmed: asked.confirmed }, { after, limit }),
+    listNames(reader.context, place, { confirmed: asked.confirmed, onProblem: unlessFaulty }, { after, limit }),
   )
   return {
     entries: entries.map((each) => ({ ...entryIn(each), cursor: prefix + each.cursor })),

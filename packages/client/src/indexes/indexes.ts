@@ -69,7 +69,7 @@ export class Indexes implements IndexContext {
     const names = holder === undefined || holder.partition !== kv.partition ? written : [...written, holder.name]
     for (const name of names) {
       const found = await tx.get(kv, name)
-      if (found === undefined || index.tokensOf(lookup, found.value as Value)?.includes(token) !== true) continue
+      if (found === undefined || !index.matches(found.value as Value, lookup.value)) continue
       return { found: { ...found, name }, eventNumber: index.eventNumber }
     }
     return { found: undefined, eventNumber: index.eventNumber }

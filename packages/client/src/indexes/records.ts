@@ -11,8 +11,9 @@ import type { NameScope } from '../keys/names.ts'
 import type { Value } from '../model/content.ts'
 import { composed } from '../model/unicode-forms.ts'
 import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
+import type { UnreadableValue } from '../read/listing.ts'
 import { isGone } from '../read/proven-put.ts'
-import type { HowAsked, NewestCommand, Read, Reader } from '../read/reader.ts'
+import { factsOf, type HowAsked, type NewestCommand, type Read, type Reader } from '../read/reader.ts'
 import type { FieldIndex } from './field-index.ts'
 
 export const confirmed: HowAsked = { linearizable: true, replicas: 'one', confirmed: true }
@@ -46,8 +47,15 @@ export async function entryAt(
   place: NameScope & { readonly name: string },
   asked: HowAsked,
 ): Promise<StoredEntry | undefined> {
-  const read = await reader.read(place, place.name, asked)
-  return read && entryIn(read)
+  const newest = await reader.newest(place, place.name, asked)
+  try {
+    const stored = await opened(place.namespace, newest, asked)
+    return stored && entryIn(stored.read)
+  } catch (error) {
+    // The stored keys of entries are public, so any writer can put something there. It must not block the value.
+    if (!isFaultyValue(error)) throw error
+    return { position: factsOf(newest!.put).position, content: undefined }
+  }
 }
 
 export function entryIn({
@@ -104,7 +112,13 @@ export async function holderOf(
 export const isFaultyValue = (error: unknown): boolean =>
   isProblemOfValue(error) && errorCode(error) !== 'ERR_KEY_MISSING'
 
-async function opened(
+/** For a list. No reader can find a value of a faulty writer. One that only this keyring cannot open ends the list. */
+export function unlessFaulty({ error }: UnreadableValue): void {
+  if (!isFaultyValue(error)) throw error
+}
+
+/** Opens the newest command of a name. Undefined if it leaves no value. */
+export async function opened(
   namespace: string,
   newest: NewestCommand | undefined,
   asked: HowAsked,

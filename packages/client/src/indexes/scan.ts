@@ -6,10 +6,9 @@
  */
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import type { NameScope } from '../keys/names.ts'
-import { listNames, pageOf, type Listed, type UnreadableValue } from '../read/listing.ts'
-import type { HowAsked } from '../read/reader.ts'
+import { listNames, pageOf, type Listed } from '../read/listing.ts'
 import type { AtomicWrite } from '../values/atomic.ts'
-import { definitionsPartition, type DefinitionCache } from './definitions.ts'
+import type { DefinitionCache } from './definitions.ts'
 import { deleteEntry, putEntry, type IndexContext } from './entries.ts'
 import type { FieldIndex } from './field-index.ts'
 import {
@@ -19,12 +18,12 @@ import {
   holderOf,
   isFaultyValue,
   recordNamed,
+  unlessFaulty,
   type StoredEntry,
   type StoredRecord,
 } from './records.ts'
+import { definitionsPartition } from './stored-definitions.ts'
 import { tooManyValues } from './with-entries.ts'
-
-const linearizable: HowAsked = { linearizable: true, replicas: 'one' }
 
 /** Two records with the same value in a unique index. */
 export interface Duplicate {
@@ -37,6 +36,8 @@ export interface ScannedPage {
   readonly records: number
   /** The records that need an entry. */
   readonly indexed: number
+  /** The same for each index. */
+  readonly counts: readonly number[]
   /** Entries that were absent or outdated. */
   readonly missing: number
   readonly duplicates: readonly Duplicate[]
@@ -66,6 +67,7 @@ export async function scanRecords(
   return {
     records: records.length,
     indexed: needed.filter(({ length }) => length > 0).length,
+    counts: indexes.map((each) => needed.filter((slots) => slots.some(({ index }) => index === each)).length),
     missing: findings.filter((finding) => finding === 'missing').length,
     duplicates: findings.filter((finding) => typeof finding === 'object'),
     next,
@@ -90,7 +92,10 @@ async function inspect(
 ): Promise<Finding[]> {
   if (slots.length === 0) return []
   const entries = await Promise.all(slots.map((slot) => entryOf(context, slot)))
-  const record = await recordNamed(context.reader, listed, listed.name, confirmed)
+  const record = await recordNamed(context.reader, listed, listed.name, confirmed).catch((error: unknown) => {
+    // A faulty writer has replaced the record since the list.
+    if (!isFaultyValue(error)) throw error
+  })
   if (record === undefined) return []
   // A token that the record has gained since the list has its entry from that writer.
   const indexes = [...new Set(slots.map(({ index }) => index))]
@@ -102,8 +107,9 @@ async function inspect(
   return [...findings, ...(await inspect(context, listed, changed, repair))]
 }
 
+/** The read is confirmed, because an entry that has been replaced could hide a duplicate. */
 const entryOf = ({ reader }: IndexContext, { index, token, recordId }: Slot) =>
-  entryAt(reader, index.placeOf(token, recordId), linearizable)
+  entryAt(reader, index.placeOf(token, recordId), confirmed)
 
 async function judge(
   context: IndexContext,
@@ -164,11 +170,7 @@ export async function isStale(
 
 /** The list is confirmed, because one replica must not be able to keep a record out of an index. */
 function pageAfter(context: IndexContext, namespace: string, after: string | undefined) {
-  // No reader can find a value of a faulty writer. One that only this keyring cannot open ends the scan.
-  const onProblem = ({ error }: UnreadableValue): void => {
-    if (!isFaultyValue(error)) throw error
-  }
-  const options = { allPartitions: true, confirmed: true, onProblem }
+  const options = { allPartitions: true, confirmed: true, onProblem: unlessFaulty }
   return persistently(context, () =>
     pageOf(undefined, (limit) => listNames(context.reader.context, { namespace }, options, { after, limit })),
   )

@@ -18,13 +18,22 @@ import { deleteEntry, kvAt, putEntry, type IndexContext, type Target } from './e
 import { tokensMax, type FieldIndex } from './field-index.ts'
 import { confirmed, entryAt, holderOf, recordNamed, type StoredEntry, type StoredRecord } from './records.ts'
 
+/** A written record that has a token. */
+interface Claim {
+  readonly name: string
+  readonly target: Target
+  /** The record did not have the token before. */
+  readonly isNew: boolean
+  /** The entry stays as it is. */
+  readonly isKept: boolean
+}
+
 /** An entry that records of the commit need or give up. */
 interface Slot {
   readonly index: FieldIndex
   readonly token: string
   readonly recordId: string
-  /** `isKept`: the entry stays as it is. */
-  readonly claims: { readonly name: string; readonly target: Target; readonly isKept: boolean }[]
+  readonly claims: Claim[]
   /** In a unique index, the entry as it is stored. */
   readonly stored: Promise<StoredEntry | undefined> | undefined
 }
@@ -83,9 +92,8 @@ class EntryChanges {
     const claimed = indexes.map((index) => {
       const recordId = index.idOf(given, name)
       const tokens = index.tokensOf(given, value)
-      if (tokens === undefined) throw tooManyValues(index, name)
       this.#written.add(recordId)
-      return { index, recordId, slots: tokens.map((token) => this.#slot(index, token, recordId)) }
+      return { index, recordId, slots: tokens?.map((token) => this.#slot(index, token, recordId)) }
     })
     const { write, old } = await this.#replacing(given)
     const { expiry } = args ?? {}
@@ -94,11 +102,14 @@ class EntryChanges {
       equalBytes(old.key, place.key!) &&
       (expiry === undefined ? undefined : expiry.type === 'at' ? expiry.time : Number.NaN) === old.read.expiresAt
     for (const { index, recordId, slots } of claimed) {
-      const before = (old && index.tokensOf(given, old.read.value)) ?? []
-      for (const token of before) this.#slot(index, token, recordId)
-      for (const slot of slots) {
-        const isKept = index.isReady && isAsBefore && before.includes(slot.token)
-        slot.claims.push({ name, target: { recordId, key: place.key!, expiry }, isKept })
+      const before = old === undefined ? [] : index.tokensOf(given, old.read.value)
+      // A record that already has too many values keeps the index from becoming ready, and stays writable meanwhile.
+      if (slots === undefined && (before !== undefined || index.isReady)) throw tooManyValues(index, name)
+      for (const token of before ?? []) this.#slot(index, token, recordId)
+      for (const slot of slots ?? []) {
+        const isNew = before?.includes(slot.token) !== true
+        const isKept = index.isReady && isAsBefore && !isNew
+        slot.claims.push({ name, target: { recordId, key: place.key!, expiry }, isNew, isKept })
       }
     }
     return write
@@ -147,27 +158,31 @@ class EntryChanges {
     return slot
   }
 
+  /** Only a new duplicate is refused. One from before the index stays writable, and the scan reports it. */
   async #commandOf({ index, token, recordId, claims, stored }: Slot): Promise<AtomicWrite | undefined> {
-    const [claim, second] = claims.toSorted((a, b) => Number(b.isKept) - Number(a.isKept))
-    if (second !== undefined) throw notUnique(index, second.name, claim!.name)
-    if (claim?.isKept === true) return undefined
+    const added = claims.findLast(({ isNew }) => isNew)
+    const other = claims.find((each) => each !== added)
+    if (added !== undefined && other !== undefined) throw notUnique(index, added.name, other.name)
+    if (claims.length > 0 && claims.every(({ isKept }) => isKept)) return undefined
     const entry = await stored
+    const owner = entry?.content && toHex(entry.content.record)
+    // The entry stays with its record, which the scan may have passed. It would not meet the other one's duplicate then.
+    const claim = claims.find(({ target }) => target.recordId === owner) ?? claims[0]
     const condition = stored === undefined ? {} : { ifPosition: entry?.position }
-    const isOwn =
-      stored === undefined || (entry?.content !== undefined && this.#written.has(toHex(entry.content.record)))
+    const isOwn = stored === undefined || (owner !== undefined && this.#written.has(owner))
     if (claim === undefined)
       return isOwn ? deleteEntry(this.#context, index.placeOf(token, recordId), condition) : undefined
     // No condition covers this read, and one replica must not be able to hide the holder.
     const holder = entry && !isOwn ? await holderOf(this.#context.reader, index, token, entry, confirmed) : undefined
-    if (holder !== undefined)
-      throw this.#outdated === undefined ? notUnique(index, claim.name, holder.name) : changed(this.#outdated)
-    return putEntry(this.#context, index, token, claim.target, condition)
+    if (holder === undefined) return putEntry(this.#context, index, token, claim.target, condition)
+    if (added === undefined) return undefined
+    throw this.#outdated === undefined ? notUnique(index, added.name, holder.name) : changed(this.#outdated)
   }
 }
 
 export function tooManyValues({ definition }: FieldIndex, name: string): RangeError {
   return new RangeError(
-    `${JSON.stringify(name)} has more than ${tokensMax} values for the index ${definition.name}; shorten its arrays`,
+    `${JSON.stringify(name)} has more than ${tokensMax} values for the index ${definition.name}; shorten its arrays, or drop the index`,
   )
 }
 

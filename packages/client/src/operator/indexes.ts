@@ -1,19 +1,28 @@
 /**
  * Creates, rebuilds, drops and checks indexes. Each call continues where an interrupted one stopped.
  *
- * A change stores new definitions under a random name, and a key event then makes them valid. Once the groups of the
+ * A change stores new definitions under their hash, and a key event then makes them valid. Once the groups of the
  * namespace have that event, they reject every write that does not keep the new indexes. A scan adds the older records.
  */
-import { CipherlogError, counted, DecodeError, encode, equalBytes, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, counted, DecodeError, encode, equalBytes, errorCode, toHex, utf8 } from '@cipherlog/core'
 import { readPolicies } from '@cipherlog/format'
-import { fieldsPerIndexMax, indexDefinitions, indexesMax, type IndexDefinition } from '@cipherlog/format/indexes'
+import {
+  definitionsIdOf,
+  fieldsPerIndexMax,
+  indexDefinitions,
+  indexesMax,
+  inheritedCountOf,
+  type IndexDefinition,
+} from '@cipherlog/format/indexes'
 import { indexesSince } from '@cipherlog/registry'
-import { definitionsIn, definitionsPartition, unknownIndex, type Definitions } from '../indexes/definitions.ts'
+import { unknownIndex, type Definitions } from '../indexes/definitions.ts'
 import { kvAt } from '../indexes/entries.ts'
 import type { FieldIndex } from '../indexes/field-index.ts'
 import type { Indexes } from '../indexes/indexes.ts'
 import { scanEntries, scanRecords, type Duplicate } from '../indexes/scan.ts'
+import { definitionsPartition } from '../indexes/stored-definitions.ts'
 import type { Value } from '../model/content.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
 import { groupsSynced } from '../verify/following.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { EventSender } from './event-sender.ts'
@@ -56,6 +65,10 @@ export interface IndexReport {
   readonly stale: number
   /** The first hundred pairs of records that break a unique index. */
   readonly duplicates: readonly Duplicate[]
+  /** From a check: each index, with the number of records that have its fields. */
+  readonly indexes?: readonly { readonly name: string; readonly records: number }[]
+  /** From a check: the id of a client that has replaced the stored definitions. A repair stores the right ones again. */
+  readonly replacedBy?: Uint8Array
 }
 
 const nothing: IndexReport = { records: 0, indexed: 0, missing: 0, stale: 0, duplicates: [] }
@@ -93,9 +106,12 @@ export class IndexAdmin {
   async rebuild(name: string): Promise<IndexReport> {
     const { indexes } = await this.#begin()
     if (named({ indexes }, name).length === 0) throw unknownIndex(this.#namespace, name, indexes)
-    const isAdded = await this.#change((all) => {
+    const isAdded = await this.#change((all, inherited) => {
       const same = all.filter((each) => each.name === name)
-      return same.length === 1 ? [...all, this.#fresh(same[0]!)] : undefined
+      const newest = same.at(-1)
+      // An interrupted rebuild continues, unless a writer may know its key.
+      const needsKey = newest !== undefined && (same.length === 1 || inherited.includes(newest))
+      return needsKey ? [...all, this.#fresh(newest)] : undefined
     })
     if (!isAdded) return nothing
     const report = await this.#build(name)
@@ -122,9 +138,10 @@ export class IndexAdmin {
 
   async check(repair: boolean): Promise<IndexReport> {
     const definitions = await this.#begin()
-    const report =
-      definitions.indexes.length === 0 ? nothing : await this.#scan(definitions, definitions.indexes, repair)
-    return { ...report, stale: await this.#sweep(repair) }
+    const { indexes, replacedBy } = definitions
+    if (repair && replacedBy !== undefined) await this.#update(({ definition }) => definition)
+    const report = indexes.length === 0 ? nothing : await this.#scan(definitions, indexes, repair)
+    return { ...report, stale: await this.#sweep(repair), ...(replacedBy && { replacedBy }) }
   }
 
   async #begin(): Promise<Definitions> {
@@ -167,30 +184,42 @@ export class IndexAdmin {
   }
 
   /**
-   * @param edit - returns the new definitions, or undefined if they stay. It is called again if another operator was faster.
+   * @param edit - returns the new definitions, or undefined if they stay. It keeps their order, and adds new ones at the end.
+   *   It is called again if another operator was faster. `inherited` is explained at {@link definitionsIdOf}.
    * @returns false if an event was only drafted. Nothing may follow it then.
    */
   async #change(
-    edit: (all: readonly IndexDefinition[]) => readonly IndexDefinition[] | undefined,
+    edit: (
+      all: readonly IndexDefinition[],
+      inherited: readonly IndexDefinition[],
+    ) => readonly IndexDefinition[] | undefined,
     areDamaged = false,
   ): Promise<boolean> {
     const events = this.#events
     const namespace = this.#namespace
     const entryNow = () => events.registry.indexesOf(namespace)
-    const current = async () => (areDamaged ? [] : (await this.#definitions()).indexes.map((each) => each.definition))
-    if (edit(await current()) === undefined) return true
+    const current = async () => {
+      const { entry, indexes = [] } = areDamaged ? {} : await this.#definitions()
+      const all = indexes.map((each) => each.definition)
+      return [all, all.slice(0, entry?.definitions && inheritedCountOf(entry.definitions))] as const
+    }
+    if (edit(...(await current())) === undefined) return true
     const operation = async () => {
-      const all = await current()
+      const [all, inherited] = await current()
       const entry = entryNow()
       // The first event creates the namespace that holds the definitions.
-      const indexes = entry === undefined ? [] : (edit(all) ?? all)
+      const indexes = entry === undefined ? [] : (edit(all, inherited) ?? all)
       if (indexes.length > indexesMax) {
         throw new RangeError(
           `a namespace has at most ${indexesMax} indexes, and one that is being rebuilt counts twice`,
         )
       }
-      const definitions = indexes.length === 0 ? undefined : events.log.random.bytes(16)
-      if (definitions !== undefined) await this.#store(entry!.companion).put(toHex(definitions), encoded(indexes))
+      const inheritedCount = indexes.filter((each) => inherited.includes(each)).length
+      const definitions = indexes.length === 0 ? undefined : definitionsIdOf(indexes, inheritedCount)
+      // The definitions in use are not stored again, because a scan may have saved its progress since they were read.
+      const isInUse = definitions && entry?.definitions && equalBytes(definitions, entry.definitions)
+      if (definitions !== undefined && isInUse !== true)
+        await this.#store(entry!.companion).put(toHex(definitions), encoded(indexes))
       return { type: 'setIndexes', namespace, replaces: entry?.eventNumber ?? 0, definitions } as const
     }
     const isFirst = entryNow() === undefined
@@ -209,13 +238,13 @@ export class IndexAdmin {
     const index = named(definitions, name).at(-1)
     if (index === undefined) throw unknownIndex(this.#namespace, name, definitions.indexes)
     if (index.isReady) return { ...nothing, records: index.scan!.records, indexed: index.scan!.indexed }
-    const report = await this.#scan(definitions, [index], true, index.scan)
+    const { indexes: _counts, ...report } = await this.#scan(definitions, [index], true, index.scan)
     const { duplicates } = report
     if (duplicates.length === 0) return report
     const [first, second] = duplicates[0]!.names.map((each) => JSON.stringify(each))
     throw new CipherlogError(
       'ERR_NOT_UNIQUE',
-      `The unique index ${name} is not ready, because records such as ${first} and ${second} have the same ${index.definition.fields.join(' and ')}. Change or delete them and repeat this call, or drop the index.`,
+      `The unique index ${name} is not ready, because records such as ${first} and ${second} have the same ${index.definition.fields.join(' and ')}. Until it is ready, it answers no lookup, and refuses writes that add a duplicate. Change or delete these records and repeat this call, or drop the index.`,
       { details: { namespace: this.#namespace, index: name, duplicates } },
     )
   }
@@ -232,6 +261,7 @@ export class IndexAdmin {
     let scan = begun ?? { since: entry!.eventNumber, records: 0, indexed: 0, cursor: undefined }
     const duplicates: Duplicate[] = []
     const broken = new Set<string>()
+    const counts = indexes.map(({ definition: { name } }) => ({ name, records: 0 }))
     let [missing, savedAt] = [0, clock.monotonic()]
     do {
       this.#events.throwIfEnded()
@@ -243,6 +273,7 @@ export class IndexAdmin {
         cursor: page.next,
       }
       missing += page.missing
+      for (const [i, count] of page.counts.entries()) counts[i]!.records += count
       for (const { index } of page.duplicates) broken.add(index)
       duplicates.push(...page.duplicates.slice(0, duplicatesMax - duplicates.length))
       if (repair && (scan.cursor === undefined || clock.monotonic() - savedAt >= saveEveryMs)) {
@@ -252,7 +283,7 @@ export class IndexAdmin {
       }
       this.#onProgress?.({ step: 'records', done: scan.records })
     } while (scan.cursor !== undefined)
-    return { records: scan.records, indexed: scan.indexed, missing, stale: 0, duplicates }
+    return { records: scan.records, indexed: scan.indexed, missing, stale: 0, duplicates, indexes: counts }
   }
 
   async #untilSynced(number: number): Promise<void> {
@@ -268,16 +299,29 @@ export class IndexAdmin {
   async #save(indexes: readonly FieldIndex[], scan: NonNullable<IndexDefinition['scan']>): Promise<void> {
     if (indexes.length === 0) return
     const isScanned = ({ id }: IndexDefinition) => indexes.some(({ definition }) => equalBytes(definition.id, id))
-    const { entry, indexes: now } = await this.#definitions()
-    if (!now.some(({ definition }) => isScanned(definition))) {
-      throw unknownIndex(this.#namespace, indexes[0]!.definition.name, now)
-    }
     // Another scan may have finished meanwhile.
-    const isOpen = (each: IndexDefinition) =>
-      now.some(({ definition, isReady }) => !isReady && equalBytes(definition.id, each.id))
-    await this.#store(entry!.companion).update(toHex(entry!.definitions!), (stored) =>
-      encoded(definitionsIn(stored!).map((each) => (isScanned(each) && isOpen(each) ? { ...each, scan } : each))),
+    const all = await this.#update(({ definition, isReady }) =>
+      isScanned(definition) && !isReady ? { ...definition, scan } : definition,
     )
+    if (!all.some(({ definition }) => isScanned(definition)))
+      throw unknownIndex(this.#namespace, indexes[0]!.definition.name, all)
+  }
+
+  /** Stores the verified definitions again, with other scans. @returns the indexes as they were read. */
+  async #update(change: (index: FieldIndex) => IndexDefinition): Promise<readonly FieldIndex[]> {
+    for (;;) {
+      this.#events.throwIfEnded()
+      const { entry, indexes, position: ifPosition } = await this.#definitions()
+      if (indexes.length === 0) return indexes
+      try {
+        await this.#store(entry!.companion).put(toHex(entry!.definitions!), encoded(indexes.map(change)), {
+          ifPosition,
+        })
+        return indexes
+      } catch (error) {
+        if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+      }
+    }
   }
 
   /** @returns the number of stale entries. */
@@ -301,7 +345,8 @@ const named = ({ indexes }: Pick<Definitions, 'indexes'>, name: string) =>
 const encoded = (indexes: readonly IndexDefinition[]) => encode(indexDefinitions, { version: 1, indexes: [...indexes] })
 
 function unlessDamaged(error: unknown): undefined {
-  if (error instanceof DecodeError) return undefined
+  // The same error about an answer of a replica says nothing about the definitions.
+  if (error instanceof DecodeError && isProblemOfValue(error)) return undefined
   throw error
 }
 

@@ -37,6 +37,7 @@ export const labels = Object.freeze({
   rekey: 'cipherlog/v1/rekey',
   transcript: 'cipherlog/v1/transcript',
   generator: 'cipherlog/v1/generator',
+  indexDefinitions: 'cipherlog/v1/index-definitions',
   // Keyed hashes, HMAC-SHA256(key, label ‖ 00 ‖ CBOR array).
   value: 'cipherlog/v1/value',
   salt: 'cipherlog/v1/salt',

@@ -1,93 +1,19 @@
-/** `cipherlog find` and `cipherlog indexes`: looking records up by their fields, and the indexes for that. */
-import type { FieldValue, Kv } from '@cipherlog/client'
+/** `cipherlog indexes`: creates and checks the indexes by which records are found. */
 import type { Duplicate, IndexReport, IndexWorkOptions, Operator } from '@cipherlog/client/operator'
-import { CipherlogError, counted, errorCode } from '@cipherlog/core'
-import { collect, integer } from '../../arguments/arguments.ts'
-import { parseExactJson } from '../../arguments/exact-json.ts'
+import { CipherlogError, counted, errorCode, toHex } from '@cipherlog/core'
+import { collect } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
-import { formatValue, onOneLine } from '../../terminal/format-value.ts'
+import { onOneLine } from '../../terminal/format-value.ts'
 import { table } from '../../terminal/table.ts'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
-
-interface FindOptions extends PartitionOptions {
-  readonly text?: true
-  readonly confirmed?: true
-  readonly limit?: number
-  readonly cursor?: string
-}
+import { kvOf } from './partition.ts'
 
 interface CreateOptions {
   readonly field: readonly string[]
   readonly unique?: true
   readonly ignoreCase?: true
   readonly lockOutWriters?: true
-}
-
-export function addFind(program: CliCommand): void {
-  withPartition(program.command('find'))
-    .summary('print the records that have a value in an index (kv)')
-    .description(
-      'print the records that have a value in an index (kv). Each record is verified, but without --confirmed a replica could omit one',
-    )
-    .argument('<namespace>', 'the namespace')
-    .argument('<index>', 'the name of the index')
-    .argument('<value...>', 'one value for each field of the index: a number, true, false, or text')
-    .option('--text', 'look for text, even if a value looks like a number')
-    .option('--confirmed', 'a quorum of replicas must sign that no record is missing')
-    .option(
-      '--limit <n>',
-      'print at most this many records, and a cursor for the rest',
-      integer(1, Number.MAX_SAFE_INTEGER),
-    )
-    .option('--cursor <cursor>', 'continue an earlier lookup, at the cursor that it printed')
-    .handle((context, namespace: string, index: string, texts: string[], options: FindOptions) =>
-      withReadOnlyLog(context, (log) => printFound(context, kvOf(log, namespace, options), index, texts, options)),
-    )
-}
-
-async function printFound(
-  { output }: Context,
-  kv: Kv,
-  index: string,
-  texts: string[],
-  options: FindOptions,
-): Promise<void> {
-  const { confirmed, limit, cursor: after } = options
-  const fields = (await kv.indexes()).find(({ name }) => name === index)?.fields ?? texts
-  if (fields.length !== texts.length) {
-    throw new UsageError(
-      `Give one value for each field of the index ${index}: ${fields.join(', ')}. Quote a value with spaces.`,
-    )
-  }
-  const values = options.text ? texts : texts.map(typed)
-  let [count, cursor] = [0, '']
-  for await (const found of kv.find(index, values, { confirmed, limit, after })) {
-    output.result(found, `${onOneLine(found.name)} = ${onOneLine(formatValue(found.value))}`)
-    cursor = found.cursor
-    count++
-  }
-  if (count === limit) output.note(`To continue, repeat the command with --cursor ${cursor}`)
-  if (count > 0 || after !== undefined) return
-  // A file of CSV gives text, where a program would write a number.
-  const isTyped = values.some((value, i) => value !== texts[i])
-  if (isTyped && (await kv.findPage(index, texts, { limit: 1 })).entries.length > 0) {
-    throw new UsageError(`The records have ${texts.join(' ')} as text; add --text to find them.`)
-  }
-  output.note('No record has this value.')
-}
-
-/** As `put` reads a value. Quotes make text of a number, as in JSON. */
-function typed(text: string): FieldValue {
-  if (!/^(?:-?\d+(?:\.\d+)?|true|false|".*")$/.test(text)) return text
-  try {
-    return (parseExactJson(text, '') as FieldValue | undefined) ?? text
-  } catch (error) {
-    // No record has a number that `put` refuses, such as one of 30 digits.
-    if (error instanceof UsageError) return text
-    throw error
-  }
 }
 
 export function addIndexes(program: CliCommand): void {
@@ -171,15 +97,29 @@ async function check(context: Context, namespace: string, { repair }: { readonly
     report: await operator.checkIndexes(namespace, { repair, ...progressOf(context) }),
     all: await log.kv(namespace).indexes(),
   }))
-  const { records, missing, stale, duplicates } = report
+  const { records, missing, stale, duplicates, indexes = [], replacedBy } = report
   const notReady = all.filter(({ ready }) => !ready).map(({ name }) => name)
   const text = repair
     ? `${counted(records, 'record')} checked. Missing entries written: ${missing}. Stale entries deleted: ${stale}.`
     : `${counted(records, 'record')} checked. Missing entries: ${missing}. Stale entries, which do no harm: ${stale}.`
-  output.result({ namespace, ...report, notReady }, all.length === 0 ? `${namespace} has no index.` : text)
+  const counts = indexes.map(({ name, records: count }) => `Records in the index ${onOneLine(name)}: ${count}.`)
+  output.result(
+    { namespace, ...report, notReady },
+    all.length === 0 ? `${namespace} has no index.` : [text, ...counts].join('\n'),
+  )
+  for (const { name } of indexes.filter((each) => each.records === 0 && records > 0))
+    output.warn(
+      `No record has the fields of the index ${onOneLine(name)}, so it finds and forbids nothing. Have they moved?`,
+    )
+  if (replacedBy !== undefined) {
+    output.warn(
+      `Client ${toHex(replacedBy)} ${repair ? 'had' : 'has'} replaced the definitions of the indexes. Revoke it: writers of version 0.2.0 follow such definitions, and may have shown it other fields.`,
+    )
+  }
   noteDuplicates(context, duplicates)
   if (notReady.length > 0) output.note(`Not ready: ${onOneLine(notReady.join(', '))}.`)
-  if (duplicates.length === 0 && notReady.length === 0 && (repair || missing === 0)) return
+  if (duplicates.length === 0 && notReady.length === 0 && (repair || (missing === 0 && replacedBy === undefined)))
+    return
   const first = duplicates.length > 0 ? 'Change or delete one record of each pair, and run' : 'Run'
   output.note(`${first} \`cipherlog indexes check ${namespace} --repair\`.`)
   throw new CommandEnded(exitCodes.refused)

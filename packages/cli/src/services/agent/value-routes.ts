@@ -3,6 +3,7 @@ import type { Cipherlog, Listed, LookupValue, NameWriteOptions, Transaction, Val
 import { CipherlogError, fromBase64, Semaphore } from '@cipherlog/core'
 import { z } from 'zod'
 import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
+import { parseLookupValue, type LookupType } from '../../arguments/lookup-values.ts'
 import { RequestError } from './errors.ts'
 import {
   answerTo,
@@ -167,6 +168,14 @@ const find = route({
         .string()
         .optional()
         .describe('Instead of `value`: a number, a boolean, or a list with a value for each field, as JSON.'),
+      type: z
+        .string()
+        .transform((text) => text.split(','))
+        .pipe(z.array(z.enum(['json', 'date', 'bytes'])))
+        .optional()
+        .describe(
+          'For each value, separated by commas: `date` (ISO 8601), `bytes` (hex), or `json`, which leaves it as it is.',
+        ),
       partition,
       ...paging,
       confirmed,
@@ -174,15 +183,26 @@ const find = route({
     })
     .refine(({ value, json }) => (value === undefined) !== (json === undefined), 'expected either value or json'),
   answer: page,
-  handle({ log, namespace, name, query: { value, json, partition, limit = 256, after, confirmed, timeoutMs } }) {
-    const wanted = value ?? parseExactJson(json!, 'json, ')
-    if (wanted === undefined) throw new RequestError(400, 'The parameter json is not JSON. Send text as value.')
+  handle({ log, namespace, name, query: { value, json, type, partition, limit = 256, after, confirmed, timeoutMs } }) {
+    const given = value ?? parseExactJson(json!, 'json, ')
+    if (given === undefined) throw new RequestError(400, 'The parameter json is not JSON. Send text as value.')
+    const wanted = type === undefined ? given : withTypes([given].flat(), type)
     return pageOf(
       () => log.kv(namespace, { partition }).find(name, wanted as LookupValue, { limit, after, confirmed, timeoutMs }),
       limit,
     )
   },
 })
+
+function withTypes(values: readonly unknown[], types: readonly LookupType[]): unknown[] {
+  if (values.length !== types.length) throw new RequestError(400, 'The parameter type needs one type for each value.')
+  return values.map((value, i) => {
+    const type = types[i]!
+    if (type === 'json') return value
+    if (typeof value !== 'string') throw new RequestError(400, `A value of the type ${type} must be text.`)
+    return parseLookupValue(value, type)
+  })
+}
 
 const named = { namespace: z.string(), partition, name: z.string() }
 const hasOneValue = [
