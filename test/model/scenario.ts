@@ -73,6 +73,19 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'eraseSubject',
     'wait',
   ],
+  dishonest: [
+    'forgeDefinitions',
+    'forgeEntry',
+    'forgeWraps',
+    'faultyReplica',
+    'claim',
+    'count',
+    'split',
+    'rotateNames',
+    'rewrap',
+    'eraseSubject',
+    'restore',
+  ],
   time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 
@@ -102,7 +115,8 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
       lots: fc.record(Object.fromEntries(Object.keys(operations).map((name) => [name, fc.noBias(fc.nat(99))]))),
     })
     .chain(({ subject, rules, lots, ...drawn }) => {
-      const [nodes, length] = subject === 'nodes' ? [3, Math.min(drawn.length, 16)] : [drawn.nodes, drawn.length]
+      const [nodes, length] =
+        subject === 'nodes' || subject === 'dishonest' ? [3, Math.min(drawn.length, 16)] : [drawn.nodes, drawn.length]
       const steps = Object.entries(operations)
         .filter(([name]) => only?.includes(name) ?? lots[name]! < percentOf(name, subject))
         .map(([op, { kind, weight, args }]) => ({

@@ -43,6 +43,7 @@ export class Scene {
     restores: 0,
     hasVectors: false,
     hasKit: false,
+    hasForgery: false,
   }
   readonly kept = {
     /** Pieces of what was sent for each position. */

@@ -4,6 +4,7 @@ import { backups } from './backups.ts'
 import { cluster } from './cluster.ts'
 import { custody } from './custody.ts'
 import { disclosing } from './disclosing.ts'
+import { dishonest } from './dishonest.ts'
 import { erasing } from './erasing.ts'
 import { exporting } from './exporting.ts'
 import { following } from './following.ts'
@@ -36,7 +37,7 @@ const ofApplications = [
   machines,
   agent,
 ]
-const ofOutsiders = [disclosing, exporting]
+const ofOutsiders = [disclosing, exporting, dishonest]
 const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(

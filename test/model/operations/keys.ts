@@ -68,7 +68,8 @@ export async function rotate(scene: Scene, namespace: string): Promise<{ keyset:
 export async function rewrap(scene: Scene, namespace: string): Promise<{ keyset: Uint8Array; keyEpoch: number }> {
   const admin = await scene.handle('admin')
   const { keyset, keyEpoch } = await rotate(scene, namespace)
-  await admin.rewrap(keyset)
+  const { damaged = [] } = await admin.rewrap(keyset)
+  assert.ok(damaged.length === 0 || scene.history.hasForgery, 'a rewrap blames an honest writer')
   if (scene.model.stored.guest !== undefined) await (await scene.handle('guest')).rewrap(keyset)
   else if (scene.safe.kit !== undefined) {
     // The kit is the second reader, which has to confirm.
@@ -78,7 +79,8 @@ export async function rewrap(scene: Scene, namespace: string): Promise<{ keyset:
   }
   await eventually(async () => {
     const older = [...(await admin.envelopesUnder(keyset))].filter(([each, count]) => each < keyEpoch && count > 0)
-    assert.deepEqual(older, [], 'keys under older versions after a rewrap')
+    const left = older.reduce((sum, [, count]) => sum + count, 0)
+    assert.equal(left, damaged.length, 'how many keys are under older versions after a rewrap')
   })
   return { keyset, keyEpoch }
 }

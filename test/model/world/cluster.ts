@@ -76,7 +76,7 @@ export class Cluster {
   }
 
   /** A program that has just started. */
-  async open(directory = this.directory): Promise<Cipherlog> {
+  async open(directory = this.directory, dial = this.wire.dial): Promise<Cipherlog> {
     // Another client's folder may name only nodes that have left. The manual says to give it the new addresses.
     const own = (await readProfile(directory)).endpoints
     const present = existsSync(join(directory, 'nodes')) ? own : (await readProfile(this.directory)).endpoints
@@ -85,7 +85,7 @@ export class Cluster {
       passphrase,
       memory: inMemory(),
       prover,
-      dial: this.wire.dial,
+      dial,
       bundleCacheBytesMax: bundleCacheBytesMax(),
     })
     this.#handles.add(log)

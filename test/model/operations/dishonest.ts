@@ -1,0 +1,158 @@
+/** A writer that sends whatever its grants allow, and a replica that alters what it serves. Neither breaks a guarantee. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import type { Cipherlog, Value } from '@cipherlog/client'
+import { Operator } from '@cipherlog/client/operator'
+import { toHex } from '@cipherlog/core'
+import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.ts'
+import { confirmedGuesses, encodedDefinitions, ownIndex, placeOfDefinitions } from '../../support/dishonest/writer.ts'
+import { sendRaw, storedKeysOf, type WrapChange } from '../../support/dishonest/writer.ts'
+import type { Command } from '../model.ts'
+import type { Scene } from '../scene.ts'
+import { checkLookups, indexes } from './indexes.ts'
+import { codeOf, kvOf, name, oneOf, operation, pick, picked, skipped } from './operation.ts'
+import { checkGet } from './reads.ts'
+import { writes } from './writes.ts'
+
+const namespace = 'people'
+const mail = 'ada@example.org'
+const wraps = oneOf<WrapChange | undefined>(undefined, undefined, 'flipped', 'unaddressed')
+
+export const dishonest = {
+  /** The writer learns no field of another client, and honest programs keep their indexes. */
+  forgeDefinitions: operation(
+    'alone',
+    4,
+    { sends: oneOf('definitions', 'definitions', 'garbage', 'delete'), wraps, name },
+    async (scene, step) => {
+      if (!(await hasIndex(scene))) return skipped
+      const writer = await openWriter(scene)
+      const own = ownIndex('mail', 'n')
+      const value = step.sends === 'definitions' ? encodedDefinitions(own) : 'garbage'
+      const op = step.sends === 'delete' ? 'delete' : 'put'
+      const place = await placeOfDefinitions(writer, namespace)
+      assert.equal(await sendRaw(writer, { ...place, op, value, wraps: step.wraps }), 'applied')
+
+      const target = { by: 'fresh', namespace, name: step.name } as const
+      await writes.put.run(scene, target)
+      const { n } = scene.model.get(target)!.value as { readonly n: number }
+      assert.deepEqual(await confirmedGuesses(writer, namespace, own, [n]), [], 'the fields that a writer has learned')
+      await checkLookups(scene, await scene.handle('fresh'), namespace)
+      const check = ['indexes', 'check', namespace]
+      await assert.rejects(scene.cluster.command(...check), new RegExp(toHex(writer.identity!.client)))
+      await scene.cluster.command(...check, '--repair')
+      await scene.cluster.close([writer])
+    },
+  ),
+
+  /** The writer can hide a record from lookups, until a repair. */
+  forgeEntry: operation(
+    'alone',
+    2,
+    { entry: pick, sends: oneOf('put', 'put', 'delete'), wraps },
+    async (scene, step) => {
+      if (!(await hasIndex(scene))) return skipped
+      await indexes.claim.run(scene, { by: 'veteran', namespace, name: 'bob', mail })
+      const writer = await openWriter(scene)
+      const companion = `${namespace}.indexes`
+      const key = picked(await storedKeysOf(writer, companion), step.entry)!
+      await sendRaw(writer, { namespace: companion, name: 'unique', key, op: step.sends, wraps: step.wraps })
+      const found = await (await scene.handle('fresh')).kv(namespace).findOne('mail', mail)
+      if (found !== undefined) assert.equal(found.position, holderOf(scene)?.position, 'the record that a lookup finds')
+      await scene.cluster.command('indexes', 'check', namespace, '--repair')
+      await checkLookups(scene, await scene.handle('veteran'), namespace)
+      await scene.cluster.close([writer])
+    },
+  ),
+
+  /** Only the writer's own value is unreadable. It stays, and later steps meet its envelope. */
+  forgeWraps: operation('alone', 3, { wraps: oneOf<WrapChange>('flipped', 'unaddressed') }, async (scene, step) => {
+    const writer = await openWriter(scene)
+    assert.equal(await sendRaw(writer, { namespace: 'notes', name: 'forged', wraps: step.wraps }), 'applied')
+    const read = (await scene.handle('veteran')).kv('notes').get('forged')
+    await assert.rejects(read, { code: 'ERR_OPEN_FAILED' }, 'the error for a value of a faulty writer')
+    await scene.cluster.close([writer])
+  }),
+
+  /** Each call of a new program gives the true result, or fails without an effect. */
+  faultyReplica: operation(
+    'alone',
+    6,
+    { lie: oneOf(...(Object.keys(lies) as LieName[])), name },
+    async (scene, step) => {
+      const { cluster, model } = scene
+      const admin = await scene.handle('admin')
+      const logs = [admin.view.logs.root, ...(await admin.view.logs.newestOf())]
+      if (logs.some(({ view }) => view.signers.members.length < 3)) return skipped
+      const isIndexed = await hasIndex(scene)
+      // A program has the content keys of its own values, except those of subjects.
+      const target = { by: 'veteran', namespace, name: step.name, subject: 'bob' } as const
+      await writes.put.run(scene, target)
+      if (isIndexed)
+        await indexes.claim.run(scene, { ...target, name: (holderOf(scene)?.name ?? step.name) as 'ada', mail })
+
+      const attempt = async <T>(call: (log: Cipherlog) => Promise<T>): Promise<T | undefined> => {
+        const log = await cluster.open(undefined, lyingDial(lies[step.lie]))
+        try {
+          return await call(log)
+        } catch (error) {
+          // One replica can make a call fail, but the SDK works around false wraps.
+          const mayFail = step.lie === 'blames the writer' || step.lie === 'omits what is stored'
+          if (!mayFail || !codeOf(error)?.startsWith('ERR_') || error instanceof assert.AssertionError) throw error
+          return undefined
+        } finally {
+          await cluster.close([log])
+        }
+      }
+      const refusal = (call: (log: Cipherlog) => Promise<unknown>) =>
+        attempt((log) => call(log).then(() => 'none', codeOf))
+      const { position, value } = model.get(target)!
+      await attempt(async (log) => {
+        const read = await kvOf(log, target).get(step.name, { confirmed: true })
+        assert.deepEqual([read?.position, read?.value], [position, value], 'a confirmed value')
+      })
+      const overwrite = (log: Cipherlog) => kvOf(log, target).put(step.name, value as Value, { ifAbsent: true })
+      assert.notEqual(await refusal(overwrite), 'none', 'a write for an absent name replaces a value')
+      await checkGet(scene, admin, target)
+      if (isIndexed) {
+        await attempt((log) => checkLookups(scene, log, namespace, { limit: 100, confirmed: true }))
+        const duplicate = (log: Cipherlog) => log.kv(namespace).put('eve', { mail })
+        assert.notEqual(await refusal(duplicate), 'none', 'a unique index takes a duplicate')
+        await attempt((log) => new Operator(log).checkIndexes(namespace, { repair: true }))
+        await checkLookups(scene, admin, namespace)
+      }
+
+      const { registry } = await admin.view.refresh()
+      const inUse = model.stored.contributions.some((each) => each.namespace === 'revenue') ? ['revenue'] : []
+      for (const keyset of [namespace, ...inUse].map((each) => registry.namespace(each)!.keyset)) {
+        const isOfValues = keyset === registry.namespace(namespace)!.keyset
+        const keyEpoch = registry.activeEpoch(keyset)!
+        if (!isOfValues && (await admin.sumsUnder(keyset, keyEpoch)).length === 0) continue
+        const destroy = (log: Cipherlog) => new Operator(log).destroyKeyVersion({ keyset, keyEpoch, readers: [] })
+        assert.equal(await refusal(destroy), 'ERR_KEY_NEEDED', 'the reason why a key in use is not destroyed')
+      }
+    },
+  ),
+}
+
+/** Creates the unique index if the rules and the records allow it. */
+async function hasIndex(scene: Scene): Promise<boolean> {
+  const has = () => scene.model.stored.indexes.some((each) => each.namespace === namespace && each.name === 'mail')
+  if (!has()) await indexes.createIndex.run(scene, { namespace, index: 'mail' })
+  return has()
+}
+
+function holderOf({ model }: Scene): Command | undefined {
+  return model
+    .values(namespace)
+    .find(({ partition, value }) => partition === undefined && (value as { mail?: string }).mail === mail)
+}
+
+async function openWriter(scene: Scene): Promise<Cipherlog> {
+  const label = `dishonest-${scene.next()}`
+  const folder = join(scene.folder, label)
+  scene.history.hasForgery = true
+  const grants = [namespace, 'notes'].flatMap((each) => ['--grant', `${each}:envelope,put,delete`])
+  await scene.cluster.command('clients', 'add', label, ...grants, '--out', folder)
+  return scene.cluster.open(folder)
+}
