@@ -68,7 +68,7 @@ test.each(releases.slice(0, 2))(
 )
 
 test.each(releases.slice(2))(
-  `from $name with groups, all nodes are upgraded one by one, and the rules rise only after the last (seed ${seed})`,
+  `from $name with groups, all nodes are upgraded one by one, and newer rules wait for the last (seed ${seed})`,
   async (release) => {
     const cluster = (mixed = await MixedCluster.start(release, seed))
     await cluster.split()
@@ -76,6 +76,7 @@ test.each(releases.slice(2))(
     const { log } = cluster
     await log.view.refresh()
     const pair = [log.kv('accounts'), log.kv('upgrade-registers')]
+    const hasOlderRules = log.view.current.registry.rulesVersion < rulesVersionMax
     const raise = () => cluster.command('cluster', 'rules', String(rulesVersionMax), '--yes')
     const [first, second, third] = orders[seed % orders.length]!
     // The first node also goes back once.
@@ -85,12 +86,12 @@ test.each(releases.slice(2))(
       for (const kv of pair) expect((await kv.get('step', { confirmed: true }))?.value).toBe(step)
       await eraseAndWriteAgain(log)
       if (each !== second) continue
-      await expect(raise()).rejects.toThrow('ERR_RULES_UNSUPPORTED')
+      if (hasOlderRules) await expect(raise()).rejects.toThrow('ERR_RULES_UNSUPPORTED')
       // `doctor` may end with 1 for another finding, such as a late backup.
       expect(await cluster.command('doctor').then(JSON.stringify, String)).toContain('versions-differ')
     }
     await cluster.finish(async () => {
-      await expect.poll(() => raise().catch(String)).toMatchObject({ rulesVersion: rulesVersionMax })
+      if (hasOlderRules) await expect.poll(() => raise().catch(String)).toMatchObject({ rulesVersion: rulesVersionMax })
       await eraseAndWriteAgain(log)
     })
   },
@@ -105,4 +106,6 @@ test('a release uses the libraries here only if its package.json allows them', (
   expect(allowed('^0.2.2')).toEqual(['0.2.3'])
   expect(allowed('^0.0.3')).toEqual(['0.0.3'])
   expect(allowed('1.2.3')).toEqual(['1.2.3'])
+  expect(allowed('>=1')).toEqual(['1.2.3', '1.3.0', '2.0.0'])
+  expect(allowed('>=0.2.3 <1.3.0')).toEqual(['0.2.3', '0.3.0', '1.2.3'])
 })

@@ -84,11 +84,16 @@ async function readManifest(folder: string): Promise<Manifest> {
   return JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')) as Manifest
 }
 
-/** Whether `^1.2.3` (or `1.2.3`: no other) allows a version, by the rules of npm. */
+/** Whether a range allows a version, by the rules of npm. It knows `1.2.3`, `^1.2.3`, and bounds such as `>=1.4.0 <2`. */
 export function allows(range: string, version: string): boolean {
-  if (!range.startsWith('^')) return range === version
-  const [least, is] = [range.slice(1), version].map((text) => text.split('.').map(Number)) as [number[], number[]]
-  const fixed = least.findIndex((part) => part > 0)
-  const differs = is.findIndex((part, at) => part !== least[at])
-  return differs === -1 || (differs > fixed && is[differs]! > least[differs]!)
+  const is = version.split('.').map(Number)
+  return range.split(' ').every((condition) => {
+    const [, operator, number] = /^(\^|>=|<)([\d.]+)$/.exec(condition) ?? []
+    if (number === undefined) return condition === version
+    const bound = number.split('.').map(Number)
+    const differs = bound.findIndex((part, at) => part !== is[at])
+    const isBelow = differs !== -1 && is[differs]! < bound[differs]!
+    if (operator === '<') return isBelow
+    return !isBelow && (operator === '>=' || differs === -1 || differs > bound.findIndex((part) => part > 0))
+  })
 }
