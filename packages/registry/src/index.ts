@@ -213,6 +213,7 @@ export {
   digestOfRecord,
   firstRefusal,
   fromJson,
+  isolatedOperation,
   machineCall,
   runCall,
   runCallOrThrow,
@@ -226,5 +227,6 @@ export {
   type MachineOperation,
   type MachineOutcome,
   type MachineRecord,
+  type OutcomeAsJson,
 } from './model/own-machines.ts'
 export { lossInJson, refusingLoss } from './model/json-loss.ts'

@@ -4,7 +4,7 @@
  *
  * With `CIPHERLOG_TEST_NODE=/path/to/node` the application runs under another Node than the tests.
  */
-import { cp, readFile, writeFile } from 'node:fs/promises'
+import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { suites } from '@cipherlog/format'
 import { freePorts } from '@cipherlog/server'
@@ -62,6 +62,33 @@ test('with that one package, a production cluster adds proven amounts, and its a
     npx cipherlog audit verify production/nodes/1/data/trail --policy production/trust-policy.cbor --json`)
   expect(out).toMatch(new RegExp(`^${amounts.reduce((sum, amount) => sum + amount, 1999)}$`, 'm'))
   expect(JSON.parse(/^\{.*\}$/m.exec(out)![0])).toMatchObject({ valid: true, proofsChecked: 41 })
+})
+
+test('the installed node, SDK and command run an isolated machine on its own stack', async () => {
+  const machine = `export default { name: 'formula', version: 1, refusals: [],
+    operations: { set: { seals: true, apply: (_state, text) => ({ state: eval(Buffer.from(text).toString()) }) } } }`
+  const program = `import { Cipherlog } from 'cipherlog'
+    import { loadMachine } from 'cipherlog/server'
+    const log = await Cipherlog.open('formulas')
+    const formulas = log.machine('formulas', await loadMachine('machines/formula.mjs'))
+    const { done } = await formulas.call('set', 'deep', { args: '('.repeat(900) + '42' + ')'.repeat(900), value: 1 })
+    await done.receipt()
+    console.log('state', (await formulas.get('deep')).state)
+    await log.close()`
+  await mkdir(join(app, 'machines'))
+  await writeFile(join(app, 'machines/formula.mjs'), machine)
+  await writeFile(join(app, 'formula.mjs'), program)
+  const [port] = await freePorts(1)
+  const out =
+    await shell(`export CIPHERLOG_PASSPHRASE=correct-horse CIPHERLOG_DIR=formulas CIPHERLOG_MACHINES_DIR=$PWD/machines
+    npx cipherlog init --nodes 1 --base-port ${Math.min(port!, 65_000)}
+    trap 'npx cipherlog down' EXIT
+    npx cipherlog up --detach
+    npx cipherlog namespaces create formulas --machine machines/formula.mjs
+    node formula.mjs
+    npx cipherlog audit verify formulas/nodes/1/data/trail --json`)
+  expect(out).toMatch(/^state 42$/m)
+  expect(JSON.parse(/^\{.*\}$/m.exec(out)![0])).toMatchObject({ valid: true })
 })
 
 test('the installed SDK and node use their binaries on Linux for x64, and work without them elsewhere', async () => {

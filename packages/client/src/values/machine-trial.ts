@@ -1,5 +1,5 @@
 /** Tries a call of an application's machine before it is sent, so that a slip in the machine reaches its caller and not the log. */
-import { CipherlogError, equalBytes, errorCode } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode, InvariantViolation } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import {
   refusingLoss,
@@ -14,6 +14,7 @@ type Call = Parameters<typeof runCallOrThrow> extends [unknown, ...infer Rest] ?
 /**
  * @returns the reason for which replicas would reject the call, if there is one.
  * @throws CipherlogError `ERR_MACHINE_INVALID` if the machine is not deterministic, uses promises, or loses data in JSON.
+ * @throws InvariantViolation if this host cannot run the machine.
  */
 export function tryCall(
   { definition, runners }: DefinedMachine,
@@ -24,7 +25,7 @@ export function tryCall(
     try {
       return runCallOrThrow(runner, ...call)
     } catch (cause) {
-      if (errorCode(cause) === 'ERR_MACHINE_INVALID') throw cause
+      if (errorCode(cause) === 'ERR_MACHINE_INVALID' || cause instanceof InvariantViolation) throw cause
       return { verdict: verdicts.command, cause }
     }
   }

@@ -1,13 +1,15 @@
-import { emptyBytes, encode, utf8 } from '@cipherlog/core'
+import { emptyBytes, encode, InvariantViolation, utf8 } from '@cipherlog/core'
 import { verdicts } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import {
+  isolatedOperation,
   machineCall,
   runCall,
   runCallOrThrow,
   toJson,
   type MachineDefinition,
   type MachineOutcome,
+  type OutcomeAsJson,
 } from './own-machines.ts'
 
 /** Its operations return their arguments as the outcome. */
@@ -52,4 +54,44 @@ test.each([
   ['grow', undefined, 'at most 1920 bytes'],
 ])('the rejection of %s with %j has a reason', (op, args, reason) => {
   expect(() => runCallOrThrow(definition, { op, args: callOf(toJson(args)) }, new Uint8Array(16), 0)).toThrow(reason)
+})
+
+function runIsolated(answer: () => Partial<OutcomeAsJson>) {
+  const keep = isolatedOperation(() => ({ refuse: undefined, remove: undefined, state: undefined, ...answer() }))
+  return runCall(
+    { ...definition, operations: { keep } },
+    { op: 'keep', args: callOf(emptyBytes) },
+    new Uint8Array(16),
+    0,
+  )
+}
+
+test.each<Record<string, unknown>>([
+  { state: { a: ['é'] } },
+  { state: null },
+  { remove: true, state: 1 },
+  { remove: 'true', state: 1 },
+  { refuse: 'second', remove: true },
+  { refuse: ['second'] },
+  { refuse: null, state: 1 },
+  {},
+])('an isolated operation that returns %j has the result of a direct one', (outcome) => {
+  const fields = Object.entries(outcome).map(([name, value]) => [name, JSON.stringify(value)] as const)
+  expect(runIsolated(() => Object.fromEntries(fields))).toEqual(run('keep', callOf(toJson(outcome))))
+})
+
+test('the state of an isolated operation has at most 1,920 bytes', () => {
+  const verdictOf = (text: string) => runIsolated(() => ({ state: JSON.stringify(text) })).verdict
+  expect([verdictOf('é'.repeat(959)), verdictOf(`${'é'.repeat(959)}x`)]).toEqual([0, verdicts.command])
+})
+
+test('a failure of the host is passed on, and an exception that only imitates one rejects the call', () => {
+  const throwing = (error: Error) => () =>
+    runIsolated(() => {
+      throw error
+    })
+  const failure = new InvariantViolation('no memory')
+  expect(throwing(failure)).toThrow(failure)
+  const imitation = Object.assign(new Error(failure.message), { name: failure.name, code: failure.code })
+  expect(throwing(imitation)()).toEqual({ verdict: verdicts.command })
 })

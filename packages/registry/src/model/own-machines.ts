@@ -5,7 +5,17 @@
  * Invariant: a call carries the state that it starts from, and replicas apply it only to that state. So the newest
  * applied call of a name proves the name's state to a reader, and replicas store only its position and a digest.
  */
-import { bytes, decode, encode, equalBytes, toHex, tuple, utf8, utf8ToString } from '@cipherlog/core'
+import {
+  bytes,
+  decode,
+  encode,
+  equalBytes,
+  InvariantViolation,
+  toHex,
+  tuple,
+  utf8,
+  utf8ToString,
+} from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { verdicts, type CommandHead, type NamespaceDefinition, type Verdict } from '@cipherlog/format'
 
@@ -56,6 +66,38 @@ export interface MachineRunners extends Readonly<
   readonly problem: Error | undefined
 }
 
+/** The fields of an outcome, each as JSON. */
+export type OutcomeAsJson = Readonly<Record<'refuse' | 'remove' | 'state', string | undefined>>
+
+/** Takes the state and the arguments as JSON, or as empty text if they are undefined. */
+type ApplyToJson = (state: string, args: string, facts: CallFacts) => OutcomeAsJson
+
+interface IsolatedOperation extends MachineOperation<unknown> {
+  readonly applyToJson: ApplyToJson
+}
+
+/** `JSON.stringify` recurses. An isolated operation therefore exchanges text, so that the stack of its caller decides no verdict. */
+export function isolatedOperation(applyToJson: ApplyToJson): MachineOperation<unknown> {
+  const operation: IsolatedOperation = {
+    applyToJson,
+    apply(state, args, facts) {
+      const outcome = applyToJson(JSON.stringify(state) ?? '', JSON.stringify(args) ?? '', facts)
+      return parseOutcome(outcome, JSON.parse)
+    },
+  }
+  return operation
+}
+
+function parseOutcome<State>(
+  { refuse, remove, state }: OutcomeAsJson,
+  readState: (json: string) => State,
+): MachineOutcome<State> {
+  if (refuse !== undefined) return { refuse: JSON.parse(refuse) as string }
+  if (remove === 'true') return { remove: true }
+  if (remove !== undefined || state === undefined) throw noOutcome()
+  return { state: readState(state) }
+}
+
 /** The definition that decides the calls of a namespace. */
 export function runnerFor(
   { definition, runners }: DefinedMachine,
@@ -86,12 +128,13 @@ export interface CallResult {
 
 type Call = [definition: MachineDefinition, head: Pick<CommandHead, 'op' | 'args'>, client: Uint8Array, time: number]
 
-/** Runs a call on the record that it carries. Never throws. */
+/** Runs a call on the record that it carries. @throws InvariantViolation only if this host cannot run the machine. */
 export function runCall(...call: Call): CallResult {
   try {
     return runCallOrThrow(...call)
-  } catch {
-    // A client chooses the input. An exception that left this function would stop every replica at this entry.
+  } catch (error) {
+    if (error instanceof InvariantViolation) throw error
+    // A client chooses the input. Any other exception that left this function would stop every replica at this entry.
     return { verdict: verdicts.command }
   }
 }
@@ -104,7 +147,12 @@ export function runCallOrThrow(...[{ operations, refusals }, head, client, time]
   if (operation.seals === true ? sealed.length !== 32 : !equalBytes(sealed, sealedBefore)) {
     throw new TypeError('the sealed value does not fit the operation')
   }
-  const outcome = operation.apply(fromJson(before), fromJson(args) as never, { client: toHex(client), time })
+  const facts = { client: toHex(client), time }
+  const { applyToJson } = operation as Partial<IsolatedOperation>
+  const outcome =
+    applyToJson === undefined
+      ? operation.apply(fromJson(before), fromJson(args) as never, facts)
+      : parseOutcome(applyToJson(utf8ToString(before), utf8ToString(args), facts), String)
   if (Object(outcome) !== outcome) throw noOutcome()
   if ('refuse' in outcome) {
     const index = refusals.indexOf(outcome.refuse)
@@ -115,7 +163,7 @@ export function runCallOrThrow(...[{ operations, refusals }, head, client, time]
     if (outcome.remove !== true) throw noOutcome()
     return { verdict: verdicts.applied }
   }
-  const state = toJson(outcome.state)
+  const state = applyToJson === undefined ? toJson(outcome.state) : encodeJson(outcome.state as string)
   if (state.length === 0) throw noOutcome()
   return { verdict: verdicts.applied, record: [state, sealed] }
 }
@@ -124,7 +172,11 @@ const noOutcome = (): TypeError => new TypeError('apply must return { state }, {
 
 /** Undefined becomes no bytes. @throws RangeError above {@link machineJsonBytesMax}; TypeError as `JSON.stringify`. */
 export function toJson(value: unknown): Uint8Array {
-  const encoded = utf8(JSON.stringify(value) ?? '')
+  return encodeJson(JSON.stringify(value) ?? '')
+}
+
+function encodeJson(text: string): Uint8Array {
+  const encoded = utf8(text)
   if (encoded.length <= machineJsonBytesMax) return encoded
   throw new RangeError(`arguments and states have at most ${machineJsonBytesMax} bytes as JSON, not ${encoded.length}`)
 }

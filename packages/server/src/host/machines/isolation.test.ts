@@ -1,11 +1,17 @@
+import { isolatedOperation } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
-import { isolate } from './isolation.ts'
+import { isolateInThread } from './engine-caller.ts'
 
 async function machineWith(body: string, top = '') {
-  const { apply } = await isolate(`${top}
+  const { call } = await isolateInThread(`${top}
     const depth = () => { try { return 1 + depth() } catch { return 0 } }
     export default { operations: { go: { apply(state, args, facts) { ${body} } }, depth: { apply: () => ({ state: depth() }) } } }`)
-  return (op = 'go', args?: unknown) => apply(op, undefined, args, { client: 'c1', time: 86_400_000 })
+  return (op = 'go', given?: unknown) =>
+    isolatedOperation((state, args, facts) => call({ isTrial: false, op, state, args, facts })).apply(
+      undefined,
+      given as never,
+      { client: 'c1', time: 86_400_000 },
+    )
 }
 
 test.each([
@@ -17,7 +23,7 @@ test.each([
   ["/^(a+)+$/.test('a'.repeat(60) + 'b')", 'endless loop'],
   ['const again = () => again() + 1; again()', 'stack overflow'],
   ["JSON.parse('['.repeat(1e6))", 'stack overflow'],
-  ['let nested = []; for (let i = 0; i < 3e4; i++) nested = [nested]; return { state: nested }', /stack/],
+  ['let nested = []; for (let i = 0; i < 3e4; i++) nested = [nested]; return { state: nested }', 'stack overflow'],
   ['for (const all = []; ; ) all.push(new Array(1000).fill(0))', 'out of memory'],
   ['process.exit(1)', 'without isolation'],
   ['return misspelt', /not defined$/],

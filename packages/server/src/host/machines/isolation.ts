@@ -4,11 +4,10 @@
  * Invariant: every call begins with the memory that the module had after it was loaded. The text of the scripts here decides
  * verdicts, so it must not change.
  */
-import { readFile } from 'node:fs/promises'
-import { createRequire } from 'node:module'
 import { CipherlogError } from '@cipherlog/core'
 import type { CallFacts, MachineOutcome } from '@cipherlog/registry'
 import type { QuickJSHandle, VmCallResult } from 'quickjs-emscripten-core'
+import { readEngineFile } from './engine-files.ts'
 import { createEngine } from './quickjs.ts'
 
 /** QuickJS asks whether to go on after this many jumps and calls. */
@@ -40,9 +39,8 @@ const frame = `(onRandom) => {
 
 /** Defines `Buffer` with the library that browsers use for it. Its pinned versions decide verdicts too. */
 async function bufferScript(): Promise<string> {
-  const { resolve } = createRequire(import.meta.url)
-  const loads = ['base64-js', 'ieee754', 'buffer'].map(async (name) => {
-    const source = await readFile(resolve(`${name}/index.js`), 'utf8')
+  const loads = (['base64-js', 'ieee754', 'buffer'] as const).map(async (name) => {
+    const source = (await readEngineFile(`${name}/index.js`)).toString()
     return `((exports) => {${source}\n})(modules['${name}'] = {});`
   })
   return `{
@@ -55,8 +53,11 @@ async function bufferScript(): Promise<string> {
 export type Apply = (op: string, state: unknown, args: unknown, facts: CallFacts) => MachineOutcome<unknown>
 
 export interface Isolate {
-  /** @throws the operation's exception; CipherlogError `ERR_MACHINE_INVALID` if it is not deterministic. */
-  readonly apply: Apply
+  /**
+   * Brings the module's initial memory back, and returns the function for one call. That function throws the operation's exception, or
+   * CipherlogError `ERR_MACHINE_INVALID` if the operation is not deterministic.
+   */
+  reset(): Apply
   /** Why the module cannot be loaded in isolation. Every call then fails with this error. */
   readonly problem: Error | undefined
 }
@@ -99,19 +100,22 @@ export async function isolate(script: string): Promise<Isolate> {
     const apply = (): never => {
       throw problem
     }
-    return { apply, problem }
+    return { reset: () => apply, problem }
   }
   const restore = engine.save()
   let hasBrokenOff = false
   const apply: Apply = (op, state, args, facts) => {
-    restore(hasBrokenOff)
     ;[stepsLeft, used, hasBrokenOff] = [callStepsMax, undefined, true]
     const input = context.newString(JSON.stringify({ op, state, args, facts }))
     const output = context.getString(valueOf(context.callFunction(run, context.undefined, module, input)))
     hasBrokenOff = false
     return (JSON.parse(output) as { outcome: MachineOutcome<unknown> }).outcome
   }
-  return { apply, problem: undefined }
+  const reset = (): Apply => {
+    restore(hasBrokenOff)
+    return apply
+  }
+  return { reset, problem: undefined }
 }
 
 function adviceFor(message: unknown): string {

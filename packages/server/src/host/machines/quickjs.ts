@@ -4,8 +4,6 @@
  * Invariant: a result depends only on the code and its input. The version of the library and the limits here decide verdicts, so
  * they belong to the rules and must not change.
  */
-import { readFile } from 'node:fs/promises'
-import { createRequire } from 'node:module'
 import releaseBuild from '@jitl/quickjs-wasmfile-release-sync'
 import {
   newQuickJSWASMModuleFromVariant,
@@ -13,12 +11,18 @@ import {
   type QuickJSContext,
   type QuickJSSyncVariant,
 } from 'quickjs-emscripten-core'
+import { readEngineFile } from './engine-files.ts'
 
 /** 16 MiB, of which about 10 are the heap. */
 const pages = 256
 const pageBytes = 65_536
-/** About 300 calls. QuickJS must reach this limit before the host's stack ends, whose depth differs between processes. */
+/** About 300 calls. QuickJS reaches this limit before the host's stack ends only in `engine-thread.ts`. */
 const stackBytesMax = 65_536
+/**
+ * Emscripten copies the path of the program and the host's language into the heap, so their lengths decide how much memory is free.
+ * These are values that a host of version 0.2.0 could have, so a verdict on which all such hosts agreed stays the same.
+ */
+const [thisProgram, language] = ['./this.program', 'en-US']
 
 export interface Engine {
   readonly context: QuickJSContext
@@ -28,10 +32,16 @@ export interface Engine {
 
 let compiled: Promise<WebAssembly.Module> | undefined
 
-/** @param onHostUse - is called when the code asks for the time or the time zone. */
+/**
+ * Replaces the global `navigator`, so only the engine's own thread may call it.
+ * @param onHostUse - is called when the code asks for the time or the time zone.
+ */
 export async function createEngine(onHostUse: (what: string) => void): Promise<Engine> {
-  const path = createRequire(import.meta.url).resolve('@jitl/quickjs-wasmfile-release-sync/wasm')
-  const module = await (compiled ??= readFile(path).then((bytes) => WebAssembly.compile(bytes)))
+  // Emscripten has no option for the language.
+  Object.defineProperty(globalThis, 'navigator', { value: { language }, configurable: true })
+  const module = await (compiled ??= readEngineFile('@jitl/quickjs-wasmfile-release-sync/wasm').then((bytes) =>
+    WebAssembly.compile(bytes),
+  ))
   const wasmMemory = new WebAssembly.Memory({ initial: pages, maximum: pages })
   let instance: WebAssembly.Instance
   let instantiate: () => void
@@ -50,10 +60,11 @@ export async function createEngine(onHostUse: (what: string) => void): Promise<E
     done({ exports })
     return exports
   }
+  const emscriptenModule = { instantiateWasm, thisProgram }
   // The package declares the types of its CommonJS build.
   const variant = newVariant(releaseBuild as unknown as QuickJSSyncVariant, {
     wasmMemory,
-    emscriptenModule: { instantiateWasm },
+    emscriptenModule,
   })
   const context = (await newQuickJSWASMModuleFromVariant(variant))
     .newRuntime({ maxStackSizeBytes: stackBytesMax })
