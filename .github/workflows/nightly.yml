@@ -36,3 +36,18 @@ jobs:
       # The script installs MinIO and Kubernetes with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/nightly ${{ matrix.part }}
+  # It asks the registry, whose answer changes without a commit, so it is no part of .ci/nightly.
+  advisories:
+    runs-on: ubuntu-latest
+    container: node:24-bookworm
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - name: The versions in the lockfile
+        run: npm audit --omit dev
+      - name: The versions that a new installation of the package gets
+        if: ${{ !cancelled() }}
+        run: |
+          rm package-lock.json
+          npm install --package-lock-only --ignore-scripts --no-audit
+          npm audit --omit dev
