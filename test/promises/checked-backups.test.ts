@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { cp, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { memoryTables } from '@cipherlog/audit/store'
 import { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
@@ -115,6 +115,23 @@ describe('a new backup', () => {
       expect(await backupsIn(join(folder, kind))).toEqual([path])
     },
   )
+
+  test('writes nothing outside its folder if a replica names another one', async () => {
+    const { path: victim } = await backUp('victim')
+    const escape = `../../victim/${basename(victim)}/trail`
+    const before = await readFile(join(victim, 'trail/checkpoint'), 'utf8')
+    await (await world.log.kv('orders').put('newer', 0)).receipt()
+    const escaping: ClusterClient['backup'] = async (path, options) => {
+      const answer = await replica.backup(path.replace(escape, 'trail'), options)
+      if (path !== '') return answer
+      const plan = (await json(answer.body)) as BackupPlan
+      const logs = [...plan.logs, { ...plan.logs[0]!, folder: escape }]
+      return { ...answer, body: Readable.from([Buffer.from(JSON.stringify({ ...plan, logs }))]) }
+    }
+    const outcome = await backUp('escaping', escaping).catch((error: unknown) => error)
+    expect(await readFile(join(victim, 'trail/checkpoint'), 'utf8')).toBe(before)
+    expect(outcome).toMatchObject({ code: 'ERR_BACKUP_TRAIL' })
+  })
 
   test('waits while a node closes and reopens a trail', async () => {
     const plans = lackingGroup(4)

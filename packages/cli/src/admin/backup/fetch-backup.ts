@@ -51,6 +51,7 @@ const electionMs = 5_000
 /** Time for a node to offer the trail of an ended group again: it closes the files when its replica leaves, often at a backup. */
 const reopenMs = 15_000
 const pollMs = 200
+const logFolderPattern = /^(?:trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)$/
 
 type Source = Pick<ClusterClient, 'backup' | 'status'>
 
@@ -188,7 +189,7 @@ const groupOf = ({ folder }: PlannedLog): string[] => (folder.startsWith('groups
 async function planOf(source: Source): Promise<BackupPlan> {
   const { status, body } = await source.backup('')
   const text = (await buffer(body)).toString()
-  if (status === 200) return JSON.parse(text) as BackupPlan
+  if (status === 200) return withSafeFolders(JSON.parse(text) as BackupPlan)
   if (status === 409) {
     const { code, message } = JSON.parse(text) as { code: string; message: string }
     throw new CipherlogError(code, message)
@@ -197,6 +198,13 @@ async function planOf(source: Source): Promise<BackupPlan> {
     'ERR_UNIMPLEMENTED',
     'This replica runs a version that cannot be backed up while it serves; stop it, or update it.',
   )
+}
+
+/** The folders become paths on this machine, and no audit has checked them when the files are written. */
+function withSafeFolders(plan: BackupPlan): BackupPlan {
+  if (plan.logs.every(({ folder }) => typeof folder === 'string' && logFolderPattern.test(folder))) return plan
+  const message = 'The replica names a folder that no backup has, so it is faulty. Take the backup from another node.'
+  throw new CipherlogError('ERR_BACKUP_TRAIL', message)
 }
 
 /**
