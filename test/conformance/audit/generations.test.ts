@@ -2,6 +2,9 @@
  * Trails of several generations, and of logs in which an entry was set aside: made by a real ledger and trail store,
  * audited from files alone.
  */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { decode, encode, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { auditTrail, rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
@@ -17,6 +20,8 @@ import {
   ledgerOptions,
   LedgerDriver,
 } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { LogWatch, type WatchState } from '../../../packages/cli/src/services/monitor/log-watch.ts'
+import { remoteTrail } from '../../../packages/cli/src/services/monitor/remote-trail.ts'
 import { forgeTrail, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 const oldReplicas = ['r1', 'r2', 'r3']
@@ -273,5 +278,23 @@ describe('an audit of a log with a quarantined entry', () => {
     const report = await audit(forged)
     // The leaf that it names says `applied`, which the rules no longer give.
     expect(report.problems).toMatchObject([{ code: 'ERR_AUDIT_REPLAY', where: `leaf ${at - 1}` }])
+  })
+})
+
+test('audit watch blames a host that shows the log from before a restore, and does not report a lost history', async () => {
+  let shown = next.files
+  await using server = createServer(({ url }, response) => {
+    const file = shown.get(url!.slice('/log/'.length))
+    response.writeHead(file === undefined ? 404 : 200).end(file)
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const trails = [remoteTrail(`http://127.0.0.1:${(server.address() as AddressInfo).port}/log`)]
+  const look = (state?: WatchState) => new LogWatch({ trails, trustPolicy, depth: 'records', state }).look()
+  const { state } = await look()
+  expect(state!.origin).toBe(next.driver.ledger.origin)
+  shown = old.files
+  expect(await look(state)).toMatchObject({
+    state,
+    replicas: [{ problem: expect.stringContaining('before a restore') as string }],
   })
 })

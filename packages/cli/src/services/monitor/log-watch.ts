@@ -140,6 +140,8 @@ export class LogWatch {
     if (state.origin === policy.origin) {
       return { view: { checkpoint, signed: { checkpoint: state.checkpoint, policyChain } }, records: state.records }
     }
+    // Anybody who has kept an old trail can show it, so that is no alarm.
+    if (policy.generation < before.generation) throw fault('shows the log from before a restore that was seen here')
     const next = policy.groupStarts.find(({ start }) => start.oldOrigin === state.origin)
     const end = next?.start.end
     if (end === undefined || end.treeSize < state.size) {
