@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
-import type { Cipherlog, WatchEntry } from '@cipherlog/client'
+import { Cipherlog, inMemory, type WatchEntry } from '@cipherlog/client'
 import type { CopiedGroups } from '@cipherlog/server'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 
@@ -129,4 +129,42 @@ test('a cluster with groups is restored from a backup, with all its data', async
   const data = join(folder, 'cluster', 'nodes', '1', 'data')
   const audit = (): Promise<unknown> => json('audit', 'verify', join(data, 'trail'))
   await expect.poll(audit).toMatchObject({ valid: true, complete: true })
+})
+
+test('a program whose write was lost in a restore is told so, until it writes again or its policy accepts the loss', async () => {
+  await json('up', '--detach', '--nodes', '1', '--base-port', '0')
+  await json('namespaces', 'create', 'orders', '--machine', 'kv')
+  await json('cluster', 'groups', 'on', '--yes')
+  await json('cluster', 'groups', 'pause')
+  const { keyring, trustPolicy } = await withLog((log) => Promise.resolve(log))
+  const saved = inMemory()
+  const connect = async (memory = saved, generation = 0) => {
+    const { endpoints } = await readProfile(join(folder, 'cluster'))
+    return Cipherlog.connect({ endpoints, keyring, memory, trustPolicy: { ...trustPolicy, generation } })
+  }
+  // The root log may grow after the backup, and a program that has verified that stops before its first read.
+  const ofGroups = {
+    ...saved,
+    load: async (origin: string) => (origin.includes('0'.repeat(32)) ? undefined : saved.load(origin)),
+  }
+  const before = await connect()
+  for (const name of ['kept', 'lost']) await (await before.kv('orders').put(name, 'old')).receipt()
+  await json('backup', join(folder, 'backup'))
+  const { position } = await before.kv('orders').put('lost', 'new')
+  await before.close()
+  await json('down')
+  await json('restore', join(folder, 'backup'), '--nodes', '1')
+  await json('up', '--detach')
+
+  await using accepting = await connect(
+    { ...ofGroups, save: () => Promise.resolve() },
+    await withLog((log) => Promise.resolve(log.view.generation)),
+  )
+  expect(await accepting.kv('orders').get('lost')).toMatchObject({ value: 'old' })
+  await using after = await connect(ofGroups)
+  const orders = after.kv('orders')
+  expect(await orders.get('kept')).toMatchObject({ value: 'old' })
+  await expect(orders.get('lost')).rejects.toMatchObject({ code: 'ERR_POLICY_RESTORED', details: { position } })
+  await orders.put('lost', 'new')
+  expect(await orders.get('lost')).toMatchObject({ value: 'new' })
 })

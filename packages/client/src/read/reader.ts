@@ -23,6 +23,7 @@ import { LeafVerifier, type VerifiedLeaf } from '../verify/leaf-verifier.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { findNamespace } from '../verify/namespaces.ts'
+import { lostInRestore } from '../verify/positions.ts'
 import type { Receipt } from '../verify/receipt.ts'
 import { endOfLeaf, isBefore, type Position } from '../verify/recent-keys.ts'
 import { bodyOf } from '../verify/stored-command.ts'
@@ -325,6 +326,8 @@ export class Reader {
       )
     }
     if (known === undefined && isBeforeSeen(view, namespace, proven)) {
+      const { lostAt } = view.lastSeen(namespace, key)!
+      if (lostAt !== undefined) throw lostInRestore(lostAt)
       throw new BehindError(`The replica has an older value of ${namespace} than this client has seen.`)
     }
     return proven

@@ -18,10 +18,9 @@ import { receiptBytesMax, verifyGroupCheckpoint, type VerifiedCheckpoint } from 
 import type { Connection } from '../transport/connection.ts'
 import { checkExtends } from './consistency.ts'
 import type { Directory } from './directory.ts'
-import type { Position } from './recent-keys.ts'
 import type { TrustedState } from './trusted-state.ts'
 import type { Lineage } from './lineage.ts'
-import { isSameLog, type LogId, type LogView } from './log-view.ts'
+import { isSameLog, type LogId, type LogView, type SeenCommand } from './log-view.ts'
 import type { Logs } from './logs.ts'
 import type { ProvenView, RegistryView } from './registry-view.ts'
 import { verifyRecord } from './stored-command.ts'
@@ -134,14 +133,27 @@ export class GroupView implements LogView {
     return this.#options.root.refresh()
   }
 
-  lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined {
+  lastSeen(namespace: string, key: Uint8Array): SeenCommand | undefined {
     const here = this.trusted.position(namespace, key)
     if (here !== undefined) return { ...here, group: this.group, generation: this.generation }
     for (const { trusted, group, generation } of this.#options.before) {
       const seen = trusted.position(namespace, key)
-      if (seen !== undefined) return { ...seen, group, generation }
+      if (seen === undefined) continue
+      const end = this.#options.directory().of({ group, generation })?.recorded
+      if (end === undefined || seen.leaf < end.treeSize) return { ...seen, group, generation }
+      if (this.#acceptsLossesOf(group)) continue
+      return { ...seen, group, generation, lostAt: `${trusted.origin}#${seen.leaf}.${seen.command}` }
     }
     return this.#options.root.lastSeen(namespace, key)
+  }
+
+  /** An operator who raises the policy's generation has accepted the losses of the restores up to it. */
+  #acceptsLossesOf(group: Uint8Array): boolean {
+    const { groupStarts, trustPolicy } = this.current.policy
+    return groupStarts.some(
+      ({ start: { generation, groups = [] } }) =>
+        generation <= trustPolicy.generation && groups.some((ended) => equalBytes(ended.group, group)),
+    )
   }
 
   /** Accepts any log of the cluster, because a command for a key is stored only in logs that served the key. */

@@ -50,7 +50,7 @@ export interface LogView extends LogId {
    * Where the client last saw the newest value of a key, in this log or a predecessor. Positions in different logs are
    * compared by generation.
    */
-  lastSeen(namespace: string, key: Uint8Array): (Position & LogId) | undefined
+  lastSeen(namespace: string, key: Uint8Array): SeenCommand | undefined
   /**
    * Finds this log or a predecessor by its origin.
    * @returns undefined for every other log.
@@ -72,4 +72,10 @@ export function originOf({ current }: Pick<LogView, 'current'>, log: LogId): str
 
 export function isSameLog(a: LogId, b: LogId): boolean {
   return a.generation === b.generation && equalBytes(a.group, b.group)
+}
+
+/** A command that this client has written or read. */
+export interface SeenCommand extends Position, LogId {
+  /** Its position, if a restore has ended its group before it. */
+  readonly lostAt?: string
 }
