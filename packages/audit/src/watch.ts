@@ -1,6 +1,6 @@
 /** The callbacks through which a caller observes and pauses a running audit. */
 import type { Ledger } from '@cipherlog/machine'
-import type { PolicyView } from '@cipherlog/registry'
+import type { PolicyView, Registry } from '@cipherlog/registry'
 import type { AuditRemark } from './report.ts'
 import type { TrailLeaf } from './trail-leaves.ts'
 
@@ -44,9 +44,10 @@ export interface AuditEnd {
 export interface AuditObserver {
   /**
    * @param size - the number of leaves that are part of the cluster's history. A restore has lost any further ones.
+   * @param unreplayed - the registry of the root log, for a group that is not replayed. The audit then verifies no signature of its clients.
    * @returns the function that gets each sound leaf of the log, in order.
    */
-  ofLog(origin: string, size: number): (leaf: TrailLeaf) => void
+  ofLog(origin: string, size: number, unreplayed?: Registry): (leaf: TrailLeaf) => void
   /** Is called only if every generation of the root log was replayed. */
   seeEnd(end: AuditEnd): void
 }

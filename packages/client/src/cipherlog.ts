@@ -433,7 +433,7 @@ export class Cipherlog {
     checkArgument('the namespace', namespace, 'string')
     checkOptions('log', options, { partition: ['string'] })
     const { readMsMax = readMsMaxDefault } = this.#options
-    const context = { writer: this.#writer, log: this.#log, session: this.#session, readMsMax }
+    const context = { writer: this.#writer, log: this.#log, keyring: this.keyring, session: this.#session, readMsMax }
     return new AppendLog<T>(namespace, context, options.partition)
   }
 

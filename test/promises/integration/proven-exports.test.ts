@@ -1,6 +1,8 @@
 /** Exports with proofs and their audit, against a real node. The forger of these tests also recomputes the last line. */
-import { cp, stat, writeFile } from 'node:fs/promises'
+import { cp, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { OwedAppends } from '@cipherlog/audit/appends'
+import { memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, Keyring, type AppendLog } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
@@ -9,6 +11,7 @@ import { decode, fromHex, systemRandom, utf8 } from '@cipherlog/core'
 import { disclosure } from '@cipherlog/format/disclosure'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { auditExport, type ExportAuditOptions } from '../../../packages/cli/src/export/audit-export.ts'
+import { auditTrails, openTrails } from '../../../packages/cli/src/replay/trails.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
 import { sealContent } from '../../../packages/client/src/keys/seal-command.ts'
 import { encodeContent } from '../../../packages/client/src/model/content.ts'
@@ -201,6 +204,21 @@ describe('the audit of an export', () => {
     await expect(audit(longer)).rejects.toMatchObject(failure('ERR_EXPORT_RANGE', 'before the end of the range'))
   })
 
+  test('refuses a trail that does not extend a checkpoint that the auditor has seen', async () => {
+    const { bytes, checkpoint } = await (await log.kv('plans').put('seen', 1)).receipt()
+    const seen = { treeSize: checkpoint.size, rootHash: checkpoint.rootHash }
+    expect(await audit(lines, { earlier: [seen] })).toMatchObject({ records: 3 })
+    const other = { ...seen, rootHash: new Uint8Array(32) }
+    await expect(audit(lines, { earlier: [other] })).rejects.toMatchObject(failure('ERR_AUDIT_INVALID', 'FORK'))
+
+    await cipherlog(`backup ${file('before')}`)
+    await writeFile(file('seen'), bytes)
+    await writeFile(file('later'), (await (await log.kv('plans').put('seen', 2)).receipt()).bytes)
+    const command = `audit export ${file('export')} ${file('before')} --partition-id ${partitionId} --earlier`
+    await cipherlog(`${command} ${file('seen')}`)
+    expect(await cipherlog(`${command} ${file('later')}`, 1)).toContain('ERR_AUDIT_ROLLED_BACK')
+  })
+
   test('covers a whole namespace, whose older values need --trust-writer', async () => {
     await cipherlog(`export older --proof --out ${file('older')}`)
     expect((await stat(file('older'))).mode & 0o077).toBe(0)
@@ -259,7 +277,7 @@ describe('the audit of an export', () => {
     const [client, content] = [log.identity!.client, encodeContent('', 2, 5, 'other')]
     const sealed = sealContent({ cluster: log.cluster, client, head, contentKey, content, random: systemRandom })
     await log.lowLevel.proposeBundle(await log.lowLevel.sealBundle([...commands, sealed]))
-    await expect(exported(mixed)).rejects.toMatchObject(failure('ERR_EXPORT_INCOMPLETE', 'ERR_VERIFY_NAME'))
+    await expect(exported(mixed)).rejects.toMatchObject(failure('ERR_EXPORT_UNREADABLE', 'ERR_VERIFY_NAME'))
 
     const entry = (await mixed.read({ backwards: true })).entries[0]!
     const proof = decode(disclosure, await log.disclose(entry.position))
@@ -291,5 +309,28 @@ describe('the audit of an export', () => {
     expect(await audit(all, {}, file('backups/latest'))).toMatchObject({ records: 4, trail: { complete: true } })
     await cp(file('backups/latest/trail'), file('root-only/trail'), { recursive: true })
     await expect(audit(all, {}, file('root-only/trail'))).rejects.toMatchObject(failure('ERR_AUDIT_MISSING', 'group'))
+  })
+
+  test("verifies the writers' signatures in a group that is not replayed, because the trail lacks ciphertexts", async () => {
+    const all = await exported(tenant('acme'))
+    await cipherlog(`backup ${file('bare')}`)
+    await rm(file('bare/trail/tile/body'), { recursive: true })
+    expect(await audit(all, {}, file('bare'))).toMatchObject({ records: 4, trail: { complete: false } })
+
+    // The leaves of groups arrive as if their replicas had cosigned bundles with other signatures.
+    const owed = new OwedAppends(parseHeader(all[0]!), memoryTables)
+    const observer: Pick<OwedAppends, 'ofLog' | 'seeEnd'> = {
+      seeEnd: (end) => owed.seeEnd(end),
+      ofLog(origin, ...rest) {
+        const see = owed.ofLog(origin, ...rest)
+        if (origin === log.origin) return see
+        return ({ signed, ...leaf }) =>
+          see({ ...leaf, signed: signed.map((byte, at) => (at === signed.length - 9 ? byte ^ 1 : byte)) })
+      },
+    }
+    const trails = await openTrails({ trail: file('bare') }, log.trustPolicy)
+    const checks = { trustPolicy: log.trustPolicy, machines: [], onProgress() {}, observer }
+    expect(await auditTrails(new ReplayStore(memoryTables), trails, checks)).toMatchObject({ valid: true })
+    expect(() => owed.requireCoverage(true)).toThrow(expect.objectContaining(failure('ERR_VERIFY_WRITER')) as Error)
   })
 })

@@ -197,7 +197,11 @@ async function auditGroup(
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   // The trail of a restored group may go on after the point from which its successor began.
   const keptSize = (entry.successors === undefined ? end : recorded)?.treeSize
-  const observe = watchers.observer?.ofLog(checkpoint.origin, keptSize ?? checkpoint.size)
+  const observe = watchers.observer?.ofLog(
+    checkpoint.origin,
+    keptSize ?? checkpoint.size,
+    start === undefined ? registry : undefined,
+  )
   const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`, observe)
   const files = await checkFiles(
     reader,
@@ -214,7 +218,11 @@ async function auditGroup(
   if (!sound) transactions.disregard(toHex(entry.group))
   if (!sound || start === undefined) {
     const why = sound ? 'the predecessor of this group was not replayed to its end' : 'files are damaged'
-    remarks.finding('not replayed', 'leaf 0', `Verdicts and sums were not recomputed, because ${why}.`)
+    remarks.finding(
+      'not replayed',
+      'leaf 0',
+      `Verdicts and sums were not recomputed, and the signatures of clients were not verified, because ${why}.`,
+    )
     return { report: reportOf(entry, { checkpoint, tally }) }
   }
   const result = await replay(reader, checkpoint, tools, {

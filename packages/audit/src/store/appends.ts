@@ -27,7 +27,14 @@ import {
   type ListedErasures,
 } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
-import { decodeKeyEvent, originOfGroup, rangeContains, routingKeyOf } from '@cipherlog/registry'
+import {
+  decodeKeyEvent,
+  hasSigned,
+  originOfGroup,
+  rangeContains,
+  routingKeyOf,
+  type Registry,
+} from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { RetentionPeriods } from '../retention-periods.ts'
 import { TableList, TableMap, type Tables } from './tables.ts'
@@ -89,6 +96,8 @@ export class OwedAppends implements AuditObserver {
   readonly #namespacesOfId = new Set<string>()
   #listed: readonly Listed[] = []
   #end: AuditEnd | undefined
+  /** The first leaf with an owed append that its client has not signed. */
+  #unsigned: string | undefined
 
   constructor(range: AppendRange, tables: Tables) {
     this.#range = range
@@ -99,7 +108,7 @@ export class OwedAppends implements AuditObserver {
     this.#erasures = new TableMap(tables.create())
   }
 
-  ofLog(origin: string, size: number): (leaf: TrailLeaf) => void {
+  ofLog(origin: string, size: number, unreplayed?: Registry): (leaf: TrailLeaf) => void {
     const log = { number: this.#logs.size, size, logTime: 0 }
     this.#logs.set(origin, log)
     const generation = Number(origin.slice(origin.lastIndexOf('/') + 1))
@@ -134,6 +143,13 @@ export class OwedAppends implements AuditObserver {
         const stored = { client: toHex(client), head: toBase64(encode(commandHead, head)) }
         return this.#owed.add({ position, order, logTime, ...stored })
       })
+      if (
+        unreplayed !== undefined &&
+        commands.some((each) => typeof each === 'number') &&
+        !isSigned(signed, unreplayed)
+      ) {
+        this.#unsigned ??= `${origin}#${index}`
+      }
       this.#bundles.set(`${log.number}#${index}`, commands)
     }
   }
@@ -200,14 +216,19 @@ export class OwedAppends implements AuditObserver {
   }
 
   /**
-   * Checks that the audit has read every log that can hold an append of the range, up to the end of the range.
+   * Checks that the audit has read every log that can hold an append of the range, up to the end of the range, and that
+   * the writers have signed those appends.
    * @param trustsNamespace - the auditor has named the namespace. Otherwise the partition id must identify it.
-   * @throws CipherlogError `ERR_AUDIT_MISSING`; VerificationError `ERR_EXPORT_SCOPE`, `ERR_EXPORT_RANGE`.
+   * @throws CipherlogError `ERR_AUDIT_MISSING`; VerificationError `ERR_EXPORT_SCOPE`, `ERR_EXPORT_RANGE`, `ERR_VERIFY_WRITER`.
    */
   requireCoverage(trustsNamespace: boolean): void {
     if (this.#end === undefined) {
       const message = 'The trail from before a restore is missing; give every older generation, with --older.'
       throw new CipherlogError('ERR_AUDIT_MISSING', message)
+    }
+    if (this.#unsigned !== undefined) {
+      const message = `No key that the root log has registered has signed the records at ${this.#unsigned}. Copy the root log's trail after those of the groups. If the error stays, replicas have forged the records; do not accept this export.`
+      throw new VerificationError('ERR_VERIFY_WRITER', message, { details: { position: this.#unsigned } })
     }
     const { namespace, partitionId, until } = this.#range
     const { registry, directory } = this.#end.ledger
@@ -279,6 +300,13 @@ export class OwedAppends implements AuditObserver {
     const lifetime = { writtenAt: logTime, endedAt: logTime }
     return this.#retention.allowsDrop(head.namespace, lifetime, hasGroups) ? 'expired' : undefined
   }
+}
+
+function isSigned(signed: Uint8Array, registry: Registry): boolean {
+  const [bytes, signature] = decode(signedCommandBundle, signed)
+  const { cluster, client } = decode(commandBundle, bytes)
+  const entry = equalBytes(cluster, registry.cluster) ? registry.client(client) : undefined
+  return entry !== undefined && hasSigned(entry, labels.bundle, bytes, signature)
 }
 
 export function isBefore(a: Order, b: Order): boolean {

@@ -4,7 +4,7 @@
  *
  * Invariant: the working files hold no content of a record and no key.
  */
-import type { AuditReport } from '@cipherlog/audit'
+import type { AuditOptions, AuditReport } from '@cipherlog/audit'
 import { isBefore, outOfScope, OwedAppends, type OwedAppend } from '@cipherlog/audit/appends'
 import { ReplayStore, TableMap, type Tables } from '@cipherlog/audit/store'
 import { openDisclosed } from '@cipherlog/client/verify/disclosure'
@@ -14,10 +14,14 @@ import {
   malformed,
   parseHeader,
   parseRecord,
+  parseUnreadable,
   recordLine,
   Trailer,
+  unreadableLine,
+  type ExportHeader,
   type ExportScope,
 } from '@cipherlog/client/verify/export-lines'
+import { describeRecord } from '@cipherlog/client/watch/unreadable'
 import { CipherlogError, counted, equalBytes, PolicyError, toHex, utf8, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { TrustPolicy } from '@cipherlog/format'
@@ -37,6 +41,13 @@ export interface ExportAuditOptions {
   readonly until?: Date | number | undefined
   /** Also accepts values from before rules 5, whose writer could have prepared a second content. */
   readonly trustWriter?: boolean | undefined
+  /** Also accepts records that the exporter lists as unreadable. It could hide any record in that way. */
+  readonly acceptUnreadable?: boolean | undefined
+  /**
+   * Checkpoints that the auditor has verified before, as for `auditTrail`. The trail must extend each. Without one, a quorum of
+   * present or former replicas can offer another history, in which records are missing.
+   */
+  readonly earlier?: AuditOptions['earlier']
   /** An application's own state machines, as for `auditTrail`. */
   readonly machines?: readonly StateMachine[] | undefined
   /** The steps are `files` and `replay`, which count the leaves of each log, and then `records`. */
@@ -61,6 +72,10 @@ export interface VerifiedExport {
   readonly expired: number
   /** The first 100 records that are left out. */
   readonly leftOut: readonly { position: string; logTime: number; because: 'erased' | 'expired' }[]
+  /** The number of records that the exporter lists as unreadable. Nothing proves that they are. */
+  readonly unreadable: number
+  /** The first 100 of those records, each with the id of its writer. */
+  readonly unreadableRecords: readonly { position: string; logTime: number; client: Uint8Array }[]
   /** The log times of the restores since the start of the range. Records that a restore has lost are in no export. */
   readonly restores: readonly number[]
   /** `writer` if a record has one content only if its writer was honest. */
@@ -70,13 +85,14 @@ export interface VerifiedExport {
 }
 
 const leftOutMax = 100
+const namedInErrorMax = 3
 
 /**
  * Verifies that a file from `exportWithProof` lacks no record, and has none that is added, repeated or changed. It needs no
  * key, and keeps its working files below `TMPDIR`.
  * @param trail - a folder with a trail or a backup, the URL of a mirror, or the address of a node.
  * @throws VerificationError `ERR_EXPORT_FORMAT`, `ERR_EXPORT_SCOPE`, `ERR_EXPORT_RANGE`, `ERR_EXPORT_RECORD`,
- *   `ERR_EXPORT_INCOMPLETE`; PolicyError `ERR_POLICY_BINDING`.
+ *   `ERR_EXPORT_INCOMPLETE`, `ERR_VERIFY_WRITER`; PolicyError `ERR_POLICY_BINDING`, `ERR_EXPORT_UNREADABLE`.
  * @throws CipherlogError `ERR_AUDIT_INVALID`, `ERR_AUDIT_MISSING`, `ERR_FILE`, `ERR_UNAVAILABLE`.
  */
 export function auditExport(file: string, trail: string, options: ExportAuditOptions): Promise<VerifiedExport> {
@@ -89,7 +105,7 @@ export async function auditExportAt(
   places: TrailPlaces,
   options: ExportAuditOptions,
 ): Promise<VerifiedExport> {
-  const { trustPolicy, machines = [], onProgress = () => {} } = options
+  const { trustPolicy, machines = [], earlier = [], onProgress = () => {} } = options
   const { withScratchTables } = await import('@cipherlog/storage')
   const lines = linesOf(file)
   try {
@@ -97,16 +113,16 @@ export async function auditExportAt(
     if (/^\ufeff|\r\n$/.test(header.toString())) {
       throw malformed('An editor has saved the file with a byte order mark or with other line ends')
     }
-    const scope = parseHeader(header.toString())
+    const { version, ...scope } = parseHeader(header.toString())
     requireScope(scope, options)
     const trails = await openTrails(places, trustPolicy)
     return await withScratchTables(async (tables) => {
       const owed = new OwedAppends(scope, tables)
-      const audit = { trustPolicy, machines, onProgress, observer: owed }
+      const audit = { trustPolicy, machines, earlier, onProgress, observer: owed }
       const trail = await auditTrails(new ReplayStore(tables), trails, audit)
       if (!trail.valid) throw notValid(trail)
       owed.requireCoverage(options.namespace !== undefined)
-      const check = new RecordCheck(owed, scope, options, tables)
+      const check = new RecordCheck(owed, { version, ...scope }, options, tables)
       const trailer = new Trailer()
       trailer.add(header)
       let last: string | undefined
@@ -118,14 +134,17 @@ export async function auditExportAt(
           check.see(line, text)
           trailer.add(line)
           await tables.settle()
-          onProgress({ step: 'records', done: check.records, total: owed.count })
+          onProgress({ step: 'records', done: check.lines, total: owed.count })
         }
       }
-      if (last === undefined) throw malformed(`The export is cut off after line ${check.records + 1}`)
+      if (last === undefined) throw malformed(`The export is cut off after line ${check.lines + 1}`)
       const found = check.finish()
-      if (last !== trailer.line(found.records, found.erased + found.expired)) {
+      if (
+        last !== trailer.line(found.records, found.erased + found.expired, version === 1 ? undefined : found.unreadable)
+      ) {
         throw malformed('The last line does not match the others, so the file was changed')
       }
+      if (found.unreadable > 0 && options.acceptUnreadable !== true) throw notAccepted(found)
       return { ...scope, ...found, restores: owed.restores, trail }
     })
   } finally {
@@ -155,10 +174,23 @@ function requireScope(scope: ExportScope, { partitionId, namespace, since, until
   throw outOfScope(`The export covers only the time from ${first} until ${end}; ask for one of the whole range.`)
 }
 
+function notAccepted({
+  unreadable,
+  unreadableRecords,
+}: Pick<VerifiedExport, 'unreadable' | 'unreadableRecords'>): PolicyError {
+  const named = unreadableRecords.slice(0, namedInErrorMax).map(describeRecord)
+  const list = [...named, ...(unreadable > named.length ? [`and ${unreadable - named.length} more`] : [])].join('; ')
+  const message = `The export lists ${counted(unreadable, 'record')} as unreadable: ${list}. A faulty writer causes that, but an exporter could also hide a record in this way. If you accept the gap, verify the export with acceptUnreadable or --accept-unreadable.`
+  return new PolicyError('ERR_EXPORT_UNREADABLE', message, { details: { unreadable, unreadableRecords } })
+}
+
 class RecordCheck {
-  records = 0
+  /** The lines between the header and the last one. */
+  lines = 0
+  #unreadable = 0
+  readonly #unreadableRecords: VerifiedExport['unreadableRecords'][number][] = []
   readonly #owed: OwedAppends
-  readonly #scope: ExportScope
+  readonly #scope: ExportHeader
   readonly #options: ExportAuditOptions
   /** By the index of an owed append. */
   readonly #shown: TableMap<true>
@@ -169,7 +201,7 @@ class RecordCheck {
   #partition: string | undefined
   #binding: VerifiedExport['binding'] = 'committed'
 
-  constructor(owed: OwedAppends, scope: ExportScope, options: ExportAuditOptions, tables: Tables) {
+  constructor(owed: OwedAppends, scope: ExportHeader, options: ExportAuditOptions, tables: Tables) {
     this.#owed = owed
     this.#scope = scope
     this.#options = options
@@ -178,10 +210,10 @@ class RecordCheck {
   }
 
   see(line: Uint8Array, text: string): void {
-    const number = ++this.records + 1
+    const number = ++this.lines + 1
     const claimed = parseRecord(text)
-    if (claimed === undefined) throw malformed(`Line ${number} is not a record`)
-    const { position } = claimed
+    const position = claimed?.position ?? (this.#scope.version === 1 ? undefined : parseUnreadable(text))
+    if (position === undefined) throw malformed(`Line ${number} is not a record`)
     const details = { position, line: number }
     const wrong = (why: string, cause?: unknown): VerificationError => {
       const message = `The record in line ${number}, at ${position}, ${why}; do not accept this export.`
@@ -196,6 +228,12 @@ class RecordCheck {
     if (!isBefore(this.#last.get(log) ?? [-1], order)) throw wrong('is out of order')
     this.#last.set(log, order)
 
+    if (claimed === undefined) {
+      if (!equalBytes(utf8(unreadableLine(append)), line)) throw wrong('shows another text than the log has recorded')
+      const { logTime, client } = append
+      if (++this.#unreadable <= leftOutMax) this.#unreadableRecords.push({ position, logTime, client })
+      return
+    }
     let opened: ReturnType<typeof openDisclosed>
     try {
       opened = openDisclosed({ ...append, ...claimed, cluster: this.#options.trustPolicy.cluster })
@@ -248,7 +286,17 @@ class RecordCheck {
       const message = `The export lacks ${counted(missing, 'record')} that no erasure or retention explains, such as the one at ${position} of ${new Date(logTime).toISOString()}; do not accept this export.`
       throw new VerificationError('ERR_EXPORT_INCOMPLETE', message, { details: { position, missing } })
     }
-    return { partition: this.#partition, records: this.records, erased, expired, leftOut, binding: this.#binding }
+    const [unreadable, unreadableRecords] = [this.#unreadable, this.#unreadableRecords]
+    return {
+      partition: this.#partition,
+      records: this.lines - unreadable,
+      erased,
+      expired,
+      leftOut,
+      unreadable,
+      unreadableRecords,
+      binding: this.#binding,
+    }
   }
 }
 

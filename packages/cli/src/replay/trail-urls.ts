@@ -6,7 +6,7 @@ import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside } from '@cipherlog/audit/trails-beside'
 import { CipherlogError, equalBytes } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
-import { fetchWithAnyCertificate } from './any-certificate.ts'
+import { fetchWithAnyCertificate, fetchWithKnownCertificate } from './trail-fetch.ts'
 
 /** The pauses between attempts double. The command gives up instead of a longer one. */
 const pauseMsMax = 4000
@@ -23,10 +23,10 @@ export class TrailUrls {
   readonly #failed = new AbortController()
   readonly #options: HttpTrailOptions
 
-  constructor(onWait?: (text: string) => void) {
+  constructor(onWait?: (text: string) => void, verifyCertificate = false) {
     let silence: string | undefined
     this.#options = {
-      fetch: fetchWithAnyCertificate(),
+      fetch: verifyCertificate ? fetchWithKnownCertificate(this.#failed) : fetchWithAnyCertificate(),
       signal: this.#failed.signal,
       // The list of files of this many leaves still fits into the heap.
       leavesMax: 2 ** 28,

@@ -19,12 +19,16 @@ export interface TrailPlaces {
   readonly older?: readonly string[]
   readonly group?: readonly string[]
   readonly archived?: boolean | undefined
+  /** Refuses a server whose certificate is not from a known CA. */
+  readonly verifyCertificate?: boolean | undefined
   /** Is told when a server does not answer. */
   readonly onWait?: (text: string) => void
 }
 
 interface OpenTrails extends Trails {
   readonly urls: TrailUrls
+  /** Whether the trail comes from a server, which is expected to show the newest. */
+  readonly isServed: boolean
 }
 
 type Options = Parameters<typeof auditInto>[2]
@@ -39,15 +43,21 @@ export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy):
   }
   const isUrl = /^https?:\/\//.test(given)
   if (isUrl && !URL.canParse(given)) throw new UsageError(`${given} is not a valid URL.`)
+  if (places.verifyCertificate === true && !given.startsWith('https://')) {
+    throw new UsageError(
+      '--verify-certificate is for a URL that begins with https://; name one, or leave the option out.',
+    )
+  }
   for (const folder of [...(isUrl ? [] : [given]), ...olderFolders, ...groupFolders]) await requireDirectory(folder)
   const isBackup = !isUrl && ['backup.json', 'trail'].every((name) => existsSync(join(given, name)))
   const trail = isBackup ? join(given, 'trail') : given
   const groups = groupFolders.length === 0 && !isUrl ? await groupsBeside(trail) : groupFolders
   const older = olderFolders.length === 0 && !isUrl ? await olderBeside(trail) : olderFolders
-  const urls = new TrailUrls(places.onWait)
+  const urls = new TrailUrls(places.onWait, places.verifyCertificate)
   const found = isUrl ? await urls.open(trail, trustPolicy) : { trail: await sourceOf(trail), older: [], groups: [] }
   return {
     urls,
+    isServed: isUrl,
     trail: found.trail,
     older: older.length > 0 ? await Promise.all(older.map(sourceOf)) : found.older,
     groups: [...found.groups, ...(await Promise.all(groups.map(sourceOf)))],

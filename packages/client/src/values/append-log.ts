@@ -55,10 +55,16 @@ interface ExportOptions extends CallOptions {
   readonly until?: Moment | undefined
   /** A handle without a partition needs this, and then exports the records of all tenants. */
   readonly allPartitions?: boolean | undefined
+  /**
+   * Lists a record that nobody can open with its writer and time, instead of failing. The file then has version 2, which a
+   * verifier of release 0.2.0 cannot read.
+   */
+  readonly skipUnreadable?: boolean | undefined
 }
 
 const exportOptionKinds: OptionKinds<ExportOptions> = {
   ...callOptionKinds,
+  skipUnreadable: ['boolean'],
   since: ['Date', 'number'],
   until: ['Date', 'number'],
   allPartitions: ['boolean'],
@@ -132,7 +138,8 @@ export class AppendLog<T = Value> {
    * can read these records for ever. Discard the lines if the iteration throws.
    * @param options.timeoutMs - the time to wait for each line.
    * @throws CipherlogError `ERR_EXPORT_RANGE` if the range has not ended yet by log time; `ERR_EXPORT_INCOMPLETE` if this
-   *   client cannot open a record that is not erased; `ERR_IDENTITY_MISSING`; as {@link AppendLog.watch}.
+   *   client lacks the key or the grant for a record; `ERR_EXPORT_UNREADABLE` if nobody can open one; `ERR_IDENTITY_MISSING`;
+   *   as {@link AppendLog.watch}.
    */
   exportWithProof(options: ExportOptions = {}): AsyncGenerator<string> {
     checkOptions('exportWithProof', options, exportOptionKinds)

@@ -24,6 +24,11 @@ export interface ExportScope {
   readonly until: number
 }
 
+export interface ExportHeader extends ExportScope {
+  /** Only version 2 may have lines for records that nobody can open. */
+  readonly version: 1 | 2
+}
+
 export interface ExportedRecord extends Omit<Content, 'name'> {
   readonly position: string
   readonly logTime: number
@@ -32,14 +37,23 @@ export interface ExportedRecord extends Omit<Content, 'name'> {
   readonly ciphertext: Uint8Array
 }
 
-export function headerLine({ namespace, partitionId, since, until }: ExportScope): string {
-  return lineOf({ cipherlogExport: 1, namespace, partitionId, since: new Date(since), until: new Date(until) })
+export function headerLine({ version, namespace, partitionId, since, until }: ExportHeader): string {
+  return lineOf({ cipherlogExport: version, namespace, partitionId, since: new Date(since), until: new Date(until) })
 }
 
 export function recordLine(record: ExportedRecord): string {
   const { position, logTime, client, partition, tags, value, messageKey, ciphertext } = record
   const proof = toBase64(concatBytes(messageKey, ciphertext))
   return lineOf({ position, time: new Date(logTime), client, partition, tags, value, proof })
+}
+
+/** The line of a record that nobody can open. Only the exporter claims that. */
+export function unreadableLine({
+  position,
+  logTime,
+  client,
+}: Pick<ExportedRecord, 'position' | 'logTime' | 'client'>): string {
+  return lineOf({ position, time: new Date(logTime), client, unreadable: true })
 }
 
 /** Computes the last line. Its digest is no signature: it finds damage that leaves every other line true. */
@@ -50,28 +64,30 @@ export class Trailer {
     this.#digest = sha256(concatBytes(this.#digest, line))
   }
 
-  line(records: number, leftOut: number): string {
-    return lineOf({ records, leftOut, digest: this.#digest })
+  /** @param unreadable - undefined in version 1. */
+  line(records: number, leftOut: number, unreadable?: number): string {
+    return lineOf({ records, leftOut, unreadable, digest: this.#digest })
   }
 }
 
 export const isTrailer = (line: string): boolean => line.startsWith('{"records":')
 
 const headerPattern =
-  /^\{"cipherlogExport":1,"namespace":"([\w./-]+)"(?:,"partitionId":"([0-9a-f]{32})")?,"since":"([^"]+)","until":"([^"]+)"\}\n$/
+  /^\{"cipherlogExport":([12]),"namespace":"([\w./-]+)"(?:,"partitionId":"([0-9a-f]{32})")?,"since":"([^"]+)","until":"([^"]+)"\}\n$/
 
 /** @throws VerificationError `ERR_EXPORT_FORMAT` */
-export function parseHeader(line: string): ExportScope {
-  const [, namespace, partitionId, since = '', until = ''] =
+export function parseHeader(line: string): ExportHeader {
+  const [, version, namespace, partitionId, since = '', until = ''] =
     (line.length <= headerBytesMax && headerPattern.exec(line)) || []
   const scope = { namespace: namespace!, partitionId, since: Date.parse(since), until: Date.parse(until) }
-  if (scope.since < scope.until && headerLine(scope) === line) return scope
+  const header = { version: version === '2' ? 2 : 1, ...scope } as const
+  if (scope.since < scope.until && headerLine(header) === line) return header
   throw malformed('Line 1 is not the header that `cipherlog export --proof` writes')
 }
 
 /** The unverified parts of a line from which the verifier makes it again. Undefined if the line has none. */
 export function parseRecord(line: string): Pick<ExportedRecord, 'position' | 'messageKey' | 'ciphertext'> | undefined {
-  const [, position] = /^\{"position":"([!#-[\]-~]{1,300})",/.exec(line) ?? []
+  const position = positionIn(line)
   const at = line.lastIndexOf(proofField)
   if (position === undefined || at < 0 || !line.endsWith('"}\n')) return undefined
   const text = line.slice(at + proofField.length, -3)
@@ -81,6 +97,13 @@ export function parseRecord(line: string): Pick<ExportedRecord, 'position' | 'me
   const proof = isBase64 ? fromBase64(text) : new Uint8Array(0)
   return { position, messageKey: proof.subarray(0, messageKeyBytes), ciphertext: proof.subarray(messageKeyBytes) }
 }
+
+/** The unverified position in the line of a record that nobody can open. Undefined for any other line. */
+export function parseUnreadable(line: string): string | undefined {
+  return line.endsWith(',"unreadable":true}\n') ? positionIn(line) : undefined
+}
+
+const positionIn = (line: string): string | undefined => /^\{"position":"([!#-[\]-~]{1,300})",/.exec(line)?.[1]
 
 /** @param what - a sentence without its full stop. */
 export function malformed(what: string): VerificationError {

@@ -7,19 +7,22 @@
 import { CipherlogError, errorCode, sleep, toHex, utf8 } from '@cipherlog/core'
 import { appendOperation, verdicts } from '@cipherlog/format'
 import { hasRule, routingKeyOf } from '@cipherlog/registry'
+import type { Keyring } from '../keys/keyring.ts'
 import type { NameScope } from '../keys/names.ts'
 import { disclosableOperation, notDisclosable } from '../verify/disclosure.ts'
-import { headerLine, recordLine, Trailer } from '../verify/export-lines.ts'
+import { headerLine, recordLine, Trailer, unreadableLine } from '../verify/export-lines.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 import { ClientSession, type SessionOptions } from '../write/session.ts'
 import { mayRead } from './disclose.ts'
 import { contextsFor, type LogContext, type StoredEntry } from './log-entry.ts'
 import { leafAt, millisecondsOf, type Moment } from './log-time.ts'
+import { describeRecord, hasEveryKey, isFaultOfWriter } from './unreadable.ts'
 import { follow } from './watch.ts'
 
 export interface ExportContext {
   readonly log: LogContext
+  readonly keyring: Keyring
   /** Undefined if the client reads anonymously. */
   readonly session: SessionOptions | undefined
   readonly readMsMax: number
@@ -34,7 +37,11 @@ const stampsMax = 4
 export async function* provenExport(
   whole: ExportContext,
   scope: NameScope,
-  range: { readonly since?: Moment | undefined; readonly until?: Moment | undefined },
+  range: {
+    readonly since?: Moment | undefined
+    readonly until?: Moment | undefined
+    readonly skipUnreadable?: boolean | undefined
+  },
   signal: AbortSignal,
 ): AsyncGenerator<string> {
   const { namespace } = scope
@@ -60,21 +67,32 @@ export async function* provenExport(
     trailer.add(utf8(line))
     return line
   }
-  yield added(headerLine({ namespace, partitionId: selection && toHex(selection.partition), since, until }))
+  const version = range.skipUnreadable === true ? 2 : 1
+  yield added(headerLine({ version, namespace, partitionId: selection && toHex(selection.partition), since, until }))
   const self = whole.session?.identity.client
   const hadGrant = await mayRead(view, self, namespace)
-  let [records, leftOut, withheld] = [0, 0, false]
+  let [records, leftOut, unreadable, withheld] = [0, 0, 0, false]
   for await (const entry of follow(log, { namespace, since, until }, signal, whole.readMsMax)) {
     if (entry.caughtUp === true || entry.op !== appendOperation) continue
     if (entry.verdict !== verdicts.applied) continue
     // A replica does not say why it withholds a body. From a client that may read, it withholds only what is gone.
     const isWithheld = entry.problem === 'ERR_POLICY_READ' && hadGrant
     withheld ||= isWithheld
-    const line = isWithheld ? undefined : await lineOf(log, entry as StoredEntry)
-    if (line === undefined) leftOut++
-    else {
-      records++
-      yield added(line)
+    if (isWithheld || entry.problem === 'ERR_ERASED') {
+      leftOut++
+    } else if (entry.problem !== undefined) {
+      const isOfAll = await opensForNobody(log, whole.keyring, entry as StoredEntry)
+      if (!isOfAll) throw incomplete(describeRecord(entry), entry.problem)
+      if (version === 1) throw notReadable(entry as StoredEntry)
+      unreadable++
+      yield added(unreadableLine(entry))
+    } else {
+      const line = await lineOf(log, entry as StoredEntry)
+      if (line === undefined) leftOut++
+      else {
+        records++
+        yield added(line)
+      }
     }
   }
   // An iteration that was stopped ends as if there were no more.
@@ -83,25 +101,38 @@ export async function* provenExport(
   if (withheld && !(await mayRead(view, self, namespace))) throw incomplete('some records', 'its grant has ended')
   // The auditor needs a checkpoint that covers the erasures, and the time at which retention has dropped a record.
   if (leftOut > 0) await inEachLog((each) => stamp(each, whole))
-  yield trailer.line(records, leftOut)
+  yield trailer.line(records, leftOut, version === 1 ? undefined : unreadable)
 }
 
-/** Undefined if the record was erased, or dropped after its retention. */
-async function lineOf({ view, reader }: LogContext, entry: StoredEntry): Promise<string | undefined> {
-  const { position, client, problem, stored } = entry
-  if (problem === 'ERR_ERASED') return undefined
-  if (problem !== undefined) throw incomplete(`the record at ${position}`, problem)
-  const { head } = stored
-  disclosableOperation(position, head)
-  const ciphertext = stored.bodies!.ciphertext!
+/** Undefined if the record was erased after it was read. */
+async function lineOf(log: LogContext, entry: StoredEntry): Promise<string | undefined> {
+  disclosableOperation(entry.position, entry.stored.head)
   try {
-    const messageKey = await view.logs.reading(
-      () => routingKeyOf(head.namespace, head.key),
-      (log) => reader.of(log).messageKey(client, head, ciphertext),
-    )
-    return recordLine({ ...entry, value: entry.value!, messageKey, ciphertext })
+    const messageKey = await messageKeyOf(log, entry)
+    return recordLine({ ...entry, value: entry.value!, messageKey, ciphertext: entry.stored.bodies!.ciphertext! })
   } catch (error) {
     if (errorCode(error) === 'ERR_ERASED') return undefined
+    throw error
+  }
+}
+
+function messageKeyOf({ view, reader }: LogContext, { client, stored: { head, bodies } }: StoredEntry) {
+  return view.logs.reading(
+    () => routingKeyOf(head.namespace, head.key),
+    (log) => reader.of(log).messageKey(client, head, bodies!.ciphertext!),
+  )
+}
+
+/** A writer that wraps its content key for no reader causes the same error as a key that is missing here. */
+async function opensForNobody(log: LogContext, keyring: Keyring, entry: StoredEntry): Promise<boolean> {
+  if (entry.problem !== 'ERR_KEY_MISSING') return isFaultOfWriter(entry.problem!)
+  if (!(await hasEveryKey(keyring, log.view.current.registry, entry.stored.head))) return false
+  try {
+    await messageKeyOf(log, entry)
+    // The envelope opens, so the missing key is the name key.
+    return false
+  } catch (error) {
+    if (errorCode(error) === 'ERR_KEY_MISSING') return true
     throw error
   }
 }
@@ -147,4 +178,11 @@ async function stamp({ view, replicas }: LogContext, { session, readMsMax }: Exp
 function incomplete(what: string, why: string): CipherlogError {
   const message = `The export is not complete: this client cannot open ${what} (${why}). Use a client that has the keys and the grant read.`
   return new CipherlogError('ERR_EXPORT_INCOMPLETE', message)
+}
+
+function notReadable(entry: StoredEntry): CipherlogError {
+  const { position, client, logTime, problem } = entry
+  const why = problem === 'ERR_KEY_MISSING' ? 'its writer is faulty, or its key is destroyed' : 'its writer is faulty'
+  const message = `The export cannot show ${describeRecord(entry)}: ${why} (${problem}). This client lacks no key. With skipUnreadable or --skip-unreadable, the file lists such records without their content. Or export the ranges before and after that millisecond.`
+  return new CipherlogError('ERR_EXPORT_UNREADABLE', message, { details: { position, client, logTime, problem } })
 }

@@ -1,6 +1,6 @@
 /** `cipherlog audit export`: verifies that an export with proofs is complete. */
 import { join } from 'node:path'
-import { counted } from '@cipherlog/core'
+import { counted, toHex } from '@cipherlog/core'
 import { ownMachines } from '../../admin/backup/own-machines.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { collect } from '../../arguments/arguments.ts'
@@ -10,6 +10,7 @@ import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import type { VerifiedExport } from '../../export/audit-export.ts'
 import { readTrustPolicy } from '../../files.ts'
+import { readEarlier } from '../../replay/earlier-checkpoints.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 
 interface ExportOptions {
@@ -19,6 +20,9 @@ interface ExportOptions {
   readonly since?: number
   readonly until?: number
   readonly trustWriter?: true
+  readonly acceptUnreadable?: true
+  readonly verifyCertificate?: true
+  readonly earlier: readonly string[]
   readonly older: readonly string[]
   readonly group: readonly string[]
   readonly archived?: boolean
@@ -43,6 +47,12 @@ export function addAuditExport(audit: CliCommand): void {
     .option('--since <time>', 'the export must begin at this time or earlier', moment)
     .option('--until <time>', 'the export must end at this time or later', moment)
     .option('--trust-writer', 'accept values from before rules 5, whose writer could have prepared a second content')
+    .option(
+      '--accept-unreadable',
+      'accept records that the export lists as unreadable, although that could hide any record',
+    )
+    .option('--earlier <file>', 'as for `audit verify`', collect, [])
+    .option('--verify-certificate', 'as for `audit verify`')
     .option('--older <folder>', 'as for `audit verify`', collect, [])
     .option('--group <folder>', 'as for `audit verify`', collect, [])
     .option('--archived', 'as for `audit verify`')
@@ -50,26 +60,39 @@ export function addAuditExport(audit: CliCommand): void {
     .handle(async ({ output, directory }, file: string, trail: string, options: ExportOptions) => {
       const { auditExportAt } = await import('../../export/audit-export.ts')
       const { valueText } = await import('@cipherlog/client/verify/disclosure-text')
-      const { older, group, archived, partitionId, namespace, trustWriter } = options
+      const { older, group, archived, verifyCertificate, partitionId, namespace, trustWriter, acceptUnreadable } =
+        options
+      const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       const verified = await auditExportAt(
         file,
-        { trail, older, group, archived, onWait: (text) => output.progress(text) },
+        { trail, older, group, archived, verifyCertificate, onWait: (text) => output.progress(text) },
         {
           partitionId,
           namespace,
           since: options.since,
           until: options.until,
           trustWriter,
-          trustPolicy: await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy)),
+          acceptUnreadable,
+          trustPolicy,
+          earlier: await readEarlier(options.earlier, trustPolicy),
           machines: await ownMachines(options.machinesDir),
           onProgress: showSteps(output),
         },
       )
       const { since, until, partition } = verified
       const leftOut = verified.leftOut.map((each) => ({ ...each, logTime: new Date(each.logTime) }))
+      const unreadableRecords = verified.unreadableRecords.map((each) => ({ ...each, logTime: new Date(each.logTime) }))
       const restores = verified.restores.map((at) => new Date(at))
       output.result(
-        { valid: true, ...verified, since: new Date(since), until: new Date(until), leftOut, restores },
+        {
+          valid: true,
+          ...verified,
+          since: new Date(since),
+          until: new Date(until),
+          leftOut,
+          unreadableRecords,
+          restores,
+        },
         formatExport(verified, partition === undefined ? '' : `, sealed as ${valueText(partition)}`),
       )
     })
@@ -81,9 +104,11 @@ function idOf(text: string): string {
 }
 
 function formatExport(verified: VerifiedExport, sealedAs: string): string {
-  const { namespace, partitionId, since, until, records, erased, expired, leftOut, binding, trail } = verified
+  const { namespace, partitionId, since, until, records, erased, expired, leftOut, unreadable, binding, trail } =
+    verified
   const time = (ms: number): string => new Date(ms).toISOString()
   const more = erased + expired - leftOutShownMax
+  const verdict = binding === 'committed' ? 'valid' : 'valid, if its writers were honest'
   return [
     `namespace ${namespace}`,
     `partition ${partitionId === undefined ? 'all' : `${partitionId}${sealedAs}`}`,
@@ -93,11 +118,18 @@ function formatExport(verified: VerifiedExport, sealedAs: string): string {
       .slice(0, leftOutShownMax)
       .map(({ position, logTime, because }) => `left out  ${shortPosition(position)} of ${time(logTime)}: ${because}`),
     ...(more > 0 ? [`left out  ${counted(more, 'further record')}`] : []),
+    ...verified.unreadableRecords.map(
+      ({ position, logTime, client }) =>
+        `left out  ${shortPosition(position)} of ${time(logTime)}: listed as unreadable, written by client ${toHex(client)}`,
+    ),
+    ...(unreadable > verified.unreadableRecords.length
+      ? [`left out  ${counted(unreadable - verified.unreadableRecords.length, 'further unreadable record')}`]
+      : []),
     ...verified.restores.map(
       (at) => `restore   at ${time(at)}: the records that it has lost, if any, are in no export`,
     ),
     `trail     ${trail.origin}, cosigned ${time(trail.cosignedAt! * 1000)}`,
     `verdicts  ${trail.complete ? 'recomputed' : 'as the replicas have signed them'}`,
-    binding === 'committed' ? 'valid' : 'valid, if its writers were honest',
+    unreadable === 0 ? verdict : `${verdict}, but without the content of ${counted(unreadable, 'record')}`,
   ].join('\n')
 }

@@ -1,21 +1,20 @@
 /** `cipherlog audit verify`: verifies a whole trail offline. */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import type { AuditReport } from '@cipherlog/audit'
-import type { Seen, TrustPolicy } from '@cipherlog/format'
-import { CipherlogError } from '@cipherlog/core'
+import type { AuditRemark, AuditReport } from '@cipherlog/audit'
+import { CipherlogError, formatDuration } from '@cipherlog/core'
 import { ownMachines } from '../../admin/backup/own-machines.ts'
 import { clusterFiles, nodeFiles } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
-import { readBytes, readTrustPolicy, textOf } from '../../files.ts'
-import type { SeenLog } from '../../services/monitor/followed-log.ts'
-import type { WatchState } from '../../services/monitor/log-watch.ts'
+import { readTrustPolicy } from '../../files.ts'
+import { readEarlier } from '../../replay/earlier-checkpoints.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../../terminal/shown-path.ts'
 import { addAuditExport } from './audit-export.ts'
 import { addAuditPolicy } from './audit-policy.ts'
 import { addAuditWatch } from './audit-watch.ts'
 import { collect } from '../../arguments/arguments.ts'
+import { parseDuration } from '../../arguments/units.ts'
 
 interface VerifyOptions {
   readonly policy?: string
@@ -26,7 +25,12 @@ interface VerifyOptions {
   readonly archived?: boolean
   readonly machinesDir?: string
   readonly store?: string
+  readonly maxAge?: number
+  readonly verifyCertificate?: true
 }
+
+/** Replicas sign an unchanged checkpoint every 20 s, so a server that shows an older one than this is behind or lies. */
+const servedAgeMsMax = 600_000
 
 export function addAudit(program: CliCommand): void {
   const audit = program.command('audit').description('verify a trail or an export, or monitor a cluster from outside')
@@ -68,6 +72,15 @@ export function addAudit(program: CliCommand): void {
       '--store <folder>',
       'keep the replayed state in this private folder, so that the next run replays only new leaves',
     )
+    .option(
+      '--max-age <time>',
+      'refuse a trail whose checkpoint a quorum signed longer ago, such as 10m',
+      parseDuration,
+    )
+    .option(
+      '--verify-certificate',
+      'refuse a server without a certificate from a known CA; NODE_EXTRA_CA_CERTS adds one',
+    )
     .option('--files-only', 'check signatures, tree and digests, without recomputing verdicts and sums')
     .handle(async ({ output, directory }, trail: string, options: VerifyOptions) => {
       const [{ auditTrails, notValid, openTrails }, { withReplayStore }, { archiveMarkerPath }] = await Promise.all([
@@ -76,14 +89,14 @@ export function addAudit(program: CliCommand): void {
         import('@cipherlog/storage'),
       ])
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
-      const { older, group, archived } = options
+      const { older, group, archived, verifyCertificate, maxAge } = options
       const onWait = (text: string): void => output.progress(text)
-      const trails = await openTrails({ trail, older, group, archived, onWait }, trustPolicy)
+      const trails = await openTrails({ trail, older, group, archived, verifyCertificate, onWait }, trustPolicy)
       // Programs get a report for any folder. For a person it would list every file as unknown.
       if (!output.json && existsSync(trail)) requireTrail(trail, directory)
       const auditOptions = {
         trustPolicy,
-        earlier: (await Promise.all(options.earlier.map((file) => readCheckpoints(file, trustPolicy)))).flat(),
+        earlier: await readEarlier(options.earlier, trustPolicy),
         machines: await ownMachines(options.machinesDir),
         replay: options.filesOnly !== true,
         onProgress: showSteps(output),
@@ -91,9 +104,18 @@ export function addAudit(program: CliCommand): void {
       const warn = (text: string): void => output.warn(text)
       const kept =
         options.store === undefined ? undefined : { folder: resolve(options.store), cluster: trustPolicy.cluster, warn }
-      const report = await withReplayStore(kept, (store) => auditTrails(store, trails, auditOptions))
+      const report = withAgeMax(
+        await withReplayStore(kept, (store) => auditTrails(store, trails, auditOptions)),
+        maxAge,
+      )
       output.progress(undefined)
       output.result(report, formatReport(report))
+      const ageMs = ageOf(report) ?? 0
+      if (trails.isServed && maxAge === undefined && ageMs > servedAgeMsMax) {
+        warn(
+          `The server shows a checkpoint that is ${formatDuration(ageMs)} old, so the log may have newer leaves. --max-age refuses such a trail.`,
+        )
+      }
       if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {
         output.note('The node has moved old files of this trail to its archive: add --archived to read them there.')
       }
@@ -104,42 +126,19 @@ export function addAudit(program: CliCommand): void {
   addAuditWatch(audit)
 }
 
-/**
- * The checkpoints in a file. A C2SP checkpoint and the state of `audit watch` were verified before they were saved. A receipt
- * or a disclosure comes from somebody else, so it is verified here: a forged one must not accuse the log.
- */
-async function readCheckpoints(file: string, trustPolicy: TrustPolicy): Promise<(Seen & { origin?: string })[]> {
-  const { beginsAsDisclosure, disclosureBytesMax } = await import('@cipherlog/format/disclosure')
-  const { parseCheckpoint, parseNote } = await import('@cipherlog/merkle/verify')
-  const bytes = await readBytes(file, disclosureBytesMax)
-  const seen = ({ origin, size, rootHash }: { origin: string; size: number; rootHash: Uint8Array }) => ({
-    origin,
-    treeSize: size,
-    rootHash,
-  })
-  // No text begins with the first byte of a small CBOR map.
-  if (bytes[0]! >> 4 === 0xa) {
-    const { verifyDisclosure, verifyReceipt } = await import('@cipherlog/client/verify')
-    // The checkpoint does not depend on the writer.
-    const { checkpoint } = beginsAsDisclosure(bytes)
-      ? verifyDisclosure({ disclosure: bytes, trustPolicy, trustWriter: true })
-      : verifyReceipt({ receipt: bytes, trustPolicy })
-    return [seen(checkpoint)]
-  }
-  const text = textOf(bytes, file)
-  const checkpointIn = (note: unknown) => seen(parseCheckpoint(parseNote(typeof note === 'string' ? note : '').text))
-  try {
-    if (!text.startsWith('{')) {
-      const { treeSize, rootHash } = checkpointIn(text)
-      return [{ treeSize, rootHash }]
-    }
-    const state = JSON.parse(text) as WatchState
-    return [state, ...Object.values(state.groups ?? {})].map((log: SeenLog | null) => checkpointIn(log?.checkpoint))
-  } catch (cause) {
-    if (!(cause instanceof CipherlogError || cause instanceof SyntaxError)) throw cause
-    throw new CipherlogError('ERR_FILE', `${file} is not a checkpoint: ${cause.message}`, { cause })
-  }
+/** An old trail is as valid as the newest. Only the time in the cosignatures tells them apart. */
+function withAgeMax(report: AuditReport, ageMsMax: number | undefined): AuditReport {
+  const ageMs = ageOf(report)
+  if (ageMs === undefined || ageMsMax === undefined || ageMs <= ageMsMax) return report
+  const message = `A quorum signed this checkpoint ${formatDuration(ageMs)} ago, which is more than --max-age allows. Fetch the trail from another node, and check the clock of this machine.`
+  const problems = [...report.problems, problem('ERR_AUDIT_STALE', 'checkpoint', message)]
+  return { ...report, valid: false, complete: false, problems }
 }
+
+const problem = (code: string, where: string, message: string): AuditRemark => ({ code, where, message })
+
+const ageOf = ({ cosignedAt }: AuditReport): number | undefined =>
+  cosignedAt === undefined ? undefined : Math.max(0, Date.now() - cosignedAt * 1000)
 
 function requireTrail(folder: string, directory: string): void {
   if (['checkpoint', 'tile', 'backup.json'].some((name) => existsSync(join(folder, name)))) return
@@ -164,10 +163,11 @@ export function formatReport(report: AuditReport): string {
       finding === bodies && further.length > 0 ? { ...finding, where: `${finding.where} and further files` } : finding,
     )
   const cosigned = report.cosignedAt === undefined ? 'never' : new Date(report.cosignedAt * 1000).toISOString()
+  const ageMs = ageOf(report)
   return [
     `trail     ${report.origin ?? `of cluster ${report.cluster ?? 'unknown'}, without a valid checkpoint`}`,
     `tree      ${report.treeSize} leaves, root ${report.rootHash ?? 'unknown'}`,
-    `cosigned  ${cosigned}, by a quorum`,
+    `cosigned  ${cosigned}, by a quorum${ageMs === undefined ? '' : `, ${formatDuration(ageMs)} ago`}`,
     `leaves    ${counts(report.leaves)}`,
     `verdicts  ${counts(report.verdicts)}`,
     `replayed  ${report.leavesReplayed} leaves, ${report.proofsChecked} proofs checked`,

@@ -2,7 +2,7 @@
 import { createWriteStream } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
-import type { Cipherlog, CounterReading, Kv, WatchOptions } from '@cipherlog/client'
+import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, WatchOptions } from '@cipherlog/client'
 import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
@@ -12,6 +12,7 @@ import { toStrictJson } from '../../arguments/exact-json.ts'
 import { asUsageError, UsageError } from '../../exit-codes.ts'
 import { csvCell } from '../../export/csv-cells.ts'
 import { exportedFields, isAdded, valueField, type ExportedFields } from '../../export/exported-fields.ts'
+import type { UnreadableRecord, UnreadableRecords } from '../../export/unreadable-records.ts'
 import { openStream, requireWritable } from '../../files.ts'
 import { decimalText } from '../../import/amount.ts'
 import { readLines } from '../../import/lines.ts'
@@ -39,7 +40,7 @@ interface ExportOptions extends TagOptions {
 interface Found {
   records: number
   /** Records that this keyring cannot open. */
-  unreadable: number
+  unreadable: UnreadableRecords
   /** Records of a log that were erased, or dropped by its retention. Undefined for other namespaces. */
   erased?: number | undefined
   /** The cursor after the last record of a log. A position alone would leave out the partitions of other groups. */
@@ -68,7 +69,10 @@ export function addExport(program: CliCommand): void {
     .option('--since <time>', 'log: start at this time, such as 2026-12-24, 2026-12-24T18:00 (UTC) or 2h (ago)')
     .option('--until <time>', 'log: stop before this time, or after this position')
     .option('--proof', 'log: write JSON Lines that `audit export` can verify to be complete')
-    .option('--skip-unreadable', 'leave out records that this client cannot open, instead of failing')
+    .option(
+      '--skip-unreadable',
+      'leave out records that this client cannot open, instead of failing; with --proof, list those that nobody can open',
+    )
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
     .option('--cells <file>', 'counter: only the cells listed in this file, one per line')
     .option('--decimals <n>', 'counter: 2 writes 1250 as 12.50; default: 0', integer(0, decimalsMax))
@@ -80,13 +84,14 @@ export function addExport(program: CliCommand): void {
       const signal = context.stopSignal()
       const write = async (log: Cipherlog): Promise<Found> => {
         const read = await rowsOf(log, namespace, options, signal)
-        const found: Found = { records: 0, unreadable: 0, last: undefined }
+        const found = await nothingFound()
         await writeTexts(context, out, textsOf(format, complete(read, options, signal), found))
         return found
       }
       const { withBundleStore } = await import('../../export/bundle-store.ts')
       const found = await withBundleStore((bundleStore) => withReadOnlyLog(context, write, { bundleStore }))
-      const { records, last, unreadable, erased } = found
+      const { records, last, erased } = found
+      const unreadable = found.unreadable.count
       if (out !== undefined) {
         context.output.result(
           { file: out, records, unreadable, erased, last },
@@ -95,7 +100,9 @@ export function addExport(program: CliCommand): void {
       }
       if (records + unreadable + (erased ?? 0) === 0) warnOfEmptyPartition(context, options)
       if (unreadable > 0) {
-        context.output.note(`The export leaves out ${counted(unreadable, 'record')} that this client cannot open.`)
+        context.output.note(
+          `The export leaves out ${counted(unreadable, 'record')} that this client cannot open, such as ${found.unreadable.example}.`,
+        )
       }
       if (erased !== undefined && erased > 0) {
         context.output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
@@ -109,6 +116,11 @@ export function addExport(program: CliCommand): void {
     })
 }
 
+async function nothingFound(): Promise<Found> {
+  const { UnreadableRecords } = await import('../../export/unreadable-records.ts')
+  return { records: 0, unreadable: new UnreadableRecords(), last: undefined }
+}
+
 /** A misspelt partition looks like one without records. */
 function warnOfEmptyPartition({ output }: Context, { partition }: ExportOptions): void {
   if (partition !== undefined)
@@ -119,7 +131,7 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   const { out, partition, since, until, format = formatOfFile(out ?? '') ?? 'jsonl' } = options
   const { tag, after, skipUnreadable, cell, cells, decimals } = options
   if (format !== 'jsonl') throw new UsageError('An export with --proof is JSON Lines; name a file that ends in .jsonl.')
-  if ((tag ?? after ?? skipUnreadable ?? cell ?? cells ?? decimals) !== undefined) {
+  if ((tag ?? after ?? cell ?? cells ?? decimals) !== undefined) {
     throw new UsageError(
       'An export with --proof has every record of its range; select only by --partition, --since and --until.',
     )
@@ -129,7 +141,11 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
   const signal = context.stopSignal()
   let [header, trailer] = ['', '']
   async function* linesOf(log: Cipherlog): AsyncGenerator<string> {
-    for await (const line of appendLogOf(log, namespace, options).exportWithProof({ ...range, signal })) {
+    for await (const line of appendLogOf(log, namespace, options).exportWithProof({
+      ...range,
+      skipUnreadable,
+      signal,
+    })) {
       header ||= line
       yield (trailer = line)
     }
@@ -140,14 +156,28 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
     throw asUsageError(error)
   })
   const scope = JSON.parse(header) as { partitionId?: string; since: string; until: string }
-  const { records, leftOut: erased } = JSON.parse(trailer) as { records: number; leftOut: number }
+  const totals = JSON.parse(trailer) as { records: number; leftOut: number; unreadable?: number }
+  const { records, leftOut: erased, unreadable = 0 } = totals
   const { output } = context
   const summary = `${counted(records, 'record')} from ${scope.since} until ${scope.until}`
-  const result = { file: out, records, erased, partitionId: scope.partitionId, since: scope.since, until: scope.until }
+  const result = {
+    file: out,
+    records,
+    erased,
+    unreadable,
+    partitionId: scope.partitionId,
+    since: scope.since,
+    until: scope.until,
+  }
   if (out === undefined) output.note(summary)
   else output.result(result, `${summary} written to ${out}`)
-  if (records + erased === 0) warnOfEmptyPartition(context, options)
+  if (records + erased + unreadable === 0) warnOfEmptyPartition(context, options)
   if (erased > 0) output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
+  if (unreadable > 0) {
+    output.warn(
+      `The export lists ${counted(unreadable, 'record')} that nobody can open. Its lines with "unreadable" name the writers. The verifier must accept them with --accept-unreadable.`,
+    )
+  }
   const id = scope.partitionId === undefined ? '' : ` --partition-id ${scope.partitionId}`
   output.note(`To verify it: cipherlog audit export ${out ?? 'FILE'} TRAIL --policy trust-policy.cbor${id}`)
 }
@@ -190,12 +220,7 @@ function complete(read: ReadRows, { skipUnreadable }: ExportOptions, signal: Abo
     // An iteration that was stopped ends as if there were no more.
     if (signal.aborted) throw new CipherlogError('ERR_CANCELED', 'Interrupted. The export is not complete.')
     const { records, unreadable } = found
-    if (unreadable === 0 || skipUnreadable === true) return
-    throw new CipherlogError(
-      'ERR_EXPORT_INCOMPLETE',
-      `The export is not complete: this client cannot open ${unreadable} of ${counted(records + unreadable, 'record')}. Use a client that has their keys and the grant read, or leave them out with --skip-unreadable.`,
-      { details: { records, unreadable } },
-    )
+    if (unreadable.count > 0 && skipUnreadable !== true) throw unreadable.error(records)
   }
 }
 
@@ -222,29 +247,33 @@ async function* records(
 ): AsyncGenerator<ExportedFields> {
   const hadGrant = mayRead(log, namespace)
   let withheld = 0
+  let firstWithheld: UnreadableRecord | undefined
   found.erased = 0
   for await (const entry of readerOf(log, namespace, selected).watch({ ...range, caughtUp: true })) {
     if (entry.caughtUp === true) break
-    const { verdictName, op, position, logTime, value, problem, partition, tags, subjectId } = entry
+    const { verdictName, op, position, logTime, client, value, problem, partition, tags, subjectId } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
     if (problem === 'ERR_ERASED') found.erased++
-    else if (problem === 'ERR_POLICY_READ') withheld++
-    else if (problem !== undefined) found.unreadable++
+    else if (problem === 'ERR_POLICY_READ') {
+      withheld++
+      firstWithheld ??= { position, client, logTime, problem }
+    } else if (problem !== undefined) found.unreadable.add({ position, client, logTime, problem })
     if (value === undefined) continue
     found.records++
     found.last = entry.resume
     yield exportedFields({ position, time: new Date(logTime).toISOString(), partition, tags, subjectId }, value)
   }
-  if (withheld === 0) return
+  if (firstWithheld === undefined) return
   // Replicas do not say why they withhold a record. From a client with the grant, they withhold only erased ones.
   await log.view.refresh()
   if (hadGrant && mayRead(log, namespace)) found.erased += withheld
-  else found.unreadable += withheld
+  else found.unreadable.add(firstWithheld, withheld)
 }
 
 /** The export of one partition does not name it, so that an import can put its values anywhere. */
 async function* values(kv: Kv, allPartitions: boolean, found: Found): AsyncGenerator<ExportedFields> {
-  const onProblem = (): void => void found.unreadable++
+  const onProblem = ({ position, client, error }: UnreadableValue): void =>
+    found.unreadable.add({ position, client, problem: error.code })
   for await (const { name, position, value, partition, expiresAt, subjectId } of kv.list({
     onProblem,
     allPartitions,
@@ -263,7 +292,7 @@ async function* allSums(
   decimals: number,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
-  const onProblem = (): void => void found.unreadable++
+  const onProblem = ({ name, error }: UnreadableSum): void => found.unreadable.add({ cell: name, problem: error.code })
   for await (const { name, unnamed, ...reading } of log.counter(namespace).list({ values: true, onProblem })) {
     found.records++
     yield { cell: name, ...(unnamed && { unnamed }), ...fieldsOf(reading, decimals) }
@@ -309,11 +338,11 @@ async function* textsOf(format: SourceFormat, rows: ReadRows, found: Found): Asy
 /** Reads twice, because any record may have columns of its own. */
 async function* csvOf(rows: ReadRows, found: Found): AsyncGenerator<string> {
   const columns = new Set<string>()
-  const first: Found = { records: 0, unreadable: 0, last: undefined }
+  const first = await nothingFound()
   for await (const row of rows(first)) for (const name of Object.keys(row)) columns.add(name)
   if (columns.size > 0) yield* tableOf(columns, rows(found, first.last))
   // The second pass ends at the last record, so it may not meet all that are left out.
-  found.unreadable = Math.max(found.unreadable, first.unreadable)
+  if (first.unreadable.count > found.unreadable.count) found.unreadable = first.unreadable
   found.erased = first.erased === undefined ? undefined : Math.max(found.erased ?? 0, first.erased)
 }
 

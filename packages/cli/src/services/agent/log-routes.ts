@@ -202,6 +202,9 @@ const exportWithProof = route({
     namespace: z.string().describe('A `log` namespace.'),
     partition,
     allPartitions: flag.describe('With `true` instead of a partition, the records of all partitions are exported.'),
+    skipUnreadable: flag.describe(
+      'With `true`, a record that nobody can open is listed instead of failing the export.',
+    ),
     since: moment('Start at'),
     until: moment('Stop before'),
     ...callQuery,

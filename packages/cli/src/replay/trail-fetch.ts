@@ -1,11 +1,12 @@
 /**
  * A `fetch` for trails. Nodes have self-signed certificates by default. An audit sends no secret and verifies everything
- * that arrives against the trust policy, so any certificate will do.
+ * that arrives against the trust policy, so by default any certificate will do. The network can then show an older trail.
  */
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import { Readable } from 'node:stream'
+import { CipherlogError } from '@cipherlog/core'
 
 const silenceMsMax = 60_000
 
@@ -19,12 +20,35 @@ export function fetchWithAnyCertificate(): typeof fetch {
     try {
       return await fetch(url, init)
     } catch (error) {
-      const { code = '' } = ((error as Error).cause ?? {}) as { readonly code?: string }
-      if (!/CERT|SIGNATURE/.test(code) || !origin.startsWith('https:')) throw error
+      if (certificateProblemOf(error) === undefined || !origin.startsWith('https:')) throw error
       unverified.add(origin)
       return fetchUnverified(url, init)
     }
   }
+}
+
+/** @param failed - is aborted with the error, because the search for further trails skips a server that fails. */
+export function fetchWithKnownCertificate(failed: AbortController): typeof fetch {
+  const refuse = (url: string, why: string): never => {
+    const message = `${new URL(url).origin} has no certificate from a known CA (${why}). Name its CA in NODE_EXTRA_CA_CERTS, or leave out --verify-certificate and use --max-age.`
+    failed.abort(new CipherlogError('ERR_UNAVAILABLE', message))
+    throw failed.signal.reason
+  }
+  return async (input, init) => {
+    const url = input as string
+    const response = await fetch(url, init).catch((error: unknown) => {
+      const problem = certificateProblemOf(error)
+      if (problem === undefined) throw error
+      return refuse(url, problem)
+    })
+    // A redirect, or the address that a node gives for another one, may lack TLS.
+    return response.url.startsWith('https:') ? response : refuse(response.url, 'it does not use TLS')
+  }
+}
+
+function certificateProblemOf(error: unknown): string | undefined {
+  const { code = '' } = ((error as Error).cause ?? {}) as { readonly code?: string }
+  return /CERT|SIGNATURE/.test(code) ? code : undefined
 }
 
 /** Like `fetch`, it reports every failure of the connection as a TypeError. */

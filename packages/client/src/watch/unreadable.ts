@@ -1,0 +1,40 @@
+/** Tells a record that nobody can open from one whose key this client lacks, so that an export gives the right advice. */
+import { toHex } from '@cipherlog/core'
+import type { CommandHead } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import type { Registry } from '@cipherlog/registry'
+import { findSecret } from '../keys/key-shares.ts'
+import type { Keyring } from '../keys/keyring.ts'
+
+/** The last of them is the fault of a replica that serves no body. */
+const problemsOfReader = new Set(['ERR_KEY_MISSING', 'ERR_POLICY_READ', 'ERR_DECODE_BODY'])
+
+/** Whether the `problem` of a record that is not erased would be the same for a client with other keys and grants. */
+export const isFaultOfWriter = (problem: string): boolean => !problemsOfReader.has(problem)
+
+/**
+ * Whether a keyring has every key version to which the envelope of a command can be wrapped or rewrapped. If the envelope
+ * still does not open, its writer has wrapped it for somebody else, or its version is destroyed.
+ */
+export async function hasEveryKey(keyring: Keyring, registry: Registry, head: CommandHead): Promise<boolean> {
+  const keyset = registry.keyset(head.keyset)
+  if (keyset?.versions.has(head.keyEpoch) !== true) return false
+  for (const version of keyset.versions.values()) {
+    if (version.keyEpoch < head.keyEpoch || version.end === keyEnds.destroyed) continue
+    // An operator can make a retired version usable again.
+    if (version.end === keyEnds.retired) return false
+    if ((await findSecret(keyring, registry.cluster, keyset, version)) === undefined) return false
+  }
+  return true
+}
+
+/** Names a record by its position, its writer and its time. */
+export function describeRecord(record: {
+  readonly position: string
+  readonly client: Uint8Array
+  readonly logTime?: number | undefined
+}): string {
+  const { position, client, logTime } = record
+  const time = logTime === undefined ? '' : ` at ${new Date(logTime).toISOString()}`
+  return `the record at ${position}, which client ${toHex(client)} wrote${time}`
+}
