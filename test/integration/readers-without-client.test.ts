@@ -2,8 +2,9 @@
 import { toHex } from '@cipherlog/core'
 import { Keyring } from '@cipherlog/client'
 import { suites } from '@cipherlog/format'
+import { accessOf } from '@cipherlog/registry/access'
 import { expect, test } from 'vitest'
-import { membersWithout, readersWithoutClient } from '../../packages/cli/src/arguments/keysets.ts'
+import { membersWithout } from '../../packages/cli/src/arguments/keysets.ts'
 import { requestToJoin } from '../../packages/client/src/operator/invitation.ts'
 import { memberOf } from '../../packages/client/src/operator/reader-keys.ts'
 import { testWorld } from '../../packages/client/src/fixtures/test-world.fixture.ts'
@@ -22,14 +23,18 @@ test('a reader without a client is listed, and leaves a keyset together with rev
   const { client } = await operator.invite(await requestToJoin(leaving, log.cluster), { grants })
   await operator.revokeClient(client, 'has left')
   const others = () =>
-    readersWithoutClient(testLog.ledger.registry).filter(({ reader }) => reader !== toHex(own.signingKey))
-  expect(others()).toEqual([{ reader: toHex(stranger.signingKey), opens: ['files'] }])
+    accessOf(testLog.ledger.registry, Date.now()).flatMap(({ namespace, openers }) =>
+      openers
+        .filter(({ client, reader }) => client === undefined && reader !== toHex(own.signingKey))
+        .map(({ reader }) => ({ reader, namespace })),
+    )
+  expect(others()).toEqual([{ reader: toHex(stranger.signingKey), namespace: 'files' }])
 
   await log.view.refresh()
   expect(() => membersWithout(log, keyset, toHex(own.signingKey))).toThrow('Only another reader can remove it')
   const members = membersWithout(log, keyset, toHex(stranger.signingKey))
-  expect(members).toEqual([own, await memberIn(staying)])
   await operator.rotateKey({ keyset, readers: [keyring], members, graceMs: 0 })
+  expect([...testLog.ledger.registry.keyset(keyset)!.readers.values()]).toEqual([own, await memberIn(staying)])
   expect(others()).toEqual([])
   await log.close()
 })

@@ -87,6 +87,8 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(await page.getByRole('rowheader', { name: 'orders', exact: true }).count()).toBe(1)
     await press(page, 'Keys and clients')
     await page.getByRole('heading', { name: 'Keys and rotation' }).waitFor()
+    const openers = page.getByRole('region', { name: 'Who can open new values' }).getByRole('row', { name: /^orders/ })
+    expect(await openers.textContent()).toMatch(/reader [0-9a-f]{8} \(reader, no client\)/)
     for (const tab of ['cluster', 'log', 'commands', 'namespaces', 'keys', 'polls', 'audit']) {
       await page.evaluate(`location.hash = '${tab}'`)
       const width = await page.evaluate('document.documentElement.scrollWidth')

@@ -74,6 +74,26 @@ export function withOperator<T>(
 }
 
 /**
+ * As {@link withOperator}, for a command that changes clients, grants, operators or keysets. It ends with a warning for each
+ * difference between the keys and the grants.
+ */
+export function changeAccess<T>(
+  context: Context,
+  use: (operator: Operator, log: Cipherlog) => Promise<T>,
+  signer?: 'operator' | 'recovery',
+): Promise<T> {
+  const useAndWarn = async (operator: Operator, log: Cipherlog): Promise<T> => {
+    const result = await use(operator, log)
+    // A request has changed nothing yet, and `operators submit` warns.
+    if (context.requestFile !== undefined) return result
+    const { accessWarnings, logTimeOf } = await import('./admin/access-findings.ts')
+    for (const warning of accessWarnings(log.view.current.registry, logTimeOf(log))) context.output.warn(warning)
+    return result
+  }
+  return withOperator(context, useAndWarn, signer)
+}
+
+/**
  * Connects as the same client but saves nothing, for commands that run while others write. Every answer is still
  * checked against the earlier memory.
  */

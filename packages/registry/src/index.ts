@@ -190,7 +190,7 @@ export {
   withBallot,
   type PollKey,
 } from './polls/tally.ts'
-export { covers } from './model/grants.ts'
+export { covers, findGrant } from './model/grants.ts'
 export type { RegistryRefusalCode } from './model/refusal.ts'
 export {
   followRoot,

@@ -37,7 +37,7 @@ import { findGrant } from './model/grants.ts'
 import { badStart, checkGroupStart, openGroupStart, type OpenedGroupStart } from './events/group-start.ts'
 import { grantsInIndexed, indexesOf, type NamespaceIndexes } from './events/indexes.ts'
 import { checkCluster, checkFollows, decodeKeyEvent, type OpenedKeyEvent } from './events/key-event.ts'
-import { activeVersion, type KeysetEntry, keyStateAt } from './model/key-versions.ts'
+import { activeVersion, type KeysetEntry, keyStateAt, type KeyVersionEntry } from './model/key-versions.ts'
 import { type NameKeyEntry, type NameKeyVersions, nameKeyVersions } from './events/name-keys.ts'
 import {
   changesPolicy,
@@ -106,7 +106,11 @@ export interface StampedKeyEvent extends LeafStamp {
   readonly digest: Uint8Array
 }
 
-type StoredEvent = Pick<StampedKeyEvent, 'signed' | 'digest' | 'generation'> & Partial<LeafStamp>
+type StoredEvent = Pick<StampedKeyEvent, 'signed' | 'digest' | 'generation'> &
+  Partial<LeafStamp> & {
+    /** Of an activation: the latest log time at which the grace period that it begins can end; 0 if it has none. */
+    readonly graceUntilMax?: number
+  }
 
 export class Registry {
   readonly cluster: Uint8Array
@@ -422,6 +426,21 @@ export class Registry {
     return entry === undefined ? undefined : keyStateAt(entry, logTime)
   }
 
+  /**
+   * The latest log time at which the grace period of a replaced version ends; 0 if it has none. A client that folds proven
+   * events does not know their times, but each event has a deadline for being appended.
+   */
+  graceUntilMax({ versions }: KeysetEntry, { keyEpoch, replacedBy }: KeyVersionEntry): number {
+    if (replacedBy === undefined) return 0
+    let end = Infinity
+    // A later rotation also ends older versions, if its own grace period is over sooner.
+    for (let later = keyEpoch + 1; later <= versions.size && end > 0; later++) {
+      const { activatedBy } = versions.get(later)!
+      if (activatedBy !== undefined) end = Math.min(end, this.#events[activatedBy]!.graceUntilMax!)
+    }
+    return end
+  }
+
   activeEpoch(keyset: Uint8Array): number | undefined {
     const entry = this.keyset(keyset)
     return entry === undefined ? undefined : activeVersion(entry)?.keyEpoch
@@ -636,6 +655,9 @@ export class Registry {
       logTime: stored.logTime,
     })
     if (deferred !== undefined) this.#deferred.set(toHex(deferred.client), deferred)
-    this.#events.push(stored)
+    const { operation, notAfter } = event
+    if (operation.type !== 'activateKeyVersion') return void this.#events.push(stored)
+    const graceUntilMax = operation.graceMs === 0 ? 0 : (stored.logTime ?? notAfter) + operation.graceMs
+    this.#events.push({ ...stored, graceUntilMax })
   }
 }

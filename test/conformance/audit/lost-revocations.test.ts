@@ -94,6 +94,12 @@ test('a client that became a reader and was revoked after the backup is restored
   expect(operations.slice(-2)).toEqual([{ ...eve, grants: [] }, revoke('eve')])
 })
 
+test('a reader that joined after the backup has the active key, so it is restored without grants', () => {
+  const eve = { ...addClient('eve', [everything]), reader: memberOf('reader eve') }
+  const joining = example.addReader('keys', 1, 'reader eve')
+  expect(planOf(eventsOf(logWith(eve, joining))).operations).toEqual([joining, { ...eve, grants: [] }])
+})
+
 test('a client that was added and revoked after the backup is revoked in the restored cluster', () => {
   const eve = addClient('eve', [everything])
   const found = eventsOf(logWith(eve, addClient('fay', [everything]), revoke('eve')))

@@ -98,28 +98,29 @@ export async function warnOfResets(context: Context, grants: readonly Grant[]): 
   })
 }
 
-/** A write to a namespace with indexes reads the old record first, so a client without keys cannot make it. */
-export async function warnOfIndexes(context: Context, grants: readonly Grant[]): Promise<void> {
+/**
+ * A write to a namespace with indexes reads the old record first, so a client without keys cannot make it.
+ * @param reads - whether the client will be able to read a namespace.
+ */
+export async function warnOfIndexes(
+  context: Context,
+  grants: readonly Grant[],
+  remedy: string,
+  reads: (namespace: NamespaceDefinition) => boolean = () => false,
+): Promise<void> {
   const writing = grants.filter(({ operations }) => operations.includes('put') || operations.includes('delete'))
   if (writing.length === 0) return
   const { covers } = await import('@cipherlog/registry')
-  await withAnonymousClient(context, ({ view: { current } }) => {
-    const names = current.registry
-      .namespaces()
-      .map(({ name }) => name)
-      .filter((name) => {
-        const { namespace, definitions } = current.registry.indexesOf(name) ?? {}
-        return (
-          namespace === name && definitions !== undefined && writing.some((grant) => covers(grant.namespaces, name))
-        )
-      })
-    if (names.length > 0) {
-      context.output.warn(
-        `This client cannot write to ${names.join(', ')}, because only a reader can keep the indexes there. If it must, revoke it and add it again with --read.`,
-      )
-    }
-    return Promise.resolve()
+  const registry = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry))
+  const names = registry.namespaces().flatMap((each) => {
+    const { namespace, definitions } = registry.indexesOf(each.name) ?? {}
+    const isIndexed = namespace === each.name && definitions !== undefined
+    return isIndexed && !reads(each) && writing.some((grant) => covers(grant.namespaces, each.name)) ? [each.name] : []
   })
+  if (names.length === 0) return
+  context.output.warn(
+    `A client without keys cannot write to ${names.join(', ')}, because only a reader can keep the indexes there. ${remedy}`,
+  )
 }
 
 /** The namespaces with a rule in which these grants allow a deletion. */

@@ -1,9 +1,8 @@
 /** Finds a keyset by what a person types, and finds the namespaces and readers of keysets. */
-import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, namedLike, toHex } from '@cipherlog/core'
 import type { KeysetEntry, Registry } from '@cipherlog/registry'
 import { UsageError } from '../exit-codes.ts'
 import type { Cipherlog } from '@cipherlog/client'
-import { keysetsOf } from '@cipherlog/client/operator'
 import { kitsOf } from '@cipherlog/client/recovery-kit'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
@@ -33,10 +32,6 @@ export function keysetNamed(registry: Registry, text: string): Uint8Array {
   )
 }
 
-export function namespacesOpenedBy(registry: Registry, reader: KeysetMember): string[] {
-  return keysetsOf(registry, reader).flatMap(({ id }) => namespacesOf(registry, id))
-}
-
 /** Names of the namespaces that are sealed for a keyset. */
 export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
   return registry
@@ -45,36 +40,39 @@ export function namespacesOf(registry: Registry, keyset: Uint8Array): string[] {
     .map(({ name }) => name)
 }
 
-/** Current readers of keysets whom no client names, so that revoking a client does not remove them. */
-export function readersWithoutClient(registry: Registry): { readonly reader: string; readonly opens: string[] }[] {
-  const named = new Set(registry.clients().map(({ reader }) => reader && toHex(reader.signingKey)))
-  const present = registry.keysets().flatMap(({ readers }) => [...readers.values()])
-  return [...new Map(present.map((member) => [toHex(member.signingKey), member]))]
-    .filter(([reader]) => !named.has(reader))
-    .map(([reader, member]) => ({ reader, opens: namespacesOpenedBy(registry, member) }))
+/** The signing keys of a keyring's readers, in hex. */
+export function ownReaders({ keyring, cluster }: Cipherlog): string[] {
+  return keyring.of('reader', cluster).map(({ signingKey }) => toHex(publicKeyOf(signingKey)))
 }
 
 /**
- * The readers that a keyset keeps without one of them. Revoked clients leave too, as in every rotation.
- * @param reader - its signing key in hex.
- * @throws UsageError if it is not a reader of the keyset, or the one of this keyring.
+ * Selects the readers that a keyset keeps without one of them, for `rotateKey`.
+ * @param name - the id or label of its client, or its signing key in hex.
+ * @throws UsageError if it is not a reader of the keyset, is a recovery kit, or is the reader of this keyring.
  */
-export function membersWithout({ view, keyring }: Cipherlog, keyset: Uint8Array, reader: string): KeysetMember[] {
-  const { registry } = view.current
-  const present = [...registry.keyset(keyset)!.readers.values()]
-  const leaving = present.find(({ signingKey }) => toHex(signingKey) === reader.toLowerCase())
+export function membersWithout(
+  log: Cipherlog,
+  keyset: Uint8Array,
+  name: string,
+): (staying: readonly KeysetMember[]) => KeysetMember[] {
+  const { registry } = log.view.current
+  const present = [...registry.keyset(keyset)!.readers.values()].map(({ signingKey }) => toHex(signingKey))
+  const clients = registry.clients().filter(({ reader }) => reader && present.includes(toHex(reader.signingKey)))
+  const withId = clients.filter(({ id }) => toHex(id) === name.toLowerCase())
+  const named = withId.length > 0 ? withId : namedLike(clients, name, ({ label }) => label)
+  const [leaving, ...others] = present.includes(name.toLowerCase())
+    ? [name.toLowerCase()]
+    : named.map(({ reader }) => toHex(reader!.signingKey))
   if (leaving === undefined) {
-    throw new UsageError(`${reader} is not a reader of this keyset. \`cipherlog clients list\` shows the readers.`)
+    throw new UsageError(`${name} is not a reader of this keyset. \`cipherlog clients list\` shows the readers.`)
   }
-  const own = keyring.of('reader', registry.cluster).map(({ signingKey }) => toHex(publicKeyOf(signingKey)))
-  if (own.includes(toHex(leaving.signingKey))) {
-    throw new UsageError(`${reader} is the reader of this keyring. Only another reader can remove it.`)
+  if (others.length > 0) throw new UsageError(`${named.length} readers have the label ${name}; name one by its id.`)
+  if (ownReaders(log).includes(leaving)) {
+    throw new UsageError(`${name} is the reader of this keyring. Only another reader can remove it.`)
   }
-  const kit = kitsOf(registry).find((each) => equalBytes(each.reader.signingKey, leaving.signingKey))
+  const kit = kitsOf(registry).find(({ reader }) => toHex(reader.signingKey) === leaving)
   if (kit !== undefined) {
-    throw new UsageError(`${reader} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)}\`.`)
+    throw new UsageError(`${name} is a recovery kit. Remove it with \`cipherlog clients revoke ${toHex(kit.id)}\`.`)
   }
-  const revoked = registry.clients().flatMap((client) => (client.revoked === undefined ? [] : (client.reader ?? [])))
-  const gone = new Set([leaving, ...revoked].map(({ signingKey }) => toHex(signingKey)))
-  return present.filter(({ signingKey }) => own.includes(toHex(signingKey)) || !gone.has(toHex(signingKey)))
+  return (staying) => staying.filter(({ signingKey }) => toHex(signingKey) !== leaving)
 }

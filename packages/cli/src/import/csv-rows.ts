@@ -32,6 +32,7 @@ const rowBytesMax = 32 * 1024 * 1024
  * @param name - the name of the source, for errors.
  * @param needed - columns that must be there. They tell the row with the names from a title above it.
  * @param separator - by default it is detected from the text.
+ * @param rowLengthMax - in UTF-16 units. The parser's own limit does not count separators, and keeps a cell for each.
  * @returns the rows, in batches.
  * @throws UsageError, with the line, if the text is not a table with a name for each column.
  */
@@ -40,9 +41,11 @@ export async function* csvRows(
   name: string,
   needed: readonly string[],
   separator?: string,
+  rowLengthMax: number = Infinity,
 ): AsyncGenerator<CsvRow[]> {
   let parser: RowParser | undefined
   let begin = ''
+  let sinceRow = 0
   const table = new Table(name, needed)
   const start = (): RowParser => {
     const told = toldSeparator.exec(begin)?.[1]
@@ -57,7 +60,16 @@ export async function* csvRows(
       if (begin.length < beginLength) continue
       parser = start()
       yield table.rows(await parser.read(begin))
-    } else yield table.rows(await parser.read(piece))
+      continue
+    }
+    const rows = await parser.read(piece)
+    sinceRow = rows.length > 0 ? 0 : sinceRow + piece.length
+    if (sinceRow > rowLengthMax) {
+      throw new UsageError(
+        `${name} has no end of a row within ${rowLengthMax} characters. Is a quotation mark missing, or is it the wrong file?`,
+      )
+    }
+    yield table.rows(rows)
   }
   if (parser === undefined) {
     parser = start()

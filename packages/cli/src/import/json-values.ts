@@ -15,7 +15,7 @@ export interface JsonText {
 }
 
 /** In UTF-16 units; twice as long as any record that fits into a bundle. */
-const recordLengthMax = 16 * 1024 * 1024
+const recordLengthDefault = 16 * 1024 * 1024
 
 /** Number of brackets around each record. */
 const depths = { values: 0, list: 1, object: 2 } as const
@@ -26,6 +26,7 @@ const depths = { values: 0, list: 1, object: 2 } as const
  * @param form - `lines`: each object is a record, even if it holds a list of records. `unknown`: the same, but one object alone that
  *   holds a list of records is refused, because it may be meant either way.
  * @param onNote - receives notes about content of the source that is not a record.
+ * @param recordLengthMax - in UTF-16 units. A parsed record can take thirty times as many bytes.
  * @returns the records, in batches.
  * @throws UsageError, CipherlogError `ERR_FILE` if it cannot be taken apart.
  */
@@ -34,10 +35,11 @@ export async function* jsonValues(
   name: string,
   form: 'lines' | 'document' | 'unknown',
   onNote?: (note: string) => void,
+  recordLengthMax: number = recordLengthDefault,
 ): AsyncGenerator<JsonText[]> {
   let finder: ValueFinder | undefined
   // One object alone may hold the records. So it is kept until another value follows, or until it is too long for a record.
-  const first = new ValueFinder(depths.values, name)
+  const first = new ValueFinder(depths.values, name, recordLengthMax)
   const kept: string[] = []
   let [length, found] = [0, 0]
   for await (const piece of pieces) {
@@ -48,16 +50,20 @@ export async function* jsonValues(
     kept.push(piece)
     length += piece.length
     found += first.find(piece).length
-    const depth = depthOf(first, form, { found, length })
+    const depth = depthOf(first, form, { found, isLong: length > recordLengthMax / 2 })
     if (depth === undefined) continue
     if (depth === depths.object)
       onNote?.(`${name}: the items of its list are the records. Any field beside the list is left out.`)
-    finder = new ValueFinder(depth, name)
+    finder = new ValueFinder(depth, name, recordLengthMax)
     for (const part of kept.splice(0)) yield finder.find(part)
   }
   if (finder === undefined) {
     const text = kept.join('')
-    finder = new ValueFinder(holdsRecords(text, name, form, onNote) ? depths.object : depths.values, name)
+    finder = new ValueFinder(
+      holdsRecords(text, name, form, onNote) ? depths.object : depths.values,
+      name,
+      recordLengthMax,
+    )
     yield finder.find(text)
   }
   yield finder.end()
@@ -67,14 +73,14 @@ export async function* jsonValues(
 function depthOf(
   { opening, isWithin }: ValueFinder,
   form: 'lines' | 'document' | 'unknown',
-  { found, length }: { readonly found: number; readonly length: number },
+  { found, isLong }: { readonly found: number; readonly isLong: boolean },
 ): number | undefined {
   if (opening === undefined) return undefined
   // Also in a file that is named `.jsonl`.
   if (opening === '[') return depths.list
   if (form === 'lines' || opening !== '{') return depths.values
   if (found > 1 || (found === 1 && isWithin)) return depths.values
-  return length > recordLengthMax / 2 ? depths.object : undefined
+  return isLong ? depths.object : undefined
 }
 
 /** Whether the only value of a text is an object around a list of records. */
@@ -122,6 +128,7 @@ function severalLists(name: string, names: string): UsageError {
 class ValueFinder {
   readonly #recordDepth: number
   readonly #name: string
+  readonly #lengthMax: number
   /** Brackets that are open. */
   #depth = 0
   #inText = false
@@ -140,7 +147,8 @@ class ValueFinder {
   #position = { line: 1, column: 0 }
   #last = ''
 
-  constructor(recordDepth: number, name: string) {
+  constructor(recordDepth: number, name: string, lengthMax: number) {
+    this.#lengthMax = lengthMax
     this.#recordDepth = recordDepth
     this.#name = name
   }
@@ -232,11 +240,11 @@ class ValueFinder {
   #keep(part: string): void {
     this.#parts.push(part)
     this.#length += part.length
-    if (this.#length <= recordLengthMax) return
+    if (this.#length <= this.#lengthMax) return
     const { line } = this.#begin!
     throw new CipherlogError(
       'ERR_FILE',
-      `${this.#name}, line ${line}: the record that begins here is longer than ${recordLengthMax} characters. Is a bracket missing?`,
+      `${this.#name}, line ${line}: the record that begins here is longer than ${this.#lengthMax} characters. Is a bracket missing?`,
       { details: { line } },
     )
   }

@@ -34,6 +34,8 @@ export interface SourceOptions {
   readonly columns: readonly string[]
   /** Receives notes about content of the source that is not a record. */
   readonly onNote?: ((note: string) => void) | undefined
+  /** A lower limit than that of a value, in UTF-16 units. It is checked after each piece of the source, before a record is parsed. */
+  readonly recordLengthMax?: number | undefined
 }
 
 /** The format that a file's extension implies, if any. */
@@ -49,13 +51,13 @@ export function formatOfFile(name: string): SourceFormat | undefined {
 export async function* sourceValues(
   chunks: AsyncIterable<Uint8Array | string>,
   name: string,
-  { format, separator, columns, onNote }: SourceOptions,
+  { format, separator, columns, onNote, recordLengthMax }: SourceOptions,
 ): AsyncGenerator<SourceValue[]> {
   const known = format ?? (separator === undefined ? formatOfFile(name) : 'csv')
-  const { opening, pieces } = await withOpening(textPieces(chunks, name))
+  const { opening, pieces } = await withOpening(textPieces(chunks, name), name, recordLengthMax)
   // JSON is often saved as `.json`, one record a line. jsonValues() takes both.
   if (known === 'csv' || (known === undefined && !/[[{]/.test(opening))) {
-    for await (const rows of csvRows(pieces, name, columns, separator)) {
+    for await (const rows of csvRows(pieces, name, columns, separator, recordLengthMax)) {
       yield rows.map(({ line, fields }) => ({
         value: fields,
         text: JSON.stringify(Object.entries(fields)),
@@ -65,7 +67,7 @@ export async function* sourceValues(
     return
   }
   const form = known === 'jsonl' ? 'lines' : known === 'json' ? 'document' : 'unknown'
-  for await (const values of jsonValues(pieces, name, form, onNote)) {
+  for await (const values of jsonValues(pieces, name, form, onNote, recordLengthMax)) {
     yield values.map(({ text, begin }) => ({
       value: valueOf(text, name, begin),
       text,
@@ -83,14 +85,19 @@ function valueOf(text: string, name: string, begin: TextPosition): Value {
 /** The first character that is not a space, and the whole text. */
 async function withOpening(
   text: AsyncGenerator<string>,
+  name: string,
+  lengthMax = Infinity,
 ): Promise<{ readonly opening: string; readonly pieces: AsyncGenerator<string> }> {
   const read: string[] = []
-  let opening = ''
+  let [opening, length] = ['', 0]
   while (opening === '') {
     const { value, done } = await text.next()
     if (done === true) break
     read.push(value)
     opening = value.trimStart().slice(0, 1)
+    if (opening === '' && (length += value.length) > lengthMax) {
+      throw new UsageError(`${name} begins with more than ${lengthMax} spaces and line breaks. Is it the right file?`)
+    }
   }
   async function* pieces(): AsyncGenerator<string> {
     yield* read

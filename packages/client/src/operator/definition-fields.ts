@@ -58,7 +58,7 @@ export const optionsOf = {
     ...limits,
     keyset: ['Uint8Array'],
     readers: ['Array'],
-    members: ['Array'],
+    members: ['Array', 'function'],
     graceMs: ['number'],
     event: ['object'],
     keyEpoch: ['number'],

@@ -29,6 +29,9 @@ import {
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64
 
+/** Of rotations that overlap, one succeeds in each round. */
+const rotationAttemptsMax = 10
+
 type Rotation = Parameters<Operator['rotateKey']>[0]
 
 /** As {@link Operator.createKeyset}. */
@@ -60,16 +63,32 @@ export async function rotateKey(
   options: Rotation,
 ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {
   const { keyset, readers, graceMs } = options
-  let keyEpoch = 0
+  let [keyEpoch, follows] = [0, 0]
   // Called again if another operator was faster, because that operator may have added a reader.
   const addNext = async () => {
+    follows = (await events.keyset(keyset)).current.keyEpoch
     const operation = await nextVersion(events, options)
     ;({ keyEpoch } = operation)
     return operation
   }
+  // The readers of the new version are those of the one that it follows. After another rotation, they would undo its changes.
+  const activate = async () => {
+    const operation = await activation(events, { keyset, keyEpoch, readers, graceMs })
+    await events.log.view.fresh()
+    const { current } = await events.keyset(keyset)
+    if (current.activatedBy !== undefined && current.keyEpoch !== follows) throw overtaken
+    return operation
+  }
+  const overtaken = new CipherlogError('ERR_BUSY', 'Other operators keep rotating this key; try again.')
   return asOnlyRotation(events.log, readers, async () => {
-    await operator.submit(addNext, { inGroups: false })
-    return { keyEpoch, event: await operator.activateKeyVersion({ keyset, keyEpoch, readers, graceMs }) }
+    for (let attempt = 1; ; attempt++) {
+      await operator.submit(addNext, { inGroups: false })
+      try {
+        return { keyEpoch, event: await operator.submit(activate) }
+      } catch (error) {
+        if (error !== overtaken || attempt === rotationAttemptsMax) throw error
+      }
+    }
   })
 }
 
@@ -83,7 +102,9 @@ async function nextVersion(
   const keyEpoch = entry.versions.size + 1
   const present = localReaders(keyrings, cluster, entry.members)
   const endorser = endorserOf(entry, present)
-  const named = withKits(entry, events.registry, present, chosen ?? stayingMembers(entry, events.registry, present))
+  const staying = stayingMembers(entry, events.registry, present)
+  const wanted = typeof chosen === 'function' ? chosen(staying ?? [...entry.readers.values()]) : chosen
+  const named = withKits(entry, events.registry, present, wanted ?? staying)
   const members = named ?? entry.members
   const readers = localReaders(keyrings, cluster, members)
   const { suite } = entry
@@ -129,6 +150,13 @@ export async function activateKeyVersion(
   events: EventSender,
   options: Parameters<Operator['activateKeyVersion']>[0],
 ): Promise<AppliedEvent> {
+  return operator.submit(await activation(events, options))
+}
+
+async function activation(
+  events: EventSender,
+  options: Parameters<Operator['activateKeyVersion']>[0],
+): Promise<KeyOperation> {
   const { cluster } = events.log
   const { keyset, keyEpoch, graceMs } = options
   const entry = await events.keyset(keyset)
@@ -145,7 +173,7 @@ export async function activateKeyVersion(
     ready.push([member, readySignature(signingKey, { cluster, keyset, keyEpoch, version })])
   }
   if (ready.length === 0) throw keyMissing(`version ${keyEpoch} of keyset ${toHex(keyset)}, of any reader`)
-  return operator.submit({ type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs })
+  return { type: 'activateKeyVersion', keyset, keyEpoch, ready, graceMs }
 }
 
 /**

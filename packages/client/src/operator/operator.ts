@@ -265,7 +265,8 @@ export class Operator {
    * for revoked clients. Recovery kits that read the keyset always stay. If the version has one reader, that keyring holds the only
    * copy of the secret, so back it up.
    * @param options.members - the new list of readers, which replaces the current one. Their keyrings can be elsewhere.
-   *   Requires rules 3.
+   *   A function makes that list from the readers who would stay. It is called again if another operator was faster, so it
+   *   cannot undo that operator's change. Requires rules 3.
    * @param options.graceMs - log time during which commands sealed under the old version are still applied.
    * @throws CipherlogError `ERR_KEY_MISSING` if none of `readers` reads the current version and so can endorse the
    *   next.
@@ -274,7 +275,7 @@ export class Operator {
     options: CallOptions & {
       readonly keyset: Uint8Array
       readonly readers: readonly Keyring[]
-      readonly members?: readonly KeysetMember[]
+      readonly members?: readonly KeysetMember[] | ((staying: readonly KeysetMember[]) => readonly KeysetMember[])
       readonly graceMs: number
     },
   ): Promise<{ readonly keyEpoch: number; readonly event: AppliedEvent }> {

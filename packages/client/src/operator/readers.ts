@@ -2,10 +2,11 @@
  * Adds clients, gives them the keys of the keysets that their grants allow them to read, and removes readers from
  * everything that is written later (docs/reference/protocol.md "Keysets").
  */
-import { CipherlogError, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
+import { CipherlogError, encode, equalBytes, errorCode, systemClock, toHex } from '@cipherlog/core'
 import { grant, roles, type Grant, type KeysetMember } from '@cipherlog/format'
 import type { InvitationContent } from '@cipherlog/format/invitation'
-import { covers, endorseSignature, possessionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { endorseSignature, findGrant, possessionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { accessOf } from '@cipherlog/registry/access'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Identity } from '../keys/identity.ts'
@@ -70,24 +71,27 @@ export function keysetsOf(registry: Registry, { signingKey }: KeysetMember): Key
 }
 
 /** Keysets of the namespaces that grants allow to read. A poll has no readers. */
-function readableKeysets(registry: Registry, grants: readonly Grant[]): KeysetEntry[] {
-  const patterns = grants.filter(({ operations }) => operations.includes('read'))
+function readableKeysets(registry: Registry, grants: readonly Grant[], logTime: number): KeysetEntry[] {
   const readable = registry
     .namespaces()
-    .filter(({ name, poll }) => poll === undefined && patterns.some(({ namespaces }) => covers(namespaces, name)))
+    .filter(({ name, poll }) => poll === undefined && findGrant(grants, name, 'read', logTime) !== undefined)
   return registry.keysets().filter(({ id }) => readable.some(({ keyset }) => equalBytes(keyset, id)))
 }
 
-/** The clients that should be readers of a new namespace, because a grant lets them read it. `createKeyset` adds the recovery kits. */
-export function readersFor(registry: Registry, namespace: string): KeysetMember[] {
+/**
+ * The clients that should be readers of a new namespace, because a grant lets them read it. `createKeyset` adds the recovery kits.
+ * @param logTime - in milliseconds; grants that have expired by then do not count. Default: the time of this machine.
+ */
+export function readersFor(registry: Registry, namespace: string, logTime: number = systemClock.now()): KeysetMember[] {
   const others = registry.clients().filter((client) => !isKit(client))
   return others.flatMap(({ reader, grants, revoked }) => {
-    const reads = grants.some(
-      ({ namespaces, operations }) => operations.includes('read') && covers(namespaces, namespace),
-    )
+    const reads = findGrant(grants, namespace, 'read', logTime) !== undefined
     return reader !== undefined && revoked === undefined && reads ? [reader] : []
   })
 }
+
+/** The log time that the next entry will have at least. The newest proven time of an idle log is in the past. */
+const logTimeOf = ({ view, clock }: Cipherlog): number => Math.max(clock.now(), view.current.batchRecord.logTime)
 
 /** As {@link Operator.addClient}. */
 export async function addClient(
@@ -190,7 +194,7 @@ async function inviteOnce(
   }
   const keysets: InvitationContent['keysets'] = []
   const lacking: LackingKeyset[] = []
-  for (const { id, suite } of reads ? readableKeysets(registry, granted) : []) {
+  for (const { id, suite } of reads ? readableKeysets(registry, granted, logTimeOf(log)) : []) {
     const readSecrets = () => secretsOf(keyring, view.current.registry, id)
     const why = (await readSecrets()).length === 0 ? 'notReader' : await addReader(operator, log, id, reader)
     // A rotation may have come before the new reader.
@@ -254,21 +258,22 @@ export async function addReader(
 /** Replaces the key of each keyset that a reader can open. {@link Operator.removeReader} describes it. */
 export async function removeReader(
   operator: Pick<Operator, 'rotateKey'>,
-  { cluster, view, keyring }: Cipherlog,
+  log: Cipherlog,
   reader: KeysetMember,
   graceMs: number,
 ): Promise<RemovedReader> {
+  const { cluster, view, keyring } = log
   const rotated: RotatedKeyset[] = []
   const lacking: Uint8Array[] = []
   const { registry } = await view.refresh()
-  // Other revoked clients leave too, as in every rotation. The reader who rotates stays.
-  const revoked = registry.clients().flatMap((client) => (client.revoked === undefined ? [] : (client.reader ?? [])))
-  const leaving = [reader, ...revoked.filter((other) => localReaders([keyring], cluster, [other]).length === 0)]
-  for (const entry of keysetsOf(registry, reader)) {
-    const members = [...entry.readers.values()].filter(
-      ({ signingKey }) => !leaving.some((other) => equalBytes(signingKey, other.signingKey)),
-    )
-    if (localReaders([keyring], cluster, members).length === 0) {
+  const members = (staying: readonly KeysetMember[]) =>
+    staying.filter(({ signingKey }) => !equalBytes(signingKey, reader.signingKey))
+  // The reader may have only a version that is in its grace period, or a copy in a kit.
+  const opened = accessOf(registry, logTimeOf(log))
+    .filter(({ openers }) => openers.some((opener) => opener.reader === toHex(reader.signingKey)))
+    .map(({ keyset }) => registry.keyset(keyset)!)
+  for (const entry of new Set([...keysetsOf(registry, reader), ...opened])) {
+    if (localReaders([keyring], cluster, members([...entry.readers.values()])).length === 0) {
       lacking.push(entry.id)
       continue
     }

@@ -1,6 +1,6 @@
 /**
- * The tab of keys and clients: keys with their rotation dates, and clients with their grants. All come from the verified
- * registry.
+ * The tab of keys and clients: keys with their rotation dates, clients with their grants, and who can open new values. All
+ * come from the verified registry.
  */
 import { html, nothing, render, type TemplateResult } from 'lit-html'
 import type { Registry } from '@cipherlog/registry'
@@ -8,6 +8,7 @@ import { fragmentOf } from '../log/filter.ts'
 import type { Shell } from '../shell/shell.ts'
 import { tableView } from '../shell/table.ts'
 import { countOfText, dateText } from '../shell/text.ts'
+import { accessView } from './access-view.ts'
 import { clientRights, keyLives, type ClientRights } from './key-lives.ts'
 import { lifeView } from './life-view.ts'
 
@@ -44,6 +45,10 @@ export function mountKeys(element: HTMLElement, shell: Shell): void {
         <section aria-labelledby="clients-title">
           <h2 id="clients-title">Clients and grants</h2>
           ${clientsView(clientRights(registry), now)}
+        </section>
+        <section aria-labelledby="access-title">
+          <h2 id="access-title">Who can open new values</h2>
+          ${accessView(registry, now)}
         </section>`,
       element,
     )

@@ -220,7 +220,7 @@ async function restoreWith(
   }
   const isRepeating = hasWork(plan) && options.skipRevocations !== true
   if (isRepeating) options.onStep?.('Repeating the revocations …')
-  const { revocations, rotated } = isRepeating
+  const outcome = isRepeating
     ? await repeatOnNodes(plan, staged, { cluster: registry.cluster, keyring })
     : skipRevocations(plan, registry)
   const setAside = await moveAside(nodesOf(profile), ended)
@@ -253,8 +253,7 @@ async function restoreWith(
     erased,
     erasures,
     filesLacking,
-    revocations,
-    rotated,
+    ...outcome,
     mayHaveReturned: lost.mayHaveReturned,
     searchedUntil: lost.searchedUntil,
   }

@@ -25,7 +25,7 @@ import {
   warnOfResets,
 } from '../../arguments/grants.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
-import { withOperator } from '../../session.ts'
+import { changeAccess } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 interface AddOptions {
@@ -107,10 +107,10 @@ export function addAddClient(clients: Command, io: Io): void {
       const { read: reads = false } = options
       const grants = grantsOf(options.grant, reads)
       await checkGrants(context, grants)
+      if (!reads) await warnOfIndexes(context, grants, 'If this client must write there, add it with --read.')
       const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
       await warnOfResets(context, grants)
-      if (!reads) await warnOfIndexes(context, grants)
       const { reads: _, ...registered } = registration
       if (
         reads &&
@@ -151,7 +151,7 @@ async function addClient(
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
       throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
     }
-    return withOperator(context, (operator, log) => invite(context, operator, log, request, registration))
+    return changeAccess(context, (operator, log) => invite(context, operator, log, request, registration))
   }
   if (publicKey === undefined && possession === undefined) {
     if (out !== undefined) return addLocalClient(context, resolve(out), newPassphraseFile, registration)
@@ -169,7 +169,7 @@ async function addClient(
     possession: hexBytes(possession, 64, '--possession'),
   }
   const { reads: _, ...registered } = registration
-  return withOperator(context, async (operator, log) => {
+  return changeAccess(context, async (operator, log) => {
     const client = log.random.bytes(16)
     const { number, leaf } = await operator.submit({ type: 'addClient', client, ...keys, ...registered })
     return { client, number, leaf }
@@ -225,7 +225,7 @@ async function addLocalClient(
     { ...context, file: newPassphraseFile, option: '--new-passphrase-file', variable: 'CIPHERLOG_NEW_PASSPHRASE' },
     { confirm: true, question: "Passphrase for the new client's keyring: " },
   )
-  return withOperator(context, async (operator, log) => {
+  return changeAccess(context, async (operator, log) => {
     await makeSecretFolder(directory)
     try {
       const { createKeyringFile } = await import('@cipherlog/client')
@@ -262,7 +262,7 @@ async function addClientWithSecret(
   }
   const profile = await readProfile(context.directory)
   const tls = await tlsOf(profile)
-  return withOperator(context, async (operator, log) => {
+  return changeAccess(context, async (operator, log) => {
     const { Keyring } = await import('@cipherlog/client')
     const { encodeSecret } = await import('@cipherlog/client/operator')
     const keyring = new Keyring()

@@ -2,14 +2,20 @@
 import { resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import type { Grant } from '@cipherlog/format'
-import { checkGrants, collectGrants, warnOfResets, warnOfUnknownNamespaces } from '../../arguments/grants.ts'
+import {
+  checkGrants,
+  collectGrants,
+  warnOfIndexes,
+  warnOfResets,
+  warnOfUnknownNamespaces,
+} from '../../arguments/grants.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { openStream } from '../../files.ts'
 import { textOfField } from '../../import/fields.ts'
 import { formatOption, separatorOption } from '../../import/source-options.ts'
 import { sourceValues, type SourceFormat } from '../../import/source-values.ts'
-import { withOperator } from '../../session.ts'
+import { changeAccess } from '../../session.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
@@ -24,6 +30,12 @@ interface ImportOptions {
 
 /** Every program reads every client when it connects, and none can be removed. A longer list is probably the wrong file. */
 const listLengthMax = 50_000
+/** A record may have other fields, but describes one person or device. */
+const recordLengthMax = 256 * 1024
+/** The limit of the log. */
+const labelBytesMax = 64
+/** A request has about 2,300 characters, and a mail program may have wrapped and quoted it. */
+const requestBytesMax = 3072
 
 export function addImportClients(clients: CliCommand): void {
   clients
@@ -54,10 +66,12 @@ async function importClients(context: Context, source: string, options: ImportOp
   }
   const list = await readList(context, source, options)
   await checkGrants(context, grants)
+  const remedy = 'Imported clients get no keys, so add those that must write there with `cipherlog clients add --read`.'
+  await warnOfIndexes(context, grants, remedy)
   const out = resolve(options.out)
   const { addByRequests, addWithSecrets } = await import('./issued-clients.ts')
   const add = requestField === undefined ? addWithSecrets : addByRequests
-  const results = await withOperator(context, async (operator, log) => {
+  const results = await changeAccess(context, async (operator, log) => {
     await warnOfUnknownNamespaces(context, grants, log)
     return add({ operator, log, directory: context.directory, out }, list, { grants, onProgress: showSteps(output) })
   })
@@ -82,12 +96,20 @@ async function readList({ stdin, output }: Context, source: string, options: Imp
   const list: { label: string; request: string }[] = []
   const locations = new Map<string, string>()
   const onNote = (note: string): void => output.note(note)
-  for await (const records of sourceValues(chunks, name, { format, separator, columns, onNote })) {
+  for await (const records of sourceValues(chunks, name, { format, separator, columns, onNote, recordLengthMax })) {
     for (const { value, location } of records) {
-      const [label = '', request = ''] = columns.map((field) => {
+      const [label = '', request = ''] = columns.map((field, index) => {
         const text = textOfField(value, field)?.trim().normalize()
-        if (text) return text
-        throw new UsageError(`${name}, ${location} has no text or number in its field ${JSON.stringify(field)}.`)
+        const where = `in its field ${JSON.stringify(field)}`
+        if (!text) throw new UsageError(`${name}, ${location} has no text or number ${where}.`)
+        // A request is ASCII, and its decoder skips all other characters. One of them would double the size of the string.
+        const bytes = Buffer.from(index === 0 ? text : text.replaceAll(/[^!-~]/g, ''))
+        const [what, bytesMax] = index === 0 ? ['label', labelBytesMax] : ['request', requestBytesMax]
+        // A copy, because a part of a string keeps the whole string in memory.
+        if (bytes.length <= bytesMax) return bytes.toString()
+        throw new UsageError(
+          `${name}, ${location} has ${bytes.length} bytes ${where}, and a ${what} has at most ${bytesMax}. Shorten it, or name another field.`,
+        )
       })
       // One person must not get two votes by two spellings.
       const other = locations.get(label.toLowerCase())

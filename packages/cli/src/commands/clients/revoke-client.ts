@@ -5,7 +5,7 @@ import { counted, toHex } from '@cipherlog/core'
 import { clientNamed } from '../../arguments/lookups.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand } from '../../context.ts'
-import { withOperator } from '../../session.ts'
+import { changeAccess } from '../../session.ts'
 
 const aboutRevoking = `
 A revoked client can no longer write, and replicas serve it only public data. It
@@ -26,7 +26,8 @@ export function addRevokeClient(clients: CliCommand): void {
     .handle(async (context, name: string, { reason, yes = false }: { reason: string; yes?: boolean }) => {
       const { output } = context
       const client = await clientNamed(context, name, true)
-      const { event, groups, opens, rotated, shares } = await withOperator(context, async (operator, log) => {
+      const { event, groups, opens, rotated, shares } = await changeAccess(context, async (operator, log) => {
+        const { noteIndexes, openedBy } = await import('./opened-keysets.ts')
         const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
@@ -35,19 +36,12 @@ export function addRevokeClient(clients: CliCommand): void {
         // An earlier call may have ended between the revocation and the rotations.
         const isRevoked = log.view.current.registry.client(client)?.revoked !== undefined
         const event = isRevoked ? undefined : await operator.revokeClient(client, reason, { onGroup })
-        const opens = await openedBy(log, client)
+        const opens = openedBy(log, client)
         if (opens.length > 0) {
           const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
           output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
-        const { registry } = log.view.current
-        for (const namespace of opens.flatMap(({ namespaces }) => namespaces)) {
-          const indexes = registry.indexesOf(namespace)
-          if (indexes?.namespace !== namespace || indexes.definitions === undefined) continue
-          output.note(
-            `${name} can test guesses against the indexes of ${namespace}. Once its keys are replaced, run \`cipherlog indexes rebuild\` for each.`,
-          )
-        }
+        noteIndexes(context, log, name, opens)
         const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
         return {
           event,
@@ -85,11 +79,6 @@ export function addRevokeClient(clients: CliCommand): void {
           'If it was given keys, they still open what is sealed for them. `cipherlog keys rotate KEYSET` gives new values another key.',
         )
       }
-      for (const { keyset, namespaces } of left) {
-        output.note(
-          `It opens new values of ${namespaces.join(', ')} too, until a reader replaces the key: \`cipherlog keys rotate ${toHex(keyset)} --grace 0s\``,
-        )
-      }
     })
 }
 
@@ -105,19 +94,6 @@ function whereEnded({ leaf }: AppliedEvent, groups: readonly FollowingGroup[]): 
   return open === 0
     ? `any more, in any of ${counted(groups.length, 'group')}`
     : `any more in ${groups.length - open} of ${counted(groups.length, 'group')}`
-}
-
-/** Keysets that the log knows the client to open, with their namespaces. */
-async function openedBy(
-  { view }: Cipherlog,
-  client: Uint8Array,
-): Promise<{ readonly keyset: Uint8Array; readonly namespaces: readonly string[] }[]> {
-  const { keysetsOf } = await import('@cipherlog/client/operator')
-  const { namespacesOf } = await import('../../arguments/keysets.ts')
-  const { registry } = view.current
-  const reader = registry.client(client)?.reader
-  if (reader === undefined) return []
-  return keysetsOf(registry, reader).map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
 }
 
 /** The keys of which the client is a trustee, with their polls. */

@@ -80,9 +80,9 @@ export function addRestore(program: CliCommand): void {
         hosts === undefined
           ? 'start it with `cipherlog up`'
           : `move each folder below ${shown(join(context.directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
-      const warnings = warningsOf(restored)
+      const warnings = [...warningsOf(restored), ...restored.accessWarnings]
       context.output.result(
-        { ...restored, warnings },
+        { ...restored, accessWarnings: undefined, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
       for (const { message } of restored.revocations.repeated) context.output.note(`Repeated: ${message}`)

@@ -1,7 +1,7 @@
 /** `cipherlog namespaces`: creates and lists namespaces, and sets their retention. */
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
-import { CipherlogError, RefusedError, encode, equalBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, RefusedError, encode, toHex } from '@cipherlog/core'
 import {
   namespaceName,
   readPolicies,
@@ -17,7 +17,7 @@ import { id, integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../context.ts'
 import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { withAnonymousClient, withOperator } from '../../session.ts'
+import { changeAccess, withAnonymousClient, withOperator } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 interface CreateOptions {
@@ -54,7 +54,7 @@ const aboutGranted = `
 With --read granted, replicas serve the ciphertext of this namespace only to
 clients with a grant such as orders:read. You get that grant;
 \`cipherlog clients add\` and \`clients grant\` give it to others. To decrypt, they
-also need the keys: add them with --read. The choice is permanent, and has
+also need the keys: give either command --read. The choice is permanent, and has
 these limits:
 
   - Hosts of replicas, backups and copies of a node's trail still hold the
@@ -144,7 +144,7 @@ export function addNamespaces(program: CliCommand): void {
       if (options.delete === false && machine !== 'kv') throw new UsageError('--no-delete is for --machine kv.')
       const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
       if (keepMs !== undefined) requireValidRetention(machine, keepMs)
-      const created = await withOperator(context, async (operator, log) => {
+      const created = await changeAccess(context, async (operator, log) => {
         const circuit = machine === 'counter' ? await circuitOfCounter(log, options.circuit) : undefined
         requireCreatable(log, name)
         if (machine === 'kv') await requireRule(log, parts)
@@ -364,16 +364,12 @@ async function circuitOfCounter({ view }: Cipherlog, given: string | undefined):
 }
 
 /** Colleagues whose grants let them read the new namespace (`clients add --read`). */
-async function otherReaders(
-  { view, keyring, cluster }: Cipherlog,
-  name: string,
-  suite: Suite,
-): Promise<KeysetMember[]> {
+async function otherReaders(log: Cipherlog, name: string, suite: Suite): Promise<KeysetMember[]> {
   const { readersFor, readersMax } = await import('@cipherlog/client/operator')
-  const { publicKeyOf } = await import('@cipherlog/crypto/signature')
-  const own = keyring.of('reader', cluster).map(({ signingKey }) => publicKeyOf(signingKey))
-  const others = readersFor(view.current.registry, name).filter(
-    ({ signingKey }) => !own.some((key) => equalBytes(key, signingKey)),
+  const { logTimeOf } = await import('../../admin/access-findings.ts')
+  const own = (await import('../../arguments/keysets.ts')).ownReaders(log)
+  const others = readersFor(log.view.current.registry, name, logTimeOf(log)).filter(
+    ({ signingKey }) => !own.includes(toHex(signingKey)),
   )
   if (others.length < readersMax[suite]) return others
   throw new UsageError(

@@ -9,7 +9,7 @@ import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../arguments/units.ts'
 import { exitCodeOf, exitCodes, UsageError } from '../../exit-codes.ts'
-import { withOperator, withReadOnlyLog } from '../../session.ts'
+import { changeAccess, withReadOnlyLog } from '../../session.ts'
 import { changeKeyset, keysetHelp } from './named-keyset.ts'
 import { asStillActive, asUnknownVersion } from './version-errors.ts'
 
@@ -126,7 +126,7 @@ export function addKeyLife(keys: CliCommand): void {
 
 async function rotateDue(context: Context, graceMs: number): Promise<void> {
   const { describeKeyset } = await import('@cipherlog/client/recovery-kit')
-  const { registry, ...done } = await withOperator(context, async (operator, { keyring, view }) => ({
+  const { registry, ...done } = await changeAccess(context, async (operator, { keyring, view }) => ({
     ...(await operator.rotateDueKeys({ readers: [keyring], graceMs })),
     registry: view.current.registry,
   }))

@@ -1,13 +1,19 @@
 /** `cipherlog keys`: creates, lists and rotates keysets, and moves data to their active versions. */
-import type { Cipherlog, Rewrapped } from '@cipherlog/client'
+import type { Rewrapped } from '@cipherlog/client'
 import type { KeyUse } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
 import { suiteNames, type KeyState, type Suite } from '@cipherlog/format'
-import type { KeysetEntry, KeyVersionEntry } from '@cipherlog/registry'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
-import { withAnonymousClient, withOperator } from '../../session.ts'
+import {
+  changeAccess,
+  sidecarSecret,
+  withAnonymousClient,
+  withLog,
+  withOperator,
+  withSidecarLog,
+} from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { addChangePassphrase } from './change-passphrase.ts'
 import { addKeyLife } from './key-life.ts'
@@ -29,7 +35,7 @@ export function addKeys(program: CliCommand): void {
     .option('--label <text>', 'a public label')
     .handle(async (context, { suite, label }: { suite: string; label?: string }) => {
       const number = suiteNumbers.get(oneOf(suite, [...suiteNumbers.keys()], 'suite'))!
-      const { keyset, event } = await withOperator(context, (operator, log) =>
+      const { keyset, event } = await changeAccess(context, (operator, log) =>
         operator.createKeyset({
           suite: number,
           readers: [log.keyring],
@@ -44,7 +50,7 @@ export function addKeys(program: CliCommand): void {
     .description('create and activate a new key version')
     .argument('<keyset>', keysetHelp)
     .option('--grace <duration>', 'how long writes under the old version are still accepted', '60s')
-    .option('--without <reader>', 'remove a reader that has no client, by the key that `clients list` shows')
+    .option('--without <reader>', 'remove a reader: its client, or the key that `clients list` shows if it has none')
     .handle(async (context, name: string, { grace, without }: { grace: string; without?: string }) => {
       const graceMs = parseDuration(grace)
       const [keyset, { keyEpoch, event }] = await changeKeyset(context, name, async (operator, keyset, log) => {
@@ -96,7 +102,7 @@ export function addKeys(program: CliCommand): void {
         const { activeVersionOf, keyStateAt } = await import('@cipherlog/registry')
         const { namespacesOf } = await import('../../arguments/keysets.ts')
         const { keyAges, keyUses } = await import('@cipherlog/client/operator')
-        const [endings, useOf, ages] = [await graceEndings(log), await keyUses(log), await keyAges(log)]
+        const [useOf, ages] = [await keyUses(log), await keyAges(log)]
         const writtenUnder = (keyset: Uint8Array, keyEpoch: number): KeyUse => {
           const use = useOf(keyset, keyEpoch)
           // Replicas report usage, but not whether a version has ended by age.
@@ -110,7 +116,11 @@ export function addKeys(program: CliCommand): void {
           readers: entry.members.length,
           versions: [...entry.versions.values()].map((version): ListedVersion & { readonly keyEpoch: number } => ({
             keyEpoch: version.keyEpoch,
-            ...stateOf(keyStateAt(version, batchRecord.logTime), endings(entry, version), batchRecord.logTime),
+            ...stateOf(
+              keyStateAt(version, batchRecord.logTime),
+              registry.graceUntilMax(entry, version),
+              batchRecord.logTime,
+            ),
             // Replicas report usage for the active version only.
             ...(version === activeVersionOf(entry) ? { written: writtenUnder(entry.id, version.keyEpoch) } : {}),
           })),
@@ -143,45 +153,9 @@ export function shownState({ state, graceUntilMax, written }: ListedVersion): st
   return written?.hasEnded === true ? 'ended, takes no writes' : state
 }
 
-/**
- * Latest log time at which the grace period of a replaced version ends; 0: it had none. A client that folds proven
- * events knows their order and not their times. But each event has a deadline for being appended.
- */
-async function graceEndings({
-  view,
-  replicas,
-}: Cipherlog): Promise<(keyset: KeysetEntry, version: KeyVersionEntry) => number> {
-  const { registry } = view.current
-  const { decodeKeyEvent } = await import('@cipherlog/registry')
-  const ends = new Map<number, number>()
-  const replacing = registry
-    .keysets()
-    .flatMap(({ versions }) => [...versions.values()].map(({ replacedBy }) => replacedBy))
-  for (const number of new Set(replacing)) {
-    if (number === undefined) continue
-    const [signed] = await replicas.read((connection) => connection.keyEvents(number, 1))
-    const opened = signed === undefined ? undefined : decodeKeyEvent(signed)
-    // The replica's answer is not verified until it is found to be the proven event.
-    if (opened === undefined || !equalBytes(opened.digest, registry.eventDigest(number)!)) continue
-    const { operation, notAfter } = opened.event
-    if (operation.type === 'activateKeyVersion')
-      ends.set(number, operation.graceMs === 0 ? 0 : notAfter + operation.graceMs)
-  }
-  // A later rotation also ends older versions, if its own grace period is over sooner.
-  return ({ versions }, { replacedBy = Infinity }) =>
-    Math.min(
-      ...[...versions.values()].flatMap((later) =>
-        later.replacedBy !== undefined && later.replacedBy >= replacedBy
-          ? [ends.get(later.replacedBy) ?? Infinity]
-          : [],
-      ),
-    )
-}
-
 function stateOf(state: KeyState, graceUntil: number, logTime: number) {
   if (state !== 'decrypt-only' || graceUntil <= logTime) return { state }
-  const known = Number.isFinite(graceUntil) ? { graceUntilMax: new Date(graceUntil).toISOString() } : {}
-  return { state: 'grace or decrypt-only', ...known }
+  return { state: 'grace or decrypt-only', graceUntilMax: new Date(graceUntil).toISOString() }
 }
 
 interface RekeyOptions {
@@ -225,8 +199,9 @@ function addRekey(keys: CliCommand): void {
 const aboutRewrapping = `
 Former readers keep what they have copied, but replicas no longer give them keys
 to older values. A second reader confirms the result by running the same
-command, so that nobody can substitute a wrong key. If the command is
-interrupted, run it again.
+command, so that nobody can substitute a wrong key. Without a cluster directory,
+it runs as the client of $CIPHERLOG_SECRET. If the command is interrupted, run
+it again.
 `
 
 function addRewrapKeys(keys: CliCommand): void {
@@ -238,7 +213,9 @@ function addRewrapKeys(keys: CliCommand): void {
     .handle(async (context, name: string) => {
       const onProgress = ({ done, unconfirmed }: Rewrapped): void =>
         context.output.progress(`${done + unconfirmed} content keys …`)
-      const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }))
+      // A service that runs from a secret may be the only second reader.
+      const connect = sidecarSecret(context) === undefined ? withLog : withSidecarLog
+      const [keyset, found] = await withKeyset(context, name, (log, id) => log.rewrap(id, { onProgress }), connect)
       context.output.result({ keyset, ...found }, rewrappedText(found))
     })
 }
@@ -250,7 +227,7 @@ export function rewrappedText({ keyEpoch, done, unconfirmed, lacking, faulty, da
     ...(unconfirmed === 0
       ? []
       : [
-          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then former readers get the old ones. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
+          `Another reader has to confirm ${keys(unconfirmed)}, by the same command. Until then replicas serve the old ones, which former readers can open, and new readers may not. A recovery kit counts as a reader: see docs/operating/recovery-kit.md.`,
         ]),
     ...(lacking === 0 ? [] : [`This keyring cannot open ${keys(lacking)}; another reader can.`]),
     ...faulty.map(

@@ -9,7 +9,7 @@ import { shown } from '../../terminal/shown-path.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
 import { exitCodes, UsageError } from '../../exit-codes.ts'
 import { exists, readText, readTrustPolicy, requireWritable } from '../../files.ts'
-import { withAnonymousClient, withOperator } from '../../session.ts'
+import { changeAccess, withAnonymousClient } from '../../session.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
 
 interface KitOptions {
@@ -77,7 +77,7 @@ async function create(context: Context, file: string, options: KitOptions): Prom
   const passphrase = await kitPassphrase(context, file, kitPassphraseFile, isNew)
   const earlier = isNew ? undefined : await readKit(file, passphrase)
   const identities = [...new Set([...(earlier?.identities ?? []), ...given])]
-  const { client, gaps, threshold } = await withOperator(context, async (operator, log) => {
+  const { client, gaps, threshold } = await changeAccess(context, async (operator, log) => {
     const { cluster, trustPolicy, view } = log
     if (earlier !== undefined) requireCluster(earlier, file, cluster)
     if (!force) await requireOneVote(log)

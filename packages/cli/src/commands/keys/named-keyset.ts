@@ -2,29 +2,34 @@
 import type { Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/client/operator'
 import type { Context } from '../../context.ts'
-import { withLog, withOperator } from '../../session.ts'
+import { changeAccess, withLog, type withSidecarLog } from '../../session.ts'
 
 export const keysetHelp = "a namespace that uses the keyset, or the keyset's label, id or id prefix"
 
-/** As {@link withLog}. @returns the id of the keyset, and the result of `use`. */
+/**
+ * As {@link withLog}.
+ * @param connect - connects in another way.
+ * @returns the id of the keyset, and the result of `use`.
+ */
 export function withKeyset<T>(
   context: Context,
   name: string,
   use: (log: Cipherlog, keyset: Uint8Array) => Promise<T>,
+  connect: typeof withSidecarLog = withLog,
 ): Promise<[keyset: Uint8Array, result: T]> {
-  return withLog(context, async (log) => {
+  return connect(context, async (log) => {
     const keyset = await findKeyset(log, name)
     return [keyset, await use(log, keyset)]
   })
 }
 
-/** As {@link withOperator}. @returns the id of the keyset, and the result of `change`. */
+/** As {@link changeAccess}. @returns the id of the keyset, and the result of `change`. */
 export function changeKeyset<T>(
   context: Context,
   name: string,
   change: (operator: Operator, keyset: Uint8Array, log: Cipherlog) => Promise<T>,
 ): Promise<[keyset: Uint8Array, result: T]> {
-  return withOperator(context, async (operator, log) => {
+  return changeAccess(context, async (operator, log) => {
     const keyset = await findKeyset(log, name)
     return [keyset, await change(operator, keyset, log)]
   })

@@ -11,7 +11,7 @@ import { formatDuration, parseDuration } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText, replaceContent, readTrustPolicy } from '../../files.ts'
 import { toJson } from '../../terminal/output.ts'
-import { lockFile, withAnonymousClient, withOperator } from '../../session.ts'
+import { changeAccess, lockFile, withAnonymousClient } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 
 const aboutChanging = `
@@ -70,7 +70,7 @@ export function addOperators(program: CliCommand): void {
     .addHelpText('after', aboutChanging)
     .handle(async (context, options: ChangeOptions) => {
       const change = changeOf(options)
-      const event = await withOperator(context, (operator) => operator.setOperators(change))
+      const event = await changeAccess(context, (operator) => operator.setOperators(change))
       context.output.result(event, `The new operators sign from leaf ${event.leaf} on.`)
     })
 
@@ -78,7 +78,7 @@ export function addOperators(program: CliCommand): void {
     .addHelpText('after', aboutRecovery)
     .handle(async (context, { add, remove, threshold }: ChangeOptions) => {
       const change = changeOf({ add, remove, threshold, recoveryKey: [], recoveryDelay: '7d' })
-      const { event, announcedUntil } = await withOperator(
+      const { event, announcedUntil } = await changeAccess(
         context,
         (operator) => operator.recoverOperators(change),
         'recovery',
@@ -97,7 +97,7 @@ export function addOperators(program: CliCommand): void {
     .description('veto a recovery that has been announced')
     .requiredOption('--reason <text>', 'the reason, which is public and permanent')
     .handle(async (context, { reason }: { readonly reason: string }) => {
-      const event = await withOperator(context, (operator) => operator.refuseOperators(reason))
+      const event = await changeAccess(context, (operator) => operator.refuseOperators(reason))
       context.output.result(event, 'Refused. The current operators stay.')
     })
 
@@ -114,7 +114,7 @@ export function addOperators(program: CliCommand): void {
     .argument('<file...>', 'the request, with all copies that operators have signed')
     .handle(async (context, files: readonly string[]) => {
       const requests = await Promise.all(files.map((file) => readText(file)))
-      const events = await withOperator(context, (operator) => operator.submitSigned(requests))
+      const events = await changeAccess(context, (operator) => operator.submitSigned(requests))
       const [last] = events.slice(-1)
       const count = events.length === 1 ? '1 event' : `${events.length} events`
       context.output.result({ events }, `Done: ${count}, effective from leaf ${last!.leaf} on.`)

@@ -2,6 +2,7 @@
 import { resolve } from 'node:path'
 import { readProfile } from '@cipherlog/client/profile'
 import { withLock } from '@cipherlog/client/lock'
+import { toHex } from '@cipherlog/core'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readPassphrase } from '../../terminal/passphrase.ts'
@@ -29,6 +30,9 @@ export function addShareKeys(keys: CliCommand): void {
     .handle(async (context, text: string, folder: string, { newPassphraseFile }: ShareOptions) => {
       const directory = resolve(folder)
       const { keyset, keyEpochs } = await share(context, text, directory, newPassphraseFile)
+      context.output.warn(
+        `The log does not record this copy, so \`clients list\` omits it, and \`clients revoke\` does not rotate the key. End it with \`cipherlog keys rotate ${toHex(keyset)} --grace 0s\`.`,
+      )
       context.output.result(
         { keyset, directory, keyEpochs },
         `The client in ${folder} opens what is sealed for ${text}, up to version ${Math.max(...keyEpochs)}.`,

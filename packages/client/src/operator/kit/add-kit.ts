@@ -9,6 +9,7 @@ import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import type { Grant } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import type { KeysetEntry, OperatorSigner, Registry } from '@cipherlog/registry'
+import { kitGrant } from '@cipherlog/registry/access'
 import type { Cipherlog } from '../../cipherlog.ts'
 import { findSecret } from '../../keys/key-shares.ts'
 import { freeOperatorIndex, type Keyring } from '../../keys/keyring.ts'
@@ -21,7 +22,6 @@ import { addReader, keysetsOf } from '../readers.ts'
 import {
   gapOfKeyset,
   isKit,
-  kitGrant,
   operatorKeysOf,
   uncoveredVersions,
   unopenedVersions,

@@ -1,16 +1,14 @@
 /**
  * Finds the recovery kits of a cluster on its log, and what they cannot open (docs/operating/recovery-kit.md).
  *
- * A kit is a client with reader keys. Its grants of the operation `recovery-kit`, which allow nothing, record what its file holds:
- * `recovery-kit/operator/KEY` an operator key, and `recovery-kit/keyset/ID/N` the versions of a keyset up to N.
- *
  * Invariant: a kit joins a version only if its file holds the secrets of that version and of all needed ones before it.
  */
 import { equalBytes, toHex } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
-import { suiteNames, type Grant, type KeysetMember, type Suite } from '@cipherlog/format'
+import { suiteNames, type KeysetMember, type Suite } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
 import { readersOf, type ClientEntry, type KeysetEntry, type KeyVersionEntry, type Registry } from '@cipherlog/registry'
+import { isMarkedAsKit, lastEpochInKit, operatorKeysInKit } from '@cipherlog/registry/access'
 import { findSecret } from '../../keys/key-shares.ts'
 import type { Keyring } from '../../keys/keyring.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
@@ -34,27 +32,8 @@ export interface KitGap {
   readonly message: string
 }
 
-const marker = 'recovery-kit'
-
-/** The grant that records a fact about a kit. Without a path, it records that the client is a kit. */
-export const kitGrant = (...path: readonly string[]): Grant => ({
-  namespaces: [marker, ...path].join('/'),
-  operations: [marker],
-})
-
-/** The rest of the paths that begin with `path`. */
-function recorded({ grants }: ClientEntry, ...path: readonly string[]): string[] {
-  const prefix = `${kitGrant(...path).namespaces}/`
-  return grants
-    .filter(({ namespaces, operations }) => operations.includes(marker) && namespaces.startsWith(prefix))
-    .map(({ namespaces }) => namespaces.slice(prefix.length))
-}
-
 export function isKit(client: ClientEntry): client is KitEntry {
-  const isMarked = client.grants.some(
-    ({ namespaces, operations }) => namespaces === marker && operations.includes(marker),
-  )
-  return isMarked && client.reader !== undefined && client.revoked === undefined
+  return isMarkedAsKit(client) && client.reader !== undefined && client.revoked === undefined
 }
 
 export const kitsOf = (registry: Registry): KitEntry[] => registry.clients().filter(isKit)
@@ -98,7 +77,7 @@ function wasGiven({ suite, versions }: KeysetEntry, held: KeyVersionEntry, reade
 
 /** The needed versions that a kit does not open, according to the log. */
 export function uncoveredVersions(keyset: KeysetEntry, kit: KitEntry): KeyVersionEntry[] {
-  const last = Math.max(0, ...recorded(kit, 'keyset', toHex(keyset.id)).map(Number))
+  const last = lastEpochInKit(kit, keyset.id)
   return neededVersions(keyset).filter((held) => held.keyEpoch > last && !wasGiven(keyset, held, kit.reader))
 }
 
@@ -143,7 +122,7 @@ export function gapsOfKits(registry: Registry, kits: readonly KitEntry[]): KitGa
       missing.map(({ keyEpoch }) => keyEpoch),
     )
   })
-  const held = new Set(kits.flatMap((kit) => recorded(kit, 'operator')))
+  const held = new Set(kits.flatMap(operatorKeysInKit))
   const { keys, threshold } = registry.operators
   const count = keys.filter((key) => held.has(toHex(key))).length
   if (count >= threshold) return gaps

@@ -136,12 +136,11 @@ function repeatVersions(draft: Draft, id: Uint8Array, all: readonly LostEvent[])
   /** For each generation, the first epoch at which it has another version than the restored cluster. */
   const forks = new Map<number, number>()
   const ends = new Map<number, Operation<'endKeyVersion'>>()
-  for (const [i, { operation, generation }] of events.entries()) {
+  for (const { operation, generation } of events) {
     const keyset = draft.registry.keyset(id)!
-    if (operation.type === 'addReader') {
-      // The next version may name this reader, or have its endorsement. If it is refused, it is there or so is that version.
-      if (events.slice(i).some((later) => later.operation.type === 'addKeyVersion')) draft.attempt(operation)
-    }
+    // The reader has the key whatever the restored log says, and the next version may name it or have its endorsement.
+    // If the event is refused, the reader is there already, or the version that it joined is not.
+    if (operation.type === 'addReader') draft.attempt(operation)
     if (!('keyEpoch' in operation)) continue
     const { keyEpoch } = operation
     const held = keyset.versions.get(keyEpoch)
@@ -194,7 +193,7 @@ function repeatNameKeys(draft: Draft, events: readonly LostEvent[]): boolean {
 }
 
 /**
- * A repeated version may have readers whose clients the backup lacks. They come back without grants, because a reader
+ * A version may have readers whose clients the backup lacks. They come back without grants, because a reader
  * without a client could not be revoked, and would get every later version.
  */
 function addLostReaders(draft: Draft, events: readonly LostEvent[]): void {

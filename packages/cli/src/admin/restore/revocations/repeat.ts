@@ -10,6 +10,7 @@ import { CipherlogError, equalBytes, errorCode, pollUntil, RefusedError, toHex }
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import type { KeysetMember } from '@cipherlog/format'
 import { activeVersionOf, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import { accessWarnings, logTimeOf } from '../../access-findings.ts'
 import { policyOf } from '../../backup/rebuild-backup.ts'
 import type { NodeFiles } from '../../cluster/layout.ts'
 import { startNodes, stopNodes } from '../../cluster/processes/run-nodes.ts'
@@ -28,6 +29,8 @@ export interface Outcome {
   readonly revocations: Revocations
   /** Names of the keysets that got a version that the lost log did not have. */
   readonly rotated: readonly string[]
+  /** Where the keys of the restored cluster differ from its grants, each with the command that mends it. */
+  readonly accessWarnings: readonly string[]
 }
 
 export const hasWork = ({ steps, staleKeysets, isNameKeyStale, operators }: RevocationPlan): boolean =>
@@ -38,17 +41,37 @@ const rotationOf = (registry: Registry, keyset: Uint8Array): Revocation => ({
   keyset: toHex(keyset),
   message: `The key of ${keysetName(registry, keyset)} was rotated.`,
 })
+const joiningOf = (registry: Registry, keyset: Uint8Array): Revocation => ({
+  kind: 'addReader',
+  keyset: toHex(keyset),
+  message: `A reader that is not listed has the key of ${keysetName(registry, keyset)}. Run \`cipherlog keys rotate ${toHex(keyset)} --grace 0s\`.`,
+})
 const nameRotation: Revocation = { kind: 'replaceNameKey', message: 'The name key was rotated.' }
+
+/** The keysets that a reader has joined, unless a rotation followed, which is reported itself. */
+function lastJoined({ steps }: RevocationPlan): Uint8Array[] {
+  const joined = new Map<string, Uint8Array>()
+  for (const { operation } of steps) {
+    if (operation.type === 'addReader') joined.set(toHex(operation.keyset), operation.keyset)
+    if (operation.type === 'activateKeyVersion') joined.delete(toHex(operation.keyset))
+  }
+  return [...joined.values()]
+}
 
 /** The outcome of a plan that is not carried out. */
 export function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
   const notRepeated = [
     ...[...plan.steps, plan.operators].flatMap((step) => step?.revocation ?? []),
     ...plan.staleKeysets.map(({ keyset }) => rotationOf(registry, keyset)),
+    ...lastJoined(plan).map((keyset) => joiningOf(registry, keyset)),
     ...(plan.isNameKeyStale ? [nameRotation] : []),
     ...plan.notRepeated,
   ]
-  return { revocations: { repeated: [], notRepeated }, rotated: [] }
+  return {
+    revocations: { repeated: [], notRepeated },
+    rotated: [],
+    accessWarnings: accessWarnings(registry, Date.now()),
+  }
 }
 
 /** @throws CipherlogError `ERR_NODE_START`, `ERR_UNAVAILABLE` */
@@ -102,7 +125,8 @@ async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<
     repeated.push(plan.operators.revocation!)
   }
   await requireInGroups(log)
-  return { revocations: { repeated, notRepeated }, rotated }
+  const warnings = accessWarnings(log.view.current.registry, logTimeOf(log))
+  return { revocations: { repeated, notRepeated }, rotated, accessWarnings: warnings }
 }
 
 /** Whether this keyring is a reader that cannot open the active version, whose only secret may have been lost too. */

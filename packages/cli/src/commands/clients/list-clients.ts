@@ -1,0 +1,58 @@
+/** `cipherlog clients list`: the clients with their grants, and who can open new values. */
+import { toHex } from '@cipherlog/core'
+import { accessOf, describeReason, differencesOf, type Opener } from '@cipherlog/registry/access'
+import { accessWarnings, logTimeOf } from '../../admin/access-findings.ts'
+import { formatGrant } from '../../arguments/grants.ts'
+import type { Context } from '../../context.ts'
+import { withAnonymousClient } from '../../session.ts'
+import { onOneLine } from '../../terminal/format-value.ts'
+import { table } from '../../terminal/table.ts'
+
+interface Opened {
+  readonly namespace: string
+  readonly opener: Opener
+}
+
+export async function listClients(context: Context): Promise<void> {
+  const { output } = context
+  const [registry, logTime] = await withAnonymousClient(context, (log) =>
+    Promise.resolve([log.view.current.registry, logTimeOf(log)] as const),
+  )
+  const access = accessOf(registry, logTime)
+  const all = access.flatMap(({ namespace, openers }) => openers.map((opener): Opened => ({ namespace, opener })))
+  const byClient = Map.groupBy(all, ({ opener }) => opener.client)
+  const strangers = [...Map.groupBy(byClient.get(undefined) ?? [], ({ opener }) => opener.reader)]
+  const clients = registry.clients()
+  const rows = clients.map((client) => [
+    toHex(client.id),
+    onOneLine(client.label ?? ''),
+    client.revoked === undefined ? 'active' : `revoked: ${client.revoked.reason}`,
+    client.grants.map(formatGrant).join('; '),
+    describe(byClient.get(client)),
+  ])
+  output.result(
+    {
+      clients: clients.map((client) => ({ ...client, reader: undefined, opens: namesOf(byClient.get(client)) })),
+      readersWithoutClient: strangers.map(([reader, opened]) => ({ reader, opens: namesOf(opened) })),
+      access: access.map(({ openers, ...rest }) => ({ ...rest, openers: openers.map(forPrograms) })),
+      differences: differencesOf(registry, logTime),
+    },
+    table(['client', 'label', 'state', 'grants', 'opens'], rows),
+  )
+  const others = strangers.map(([reader, opened]) => [reader, namesOf(opened).join(', ')])
+  if (others.length > 0) output.note(table(['reader without a client', 'opens'], others))
+  if (!output.json) for (const warning of accessWarnings(registry, logTime)) output.warn(warning)
+}
+
+const namesOf = (opened: readonly Opened[] = []): string[] => opened.map(({ namespace }) => namespace)
+
+/** Such as `orders, notes (reader); audit (shared keyset, no grant)`. */
+function describe(opened: readonly Opened[] = []): string {
+  const byReason = Map.groupBy(opened, ({ opener }) => describeReason(opener))
+  return [...byReason].map(([reason, each]) => `${namesOf(each).join(', ')} (${reason})`).join('; ')
+}
+
+function forPrograms({ client, graceUntilMax, ...rest }: Opener): object {
+  const until = graceUntilMax === undefined ? undefined : new Date(graceUntilMax)
+  return { client: client?.id, label: client?.label, ...rest, graceUntilMax: until }
+}

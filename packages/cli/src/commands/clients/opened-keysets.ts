@@ -1,0 +1,39 @@
+/** The keysets that a client can open, for the commands that take them away. */
+import type { Cipherlog } from '@cipherlog/client'
+import { keysetsOf } from '@cipherlog/client/operator'
+import { equalBytes, toHex } from '@cipherlog/core'
+import { accessOf } from '@cipherlog/registry/access'
+import { logTimeOf } from '../../admin/access-findings.ts'
+import { namespacesOf } from '../../arguments/keysets.ts'
+import type { Context } from '../../context.ts'
+
+export interface NamedKeyset {
+  readonly keyset: Uint8Array
+  readonly namespaces: readonly string[]
+}
+
+/** Includes keysets that serve no namespace yet. */
+export function openedBy(log: Cipherlog, client: Uint8Array): NamedKeyset[] {
+  const { registry } = log.view.current
+  const reader = registry.client(client)?.reader
+  if (reader === undefined) return []
+  const opened = accessOf(registry, logTimeOf(log))
+    .filter(({ openers }) => openers.some((opener) => opener.reader === toHex(reader.signingKey)))
+    .map(({ keyset }) => keyset)
+    .concat(keysetsOf(registry, reader).map(({ id }) => id))
+  return registry
+    .keysets()
+    .filter(({ id }) => opened.some((keyset) => equalBytes(keyset, id)))
+    .map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
+}
+
+/** The key of an index outlives a rotation. */
+export function noteIndexes({ output }: Context, log: Cipherlog, name: string, keysets: readonly NamedKeyset[]): void {
+  for (const namespace of keysets.flatMap(({ namespaces }) => namespaces)) {
+    const indexes = log.view.current.registry.indexesOf(namespace)
+    if (indexes?.namespace !== namespace || indexes.definitions === undefined) continue
+    output.note(
+      `${name} can test guesses against the indexes of ${namespace}. Once its keys are replaced, run \`cipherlog indexes rebuild\` for each.`,
+    )
+  }
+}

@@ -1,0 +1,178 @@
+/**
+ * Finds where the keys differ from the grants, and the command that mends each difference.
+ *
+ * Invariant: a command contains only ids and names of namespaces. A label could carry words for the shell.
+ */
+import { toHex } from '@cipherlog/core'
+import type { ClientEntry } from '../registry-state.ts'
+import type { Registry } from '../registry.ts'
+import { isMarkedAsKit, operatorKeysInKit } from './kits.ts'
+import { accessOf, type NamespaceAccess, type Opener } from './openers.ts'
+
+export interface Difference {
+  readonly code:
+    | 'revoked-client-reads'
+    | 'reader-without-grant'
+    | 'reader-in-grace'
+    | 'keyset-shared'
+    | 'kit-of-former-operator'
+    | 'reader-without-client'
+    | 'grant-without-key'
+  /** `warning`: somebody reads without the right. `info`: the difference may be intended. */
+  readonly severity: 'warning' | 'info'
+  /** Names the reader, and the keyset if the difference is about one. */
+  readonly subject: string
+  readonly client: Uint8Array | undefined
+  readonly namespaces: readonly string[]
+  /** A sentence without capital and full stop, as is `action`. It begins with a noun. */
+  readonly says: string
+  readonly action: string
+  /** The command in `action`. */
+  readonly command: string
+}
+
+/** The namespaces of one keyset. */
+type Sharing = readonly NamespaceAccess[]
+type Advice = Pick<Difference, 'code' | 'severity' | 'says' | 'action' | 'command'>
+
+/** The warnings come first. @param logTime - as for {@link accessOf}. */
+export function differencesOf(registry: Registry, logTime: number): Difference[] {
+  // A companion has the keyset and the grants of its namespace.
+  const access = accessOf(registry, logTime).filter(
+    ({ namespace }) => registry.indexesOf(namespace)?.companion !== namespace,
+  )
+  const keysets = new Map<string, NamespaceAccess[]>()
+  for (const each of access) keysets.set(toHex(each.keyset), [...(keysets.get(toHex(each.keyset)) ?? []), each])
+  const active = registry.clients().filter(({ reader, revoked }) => reader !== undefined && revoked === undefined)
+  const readers = active.filter((client) => !isMarkedAsKit(client))
+  const all = [
+    ...active.filter(isMarkedAsKit).flatMap((kit) => formerKit(registry, kit, access)),
+    ...[...keysets.values()].flatMap((sharing) => [
+      ...sharing[0]!.openers.flatMap((_, index) => surplusKey(sharing, index)),
+      ...readers.flatMap((client) => missingKey(registry, sharing, client, logTime)),
+    ]),
+  ]
+  const signing = registry.operators.threshold > 1 ? ' (several operators must sign, so add --request FILE)' : ''
+  return ['warning', 'info'].flatMap((wanted) =>
+    all.filter(({ severity }) => severity === wanted).map((each) => ({ ...each, action: each.action + signing })),
+  )
+}
+
+function formerKit({ operatorSet }: Registry, kit: ClientEntry, access: Sharing): Difference[] {
+  const { quorum, recovery } = operatorSet
+  const held = operatorKeysInKit(kit)
+  const hasOperator = quorum.keys.some((key) => held.includes(toHex(key)))
+  const known = [...quorum.keys, ...(recovery?.keys.keys ?? [])].map(toHex)
+  if (hasOperator && held.every((key) => known.includes(key))) return []
+  const namespaces = access
+    .filter(({ openers }) => openers.some(({ client }) => client === kit))
+    .map(({ namespace }) => namespace)
+  const command = `cipherlog clients revoke ${toHex(kit.id)} --reason former-operator --yes`
+  // An operator who has replaced a key, and then brought the kit up to date, has both keys in it.
+  const holds = hasOperator ? 'also holds the key of a former operator' : 'holds no key of a current operator'
+  return [
+    {
+      code: 'kit-of-former-operator',
+      severity: hasOperator ? 'info' : 'warning',
+      subject: `client ${toHex(kit.id)}`,
+      client: kit.id,
+      namespaces,
+      says: `the recovery kit ${nameOf(kit)} ${holds}, and opens new values of ${listed(namespaces) || 'later namespaces'}`,
+      action: `if its owner has left, run \`${command}\``,
+      command,
+    },
+  ]
+}
+
+/** @param index - of an opener. The namespaces of a keyset have the same openers in the same order. */
+function surplusKey(sharing: Sharing, index: number): Difference[] {
+  const beyond = sharing.filter(({ openers }) => !openers[index]!.isGranted)
+  if (beyond.length === 0) return []
+  const { keyset, openers } = beyond[0]!
+  const opener = openers[index]!
+  const { client, reader, why } = opener
+  if (why === 'kit' && client!.revoked === undefined) return []
+  const namespaces = beyond.map(({ namespace }) => namespace)
+  const isNeeded = !openers.some(
+    (other) =>
+      other.reader !== reader &&
+      other.why !== 'kit' &&
+      other.graceUntilMax === undefined &&
+      other.client?.revoked === undefined,
+  )
+  // No command could replace the only reader, and no client names it, so no grant is at stake.
+  if (client === undefined && isNeeded) return []
+  const subject = `reader ${reader} of keyset ${toHex(keyset)}`
+  return [{ subject, client: client?.id, namespaces, ...adviceOn(opener, namespaces, isNeeded) }]
+}
+
+/** @param isNeeded - no other reader could make the next key version. */
+function adviceOn({ client, reader, why, graceUntilMax }: Opener, names: readonly string[], isNeeded: boolean): Advice {
+  const who = client === undefined ? `the reader ${reader}` : `the client ${nameOf(client)}`
+  const opens = `opens new values of ${listed(names)}`
+  const rotate = (code: Advice['code'], says: string, without?: string): Advice => {
+    const command = `cipherlog keys rotate ${names[0]} --grace 0s${without === undefined ? '' : ` --without ${without}`}`
+    return { code, severity: 'warning', says, action: `have another reader run \`${command}\``, command }
+  }
+  if (graceUntilMax !== undefined) {
+    const until = new Date(graceUntilMax).toISOString()
+    return rotate(
+      'reader-in-grace',
+      `${who} ${opens} that are written under a replaced key, until ${until} at the latest`,
+    )
+  }
+  if (client === undefined) {
+    const advice = rotate('reader-without-client', `${who} belongs to no client, and ${opens}`, reader)
+    return { ...advice, severity: 'info', action: `if you do not know it, ${advice.action}` }
+  }
+  if (client.revoked !== undefined) return rotate('revoked-client-reads', `${who} is revoked, but ${opens}`)
+  const says = `${who} ${opens} without a grant to read them`
+  const command = grantCommand(client, names)
+  if (why === 'shared-keyset') {
+    return {
+      code: 'keyset-shared',
+      severity: 'warning',
+      says: `${says}, because a namespace that it may read has the same keyset`,
+      action: `take away its grants to read that keyset, or allow it with \`${command}\``,
+      command,
+    }
+  }
+  if (!isNeeded) return rotate('reader-without-grant', says, toHex(client.id))
+  const action = `it is their only reader, so add another one first, or allow it with \`${command}\``
+  return { code: 'reader-without-grant', severity: 'info', says, action, command }
+}
+
+/** A client without reader keys is not reported: most writers have the grant `read`, which then only lets them fetch ciphertext. */
+function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, logTime: number): Difference[] {
+  const { keyset, openers } = sharing[0]!
+  const hasKey = openers.some((opener) => opener.client === client && opener.graceUntilMax === undefined)
+  if (hasKey || registry.keyset(keyset)!.current.version.trustees !== undefined) return []
+  const namespaces = sharing
+    .map(({ namespace }) => namespace)
+    .filter((namespace) => registry.grantFor(client.id, namespace, 'read', logTime) !== undefined)
+  if (namespaces.length === 0) return []
+  const command = `${grantCommand(client, namespaces.slice(0, 1))} --read`
+  return [
+    {
+      code: 'grant-without-key',
+      severity: 'info',
+      subject: `client ${toHex(client.id)} and keyset ${toHex(keyset)}`,
+      client: client.id,
+      namespaces,
+      says: `the client ${nameOf(client)} may read ${listed(namespaces)}, but has no key to decrypt new values`,
+      action: `have a reader run \`${command}\``,
+      command,
+    },
+  ]
+}
+
+const grantCommand = ({ id }: ClientEntry, namespaces: readonly string[]): string =>
+  `cipherlog clients grant ${toHex(id)} --add ${namespaces.map((name) => `--grant ${name}:read`).join(' ')}`
+
+const nameOf = ({ id, label }: ClientEntry): string => label?.replaceAll(/\s/g, ' ') ?? toHex(id)
+
+const namesMax = 10
+function listed(names: readonly string[]): string {
+  const more = names.length > namesMax ? ` and ${names.length - namesMax} more` : ''
+  return names.slice(0, namesMax).join(', ') + more
+}

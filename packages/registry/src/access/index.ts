@@ -1,0 +1,4 @@
+/** Who can open new values, and where that differs from the grants. */
+export { differencesOf, type Difference } from './differences.ts'
+export { isMarkedAsKit, kitGrant, lastEpochInKit, operatorKeysInKit } from './kits.ts'
+export { accessOf, describeReason, type NamespaceAccess, type Opener } from './openers.ts'

@@ -1,0 +1,189 @@
+/** The commands that change grants, on a running cluster. Each command that they print is run as printed. */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { run } from '@cipherlog/cli'
+import { Cipherlog } from '@cipherlog/client'
+import { errorCode } from '@cipherlog/core'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { quickenKeyring } from '../../support/quick-keyring.ts'
+
+const folder = await mkdtemp(join(tmpdir(), 'cipherlog-grants-'))
+const passphrase = 'only for this test'
+const passphrases = { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_NEW_PASSPHRASE: passphrase }
+
+async function attempt(line: string, person = 'olga', env: Record<string, string> = passphrases) {
+  const io = testIo(env)
+  const code = await run(['--dir', join(folder, person), ...line.split(' ')], io)
+  return { code, out: io.out().trim(), err: io.err() }
+}
+
+async function cipherlog(...args: Parameters<typeof attempt>) {
+  const result = await attempt(...args)
+  expect([args[0], result.code, result.err]).toEqual([args[0], 0, expect.anything()])
+  return result
+}
+
+const commandsIn = (text: string): string[] =>
+  [...text.matchAll(/`cipherlog ((?:keys|clients) [^`]+)`/g)].map(([, line]) => line!)
+
+async function findings(): Promise<string[]> {
+  const { findings } = JSON.parse((await attempt('doctor --json')).out) as { findings: { code: string }[] }
+  return findings.map(({ code }) => code).filter((code) => /reader|revoked|keyset|grant/.test(code))
+}
+
+/** A service that runs from a secret until the test ends. It is revoked then, so that it leaves no difference. */
+async function service(name: string, grants: string) {
+  const { out: secret } = await cipherlog(`clients add ${name} --secret ${grants}`)
+  const log = await Cipherlog.fromSecret(secret)
+  onTestFinished(async () => {
+    await log.close()
+    await cipherlog(`clients revoke ${name} --reason over --yes`)
+  })
+  const get = (namespace: string, key: string) =>
+    log
+      .kv(namespace)
+      .get(key)
+      .then((found) => found?.value, errorCode)
+  return { secret, log, get }
+}
+
+beforeAll(async () => {
+  await cipherlog('init --nodes 1 --base-port 0')
+  await quickenKeyring(join(folder, 'olga'), passphrase)
+  await cipherlog('up --detach')
+  for (const name of ['stock', 'health', 'mail']) await cipherlog(`namespaces create ${name} --machine kv`)
+  await cipherlog('indexes create mail to --field to')
+})
+
+afterAll(async () => {
+  await cipherlog('down')
+  await rm(folder, { recursive: true, force: true })
+})
+
+test('with --yes, a client that keeps its grant to write opens no new value', async () => {
+  const { get, log } = await service('kiosk', '--read --grant stock --grant health')
+  const { out, err } = await cipherlog('clients grant kiosk --grant stock --grant health:put --yes')
+  expect([out, commandsIn(err)]).toEqual([expect.stringContaining('opens no new value of health'), []])
+  for (const name of ['stock', 'health']) await cipherlog(`put ${name} a 1`)
+  expect([await get('stock', 'a'), await get('health', 'a')]).toEqual([1, 'ERR_KEY_MISSING'])
+  await log.kv('health').put('b', 2)
+  expect((await cipherlog('get health b')).out).toBe('2')
+})
+
+test('without --yes, every command names the key that a client has kept, until the printed command is run', async () => {
+  const { get } = await service('scanner', '--read --grant stock --grant health')
+  const [mend] = commandsIn((await cipherlog('clients grant scanner --grant health')).err)
+  for (const line of [
+    'keys rotate health',
+    'keys create --suite hpke-xwing',
+    'clients list',
+    'clients add x --secret --grant stock',
+  ]) {
+    expect(commandsIn((await cipherlog(line)).err)).toContain(mend)
+  }
+  expect((await cipherlog('keys rotate stock --json')).out).toContain(mend)
+  expect((await cipherlog('clients list')).out).toContain('stock (reader, no grant); health (reader)')
+  expect([await findings(), (await attempt('doctor')).code]).toEqual([['reader-without-grant'], 1])
+
+  await cipherlog(mend!)
+  await cipherlog('put stock c 3')
+  expect([await get('stock', 'c'), await findings()]).toEqual(['ERR_KEY_MISSING', []])
+})
+
+test('a rotation with a grace period names the reader whom it has left out', async () => {
+  await service('printer', '--read --grant stock')
+  await cipherlog('clients grant printer --grant stock:put')
+  const { err } = await cipherlog('keys rotate stock --without printer')
+  expect(await findings()).toEqual(['reader-in-grace'])
+  await cipherlog(commandsIn(err)[0]!)
+  expect(await findings()).toEqual([])
+})
+
+test('a running service gets a key only with --read, and older values after a rewrap that it confirms', async () => {
+  const { get, secret, log } = await service('mailer', '--read --grant stock')
+  await cipherlog('put mail old {"to":"ada"}')
+  const { err } = await cipherlog('clients grant mailer --add --grant mail')
+  expect(err).toContain('cannot write to mail')
+  await cipherlog('put mail early {"to":"bob"}')
+  expect([await get('mail', 'early'), await findings()]).toEqual(['ERR_KEY_MISSING', ['grant-without-key']])
+
+  const given = await cipherlog(commandsIn(err)[0]!)
+  await cipherlog('put mail new {"to":"cy"}')
+  expect([await get('mail', 'new'), await get('mail', 'old')]).toEqual([{ to: 'cy' }, 'ERR_KEY_MISSING'])
+  expect(commandsIn(given.err)).toEqual(['keys rewrap mail'])
+  await cipherlog('keys rewrap mail')
+  await cipherlog('keys rewrap mail', 'nobody', { CIPHERLOG_SECRET: secret })
+  await log.kv('mail').put('own', { to: 'ada' })
+  expect((await log.kv('mail').findPage('to', 'ada')).entries.map(({ name }) => name).sort()).toEqual(['old', 'own'])
+  await log.kv('stock').put('kept', 1)
+  const again = await cipherlog('clients grant mailer --add --grant mail --read')
+  expect([again.out, again.err]).toEqual([expect.stringContaining('No older value of mail'), ''])
+})
+
+test('a new reader of a counter is told to rekey, and then reads the sum', async () => {
+  const { log } = await service('chart', '--read --grant stock:read')
+  await cipherlog('namespaces create visits --machine counter')
+  await cipherlog('add visits 7')
+  const { err } = await cipherlog('clients grant chart --grant visits:read --read --yes')
+  expect(commandsIn(err)).toEqual(['keys rekey visits'])
+  await cipherlog('keys rekey visits')
+  expect((await log.counter('visits').read())?.value).toBe(7n)
+})
+
+test("--read changes nothing for a client without a reader's key, or for grants without read", async () => {
+  await service('probe', '--grant stock:put')
+  const before = (await cipherlog('clients list')).out
+  const refused = await attempt('clients grant probe --grant health --read')
+  expect([refused.code, refused.err]).toEqual([2, expect.stringContaining("has no reader's key")])
+  expect((await attempt('clients grant me --grant health:put --read')).code).toBe(2)
+  expect((await cipherlog('clients list')).out).toBe(before)
+  expect((await cipherlog('clients grant probe --grant health')).err).toContain('probe gets no key')
+})
+
+test('--yes ends with 1 if this keyring cannot rotate the key without the client', async () => {
+  const { code, err } = await attempt('clients grant me --grant *:put --yes')
+  expect([code, err]).toEqual([1, expect.stringContaining('It is their only reader')])
+  await cipherlog('clients grant me --grant * --grant *:erase')
+})
+
+test('a namespace on an existing keyset names the readers that it gets without a grant', async () => {
+  await service('picker', '--read --grant stock')
+  const { namespaces } = JSON.parse((await cipherlog('namespaces list --json')).out) as {
+    namespaces: { keyset: string }[]
+  }
+  const { err } = await cipherlog(`namespaces create margins --machine kv --keyset ${namespaces[0]!.keyset}`)
+  expect(err).toContain('picker opens new values of margins')
+  const { access } = JSON.parse((await cipherlog('clients list --json')).out) as { access: object[] }
+  expect(access.at(-1)).toMatchObject({
+    namespace: 'margins',
+    openers: [
+      { label: 'me', why: 'reader', isGranted: true },
+      { label: 'picker', why: 'shared-keyset', isGranted: false },
+    ],
+  })
+  await cipherlog(commandsIn(err)[0]!)
+  expect(await findings()).toEqual([])
+})
+
+test('a signing request carries the grants with both rotations, and changes nothing until it is submitted', async () => {
+  const { get } = await service('clerk', '--read --grant health')
+  const file = join(folder, 'request.txt')
+  await cipherlog(`clients grant clerk --grant mail:read --read --yes --request ${file}`)
+  await cipherlog('put health d 4')
+  expect(await get('health', 'd')).toBe(4)
+  await cipherlog(`operators sign ${file} --yes`)
+  await cipherlog(`operators submit ${file}`)
+  for (const name of ['health', 'mail']) await cipherlog(`put ${name} e 5`)
+  expect([await get('health', 'e'), await get('mail', 'e'), await findings()]).toEqual(['ERR_KEY_MISSING', 5, []])
+})
+
+test('a list of writers of an indexed namespace is warned of before it is sent', async () => {
+  const list = join(folder, 'list.jsonl')
+  await writeFile(list, '{"n":"sorter-1"}\n')
+  // The file is no output of an earlier run, so the command ends before it sends a client.
+  const { code, err } = await attempt(`clients import ${list} --label-field n --grant *:delete --out ${list}`)
+  expect([code, err]).toEqual([2, expect.stringContaining('cannot write to mail')])
+  expect(await readFile(list, 'utf8')).toBe('{"n":"sorter-1"}\n')
+})
