@@ -6,6 +6,7 @@ import type { AuditReport } from '@cipherlog/audit'
 import { listNodes } from '@cipherlog/cli/cluster'
 import { toHex } from '@cipherlog/core'
 import type { Target } from './model.ts'
+import { checkAccess } from './operations/access.ts'
 import { backUp, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
@@ -32,6 +33,8 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
   destroyed: checkDestroyed,
 
   rights: checkRights,
+
+  access: checkAccess,
 
   async backedUp(scene) {
     const auditExport = await provenExport(scene, await scene.handle('veteran'), {

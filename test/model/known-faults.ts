@@ -14,6 +14,24 @@ const ofAda = { subject: 'ada' }
 const onOneNode = (...steps: Step[]): Scenario => ({ nodes: 1, steps })
 
 export const knownFaults: Readonly<Record<string, Scenario>> = {
+  'a client keeps reading a namespace that was taken from it': onOneNode(
+    { op: 'regrant', reads: ['people', 'prices'] },
+    { op: 'regrant', reads: ['prices'], keys: 'options' },
+  ),
+  'no command says that a client keeps a key, or lacks one': onOneNode(
+    { op: 'regrant', reads: ['people'] },
+    { op: 'regrant', reads: ['prices'], keys: 'printed' },
+  ),
+  'a running service gets no key for a further namespace': onOneNode(
+    put('admin', 'people'),
+    { op: 'regrant', reads: [] },
+    { op: 'regrant', reads: ['people'], keys: 'options', rewraps: true },
+  ),
+  'a reader who joined after the backup opens new values, and the restored cluster does not list it': onOneNode(
+    { op: 'backup' },
+    { op: 'invite' },
+    { op: 'restore' },
+  ),
   'a backup lacks the wraps of a subject from before the groups': onOneNode(
     put('admin', 'people', ofAda),
     { op: 'groupsOn' },

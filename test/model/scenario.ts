@@ -36,6 +36,7 @@ const costly = [
 const subjects: Readonly<Record<string, readonly string[]>> = {
   custody: ['request', 'submit', 'rotate', 'rotateDue', 'revokeKey', 'destroyKey', 'olderKeyring', 'backup', 'restore'],
   rights: ['invite', 'revoke', 'writer', 'roll', 'revokeKey', 'eraseSubject', 'rotateNames', 'backup', 'restore'],
+  access: ['regrant', 'invite', 'revoke', 'rotate', 'rewrap', 'kit', 'rotateNames', 'split', 'backup', 'restore'],
   nodes: [
     'split',
     'move',

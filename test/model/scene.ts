@@ -25,6 +25,14 @@ export interface KeptBackup {
   readonly history: { readonly restores: number }
 }
 
+/** A client that runs from a secret. */
+export interface Service {
+  readonly name: string
+  readonly secret: string
+  /** The namespaces that the operator wants it to read. A restore does not change that wish. */
+  reads: readonly string[]
+}
+
 export class Scene {
   readonly model = new Model(retention)
   readonly cluster: Cluster
@@ -73,6 +81,9 @@ export class Scene {
     restoredFrom: undefined as string | undefined,
     /** Signing requests that were written and not submitted. */
     requests: [] as { readonly file: string; readonly isOfNames: boolean }[],
+    service: undefined as Service | undefined,
+    /** The secrets of all services by their names, also of those that a restore has lost. */
+    secrets: new Map<string, string>(),
     /** The secrets that `keys destroy` has removed. */
     destroyed: [] as Uint8Array[],
   }
@@ -109,6 +120,13 @@ export class Scene {
     if (!this.#open.has(name)) {
       this.#open.set(name, await this.cluster.open(client === 'me' ? undefined : join(this.folder, client)))
     }
+    return this.#open.get(name)!
+  }
+
+  /** The service keeps running until all programs end. */
+  async serviceHandle(): Promise<Cipherlog> {
+    const { name, secret } = this.kept.service!
+    if (!this.#open.has(name)) this.#open.set(name, await this.cluster.openSecret(secret))
     return this.#open.get(name)!
   }
 

@@ -4,6 +4,7 @@ import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, truncateSy
 import { dirname, join } from 'node:path'
 import type { KeptBackup, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
+import { followRestore } from './access.ts'
 import { erasing } from './erasing.ts'
 import { endWatches } from './following.ts'
 import { killedAfter, oneOf, operation, picked, skipped } from './operation.ts'
@@ -91,6 +92,7 @@ export async function restore(
   // A backup from before the kit does not know it, so the manual says to make the kit again.
   if (scene.safe.kit !== undefined && !history.hasKit) await cluster.command('kit', 'create', scene.safe.kit)
   history.hasKit = scene.safe.kit !== undefined
+  await followRestore(scene, text)
 }
 
 /** These belong to the handles and nodes of logs that have ended. */

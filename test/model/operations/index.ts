@@ -1,4 +1,5 @@
 /** All operations, by the names that steps have. */
+import { access } from './access.ts'
 import { agent } from './agent.ts'
 import { backups } from './backups.ts'
 import { cluster } from './cluster.ts'
@@ -38,7 +39,7 @@ const ofApplications = [
   agent,
 ]
 const ofOutsiders = [disclosing, exporting, dishonest]
-const ofOperators = [keys, custody, rights, cluster, nodes, trailIndex, backups]
+const ofOperators = [keys, custody, rights, access, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
   [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) =>

@@ -71,7 +71,9 @@ export async function rewrap(scene: Scene, namespace: string): Promise<{ keyset:
   const { damaged = [] } = await admin.rewrap(keyset)
   assert.ok(damaged.length === 0 || scene.history.hasForgery, 'a rewrap blames an honest writer')
   if (scene.model.stored.guest !== undefined) await (await scene.handle('guest')).rewrap(keyset)
-  else if (scene.safe.kit !== undefined) {
+  else if (scene.kept.service?.reads.includes(namespace === 'sorted' ? 'prices' : namespace) === true) {
+    await (await scene.serviceHandle()).rewrap(keyset)
+  } else if (scene.safe.kit !== undefined) {
     // The kit is the second reader, which has to confirm.
     const asKit = ['--dir', join(scene.folder, `kit-${scene.next()}`)]
     await scene.cluster.command(...asKit, 'kit', 'recover', scene.safe.kit)

@@ -39,7 +39,7 @@ interface Ran<T> {
 /** Hours for which namespaces keep old content at first. */
 export const retention = { prices: 0, recent: 1, sorted: 72 }
 
-const passphrase = 'correct-horse'
+export const passphrase = 'correct-horse'
 
 /** The first words of the command lines that have ended with 0 in this process. */
 export const commandLines = new Set<string>()
@@ -88,6 +88,14 @@ export class Cluster {
       dial,
       bundleCacheBytesMax: bundleCacheBytesMax(),
     })
+    this.#handles.add(log)
+    return log
+  }
+
+  /** A program without a folder, which is given the present addresses. */
+  async openSecret(secret: string): Promise<Cipherlog> {
+    const { endpoints } = await readProfile(this.directory)
+    const log = await Cipherlog.fromSecret(secret, { endpoints, memory: inMemory(), dial: this.wire.dial })
     this.#handles.add(log)
     return log
   }
