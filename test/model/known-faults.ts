@@ -13,11 +13,17 @@ const eraseSubject: Step = { op: 'eraseSubject', by: 'admin', subject: 'ada' }
 const ofAda = { subject: 'ada' }
 const onOneNode = (...steps: Step[]): Scenario => ({ nodes: 1, steps })
 
-export const knownFaults: Readonly<Record<string, Scenario>> = {
-  'a client keeps reading a namespace that was taken from it': onOneNode(
+/** Each of these has a mutant, which undoes its mend. */
+export const faultsOfTrust = {
+  definitions: onOneNode({ op: 'forgeDefinitions', sends: 'definitions', name: 'ada' }),
+  wraps: { nodes: 3, steps: [{ op: 'faultyReplica', lie: 'flips a bit of wraps', name: 'ada' }] },
+  grants: onOneNode(
     { op: 'regrant', reads: ['people', 'prices'] },
     { op: 'regrant', reads: ['prices'], keys: 'options' },
   ),
+} satisfies Record<string, Scenario>
+
+export const knownFaults: Readonly<Record<string, Scenario>> = {
   'no command says that a client keeps a key, or lacks one': onOneNode(
     { op: 'regrant', reads: ['people'] },
     { op: 'regrant', reads: ['prices'], keys: 'printed' },

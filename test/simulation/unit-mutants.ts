@@ -1,6 +1,6 @@
 /**
- * Known bugs of transactions: each takes one rule out. They show only with a dishonest party, at a limit or at an exact moment,
- * so a unit test catches them.
+ * Known bugs of transactions and of trust: each takes one rule out. They show only with a dishonest party, at a limit or at an exact
+ * moment, so a unit test or a scenario of the model test catches them.
  */
 import type { Patch } from './mutants.ts'
 
@@ -179,4 +179,27 @@ const nodeMutants: readonly UnitMutant[] = [
   ),
 ]
 
-export const unitMutants: readonly UnitMutant[] = [...sdkMutants, ...nodeMutants]
+const model = 'test/long/model-known-faults.test.ts'
+
+const trustMutants: readonly UnitMutant[] = [
+  sdk(
+    'definitions-are-believed',
+    ['indexes/stored-definitions', 'equalBytes(definitionsIdOf(all, inherited ?? 0), wanted)', 'true'],
+    model,
+    'learns no field',
+  ),
+  sdk(
+    'wraps-of-one-replica-are-believed',
+    ['keys/envelope-fetcher', 'isFinal?.(error) === true', 'true'],
+    model,
+    'hide no record',
+  ),
+  mutantsOf('cli')(
+    'narrowed-client-keeps-its-key',
+    ['commands/clients/grant-client', 'const { surplus } = change', 'const surplus = []'],
+    model,
+    'has lost its grant',
+  ),
+]
+
+export const unitMutants: readonly UnitMutant[] = [...sdkMutants, ...nodeMutants, ...trustMutants]

@@ -54,17 +54,22 @@ async function examineCluster(context: Context): Promise<Finding[]> {
 
 /**
  * Checks that a client can verify the log from here, because all replicas may answer without a quorum of valid signatures.
- * Then checks the recovery kits that the log lists, and compares the keys with the grants.
+ * Then checks the recovery kits that the log lists, compares the keys with the grants, and looks for exposed indexes.
  */
 async function examineLog(context: Context, profile: Profile, probes: readonly Probe[]): Promise<Finding[]> {
   if (probes.every(({ status }) => status === undefined)) return []
   context.output.progress('Verifying the log …')
   const { judgeKits } = await import('../../admin/kit/key-findings.ts')
   const { judgeAccess } = await import('../../admin/access-findings.ts')
+  const { judgeIndexes } = await import('../../admin/doctor/index-findings.ts')
   try {
     return await withAnonymousClient(
       context,
-      (log) => log.status().then(() => [...judgeKits(log.view.current.registry, profile), ...judgeAccess(log)]),
+      async (log) => {
+        await log.status()
+        const { registry } = log.view.current
+        return [...judgeKits(registry, profile), ...judgeAccess(log), ...judgeIndexes(registry)]
+      },
       {
         readMsMax: 10_000,
       },
