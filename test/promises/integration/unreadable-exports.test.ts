@@ -155,14 +155,14 @@ test('the command lists an unreadable event with --proof --skip-unreadable, and 
   expect(out).toContain(`listed as unreadable, written by client ${toHex(client)}`)
 })
 
-test.each<[Fault, string, string]>([
-  ['tags that its head lacks', 'ERR_EXPORT_UNREADABLE', 'not a missing key'],
-  ['a wrap for no reader', 'ERR_EXPORT_INCOMPLETE', 'their writer is faulty'],
-])('a plain export names the writer of an event with %s', async (fault, code, advice) => {
-  const { named } = await appendAround(code, fault)
-  const exporting = `export activity --partition ${code} --out ${file(`${code}.csv`)}`
+test.each<[Fault, string]>([
+  ['tags that its head lacks', 'csv'],
+  ['a wrap for no reader', 'jsonl'],
+])('a plain export names the writer of an event with %s', async (fault, format) => {
+  const { named } = await appendAround(format, fault)
+  const exporting = `export activity --partition ${format} --out ${file(`plain.${format}`)}`
   const failed = await cipherlog(exporting)
-  for (const words of [code, advice, named]) expect(failed.err).toContain(words)
+  for (const words of ['ERR_EXPORT_UNREADABLE', 'not a missing key', named]) expect(failed.err).toContain(words)
   const skipped = await cipherlog(`${exporting} --skip-unreadable`)
   expect([failed.code, skipped.code, skipped.err]).toEqual([1, 0, expect.stringContaining(named)])
 })

@@ -35,7 +35,7 @@ export class UnreadableRecords {
       const message = `The export is not complete: it cannot show ${share}, such as ${this.example}. The cause is what was written, and not a missing key. Leave them out with --skip-unreadable, and check their writers.`
       return new CipherlogError('ERR_EXPORT_UNREADABLE', message, { details })
     }
-    const message = `The export is not complete: this client cannot open ${share}, such as ${this.example}. Use a client that has their keys and the grant read. If no client opens them, their key is destroyed or their writer is faulty; then leave them out with --skip-unreadable.`
+    const message = `The export is not complete: this client cannot open ${share}, such as ${this.example}. Use a client that has their keys and the grant read. If no client opens them, for example because their key is destroyed, leave them out with --skip-unreadable.`
     return new CipherlogError('ERR_EXPORT_INCOMPLETE', message, { details })
   }
 }

@@ -123,7 +123,7 @@ function messageKeyOf({ view, reader }: LogContext, { client, stored: { head, bo
   )
 }
 
-/** A writer that wraps its content key for no reader causes the same error as a key that is missing here. */
+/** No rewrap reaches a damaged envelope. Once its key version is destroyed, it looks as if only this keyring lacked the key. */
 async function opensForNobody(log: LogContext, keyring: Keyring, entry: StoredEntry): Promise<boolean> {
   if (entry.problem !== 'ERR_KEY_MISSING') return isFaultOfWriter(entry.problem!)
   if (!(await hasEveryKey(keyring, log.view.current.registry, entry.stored.head))) return false
@@ -182,7 +182,7 @@ function incomplete(what: string, why: string): CipherlogError {
 
 function notReadable(entry: StoredEntry): CipherlogError {
   const { position, client, logTime, problem } = entry
-  const why = problem === 'ERR_KEY_MISSING' ? 'its writer is faulty, or its key is destroyed' : 'its writer is faulty'
-  const message = `The export cannot show ${describeRecord(entry)}: ${why} (${problem}). This client lacks no key. With skipUnreadable or --skip-unreadable, the file lists such records without their content. Or export the ranges before and after that millisecond.`
+  const why = problem === 'ERR_KEY_MISSING' ? 'its key is destroyed' : 'its writer is faulty'
+  const message = `The export cannot show ${describeRecord(entry)}: ${why} (${problem}), so another client would not help. With skipUnreadable or --skip-unreadable, the file lists such records without their content. Or export the ranges before and after that millisecond.`
   return new CipherlogError('ERR_EXPORT_UNREADABLE', message, { details: { position, client, logTime, problem } })
 }

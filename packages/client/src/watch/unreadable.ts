@@ -13,8 +13,8 @@ const problemsOfReader = new Set(['ERR_KEY_MISSING', 'ERR_POLICY_READ', 'ERR_DEC
 export const isFaultOfWriter = (problem: string): boolean => !problemsOfReader.has(problem)
 
 /**
- * Whether a keyring has every key version to which the envelope of a command can be wrapped or rewrapped. If the envelope
- * still does not open, its writer has wrapped it for somebody else, or its version is destroyed.
+ * Whether a keyring has every key version to which the envelope of a command can be wrapped or rewrapped, apart from the
+ * destroyed ones. If a key is still missing for that envelope, nobody has it.
  */
 export async function hasEveryKey(keyring: Keyring, registry: Registry, head: CommandHead): Promise<boolean> {
   const keyset = registry.keyset(head.keyset)
