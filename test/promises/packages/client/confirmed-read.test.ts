@@ -173,7 +173,8 @@ test('a key that is deleted after its confirmation is confirmed again', async ()
   await written.put('a', 1)
   const kv = await reader()
   let deletion: Promise<unknown> | undefined
-  const deleting: Conduct = { edit: () => (deletion ??= written.delete('a')).then(() => ({})) }
+  // With a subject, the deletion needs no confirmed read of its own.
+  const deleting: Conduct = { edit: () => (deletion ??= written.delete('a', { subject: 'ada' })).then(() => ({})) }
   replicas.conduct.push(deleting, deleting, { before: never })
   expect(await kv.get('a', confirmed)).toBeUndefined()
 })
@@ -246,7 +247,7 @@ test('a replica cannot hide a value that is written during the read by leaving o
 test('a replica cannot hide a value by saying that its subject is erased', async () => {
   await written.put('a', 1, { subject: 'ada' })
   replicas.conduct.push({ calls: { envelope: failing('ERR_ERASED') } })
-  expect(await (await reader()).get('a')).toBeUndefined()
+  expect((await (await reader()).get('a'))?.value).toBe(1)
   expect((await (await reader()).get('a', confirmed))?.value).toBe(1)
   expect(await listOf(await reader())).toEqual(['a=1'])
 })
