@@ -78,6 +78,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'forgeDefinitions',
     'forgeEntry',
     'forgeWraps',
+    'forgeEvent',
     'faultyReplica',
     'claim',
     'count',

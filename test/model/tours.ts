@@ -124,6 +124,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'forgeDefinitions', sends: 'definitions', name: 'ada' },
   { op: 'forgeEntry', entry: 0, sends: 'put' },
   { op: 'forgeWraps', wraps: 'unaddressed' },
+  { op: 'forgeEvent', wraps: 'flipped' },
   { op: 'faultyReplica', lie: 'flips a bit of wraps', name: 'ada' },
   { op: 'mistake', namespace: 'sorted' },
   { op: 'raceUpdates', ...ada },

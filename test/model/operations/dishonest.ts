@@ -3,12 +3,14 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { Cipherlog, Value } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { toHex } from '@cipherlog/core'
+import { fromHex, toHex } from '@cipherlog/core'
+import { partitionedAppendsSince } from '@cipherlog/registry'
 import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.ts'
 import { confirmedGuesses, encodedDefinitions, ownIndex, placeOfDefinitions } from '../../support/dishonest/writer.ts'
 import { sendRaw, storedKeysOf, type WrapChange } from '../../support/dishonest/writer.ts'
 import type { Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
+import { backUp } from './backups.ts'
 import { checkLookups, indexes } from './indexes.ts'
 import { codeOf, kvOf, name, oneOf, operation, pick, picked, skipped } from './operation.ts'
 import { checkGet } from './reads.ts'
@@ -72,6 +74,41 @@ export const dishonest = {
     const read = (await scene.handle('veteran')).kv('notes').get('forged')
     await assert.rejects(read, { code: 'ERR_OPEN_FAILED' }, 'the error for a value of a faulty writer')
     await scene.cluster.close([writer])
+  }),
+
+  /** An event that nobody can open keeps no other event of its tenant from an export with proofs. */
+  forgeEvent: operation('alone', 2, { wraps: oneOf<WrapChange>('flipped', 'unaddressed') }, async (scene, step) => {
+    const { cluster, kept } = scene
+    const { registry } = await (await scene.handle('admin')).view.refresh()
+    if (registry.rulesVersion < partitionedAppendsSince) return skipped
+    if (registry.namespace('inbox') === undefined) {
+      const keyset = toHex(registry.namespace(namespace)!.keyset)
+      await cluster.command('namespaces', 'create', 'inbox', '--machine', 'log', '--keyset', keyset)
+    }
+    const partition = `tenant-${scene.next()}`
+    const tenant = (await scene.handle('veteran')).log('inbox', { partition })
+    await tenant.append('sound')
+    const [id, writer] = [await tenant.partitionId(), await openWriter(scene, ['inbox:envelope,append'])]
+    await sendRaw(writer, {
+      namespace: 'inbox',
+      partition,
+      name: '',
+      key: fromHex(id),
+      op: 'append',
+      wraps: step.wraps,
+    })
+    const namesWriter = new RegExp(`ERR_EXPORT_UNREADABLE.*${toHex(writer.identity!.client)}`)
+    await cluster.close([writer])
+
+    const file = join(scene.folder, partition)
+    const exporting = ['export', 'inbox', '--partition', partition, '--proof', '--out', file]
+    await assert.rejects(cluster.command(...exporting), namesWriter)
+    await cluster.command(...exporting, '--skip-unreadable')
+    await backUp(scene)
+    const auditing = ['audit', 'export', file, kept.backups.at(-1)!.path, '--partition-id', id]
+    await assert.rejects(cluster.command(...auditing), namesWriter)
+    const audited = await cluster.command<Record<string, number>>(...auditing, '--accept-unreadable')
+    assert.deepEqual([audited['records'], audited['unreadable']], [1, 1], 'the sound and the unreadable events')
   }),
 
   /** Each call of a new program gives the true result, or fails without an effect. */
@@ -148,11 +185,12 @@ function holderOf({ model }: Scene): Command | undefined {
     .find(({ partition, value }) => partition === undefined && (value as { mail?: string }).mail === mail)
 }
 
-async function openWriter(scene: Scene): Promise<Cipherlog> {
+const kvGrants = [namespace, 'notes'].map((each) => `${each}:envelope,put,delete`)
+
+async function openWriter(scene: Scene, grants = kvGrants): Promise<Cipherlog> {
   const label = `dishonest-${scene.next()}`
   const folder = join(scene.folder, label)
   scene.history.hasForgery = true
-  const grants = [namespace, 'notes'].flatMap((each) => ['--grant', `${each}:envelope,put,delete`])
-  await scene.cluster.command('clients', 'add', label, ...grants, '--out', folder)
+  await scene.cluster.command('clients', 'add', label, ...grants.flatMap((each) => ['--grant', each]), '--out', folder)
   return scene.cluster.open(folder)
 }

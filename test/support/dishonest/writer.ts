@@ -25,7 +25,7 @@ export interface Command {
   readonly name: string
   /** Default: the stored key of the name. */
   readonly key?: Uint8Array
-  readonly op?: 'put' | 'delete'
+  readonly op?: 'put' | 'delete' | 'append'
   readonly value?: Value
   readonly wraps?: WrapChange | undefined
 }
@@ -37,7 +37,7 @@ export async function sendRaw(log: Cipherlog, command: Command): Promise<string>
   const { registry } = await view.refresh()
   const { writer } = await Kv.indexesOf(log.kv(namespace.replace(/\.indexes$/, '')))
   const key = command.key ?? writer.names.keyOf(namespace, name, partition)
-  const context = await writer.contexts.of({ namespace, machine: 'kv', op, key })
+  const context = await writer.contexts.of({ namespace, machine: op === 'append' ? 'log' : 'kv', op, key })
   const envelopes = new Envelopes({ cluster, view, replicas, random, keyring: new Keyring() })
   const contentKey = await envelopes.forSealing(writer.client, context.namespace, context.active)
   let envelope = contentKey.takeCommand()!
