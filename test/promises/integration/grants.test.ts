@@ -70,6 +70,9 @@ test('with --yes, a client that keeps its grant to write opens no new value', as
   expect([await get('stock', 'a'), await get('health', 'a')]).toEqual([1, 'ERR_KEY_MISSING'])
   await log.kv('health').put('b', 2)
   expect((await cipherlog('get health b')).out).toBe('2')
+  // The first run could have been killed before it asked for a backup of the keyring.
+  const again = await cipherlog('clients grant kiosk --grant stock --grant health:put --yes')
+  expect(again.err).toContain('the only copy of the newest key of health')
 })
 
 test('without --yes, every command names the key that a client has kept, until the printed command is run', async () => {

@@ -54,7 +54,8 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
   await warnOfResets(context, named)
   const { left, ...done } = await changeAccess(context, async (operator, log) => {
     const { KeyChange } = await import('./key-change.ts')
-    const { noteIndexes } = await import('./opened-keysets.ts')
+    const { noteIndexes, warnOfEarlierRotations } = await import('./opened-keysets.ts')
+    warnOfEarlierRotations(context, log, client)
     const grantsNow = () => (add ? joined(log.view.current.registry.client(client)?.grants ?? [], named) : [...named])
     let grants = grantsNow()
     const change = new KeyChange(log, { client, name, grants, named, read })

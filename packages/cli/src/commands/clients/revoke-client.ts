@@ -27,7 +27,8 @@ export function addRevokeClient(clients: CliCommand): void {
       const { output } = context
       const client = await clientNamed(context, name, true)
       const { event, groups, opens, rotated, shares } = await changeAccess(context, async (operator, log) => {
-        const { noteIndexes, openedBy } = await import('./opened-keysets.ts')
+        const { noteIndexes, openedBy, warnOfEarlierRotations } = await import('./opened-keysets.ts')
+        warnOfEarlierRotations(context, log, client)
         const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
           groups.push(group)
