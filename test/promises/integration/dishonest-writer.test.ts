@@ -125,6 +125,19 @@ test('writes fail if a writer has erased the definitions, until the indexes are 
   expect(await confirmedGuesses(writer, namespace, own, salaries)).toEqual([])
 })
 
+test('a reader that lacks the key of definitions with a random id does not take a later version for them', async () => {
+  const namespace = await withRandomId(await staff())
+  const { keyset } = log.view.current.registry.namespace(namespace)!
+  const { keyEpoch } = await operator.rotateKey({ keyset, readers: [log.keyring], graceMs: 0 })
+  await replace(namespace, { value: encodedDefinitions(own) })
+  const keyring = new Keyring()
+  for (const entry of log.keyring.entries) {
+    if (entry.type !== 'contentKey' && (entry.type !== 'keyVersion' || entry.keyEpoch === keyEpoch)) keyring.add(entry)
+  }
+  await using newcomer = await connect(keyring)
+  expect(await newcomer.kv(namespace).put('bob', { salary: 62 }).catch(errorCode)).toBe('ERR_KEY_MISSING')
+})
+
 test('doctor warns of indexes with a random id until each has a key that no writer has chosen', async () => {
   expect(await warningsOf(await staff())).toEqual([])
   const namespace = await withRandomId(await staff())

@@ -1,14 +1,14 @@
 /** One replica of three alters what it serves. Each call gives the true result, or fails without an effect. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ProposalAnswer, PublishedCheckpoint } from '@cipherlog/api'
+import type { ListedEnvelope, ListedEnvelopes, ProposalAnswer, PublishedCheckpoint } from '@cipherlog/api'
 import { Cipherlog, type Dial } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
-import { decode, encode, errorCode } from '@cipherlog/core'
+import { decode, encode, errorCode, RefusedError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import { applied, commandBundle, entryKinds, nodeKeys, signedApplied, signedCommandBundle } from '@cipherlog/format'
-import { verdicts } from '@cipherlog/format'
+import { verdicts, wraps as wrapsCodec } from '@cipherlog/format'
 import { connectToNewCluster, startTestCluster, type TestCluster } from '@cipherlog/testkit/cluster'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { openApplied } from '../../../packages/client/src/write/delivery.ts'
@@ -96,6 +96,48 @@ describe.each<LieName>(['flips a bit of wraps', 'calls envelopes erased', 'omits
     })
   },
 )
+
+describe('a replica that alters its list of envelopes', () => {
+  async function rotated(): Promise<Uint8Array> {
+    const [name, readers] = [`files-${++count}`, [log.keyring]]
+    const { keyset } = await operator.createKeyset({ suite: 1, readers })
+    await operator.createNamespace({ name, machine: 'kv', suite: 1, keyset })
+    await operator.rotateKey({ keyset, readers, graceMs: 0 })
+    await log.kv(name).put('a', 1, { subject: 'ada' })
+    await operator.rotateKey({ keyset, readers, graceMs: 0 })
+    return keyset
+  }
+
+  test('gets no content key of another keyset rewrapped', async () => {
+    const query = { namespace: 'cars', after: new Uint8Array(0), max: 9, linearizable: true }
+    const foreign = await log.replicas.read((connection) => connection.envelopes!(query))
+    const keyset = await rotated()
+    const other = await connect(lyingDial({ envelopes: () => foreign }))
+    expect(await other.rewrap(keyset)).toMatchObject({ done: 1, unconfirmed: 0 })
+  })
+
+  test('hides no version that is needed', async () => {
+    const keyset = await rotated()
+    const older = ({ wraps, ...listed }: ListedEnvelope) => ({
+      ...listed,
+      wraps: encode(wrapsCodec, [{ ...decode(wrapsCodec, wraps)[0]!, wrapEpoch: 1 }]),
+    })
+    const envelopes = (page: ListedEnvelopes) => ({ ...page, envelopes: page.envelopes.map(older) })
+    expect((await (await connect(lyingDial({ envelopes }))).envelopesUnder(keyset)).get(2)).toBe(1)
+  })
+})
+
+test.each([
+  ['envelope', 'ERR_POLICY_READ'],
+  ['envelope', 'ERR_ERASED'],
+  ['confirm', 'ERR_ERASED'],
+])('a replica that refuses the call %s with %s does not take the subject from a deletion', async (call, code) => {
+  const name = `address of ${++count}`
+  await log.kv('notes').put(name, 1, { subject: name })
+  const other = await connect(lyingDial({ [call]: () => Promise.reject(new RefusedError(code, 'A lie.')) }))
+  await outcomeOf(other.kv('notes').delete(name))
+  expect((await log.kv('notes').history(name).next()).value).toHaveProperty('subjectId')
+})
 
 describe('a replica that omits what is stored', () => {
   const lie = 'omits what is stored'

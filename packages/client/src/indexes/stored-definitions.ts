@@ -8,7 +8,8 @@ import { decode, DecodeError, equalBytes, toHex } from '@cipherlog/core'
 import { definitionsIdOf, indexDefinitions, inheritedCountOf, type IndexDefinition } from '@cipherlog/format/indexes'
 import type { NamespaceIndexes } from '@cipherlog/registry'
 import type { Value } from '../model/content.ts'
-import { versionsOf } from '../read/key-history.ts'
+import { keyMissing } from '../model/errors.ts'
+import { versionsOf, type Version } from '../read/key-history.ts'
 import { isGone } from '../read/proven-put.ts'
 import { factsOf, type Reader } from '../read/reader.ts'
 import { confirmed, isFaultyValue, opened } from './records.ts'
@@ -45,9 +46,7 @@ export async function readDefinitions(
 
   const inherited = inheritedCountOf(id)
   // Nobody else knew a random id before its event, so the first version is the operator's.
-  let first = original
-  if (inherited === undefined && first === undefined)
-    for await (const { value } of versions()) first = definitionsIn(value) ?? first
+  const first = inherited === undefined ? (original ?? (await oldestOf(versions()))) : undefined
   const wanted = inherited === undefined ? first && definitionsIdOf(first, 0) : id
   const verified = (value: Value | undefined) => {
     const all = definitionsIn(value)
@@ -69,6 +68,14 @@ export async function readDefinitions(
     `${replacedBy === undefined ? 'A client' : `Client ${toHex(replacedBy)}`} has replaced or erased the definitions of the indexes of ${entry.namespace}. An operator revokes it, runs \`cipherlog indexes drop ${entry.namespace} INDEX\`, which then drops all indexes, and creates them again.`,
     { details: { namespace: entry.namespace, client: replacedBy } },
   )
+}
+
+/** @throws CipherlogError `ERR_KEY_MISSING` if this keyring cannot open the oldest version. No later one may stand in for it. */
+async function oldestOf(versions: AsyncIterable<Version>): Promise<readonly IndexDefinition[] | undefined> {
+  let oldest: Version | undefined
+  for await (const version of versions) oldest = version
+  if (oldest?.problem === 'ERR_KEY_MISSING') throw keyMissing('the key version under which the indexes were defined')
+  return definitionsIn(oldest?.value)
 }
 
 /** Undefined if a faulty writer has stored something else. */

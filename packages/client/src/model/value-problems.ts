@@ -24,6 +24,11 @@ export function isProblemOfValue(error: unknown): error is CipherlogError {
   return error instanceof DecodeError || codes.has(error.code)
 }
 
+/** Whether a quorum has called the envelope of a value erased. One replica can send that code in answer to any request. */
+export function isErasure(error: unknown): boolean {
+  return error instanceof CipherlogError && error.code === 'ERR_ERASED' && !ofRequests.has(error)
+}
+
 /** @param put - the writer of the value, and its position if that is known. */
 export function wrongName(put: {
   readonly client: Uint8Array

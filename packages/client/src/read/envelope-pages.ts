@@ -3,7 +3,7 @@
  * left out an envelope, or showed other wraps, could have a needed key destroyed, so a quorum is asked.
  */
 import type { EnvelopesQuery, ListedEnvelope } from '@cipherlog/api'
-import { CipherlogError, decode, equalBytes } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, VerificationError } from '@cipherlog/core'
 import { commandsPerBundleMax, keyEnvelope, wraps as wrapsCodec } from '@cipherlog/format'
 import { envelopeIdOf } from '../keys/envelope-fetcher.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -23,6 +23,7 @@ export interface StoredEnvelope extends EnvelopeCopy {
 }
 
 export async function* envelopePages(log: OpenLog, namespace: string): AsyncGenerator<readonly StoredEnvelope[]> {
+  const { keyset } = log.view.current.registry.namespace(namespace)!
   for (let after: Uint8Array | undefined = new Uint8Array(0); after !== undefined;) {
     // A rewrap and its confirmation go into one bundle.
     const query: EnvelopesQuery = { namespace, after, max: commandsPerBundleMax / 2, linearizable: true }
@@ -30,16 +31,21 @@ export async function* envelopePages(log: OpenLog, namespace: string): AsyncGene
       if (connection.envelopes === undefined)
         throw new CipherlogError('ERR_UNIMPLEMENTED', 'The replica cannot list key envelopes; update it.')
       const { envelopes, next } = await connection.envelopes(query)
-      return { items: envelopes.map(copyOf), more: next !== undefined }
+      return { items: envelopes.map((each) => copyOf(each, keyset)), more: next !== undefined }
     })
     yield items.map(({ answers }) => merged(answers))
     after = more ? items.at(-1)!.key : undefined
   }
 }
 
-/** @throws DecodeError, so that the member does not count. */
-function copyOf(listed: ListedEnvelope): EnvelopeCopy {
-  decode(keyEnvelope, listed.fixed, 1024)
+/** @throws DecodeError, VerificationError, so that the member does not count. */
+function copyOf(listed: ListedEnvelope, keyset: Uint8Array): EnvelopeCopy {
+  // A rewrap would encrypt the content key of another keyset for the readers of this one.
+  if (!equalBytes(decode(keyEnvelope, listed.fixed, 1024).keyset, keyset))
+    throw new VerificationError(
+      'ERR_VERIFY_ENVELOPE',
+      'The replica lists an envelope of another keyset; ask another one.',
+    )
   const epochs = decode(wrapsCodec, listed.wraps).map(({ wrapEpoch }) => wrapEpoch)
   return { ...listed, key: envelopeIdOf(listed.fixed), oldestEpoch: Math.min(...epochs) }
 }

@@ -14,7 +14,7 @@ import type { CallOptions } from '../model/deadline.ts'
 import { anotherCommand, keyMissing, logEnded } from '../model/errors.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import { composed, readableForms } from '../model/unicode-forms.ts'
-import { wrongName } from '../model/value-problems.ts'
+import { isErasure, wrongName } from '../model/value-problems.ts'
 import type { Connection } from '../transport/connection.ts'
 import type { ReplicasAsked } from '../transport/quorum-read.ts'
 import { BehindError, olderState, type Replicas } from '../transport/replicas.ts'
@@ -445,7 +445,7 @@ export class Reader {
     try {
       return await this.open(client, head, ciphertext, onOpening)
     } catch (error) {
-      if (errorCode(error) === 'ERR_ERASED') return undefined
+      if (isErasure(error)) return undefined
       throw error
     }
   }

@@ -17,7 +17,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { LogView } from '../verify/log-view.ts'
-import { activeVersion, refreshByQuorum, requireRules, type MachineName } from '../verify/namespaces.ts'
+import { activeVersion, requireRules, type MachineName } from '../verify/namespaces.ts'
 import type { ProvenView } from '../verify/registry-view.ts'
 import type { Done } from '../write/done.ts'
 import type { SealContext } from '../write/seal-context.ts'
@@ -164,7 +164,7 @@ function isUsable(sum: Uint8Array): boolean {
 
 /** {@link Cipherlog.sumsUnder} describes it. */
 export async function sumsUnder(context: CellsContext, keyset: Uint8Array, keyEpoch: number): Promise<LeftSlice[]> {
-  await refreshByQuorum(context.view)
+  await context.view.refresh()
   const slices = await oldSlices(context, await cellsOf(context, keyset), keyEpoch + 1)
   return slices.filter(({ slice }) => slice.keyEpoch === keyEpoch).map(described)
 }

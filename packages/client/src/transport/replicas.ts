@@ -188,6 +188,10 @@ export class Replicas {
     return this.#syncedEvent
   }
 
+  noteSyncedEvent(number: number): void {
+    this.#syncedEvent = Math.max(this.#syncedEvent, number)
+  }
+
   /** Discards a claim that no replica of the root log could prove. */
   forgetSyncedEvent(): void {
     this.#syncedEvent = 0
@@ -216,7 +220,7 @@ export class Replicas {
           if (problem !== undefined) this.#renewPins?.()
           return problem
         },
-        (event) => (this.#syncedEvent = Math.max(this.#syncedEvent, event)),
+        (event) => this.noteSyncedEvent(event),
       )
       connection = signing(dialled, () => this.#signer)
       this.#connections.set(address, connection)

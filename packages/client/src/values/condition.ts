@@ -2,11 +2,12 @@
  * Conditions of writes: "only if the name still has the value that I read", or "only if it has none". Every replica
  * compares when it applies the command, so of two writers that have read the same value one is rejected.
  */
-import { errorCode, PolicyError } from '@cipherlog/core'
+import { PolicyError } from '@cipherlog/core'
 import type { Condition } from '@cipherlog/format'
 import { timeMsMax } from '@cipherlog/format/common'
 import { routingKeyOf, unerasedConditionsSince } from '@cipherlog/registry'
 import type { OptionKinds } from '../model/arguments.ts'
+import { isErasure } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import { factsOf, type Reader } from '../read/reader.ts'
 import type { Logs } from '../verify/logs.ts'
@@ -109,7 +110,7 @@ export async function withCheckableCondition(reader: Reader, writer: Writer, wri
   try {
     if (writer.view.current.registry.rulesVersion >= unerasedConditionsSince) subject = await reader.subjectOf(put)
   } catch (error) {
-    if (errorCode(error) === 'ERR_ERASED') return write
+    if (isErasure(error)) return write
     throw error
   }
   const unerased = subject && { subject, nameKeyVersion: version }

@@ -1,7 +1,7 @@
 /** `kv`: the newest sealed value of each name. Servers see which names are equal, and do not see their text. */
 import { errorCode, PolicyError } from '@cipherlog/core'
 import type { Condition, Expiry } from '@cipherlog/format'
-import { erasuresSince, hasRule } from '@cipherlog/registry'
+import { erasuresSince, hasRule, routingKeyOf } from '@cipherlog/registry'
 import type { IndexInfo, LookupValue } from '../indexes/field-index.ts'
 import type { FindOptions } from '../indexes/find.ts'
 import type { Indexes } from '../indexes/indexes.ts'
@@ -394,9 +394,13 @@ export class Kv<T = Value> {
       if (!this.#isKnown) await this.#find(deadline)
       await requireRules(this.#writer.view, erasuresSince, 'erasures')
       // Another client may have replaced the name key.
-      await this.#writer.contexts.beforeSending(deadline, () => refreshByQuorum(this.#writer.view))
+      const { view, names, contexts } = this.#writer
+      const { namespace, partition } = this
+      const findLog = async () => [
+        await view.logs.find(() => routingKeyOf(namespace, names.keyOf(namespace, stored, partition))),
+      ]
+      await contexts.beforeSending(deadline, () => refreshByQuorum(view, findLog))
       const forms = this.#reader.hasOlderForms(this) ? storedForms(name) : [stored]
-      const { namespace } = this
       const erase = ({ key }: StoredName) => eraseKey(this.#writer, { namespace, key }, deadline)
       const [current, earlier] = [new Array<StoredName>(), new Array<StoredName>()]
       for (const form of new Set([stored, ...forms])) {

@@ -29,6 +29,7 @@ import { withBodies } from '../keys/seal-command.ts'
 import type { OptionKinds } from '../model/arguments.ts'
 import { withDeadline, callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing, RejectedError } from '../model/errors.ts'
+import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { areDamaged, holdsKey } from '../read/damaged-envelopes.ts'
 import { envelopePages, type StoredEnvelope } from '../read/envelope-pages.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -129,7 +130,9 @@ export async function envelopesUnder(
     counts.clear()
     for (const log of await view.logs.newestOf()) {
       for await (const page of envelopePages(log, namespace.name)) {
-        for (const { oldestEpoch } of page) counts.set(oldestEpoch, (counts.get(oldestEpoch) ?? 0) + 1)
+        // If the members disagree, an envelope counts for each version that one of them names.
+        const epochs = page.flatMap(({ copies }) => [...new Set(copies.map(({ oldestEpoch }) => oldestEpoch))])
+        for (const epoch of epochs) counts.set(epoch, (counts.get(epoch) ?? 0) + 1)
       }
     }
     return counts
@@ -263,8 +266,8 @@ class Page {
     } catch (error) {
       const code = errorCode(error)
       // Its subject was erased after the envelope was listed.
-      if (code === 'ERR_ERASED') return []
-      if (code !== 'ERR_KEY_MISSING' && code !== 'ERR_OPEN_FAILED' && code !== 'ERR_VERIFY_COMMIT') throw error
+      if (isErasure(error)) return []
+      if (!isProblemOfValue(error)) throw error
       const { view, keyring } = this.#context.by
       if (await areDamaged(copies, view.current.registry, [keyring])) {
         this.#total.damaged = [...(this.#total.damaged ?? []), { envelope: id, client: envelope.client }]

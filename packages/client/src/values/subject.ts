@@ -19,6 +19,7 @@ import { checkedName } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
+import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -83,7 +84,7 @@ function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: stri
 export async function eraseSubject(writer: Writer, subject: string, options: CallOptions): Promise<Done[]> {
   const { keyring, cluster, view, names } = writer
   // Another client may have replaced the name key, and written under the new one.
-  const refresh = () => withDeadline(writer.clock, options, () => refreshByQuorum(view))
+  const refresh = () => withDeadline(writer.clock, options, () => refreshByQuorum(view, () => view.logs.newestOf()))
   await refresh()
   for (const done: Done[] = []; ;) {
     const { nameKeys: replacements } = view.current.registry
@@ -109,11 +110,10 @@ export async function subjectOfValue(
   name: string,
   deadline: Deadline | undefined,
 ): Promise<Uint8Array | undefined> {
-  const { registry, batchRecord } = writer.view.current
-  const mayRead =
+  const mayRead = ({ registry, batchRecord }: ProvenView): boolean =>
     registry.namespace(scope.namespace)?.readPolicy === readPolicies.public ||
     registry.grantFor(writer.client, scope.namespace, 'read', batchRecord.logTime) !== undefined
-  if (!mayRead) return undefined
+  if (!mayRead(writer.view.current)) return undefined
   try {
     return await writer.contexts.beforeSending(deadline, async () => {
       const newest = await reader.newestByQuorum(scope, name)
@@ -121,7 +121,10 @@ export async function subjectOfValue(
     })
   } catch (error) {
     // The keyring may lack an earlier name key.
-    if (['ERR_ERASED', 'ERR_POLICY_READ', 'ERR_KEY_MISSING'].includes(errorCode(error) ?? '')) return undefined
+    if (isErasure(error) || isProblemOfValue(error)) return undefined
+    // A refusal is one replica's claim, unless the registry shows that the grant has ended.
+    if (errorCode(error) === 'ERR_POLICY_READ' && (await writer.view.find((view) => !mayRead(view) || undefined)))
+      return undefined
     throw error
   }
 }

@@ -2,7 +2,7 @@
  * Checks namespaces, key versions, grants and the rules version in the proven registry, before anything is sealed or
  * sent.
  */
-import { equalBytes, nearest, PolicyError, toHex } from '@cipherlog/core'
+import { equalBytes, errorCode, nearest, PolicyError, toHex } from '@cipherlog/core'
 import type { KeyVersion, NamespaceDefinition } from '@cipherlog/format'
 import {
   acceptsRangeCircuit,
@@ -14,6 +14,7 @@ import {
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
 import type { LogView } from './log-view.ts'
+import type { OpenLog } from './logs.ts'
 import type { ProvenView } from './registry-view.ts'
 
 /** State machines that this SDK writes for. `application` stands for any machine of an application. */
@@ -28,12 +29,22 @@ export interface ActiveVersion {
 /**
  * Proves the newest registry, for a call whose effect the log does not compare with its key events. One replica could hide the
  * events of the last minute behind an older checkpoint, so a quorum is asked for their number.
+ * @param findLogs - returns the serving logs that the call is about.
  */
-export async function refreshByQuorum(view: LogView): Promise<void> {
-  const numberOn = async (connection: Connection) => (await connection.status()).registryNumber
-  const [numbers] = await Promise.all([quorumRead(view.logs.root, 'quorum', numberOn), view.refresh()])
-  // A number that no replica can prove is passed over.
-  for (const number of numbers) await view.find(({ registry }) => registry.eventDigest(number))
+export async function refreshByQuorum(view: LogView, findLogs: () => Promise<readonly OpenLog[]>): Promise<void> {
+  const numberOn = async (connection: Connection): Promise<number> => {
+    // A replica catches up with its leader before it denies an envelope, and that request needs no grant.
+    await connection.envelope(new Uint8Array(32)).catch((error: unknown) => {
+      if (errorCode(error) !== 'ERR_NOT_FOUND') throw error
+    })
+    return (await connection.status()).registryNumber
+  }
+  await view.refresh()
+  const numbers = await view.logs.unlessEnded(async () =>
+    Promise.all((await findLogs()).map((log) => quorumRead(log, 'quorum', numberOn))),
+  )
+  view.logs.root.replicas.noteSyncedEvent(Math.max(...numbers.flat()))
+  await view.catchUp()
 }
 
 /**
