@@ -85,8 +85,8 @@ const idPrefix = utf8('idx')
 /**
  * The id by which a key event commits to definitions: `idx`, one byte for `inherited`, and the first 12 bytes of the hash of
  * the definitions without their scans.
- * @param inherited - the number of leading indexes that come from definitions with a random id. A writer may have chosen their
- *   fields and keys.
+ * @param inherited - the number of leading indexes whose keys are exposed. They come from definitions with a random id, which a
+ *   writer may have chosen, or a former reader knows them.
  */
 export function definitionsIdOf(indexes: readonly IndexDefinition[], inherited: number): Uint8Array {
   const bare = indexes.map(({ scan: _scan, ...definition }) => definition)

@@ -138,7 +138,8 @@ function writeOf(scene: Scene, action: Action, before: Write | undefined): Write
     ...targetOf(action),
     op: 'put',
     value: scene.value(),
-    subject: action.subject ?? before?.subject,
+    // After a deletion the name has no value whose subject a put could keep.
+    subject: action.subject ?? (before?.op === 'delete' ? undefined : before?.subject),
     expiresAt: action.hours === undefined ? before?.expiresAt : scene.model.hour + action.hours,
   }
 }

@@ -141,7 +141,7 @@ test('a reader that lacks the key of definitions with a random id does not take 
 test('doctor warns of indexes with a random id until each has a key that no writer has chosen', async () => {
   expect(await warningsOf(await staff())).toEqual([])
   const namespace = await withRandomId(await staff())
-  expect(await warningsOf(namespace)).toEqual([expect.stringContaining('the indexes of')])
+  expect(await warningsOf(namespace)).toEqual([expect.stringContaining('each of the indexes')])
   // Without the first version, nothing tells the writer's definitions from the operator's.
   await eraseDefinitions(namespace)
   await replace(namespace, {
@@ -155,7 +155,7 @@ test('doctor warns of indexes with a random id until each has a key that no writ
   await other.kv(namespace).put('bob', { salary: 62 })
   expect(await confirmedGuesses(writer, namespace, own, salaries)).toEqual([62])
   await admin.rebuildIndex(namespace, 'badge')
-  expect(await warningsOf(namespace)).toEqual([expect.stringContaining('the first 2 indexes of')])
+  expect(await warningsOf(namespace)).toEqual([expect.stringContaining('2 of the indexes')])
   await admin.rebuildIndex(namespace, 'desk')
   expect(await warningsOf(namespace)).toEqual([])
   await other.kv(namespace).put('cy', { salary: 63 })

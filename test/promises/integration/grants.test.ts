@@ -95,6 +95,36 @@ test('without --yes, every command names the key that a client has kept, until t
   expect([await get('stock', 'c'), await findings()]).toEqual(['ERR_KEY_MISSING', []])
 })
 
+test('each index counts as exposed from the moment that a reader has left until it is rebuilt', async () => {
+  await cipherlog('namespaces create cards --machine kv')
+  for (const field of ['pin', 'iban']) await cipherlog(`indexes create cards ${field} --field ${field}`)
+  await service('teller', '--read --grant cards')
+  const exposed = async () => [
+    (await attempt('doctor')).out.includes('indexes of cards'),
+    ...[...(await cipherlog('indexes list cards')).out.matchAll(/^(\w+) .*exposed/gm)].map(([, name]) => name),
+  ]
+  expect(await exposed()).toEqual([false])
+  expect((await cipherlog('clients grant teller --grant stock:put --yes')).err).toContain('indexes rebuild cards')
+  expect(await exposed()).toEqual([true, 'pin', 'iban'])
+  await cipherlog('indexes rebuild cards pin')
+  expect(await exposed()).toEqual([true, 'iban'])
+  await cipherlog('indexes rebuild cards iban')
+  expect(await exposed()).toEqual([false])
+})
+
+test('a key that also opens a namespace without a grant is given only with --yes', async () => {
+  const { keyset } = JSON.parse((await cipherlog('namespaces create pay --machine kv --json')).out) as {
+    keyset: string
+  }
+  await cipherlog(`namespaces create menu --machine kv --keyset ${keyset}`)
+  const { get } = await service('canteen', '--read --grant stock')
+  const widen = 'clients grant canteen --add --grant menu --read'
+  expect(await attempt(widen)).toMatchObject({ code: 2, err: expect.stringContaining('also opens pay') as string })
+  await cipherlog('put pay ada 1')
+  expect(await get('pay', 'ada')).toBe('ERR_KEY_MISSING')
+  expect((await cipherlog(`${widen} --yes`)).err).toContain('opens new values of pay without a grant')
+})
+
 test('a rotation with a grace period names the reader whom it has left out', async () => {
   await service('printer', '--read --grant stock')
   await cipherlog('clients grant printer --grant stock:put')

@@ -3,6 +3,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { Registry } from '@cipherlog/registry'
 import { differencesOf } from '@cipherlog/registry/access'
 import type { Finding } from './doctor/finding.ts'
+import { judgeIndexes } from './doctor/index-findings.ts'
 
 /** More would hide the result of a command. */
 const warningsMax = 10
@@ -15,9 +16,11 @@ export function judgeAccess(log: Cipherlog): Finding[] {
   return differences.map(({ code, severity, subject, says, action }) => ({ code, severity, subject, says, action }))
 }
 
-/** One text for each difference, the worst first. */
+/** One text for each difference, the worst first, and for each namespace with an exposed index. */
 export function accessWarnings(registry: Registry, logTime: number): string[] {
-  const all = differencesOf(registry, logTime).map(({ says, action }) => `${sentence(says)} ${sentence(action)}`)
+  const all = [...differencesOf(registry, logTime), ...judgeIndexes(registry)].map(
+    ({ says, action }) => `${sentence(says)} ${sentence(action)}`,
+  )
   if (all.length <= warningsMax) return all
   const rest = `The keys differ from the grants in ${all.length} ways; \`cipherlog doctor\` names them all.`
   return [...all.slice(0, warningsMax), rest]

@@ -2,7 +2,14 @@ import { describe, expect, test } from 'vitest'
 import type { Value } from '../model/content.ts'
 import { FieldIndex, tokensMax, type LookupValue } from './field-index.ts'
 
-const entry = { namespace: 'cars', companion: 'cars.indexes', definitions: undefined, eventNumber: 9, restoredBy: 5 }
+const entry = {
+  namespace: 'cars',
+  companion: 'cars.indexes',
+  definitions: undefined,
+  definedBy: 1,
+  eventNumber: 9,
+  restoredBy: 5,
+}
 const indexOn = (fields: string[], others = {}) =>
   new FieldIndex(
     {

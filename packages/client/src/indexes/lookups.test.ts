@@ -4,7 +4,14 @@ import { expect, test } from 'vitest'
 import type { Value } from '../model/content.ts'
 import { FieldIndex } from './field-index.ts'
 
-const entry = { namespace: 'a', companion: 'a.indexes', definitions: undefined, eventNumber: 1, restoredBy: 0 }
+const entry = {
+  namespace: 'a',
+  companion: 'a.indexes',
+  definitions: undefined,
+  definedBy: 1,
+  eventNumber: 1,
+  restoredBy: 0,
+}
 const indexOn = (fields: readonly string[], ignoreCase: boolean) =>
   new FieldIndex(
     { id: new Uint8Array(8), name: 'any', fields: [...fields], unique: false, ignoreCase, key: new Uint8Array(32) },

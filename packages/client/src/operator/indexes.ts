@@ -11,10 +11,10 @@ import {
   fieldsPerIndexMax,
   indexDefinitions,
   indexesMax,
-  inheritedCountOf,
   type IndexDefinition,
 } from '@cipherlog/format/indexes'
 import { indexesSince } from '@cipherlog/registry'
+import { exposedIndexCount } from '@cipherlog/registry/access'
 import { unknownIndex, type Definitions } from '../indexes/definitions.ts'
 import { kvAt } from '../indexes/entries.ts'
 import type { FieldIndex } from '../indexes/field-index.ts'
@@ -109,7 +109,7 @@ export class IndexAdmin {
     const isAdded = await this.#change((all, inherited) => {
       const same = all.filter((each) => each.name === name)
       const newest = same.at(-1)
-      // An interrupted rebuild continues, unless a writer may know its key.
+      // An interrupted rebuild continues, unless its key is exposed too.
       const needsKey = newest !== undefined && (same.length === 1 || inherited.includes(newest))
       return needsKey ? [...all, this.#fresh(newest)] : undefined
     })
@@ -199,9 +199,9 @@ export class IndexAdmin {
     const namespace = this.#namespace
     const entryNow = () => events.registry.indexesOf(namespace)
     const current = async () => {
-      const { entry, indexes = [] } = areDamaged ? {} : await this.#definitions()
+      const { indexes = [] } = areDamaged ? {} : await this.#definitions()
       const all = indexes.map((each) => each.definition)
-      return [all, all.slice(0, entry?.definitions && inheritedCountOf(entry.definitions))] as const
+      return [all, all.slice(0, exposedIndexCount(events.log.view.current.registry, namespace))] as const
     }
     if (edit(...(await current())) === undefined) return true
     const operation = async () => {

@@ -112,7 +112,7 @@ function adviceOn({ client, reader, why, graceUntilMax }: Opener, names: readonl
   const opens = `opens new values of ${listed(names)}`
   const rotate = (code: Advice['code'], says: string, without?: string): Advice => {
     const command = `cipherlog keys rotate ${names[0]} --grace 0s${without === undefined ? '' : ` --without ${without}`}`
-    return { code, severity: 'warning', says, action: `have another reader run \`${command}\``, command }
+    return { code, severity: 'warning', says, action: `as a reader who stays, run \`${command}\``, command }
   }
   if (graceUntilMax !== undefined) {
     const until = new Date(graceUntilMax).toISOString()
@@ -151,7 +151,9 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
     .map(({ namespace }) => namespace)
     .filter((namespace) => registry.grantFor(client.id, namespace, 'read', logTime) !== undefined)
   if (namespaces.length === 0) return []
-  const command = `${grantCommand(client, namespaces.slice(0, 1))} --read`
+  const beyond = sharing.map(({ namespace }) => namespace).filter((namespace) => !namespaces.includes(namespace))
+  const command = `${grantCommand(client, namespaces.slice(0, 1))} --read${beyond.length > 0 ? ' --yes' : ''}`
+  const condition = beyond.length > 0 ? `if it may also open ${listed(beyond)} with the same key, ` : ''
   return [
     {
       code: 'grant-without-key',
@@ -160,7 +162,7 @@ function missingKey(registry: Registry, sharing: Sharing, client: ClientEntry, l
       client: client.id,
       namespaces,
       says: `the client ${nameOf(client)} may read ${listed(namespaces)}, but has no key to decrypt new values`,
-      action: `have a reader run \`${command}\``,
+      action: `${condition}have a reader run \`${command}\``,
       command,
     },
   ]

@@ -18,6 +18,8 @@ export interface NamespaceIndexes {
   readonly companion: string
   /** Names the sealed definitions. Undefined while the namespace has no index. */
   readonly definitions: Uint8Array | undefined
+  /** The number of the event that named these definitions. */
+  readonly definedBy: number
   /** The number of the last event that changed or restored the indexes. */
   readonly eventNumber: number
   /** The number of the last event that restored a group with records or entries; 0 if there was none. */
@@ -88,7 +90,14 @@ export function applySetIndexes(
 ): NamespaceDefinition | undefined {
   const before = state.indexes.get(namespace)
   const companion = companionOf(namespace)
-  state.indexes.set(namespace, { namespace, companion, definitions, eventNumber, restoredBy: before?.restoredBy ?? 0 })
+  state.indexes.set(namespace, {
+    namespace,
+    companion,
+    definitions,
+    definedBy: eventNumber,
+    eventNumber,
+    restoredBy: before?.restoredBy ?? 0,
+  })
   if (before !== undefined) return undefined
   const { suite, keyset, readPolicy, retention } = state.namespaces.get(namespace)!
   return { name: companion, machine: 'kv', suite, keyset, readPolicy, ...(retention && { retention }) }

@@ -38,7 +38,7 @@ export function addGrantClient(clients: CliCommand): void {
     )
     .option('--add', 'keep its present grants too')
     .option('--read', 'give it the keys of the namespaces that the named grants allow it to read')
-    .option('--yes', 'rotate the keys that it may no longer have, without asking')
+    .option('--yes', 'do not ask before keys are taken away, or before a key is given that opens further namespaces')
     .addHelpText('after', aboutGranting)
     .handle(grant)
 }
@@ -54,11 +54,17 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
   await warnOfResets(context, named)
   const { left, ...done } = await changeAccess(context, async (operator, log) => {
     const { KeyChange } = await import('./key-change.ts')
-    const { noteIndexes, warnOfEarlierRotations } = await import('./opened-keysets.ts')
+    const { warnOfEarlierRotations } = await import('./opened-keysets.ts')
     warnOfEarlierRotations(context, log, client)
     const grantsNow = () => (add ? joined(log.view.current.registry.client(client)?.grants ?? [], named) : [...named])
     let grants = grantsNow()
     const change = new KeyChange(log, { client, name, grants, named, read })
+    const beyond = change.openedBeyond.join(', ')
+    if (beyond !== '' && !yes && !(await confirm(context, `The key also opens ${beyond}. Give it to ${name}?`))) {
+      throw new UsageError(
+        `That key also opens ${beyond}, which ${name} may not read. Nothing was changed. Grant read there too, or accept it with --yes.`,
+      )
+    }
     await warnOfIndexes(context, grants, change.remedyForWriter, (namespace) => change.willRead(namespace))
     for (const warning of change.warnings) output.warn(warning)
     // An event that comes first may take a grant away, which this one must not give back.
@@ -68,7 +74,6 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
     const { surplus } = change
     const names = surplus.flatMap(({ namespaces }) => namespaces).join(', ')
     if (surplus.length > 0) output.note(`${name} still opens all that was written until now in ${names}.`)
-    noteIndexes(context, log, name, surplus)
     const replaces = surplus.length > 0 && (yes || (await confirm(context, `Replace the keys of ${names}?`)))
     const rotated = replaces ? await change.takeKeys(operator) : []
     const given = await change.giveKeys(operator)
@@ -85,8 +90,9 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
     ),
   ]
   output.result({ ...done, given: done.given.map(({ advice: _, ...rest }) => rest) }, lines.join('\n'))
-  // The warnings name the keys that another reader must rotate.
-  if (left > 0) throw new CommandEnded(exitCodes.refused)
+  if (left === 0) return
+  output.warn(`The grants are changed, but ${name} keeps a key that this keyring cannot take away.`)
+  throw new CommandEnded(exitCodes.refused)
 }
 
 function joined(present: readonly Grant[], others: readonly Grant[]): Grant[] {

@@ -67,6 +67,14 @@ export class KeyChange {
     ]
   }
 
+  /** The namespaces that the given keys would open although no grant allows it, because they share a keyset. */
+  get openedBeyond(): string[] {
+    const given = this.#wish.read ? this.#wanted.filter((each) => !this.#isReaderOf(each)) : []
+    return given
+      .flatMap(({ id }) => this.#named(id).namespaces)
+      .filter((name) => !this.#allows(this.#wish.grants, name))
+  }
+
   get remedyForWriter(): string {
     return this.#reader === undefined ? becomingReader : 'Grant it read there too, and add --read.'
   }

@@ -46,14 +46,3 @@ export function warnOfEarlierRotations({ output }: Context, { view, keyring }: C
     output.warn(`This keyring holds the only copy of the newest key of ${names}. Back it up, unless you have done so.`)
   }
 }
-
-/** The key of an index outlives a rotation. */
-export function noteIndexes({ output }: Context, log: Cipherlog, name: string, keysets: readonly NamedKeyset[]): void {
-  for (const namespace of keysets.flatMap(({ namespaces }) => namespaces)) {
-    const indexes = log.view.current.registry.indexesOf(namespace)
-    if (indexes?.namespace !== namespace || indexes.definitions === undefined) continue
-    output.note(
-      `${name} can test guesses against the indexes of ${namespace}. Once its keys are replaced, run \`cipherlog indexes rebuild\` for each.`,
-    )
-  }
-}

@@ -27,7 +27,7 @@ export function addRevokeClient(clients: CliCommand): void {
       const { output } = context
       const client = await clientNamed(context, name, true)
       const { event, groups, opens, rotated, shares } = await changeAccess(context, async (operator, log) => {
-        const { noteIndexes, openedBy, warnOfEarlierRotations } = await import('./opened-keysets.ts')
+        const { openedBy, warnOfEarlierRotations } = await import('./opened-keysets.ts')
         warnOfEarlierRotations(context, log, client)
         const groups: FollowingGroup[] = []
         const onGroup = (group: FollowingGroup): void => {
@@ -42,7 +42,12 @@ export function addRevokeClient(clients: CliCommand): void {
           const names = opens.flatMap(({ namespaces }) => namespaces).join(', ')
           output.note(`${name} still opens all that was written until now in ${names}. That cannot be undone.`)
         }
-        noteIndexes(context, log, name, opens)
+        const { registry } = log.view.current
+        if (registry.operators.keys.length > 1 && opens.length > 0) {
+          output.note(
+            'If its owner is an operator, that person keeps an operator key, and reads through any recovery kit of their own. Follow "When a person leaves" in docs/operating/access.md.',
+          )
+        }
         const replace = opens.length > 0 && (yes || (await confirm(context, 'Replace the keys that it has?')))
         return {
           event,

@@ -47,13 +47,18 @@ export function addIndexes(program: CliCommand): void {
     .description('list the indexes of a namespace')
     .argument('<namespace>', 'the namespace')
     .handle(async (context, namespace: string) => {
-      const all = await withReadOnlyLog(context, (log) => kvOf(log, namespace, {}).indexes())
-      const rows = all.map(({ name, fields, unique, ignoreCase, ready }) => [
+      const { exposedIndexCount } = await import('@cipherlog/registry/access')
+      const all = await withReadOnlyLog(context, async (log) => {
+        const listed = await kvOf(log, namespace, {}).indexes()
+        const count = exposedIndexCount(log.view.current.registry, namespace)
+        return listed.map((index, i) => (i < count ? { ...index, exposed: true } : index))
+      })
+      const rows = all.map(({ name, fields, unique, ignoreCase, ready, ...others }) => [
         onOneLine(name),
         onOneLine(fields.join(', ')),
         unique ? 'yes' : 'no',
         ignoreCase ? 'ignored' : 'counts',
-        ready ? 'ready' : 'not ready',
+        `${ready ? 'ready' : 'not ready'}${'exposed' in others ? ', exposed' : ''}`,
       ])
       const head = ['index', 'fields', 'unique', 'letter case', 'state']
       context.output.result(
