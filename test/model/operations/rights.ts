@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Cipherlog } from '@cipherlog/client'
+import { readProfile } from '@cipherlog/client/profile'
 import { toHex } from '@cipherlog/core'
 import type { KeyVersionEntry } from '@cipherlog/registry'
 import type { Revocation } from '../model.ts'
@@ -17,7 +18,8 @@ export const rights = {
     if (model.stored.guest !== undefined) return skipped
     const name = `guest-${scene.next()}`
     const asGuest = ['--dir', join(scene.folder, name), 'join']
-    const address = (await scene.handle('admin')).replicas.preferred
+    // A running handle may still know the address of a node that has left.
+    const address = (await readProfile(cluster.directory)).endpoints[0]!
     const { request } = await cluster.command<{ request: string }>(...asGuest, address)
     const add = ['clients', 'add', name, '--read', '--grant', '*:read,envelope,put,delete,append,add,adjust,transact']
     const { invitation } = await cluster.command<{ invitation: string }>(...add, request)
