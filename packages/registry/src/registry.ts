@@ -108,7 +108,7 @@ export interface StampedKeyEvent extends LeafStamp {
 
 type StoredEvent = Pick<StampedKeyEvent, 'signed' | 'digest' | 'generation'> &
   Partial<LeafStamp> & {
-    /** Of an activation: the latest log time at which the grace period that it begins can end; 0 if it has none. */
+    /** The latest log time at which the grace period of an activation can end; 0 if it has none. */
     readonly graceUntilMax?: number
   }
 

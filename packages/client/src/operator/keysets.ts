@@ -29,7 +29,7 @@ import {
 /** Each takes a decryption, so one rotation looks for no more. */
 const evictedMax = 64
 
-/** Of rotations that overlap, one succeeds in each round. */
+/** If rotations overlap, one of them succeeds in each round. */
 const rotationAttemptsMax = 10
 
 type Rotation = Parameters<Operator['rotateKey']>[0]

@@ -107,7 +107,6 @@ export function addAddClient(clients: Command, io: Io): void {
       const { read: reads = false } = options
       const grants = grantsOf(options.grant, reads)
       await checkGrants(context, grants)
-      if (!reads) await warnOfIndexes(context, grants, 'If this client must write there, add it with --read.')
       const registration = { grants, reads, ...(label === undefined ? {} : { label }) }
       const added = await withFile(await addClient(context, request, options, registration), context.output.json)
       await warnOfResets(context, grants)
@@ -151,7 +150,7 @@ async function addClient(
     if (out !== undefined || publicKey !== undefined || possession !== undefined) {
       throw new UsageError('A request contains its own keys; leave out --out, --public-key and --possession.')
     }
-    return changeAccess(context, (operator, log) => invite(context, operator, log, request, registration))
+    return register(context, registration, (operator, log) => invite(context, operator, log, request, registration))
   }
   if (publicKey === undefined && possession === undefined) {
     if (out !== undefined) return addLocalClient(context, resolve(out), newPassphraseFile, registration)
@@ -169,7 +168,7 @@ async function addClient(
     possession: hexBytes(possession, 64, '--possession'),
   }
   const { reads: _, ...registered } = registration
-  return changeAccess(context, async (operator, log) => {
+  return register(context, registration, async (operator, log) => {
     const client = log.random.bytes(16)
     const { number, leaf } = await operator.submit({ type: 'addClient', client, ...keys, ...registered })
     return { client, number, leaf }
@@ -225,7 +224,7 @@ async function addLocalClient(
     { ...context, file: newPassphraseFile, option: '--new-passphrase-file', variable: 'CIPHERLOG_NEW_PASSPHRASE' },
     { confirm: true, question: "Passphrase for the new client's keyring: " },
   )
-  return changeAccess(context, async (operator, log) => {
+  return register(context, registration, async (operator, log) => {
     await makeSecretFolder(directory)
     try {
       const { createKeyringFile } = await import('@cipherlog/client')
@@ -262,7 +261,7 @@ async function addClientWithSecret(
   }
   const profile = await readProfile(context.directory)
   const tls = await tlsOf(profile)
-  return changeAccess(context, async (operator, log) => {
+  return register(context, registration, async (operator, log) => {
     const { Keyring } = await import('@cipherlog/client')
     const { encodeSecret } = await import('@cipherlog/client/operator')
     const keyring = new Keyring()
@@ -339,4 +338,14 @@ function explain(
   output.note(
     `It can decrypt ${patterns.includes('*') ? 'ALL namespaces' : patterns.join(', ')}${except}. \`cipherlog clients revoke\` ends its access, but cannot take back the keys and data that it already has.`,
   )
+}
+
+/** Runs once the arguments are checked, and warns before anything is sent. */
+async function register<T>(
+  context: Context,
+  { grants, reads }: Registration,
+  use: (operator: Operator, log: Cipherlog) => Promise<T>,
+): Promise<T> {
+  if (!reads) await warnOfIndexes(context, grants, 'If this client must write there, add it with --read.')
+  return changeAccess(context, use)
 }
