@@ -15,7 +15,6 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [
     'LowLevel.sealPut',
     'LowLevel.sealAppend',
-    'LowLevel.replaceBodies',
     'LowLevel.sealBundle',
     'LowLevel.proposeBundle',
     'Counter.sealAdd',

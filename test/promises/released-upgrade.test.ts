@@ -6,6 +6,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
 import { afterEach, expect, test } from 'vitest'
+import { byForm } from '../../packages/testkit/src/long-form.fixture.ts'
 import { firstRelease, releases } from '../released/releases.ts'
 import { allows } from '../released/software.ts'
 import { MixedCluster, orders } from '../support/mixed-cluster.ts'
@@ -67,7 +68,7 @@ test.each(releases.slice(0, 2))(
   900_000,
 )
 
-test.each(releases.slice(2))(
+test.each(byForm(releases.slice(-1), releases.slice(2)))(
   `from $name with groups, all nodes are upgraded one by one, and newer rules wait for the last (seed ${seed})`,
   async (release) => {
     const cluster = (mixed = await MixedCluster.start(release, seed))

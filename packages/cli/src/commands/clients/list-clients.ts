@@ -19,7 +19,12 @@ export async function listClients(context: Context): Promise<void> {
     Promise.resolve([log.view.current.registry, logTimeOf(log)] as const),
   )
   const access = accessOf(registry, logTime)
-  const all = access.flatMap(({ namespace, openers }) => openers.map((opener): Opened => ({ namespace, opener })))
+  // Programs get the namespaces of a client in the order of their keysets.
+  const byKeyset = Map.groupBy(access, ({ keyset }) => toHex(keyset))
+  const all = registry
+    .keysets()
+    .flatMap(({ id }) => byKeyset.get(toHex(id)) ?? [])
+    .flatMap(({ namespace, openers }) => openers.map((opener): Opened => ({ namespace, opener })))
   const byClient = Map.groupBy(all, ({ opener }) => opener.client)
   const strangers = [...Map.groupBy(byClient.get(undefined) ?? [], ({ opener }) => opener.reader)]
   const clients = registry.clients()
