@@ -243,8 +243,10 @@ const rules: Readonly<Record<string, Rule>> = {
 
   'pure code does no I/O': (source) => {
     if (isTest(source) || !pure.some((folder) => source.path.startsWith(folder))) return []
+    // This file has an entry of its own, which counts as a module of Node.
+    if (source.path === 'packages/core/src/node/processes.ts') return []
     return importsOf(source)
-      .filter(({ from }) => from.startsWith('node:'))
+      .filter(({ from }) => /^node:|(?:core|node)\/processes/.test(from))
       .map(({ from, line }) => ({ at: `${source.path}:${line}`, says: `${from} has no place in pure code` }))
   },
 
@@ -384,6 +386,7 @@ describe('tidy', () => {
     ['libraries stay at home', 'packages/audit/src/a.ts', `import seal from 'node-seal/allows'`],
     ['libraries stay at home', 'packages/merkle/src/tree/a.ts', `import { MerkleTree } from 'merkletreejs'`],
     ['libraries stay at home', 'packages/client/src/a.test.ts', `const s = await import('snarkjs')`],
+    ['pure code does no I/O', 'packages/raft/src/a.ts', `import { hasEnded } from '@cipherlog/core/processes'`],
     ['pure code does no I/O', 'packages/server/src/pipeline/a.ts', `import { readFile } from 'node:fs/promises'`],
     ['simulated code has no clock, timer or randomness of its own', 'packages/raft/src/a.ts', 'setTimeout(stop, 10)'],
     ['simulated code has no clock, timer or randomness of its own', 'packages/core/src/a.ts', 'const now = Date.now'],

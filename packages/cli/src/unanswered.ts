@@ -4,10 +4,10 @@
  */
 import { join } from 'node:path'
 import type { CommandOutcomeUnknownError } from '@cipherlog/client'
-import { errorCode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import { ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { Context } from './context.ts'
-import { readBytes, writeNew } from './files.ts'
+import { exists, writeNew } from './files.ts'
 
 /**
  * Returns the error to report. If the outcome is unknown, the command is saved and the error names the file.
@@ -29,14 +29,4 @@ export async function keepUnanswered(thrown: unknown, { directory }: Context): P
   return new ProposalOutcomeUnknownError(
     `The command may have been applied, but no replica confirmed it in time. Do not write it again; learn its outcome with: cipherlog resume ${file}`,
   )
-}
-
-async function exists(file: string): Promise<boolean> {
-  try {
-    await readBytes(file)
-    return true
-  } catch (error) {
-    if (errorCode(error) === 'ERR_FILE') return false
-    throw error
-  }
 }

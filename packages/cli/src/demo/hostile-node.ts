@@ -15,7 +15,7 @@ import { GetKeyEventsResponseSchema } from '@cipherlog/api'
 import { plainBytes, systemRandom } from '@cipherlog/core'
 import { generateReaderKey } from '@cipherlog/crypto/seal'
 import type { NodeKeys } from '@cipherlog/format'
-import { nodeCertificate } from './node-certificate.ts'
+import { pinnedTlsIdentity } from '@cipherlog/server/tls'
 import { bringsReaderKey, substituteReaderKey } from './substitute-key.ts'
 
 const keyEventsPath = '/cipherlog.v1.CipherlogService/GetKeyEvents'
@@ -49,7 +49,7 @@ export async function startHostileNode(upstream: string, keys: NodeKeys): Promis
 
   // Both processes belong to the same host, so this connection needs no check.
   const real = connect(upstream, { rejectUnauthorized: false })
-  const { certificate, privateKey } = nodeCertificate(keys.tls)
+  const { certificate, privateKey } = pinnedTlsIdentity(keys.tls, 'cipherlog-node')
   const server = createSecureServer({ cert: certificate, key: privateKey })
   const sessions = new Set<ServerHttp2Session>()
   server.on('session', (session) => {

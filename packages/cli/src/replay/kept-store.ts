@@ -53,7 +53,7 @@ export async function withReplayStore(
   if (options === undefined) return withScratchTables((scratch) => audit(new ReplayStore(scratch)))
   const { folder, replaysAll } = options
   await claimStore(options)
-  return withLock(join(folder, 'lock'), async () => {
+  return withLock(join(folder, 'lock'), async (requireHeld) => {
     for (const name of await readdir(folder)) if (/^work-\w{6}$/.test(name)) await remove(join(folder, name))
     const work = await mkdtemp(join(folder, 'work-'))
     const [kept, copy] = [join(folder, 'kept'), join(work, 'next')]
@@ -70,6 +70,7 @@ export async function withReplayStore(
         await tables.flush()
         await tables.close()
         await writeContents(copy, [...store.logs])
+        requireHeld()
         await unlessMissing(rename(kept, join(work, 'old')))
         await rename(copy, kept)
         return report

@@ -95,6 +95,8 @@ class KeyringFile {
    */
   #logN: number | undefined
   #last: Promise<void> = Promise.resolve()
+  /** A check for each lock that is held now. */
+  readonly #locks = new Set<() => void>()
 
   constructor(path: string, options: KeyringFileOptions, token: Token | undefined) {
     this.#path = path
@@ -140,7 +142,10 @@ class KeyringFile {
   }
 
   readonly lock = <T>(purpose: string, work: () => Promise<T>): Promise<T> =>
-    withLock(`${resolve(this.#path)}.${purpose}.lock`, work)
+    withLock(`${resolve(this.#path)}.${purpose}.lock`, (requireHeld) => {
+      this.#locks.add(requireHeld)
+      return work().finally(() => this.#locks.delete(requireHeld))
+    })
 
   readonly save: SaveKeyring = (content) => this.saveUnder(this.#options.passphrase, content)
 
@@ -148,6 +153,7 @@ class KeyringFile {
     const { random = systemRandom, logN = this.#logN } = this.#options
     const next = this.#last.then(async () => {
       const sealed = await sealWithPassphrase({ passphrase, plaintext: content, random, logN })
+      for (const requireHeld of this.#locks) requireHeld()
       // The next save overwrites what a crash has left under this name, so no forgotten copy keeps old secrets.
       const temporary = `${this.#path}${threadId === 0 ? '' : `.${threadId}`}.new`
       await replaceFile(this.#path, this.#token?.hasEd25519 === false ? this.#token.seal(sealed) : sealed, temporary)

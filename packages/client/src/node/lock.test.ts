@@ -1,14 +1,45 @@
-import { spawnSync } from 'node:child_process'
-import { mkdtemp, readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { utimesSync } from 'node:fs'
+import { mkdtemp, readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { Worker } from 'node:worker_threads'
+import { systemClock, type TimedClock } from '@cipherlog/core'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { createKeyringFile } from './keyring-file.ts'
 import { withLock } from './lock.ts'
 
 let directory: string
 beforeAll(async () => (directory = await mkdtemp(join(tmpdir(), 'cipherlog-lock-'))))
 afterAll(() => rm(directory, { recursive: true }))
+
+/** Each wait ends at once, and moves the time. */
+function skippingClock(onWait?: (now: number) => void): TimedClock {
+  let now = 0
+  return {
+    now: () => now,
+    monotonic: () => now,
+    after: (ms, run) => ((now += ms), onWait?.(now), systemClock.after(0, run)),
+  }
+}
+
+/** @returns how long the caller has waited for the lock on such a clock, or the code of its error. */
+const waitFor = (path: string, clock = skippingClock()) =>
+  withLock(path, async () => clock.monotonic(), clock).catch((error: { code: string }) => error.code)
+
+/** A program that takes the lock, prints a line, and keeps the lock. */
+const holding = (path: string): string => `
+  import('${new URL('lock.ts', import.meta.url).href}').then(({ withLock }) =>
+    withLock('${path}', () => new Promise(() => (console.log('held'), setInterval(() => {}, 1000)))))`
+
+/** Writes the lock of a process in another container. */
+async function lockFromOutside(path: string, pid: number): Promise<void> {
+  await writeFile(path, `${pid}\n`)
+  await writeFile(`${path}.holder`, `${pid}\n0,other,pid:[1],boot ${pid}/task/${pid} 7\n00\n`)
+}
 
 test('withLock() admits one holder at a time, and leaves no file behind', async () => {
   const path = join(directory, 'a')
@@ -32,39 +63,94 @@ test('withLock() releases the lock when the action throws', async () => {
   expect(await withLock(path, () => Promise.resolve('again'))).toBe('again')
 })
 
-test('withLock() takes over the lock of a process that has exited', async () => {
+test('a process keeps its lock while it is paused, and loses it as soon as it is killed', async () => {
   const path = join(directory, 'c')
-  await writeFile(path, `${spawnSync('true').pid}\n`)
-  expect(await withLock(path, () => Promise.resolve('mine'))).toBe('mine')
+  const child = spawn(process.execPath, ['-e', holding(path)])
+  onTestFinished(() => void child.kill('SIGKILL'))
+  await once(child.stdout, 'data')
+  // 0.2.0 respects only this content.
+  expect(await readFile(path, 'utf8')).toBe(`${child.pid}\n`)
+  child.kill('SIGSTOP')
+  expect(await waitFor(path)).toBe('ERR_LOCKED')
+  child.kill('SIGKILL')
+  await once(child, 'exit')
+  expect(await waitFor(path)).toBe(0)
 })
 
-test('withLock() takes over the lock of an earlier process with the same pid, as in a container', async () => {
-  const path = join(directory, 'g')
-  await writeFile(path, `${process.pid}\n`)
-  expect(await withLock(path, () => Promise.resolve('mine'))).toBe('mine')
+testUnless(needs('Linux', process.platform === 'linux'))(
+  'two worker threads take turns, also if one is terminated',
+  async () => {
+    const path = join(directory, 'i')
+    const start = () => {
+      const worker = new Worker(holding(path), { eval: true, stdout: true, execArgv: [] })
+      onTestFinished(async () => void (await worker.terminate()))
+      return { worker, holds: once(worker.stdout, 'data') }
+    }
+    const first = start()
+    await first.holds
+    const second = start()
+    expect(await Promise.race([second.holds, waitFor(path)])).toBe('ERR_LOCKED')
+    await first.worker.terminate()
+    await second.holds
+    await second.worker.terminate()
+    expect(await waitFor(path)).toBeTypeOf('number')
+  },
+)
+
+test.for([
+  ['of this process', process.pid],
+  ['of another process', process.ppid],
+  ['that is unused here', spawnSync('true').pid],
+] as const)(
+  'a lock from another container, with an id %s, lasts ten seconds after its last renewal',
+  async ([, pid]) => {
+    const path = join(directory, 'g')
+    await lockFromOutside(path, pid)
+    // The holder's clock is decades behind.
+    const clock = skippingClock((now) => now <= 15_000 && now % 5_000 === 0 && utimesSync(path, now, now))
+    expect(await waitFor(path, clock)).toBe(25_000)
+  },
+)
+
+test('a holder renews its lock', async () => {
+  const path = join(directory, 'j')
+  await withLock(path, async () => {
+    await utimes(path, 0, 0)
+    await expect.poll(async () => (await stat(path)).mtimeMs).toBeGreaterThan(0)
+  })
 })
 
-test('withLock() does not remove the lock of another process on release', async () => {
-  const path = join(directory, 'h')
-  await withLock(path, () => writeFile(path, `${process.ppid}\n`))
-  expect(await readFile(path, 'utf8')).toBe(`${process.ppid}\n`)
-  await rm(path)
-})
-
-test('withLock() takes over an empty lock file left by a full disk, once it is too old to be in use', async () => {
+test.for([
+  ['0.2.0, whose process runs', `${process.ppid}\n`, 'ERR_LOCKED'],
+  ['0.2.0, whose process has exited', `${spawnSync('true').pid}\n`, 10_000],
+  ['0.2.0, with the id of this process', `${process.pid}\n`, 10_000],
+  ['a full disk', '', 10_000],
+] as const)('a lock without a holder file lasts only while its process runs: %s', async ([, content, outcome]) => {
   const path = join(directory, 'd')
-  await writeFile(path, '')
-  const writtenIn = (ms: number) => utimes(path, new Date(), new Date(Date.now() + ms))
-  await writtenIn(3_600_000)
-  const taken = withLock(path, () => Promise.resolve('mine'))
-  expect(await Promise.race([taken, sleep(100, 'waits')])).toBe('waits')
-  await writtenIn(-2_000)
-  expect(await taken).toBe('mine')
+  await writeFile(path, content)
+  expect(await waitFor(path)).toBe(outcome)
+  await rm(path, { force: true })
+})
+
+test('a holder that has lost its lock neither saves the keyring nor removes the new lock', async () => {
+  const folder = await mkdtemp(join(directory, 'h'))
+  onTestFinished(() => rm(folder, { recursive: true }))
+  const path = join(folder, 'keys')
+  const keyring = await createKeyringFile(path, { passphrase: 'correct horse', logN: 14 })
+  const before = await readFile(path)
+  const rotation = keyring.exclusively('rotate', async () => {
+    await lockFromOutside(`${path}.rotate.lock`, process.pid)
+    await keyring.save()
+  })
+  await expect(rotation).rejects.toMatchObject({ code: 'ERR_LOCKED' })
+  expect(await readFile(path)).toEqual(before)
+  expect(await readdir(folder)).toEqual(['keys', 'keys.rotate.lock', 'keys.rotate.lock.holder'])
 })
 
 test('withLock() admits one holder at a time, even if several callers take over a stale lock', async () => {
   const path = join(directory, 'e')
-  const { pid } = spawnSync('true')
+  spawnSync(process.execPath, ['-e', holding(path).replace("console.log('held')", 'process.exit()')])
+  const [pid, holder] = [await readFile(path), await readFile(`${path}.holder`)]
   let [inside, most] = [0, 0]
   const action = async () => {
     most = Math.max(most, ++inside)
@@ -72,7 +158,8 @@ test('withLock() admits one holder at a time, even if several callers take over 
     inside--
   }
   for (let round = 0; round < 25; round++) {
-    await writeFile(path, `${pid}\n`)
+    await writeFile(path, pid)
+    await writeFile(`${path}.holder`, holder)
     await Promise.all([1, 2, 3, 4, 5].map(() => withLock(path, action)))
   }
   expect(most).toBe(1)

@@ -1,110 +1,149 @@
 /**
- * Lets one process at a time write a file, such as a client's keyring or memory. Two at once would each lose the other's changes.
- * A lock file names its holder. The lock of a process that has ended is taken over.
+ * Lets one thread at a time write a file, such as a client's keyring or memory. Two at once would each lose the other's changes.
+ *
+ * The lock file holds only a process id, because 0.2.0 takes over a lock with any other content. A second file beside it names the
+ * holder's thread. If the host can tell whether that thread runs, its answer decides. Otherwise, as between containers, the lock
+ * is a lease: the holder renews the file's time, and loses the lock when it stops doing so.
  */
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { readFile, rm, stat } from 'node:fs/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { CipherlogError } from '@cipherlog/core'
+import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import { CipherlogError, sleep, systemClock, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
+import { hasEnded, pidIn, threadName, threadState } from '@cipherlog/core/processes'
 
 /** Longer than a command takes, and short enough to notice one that hangs. */
 const waitMsMax = 60_000
-/** A lock that has no holder after this time was left by a crash or a full disk. */
-const writeMsMax = 1_000
-/**
- * Locks of this process. A lock with its process id that is not among them is older, because containers use the same
- * ids again.
- */
-const held = new Set<string>()
+const pollMs = 20
+const renewalMs = 1_000
+const leaseMs = 10_000
+
+/** The holder files of locks that this thread failed to remove. It still runs, so only it knows that they are free. */
+const leftBehind = new Set<string>()
+
+/** A lock as a waiting thread finds it. */
+interface FoundLock {
+  readonly pid: number | undefined
+  /** The content of the holder file. Undefined: 0.2.0 holds the lock, or the file is just being written or removed. */
+  readonly holder: string | undefined
+  /** Changes with each renewal, and with each new holder. */
+  readonly version: string
+}
 
 /**
  * Runs `action` while it holds the lock at `path`.
- * @throws CipherlogError `ERR_LOCKED` if another process holds it for a minute
+ * @param action - calls `requireHeld` right before it replaces what the lock guards. That throws `ERR_LOCKED` if the thread was
+ *   paused for so long that it has lost its lease.
+ * @throws CipherlogError `ERR_LOCKED` if another thread holds it for a minute
  */
-export async function withLock<T>(path: string, action: () => Promise<T>): Promise<T> {
-  const deadline = performance.now() + waitMsMax
-  while (!acquire(path)) {
-    if (await isAbandoned(path)) await removeAbandoned(path)
-    else if (performance.now() > deadline) throw await locked(path)
-    else await sleep(20)
+export async function withLock<T>(
+  path: string,
+  action: (requireHeld: () => void) => Promise<T>,
+  clock: TimedClock = systemClock,
+): Promise<T> {
+  const holder = `${process.pid}\n${threadName()}\n${toHex(systemRandom.bytes(8))}\n`
+  await acquire(path, holder, clock)
+  const isHeld = (): boolean => find(path)?.holder === holder
+  const requireHeld = (): void => {
+    if (!isHeld()) {
+      const message = `The lock ${path} was removed, or another command took it over while this one was paused; run this one again.`
+      throw new CipherlogError('ERR_LOCKED', message)
+    }
+    utimesSync(path, new Date(), new Date())
   }
+  const renewals = setInterval(() => {
+    try {
+      requireHeld()
+    } catch {
+      // The action gets the error from its own call, before it changes anything.
+    }
+  }, renewalMs).unref()
   try {
-    return await action()
+    return await action(requireHeld)
   } finally {
-    letGo(path)
+    clearInterval(renewals)
+    leftBehind.add(holder)
+    if (isHeld()) remove(path)
+    leftBehind.delete(holder)
   }
 }
 
-/** Synchronous, so that no other action of this process finds the lock without its entry in `held`. */
-function letGo(path: string): void {
-  held.delete(path)
-  try {
-    // If this command was paused for long while it wrote the lock, another one may have taken it over. That lock stays.
-    if (pidIn(readFileSync(path, 'utf8')) === process.pid) rmSync(path)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+async function acquire(path: string, holder: string, clock: TimedClock): Promise<void> {
+  const deadline = clock.monotonic() + waitMsMax
+  let found: FoundLock | undefined
+  // The clocks of two hosts differ, and a machine may sleep, so a lease is measured in this thread's own waits.
+  let unchangedMs = 0
+  while (!create(path, holder)) {
+    const before = found
+    found = find(path)
+    if (found?.version !== before?.version) unchangedMs = 0
+    if (found !== undefined && isAbandoned(found, unchangedMs)) await removeAbandoned(path, found, clock)
+    else if (clock.monotonic() > deadline) throw locked(path, found?.pid)
+    else await sleep(clock, pollMs)
+    unchangedMs += pollMs
   }
 }
 
 /** Synchronous, so that the lock is without a holder only while it is being written. */
-function acquire(path: string): boolean {
+function create(path: string, holder: string): boolean {
   try {
     writeFileSync(path, `${process.pid}\n`, { flag: 'wx', mode: 0o600 })
-    held.add(path)
+    writeFileSync(holderFile(path), holder, { mode: 0o600 })
     return true
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
-    // The file was created but not written, because the disk is full.
-    rmSync(path, { force: true })
+    const { code, syscall, path: failed } = error as NodeJS.ErrnoException
+    if (code === 'EEXIST') return false
+    // A full disk leaves an empty file. But if the lock could not even be opened, it may be that of another thread.
+    if (syscall !== 'open' || failed === holderFile(path)) remove(path)
     throw error
   }
+}
+
+/** In this order, so that the holder file of the next holder stays. */
+function remove(path: string): void {
+  rmSync(holderFile(path), { force: true })
+  rmSync(path, { force: true })
 }
 
 /**
  * Locks are removed one at a time and after a second check. Otherwise another command that has just taken the lock over
  * could lose it.
  */
-function removeAbandoned(path: string): Promise<void> {
-  return withLock(`${path}.abandoned`, async () => {
-    if (await isAbandoned(path)) await rm(path, { force: true })
-  })
+function removeAbandoned(path: string, { version }: FoundLock, clock: TimedClock): Promise<void> {
+  const removeIfSame = async (): Promise<void> => {
+    if (find(path)?.version === version) remove(path)
+  }
+  return withLock(`${path}.abandoned`, removeIfSame, clock)
 }
 
-async function isAbandoned(path: string): Promise<boolean> {
+function isAbandoned({ pid, holder }: FoundLock, unchangedMs: number): boolean {
+  const hasExpired = unchangedMs >= leaseMs
+  // 0.2.0 renews nothing, so its lock holds while a process has its id.
+  if (holder === undefined) return hasExpired && (pid === undefined || pid === process.pid || hasEnded(pid))
+  const state = leftBehind.has(holder) ? 'ended' : threadState(holder.split('\n')[1]!)
+  return state === 'unknown' ? hasExpired : state === 'ended'
+}
+
+function find(path: string): FoundLock | undefined {
+  const [content, named] = [read(path), read(holderFile(path))]
+  const stat = statSync(path, { throwIfNoEntry: false })
+  if (content === undefined || stat === undefined) return undefined
+  const pid = pidIn(content)
+  // 0.2.0 leaves the holder file of a lock that it takes over.
+  const holder = pid !== undefined && named?.startsWith(content) === true ? named : undefined
+  return { pid, holder, version: `${stat.ino} ${stat.mtimeMs} ${content} ${named}` }
+}
+
+function read(path: string): string | undefined {
   try {
-    const holder = await holderOf(path)
-    if (holder !== undefined) return holder === process.pid ? !held.has(path) : !isAlive(holder)
-    // In this order: if the file was not written since, it was empty before.
-    return Date.now() - (await stat(path)).mtimeMs > writeMsMax
+    return readFileSync(path, 'utf8')
   } catch (error) {
-    // The lock was released meanwhile.
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
     throw error
   }
 }
 
-/** Process id in the lock; undefined if it is missing or not written yet. */
-async function holderOf(path: string): Promise<number | undefined> {
-  return pidIn(await readFile(path, 'utf8'))
-}
+const holderFile = (path: string): string => `${path}.holder`
 
-function pidIn(text: string): number | undefined {
-  return /^\d{1,10}\n$/.test(text) ? Number(text) : undefined
-}
-
-async function locked(path: string): Promise<CipherlogError> {
-  const pid = await holderOf(path).catch(() => undefined)
+function locked(path: string, pid: number | undefined): CipherlogError {
   const who = pid === undefined ? 'Another command' : `Another command (process ${pid})`
-  const message = `${who} has been using ${path} for a minute; let it finish or end it.`
+  const message = `${who} has been using ${path} for a minute; let it finish or end it. If no command runs, remove that file.`
   return new CipherlogError('ERR_LOCKED', message, { details: pid === undefined ? {} : { pid } })
-}
-
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0)
-    return true
-  } catch (error) {
-    // EPERM: the process runs and belongs to another user.
-    return (error as NodeJS.ErrnoException).code === 'EPERM'
-  }
 }

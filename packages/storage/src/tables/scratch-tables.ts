@@ -1,9 +1,10 @@
 /** Tables that last for one job, in a private folder that is removed afterwards. */
 import { hash } from 'node:crypto'
 import { lstat, mkdtemp, readdir, rm } from 'node:fs/promises'
-import { hostname, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
+import { hasEnded, pidScope } from '@cipherlog/core/processes'
 import { LevelTables } from './level-tables.ts'
 
 /**
@@ -32,10 +33,10 @@ export async function withScratchTables<T>(use: (tables: LevelTables) => Promise
   }
 }
 
-/** Also removes the folders that killed processes of this user and host have left. */
+/** Also removes the folders that killed processes of this user, host and container have left. */
 async function createScratch(parent: string): Promise<string> {
   const uid = process.getuid?.() ?? 0
-  const prefix = `cipherlog-tables-${hash('sha256', `${uid} ${hostname()}`).slice(0, 8)}-`
+  const prefix = `cipherlog-tables-${hash('sha256', pidScope()).slice(0, 8)}-`
   for (const name of await readdir(parent)) {
     if (!name.startsWith(prefix) || !hasEnded(parseInt(name.slice(prefix.length)))) continue
     // Anybody can make a folder with such a name, and another command may be removing it too.
@@ -43,12 +44,4 @@ async function createScratch(parent: string): Promise<string> {
     if (left?.uid === uid) await rm(join(parent, name), { recursive: true, force: true })
   }
   return mkdtemp(join(parent, `${prefix}${process.pid}-`))
-}
-
-function hasEnded(pid: number): boolean {
-  try {
-    return !process.kill(pid, 0)
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'ESRCH'
-  }
 }

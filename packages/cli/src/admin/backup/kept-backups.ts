@@ -54,10 +54,11 @@ export async function makeBackup<T>(
   make: (to: string, earlier: readonly string[]) => Promise<T>,
 ): Promise<T> {
   const attempt = `${folder}.unfinished`
-  return withLock(`${attempt}.lock`, async () => {
+  return withLock(`${attempt}.lock`, async (requireHeld) => {
     await requireAbsent(folder)
     await rm(attempt, { recursive: true, force: true })
     const made = await make(attempt, [])
+    requireHeld()
     await rename(attempt, folder)
     await syncDirectory(dirname(folder))
     return made
@@ -83,7 +84,7 @@ export async function addBackupTo<T>(
   if (isBackup(folder))
     throw new UsageError(`${folder} holds a single backup, and --keep needs a folder for several; name another folder.`)
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  return withLock(join(folder, '.lock'), async () => {
+  return withLock(join(folder, '.lock'), async (requireHeld) => {
     const leftovers = (await readdir(folder)).filter((name) => name.startsWith(unfinished))
     const complete = await backupsIn(folder)
     const earlier = [...leftovers.map((name) => join(folder, name)), ...complete]
@@ -95,6 +96,7 @@ export async function addBackupTo<T>(
       for (const name of leftovers) await rm(join(folder, name), { recursive: true })
       throw error
     })
+    requireHeld()
     await rename(attempt, path)
     await replaceLink(folder, basename(path))
     const all = await backupsIn(folder)

@@ -39,9 +39,10 @@ export function addWitness(program: CliCommand): void {
       if (address === undefined) throw new UsageError(`${listen} is not host:port, such as ${listenDefault}.`)
       const stop = stopSignal()
       // Two processes could sign two histories.
-      await withLock(join(folder, 'lock'), async () => {
+      await withLock(join(folder, 'lock'), async (requireHeld) => {
         const { vkey, url, origins, server } = await runWitness(folder, address, {
           clock: systemClock,
+          requireHeld,
           warn: (text) => output.note(text),
           onSplitView: (origin, evidence) =>
             output.result(

@@ -12,6 +12,8 @@ import { Witness } from './witness.ts'
 
 export interface WitnessHost {
   readonly clock: Pick<Clock, 'now'>
+  /** Throws if another process has taken the folder over. */
+  readonly requireHeld?: () => void
   /** For the operator of the witness. */
   readonly warn: (text: string) => void
   /** Called once for each log that has signed two histories, with the file that holds the evidence. */
@@ -30,7 +32,7 @@ export interface RunningWitness {
 export async function runWitness(
   folder: string,
   address: { readonly host: string; readonly port: number },
-  { clock, warn, onSplitView }: WitnessHost,
+  { clock, requireHeld, warn, onSplitView }: WitnessHost,
 ): Promise<RunningWitness> {
   const { name, secretKey } = await readWitnessKey(folder)
   const key = { name, type: cosignatureKeyType, publicKey: publicKeyOf(secretKey) } as const
@@ -42,7 +44,7 @@ export async function runWitness(
     name,
     secretKey,
     logs: () => logs.keys,
-    store: signedNotes(folder, key),
+    store: signedNotes(folder, key, requireHeld),
     clock,
     onSplitView: (origin, [before, offered]) => {
       const logKeys = logs.keys.filter((log) => log.name === origin).map(formatVkey)

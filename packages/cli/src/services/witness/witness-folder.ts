@@ -80,7 +80,7 @@ export class KnownLogs {
 }
 
 /** @param key - verifies what was read: the witness has signed each of these notes. */
-export function signedNotes(folder: string, key: VerifierKey): WitnessStore {
+export function signedNotes(folder: string, key: VerifierKey, requireHeld?: () => void): WitnessStore {
   const fileOf = (origin: string): string => join(folder, files.signed, toHex(sha256(utf8(origin))))
   const known = new Map<string, string | undefined>()
   return {
@@ -89,6 +89,7 @@ export function signedNotes(folder: string, key: VerifierKey): WitnessStore {
       return known.get(origin)
     },
     async write(origin, note) {
+      requireHeld?.()
       await replaceContent(fileOf(origin), note, 0o600)
       known.set(origin, note)
     },

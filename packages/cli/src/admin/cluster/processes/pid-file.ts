@@ -2,14 +2,13 @@
  * Finds the nodes that run in the background. After a while a process id may belong to another program. So a process
  * counts as a node only if its command line names the node's own configuration.
  */
-import { execFile } from 'node:child_process'
-import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { promisify } from 'node:util'
 import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
+import { commandLine, pidIn } from '@cipherlog/core/processes'
 import type { NodeFiles } from '../layout.ts'
 
-const run = promisify(execFile)
 /** Time limit for a node to stop. After it, the command reports that the node hangs. */
 const stopMsMax = 30_000
 const pollMs = 50
@@ -102,10 +101,6 @@ function readPidFile(node: NodeFiles): string | undefined {
   }
 }
 
-function pidIn(content: string): number | undefined {
-  return /^\d{1,10}\n$/.test(content) ? Number(content) : undefined
-}
-
 function isBeingWritten(node: NodeFiles): boolean {
   const age = Date.now() - (statSync(node.pidFile, { throwIfNoEntry: false })?.mtimeMs ?? 0)
   return age >= 0 && age < writeMsMax
@@ -113,32 +108,12 @@ function isBeingWritten(node: NodeFiles): boolean {
 
 const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT'
 
-/** The process id may belong to another program by now. */
-async function isNode(node: NodeFiles, pid: number): Promise<boolean> {
-  return (await commandLine(pid)).includes(node.configFile)
-}
-
-/** Empty if there is no such process. */
-async function commandLine(pid: number): Promise<string> {
-  try {
-    const { stdout } = await run('ps', ['-ww', '-o', 'args=', '-p', String(pid)])
-    return stdout
-  } catch (error) {
-    // ps exits with 1 if it finds no process.
-    if ((error as { code?: unknown }).code === 1) return ''
-    if (isMissing(error) && process.platform === 'linux') return commandLineInProc(pid)
-    throw error
-  }
-}
-
-/** Slim container images have no `ps`. */
-async function commandLineInProc(pid: number): Promise<string> {
-  const read = () => readFileSync(`/proc/${pid}/cmdline`, 'utf8')
-  try {
-    // The file is empty for a moment while a process loads its program.
-    return read() || (await sleep(100).then(read))
-  } catch (error) {
-    if (isMissing(error) || (error as NodeJS.ErrnoException).code === 'ESRCH') return ''
-    throw error
-  }
+/** The process id may belong to another program by now. The node may have been started through another path to its folder. */
+async function isNode({ configFile }: NodeFiles, pid: number): Promise<boolean> {
+  const line = await commandLine(pid)
+  if (line.includes(configFile)) return true
+  const named = / run --config (\/.+)$/s.exec(line)?.[1]
+  if (named === undefined || !existsSync(named) || !existsSync(configFile)) return false
+  const [its, own] = [statSync(dirname(named)), statSync(dirname(configFile))]
+  return its.dev === own.dev && its.ino === own.ino
 }

@@ -1,5 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process'
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { writeFileSync } from 'node:fs'
+import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
@@ -62,26 +63,19 @@ test('of two commands that start a node at the same moment, one is refused, and 
 
 test('`down` finds a node that restarts while `down` checks whether the old process has exited', async () => {
   const node = nodeFiles(directory, 4)
-  const tools = join(directory, 'tools')
   await mkdir(node.directory, { recursive: true })
-  await mkdir(tools)
   const again = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
   const ended = new Promise((resolve) => again.once('exit', (_code, signal) => resolve(signal)))
   // The question about the ended process is answered after the node runs again.
   const { pid } = spawnSync('true')
   await writeFile(node.pidFile, `${pid}\n`)
-  const script = `#!/bin/sh
-case "$*" in *" ${pid}") echo ${again.pid} > '${node.pidFile}'; exit 1;; esac
-exec cat "/proc/$5/cmdline"
-`
-  await writeFile(join(tools, 'ps'), script, { mode: 0o755 })
-  vi.stubEnv('PATH', `${tools}:${process.env['PATH']}`)
+  const stopping = stopRunning(node)
+  writeFileSync(node.pidFile, `${again.pid}\n`)
   try {
-    expect(await stopRunning(node)).toBe(true)
+    expect(await stopping).toBe(true)
     expect(await ended).toBe('SIGTERM')
     expect(await readdir(node.directory)).toEqual([])
   } finally {
-    vi.unstubAllEnvs()
     again.kill('SIGKILL')
   }
 })
@@ -107,4 +101,22 @@ test('`down` stops a node on a machine without ps', async ({ onTestFinished }) =
   await writeFile(node.pidFile, `${child.pid}\n`)
   vi.stubEnv('PATH', node.directory)
   expect([await stopRunning(node), await ended, await runningPid(node)]).toEqual([true, 'SIGTERM', undefined])
+})
+
+test('a node is found in any locale and through any path to its folder, and no other node is', async ({
+  onTestFinished,
+}) => {
+  const [node, linked, other] = ['журнал 1', 'link', 'other'].map((name) => nodeFiles(join(directory, name), 1))
+  const words = ['run', '--config', node!.configFile]
+  const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', ...words])
+  onTestFinished(() => void child.kill('SIGKILL'))
+  onTestFinished(() => void vi.unstubAllEnvs())
+  for (const each of [node!, other!]) {
+    await mkdir(each.directory, { recursive: true })
+    await writeFile(each.configFile, '')
+    await writeFile(each.pidFile, `${child.pid}\n`)
+  }
+  await symlink('журнал 1', join(directory, 'link'))
+  vi.stubEnv('LC_ALL', 'POSIX')
+  expect(await Promise.all([node!, linked!, other!].map(runningPid))).toEqual([child.pid, child.pid, undefined])
 })
