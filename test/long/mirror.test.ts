@@ -58,6 +58,8 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   }
   await expect.poll(async () => (await fetch(`${mirror}/logs.json`)).status).toBe(200)
   await untilAudited(([root]) => root! > 300)
+  const watch = () => command('audit', 'watch', mirror, '--once')
+  expect(await watch()).toMatchObject({ code: 0, out: expect.stringMatching(/  \d{3,} leaves/) })
 
   await cluster.operator.enableGroups()
   await cluster.operator.setPlacement({ paused: true })
@@ -81,6 +83,7 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   const files = await readdir(join(store.folder, 'bucket'), { recursive: true })
   expect(files.filter((path) => path.endsWith('tile/bundle'))).toHaveLength(4)
   expect(files.filter((path) => path.includes('body'))).toEqual([])
+  expect(await watch()).toMatchObject({ code: 0, out: expect.stringContaining('3 groups') })
   const line = blockOf('sh')
     .replace(/https:\S+/, mirror)
     .replace('trust-policy.cbor', cluster.profile.trustPolicyFile)

@@ -29,6 +29,8 @@ export interface MirroredLogs {
   /** The root logs before a restore, oldest first. */
   readonly older: readonly MirroredLog[]
   readonly groups: readonly MirroredLog[]
+  /** The directory of groups with its proof, in base64. A monitor cannot derive it, because it replays nothing. */
+  readonly directory?: string | undefined
 }
 
 /** The state of one log in the bucket. */
@@ -52,7 +54,7 @@ export class TrailMirror {
   }
 
   /** Calls must not overlap. After a failure, the next call continues with the tile that failed. */
-  async update({ root, older, groups }: MirroredLogs): Promise<void> {
+  async update({ root, older, groups, directory }: MirroredLogs): Promise<void> {
     const replaced = [...this.#copies].flatMap(([folder, { partials, size }]) =>
       [...partials].filter(([, fullAt]) => fullAt <= size).map(([path]) => ({ folder, path, partials })),
     )
@@ -66,6 +68,7 @@ export class TrailMirror {
       root: await this.#copy(root),
       older: await copyAll(older),
       groups: await copyAll(groups),
+      directory,
     }
     await this.#writeText('logs.json', JSON.stringify(index))
     // A full tile replaces its partial ones. They have stayed for one more update, for readers that just missed the full one.

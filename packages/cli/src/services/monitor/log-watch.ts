@@ -18,7 +18,7 @@ import {
   type WatchDepth,
 } from './followed-log.ts'
 import { followGroups, hasGroups, openGroupList, type GroupReport } from './group-logs.ts'
-import type { RemoteTrail } from './remote-trail.ts'
+import { mirroredTrail, type RemoteTrail } from './remote-trail.ts'
 
 export type { GroupReport, WatchDepth }
 
@@ -83,7 +83,13 @@ export class LogWatch {
    */
   async look(): Promise<WatchReport> {
     const faults: Faults = new Map()
-    const { trails, trustPolicy, depth } = this.#options
+    const { trustPolicy, depth } = this.#options
+    // A host that fails here is asked as a plain trail, and that reports its fault.
+    const trails = await Promise.all(
+      this.#options.trails.map(
+        async (trail) => (await recordingFaults(new Map(), trail.url, () => mirroredTrail(trail.url))) ?? trail,
+      ),
+    )
     const asked = await Promise.all(
       trails.map((trail) => recordingFaults(faults, trail.url, () => askReplica(trail, trustPolicy))),
     )
@@ -108,7 +114,7 @@ export class LogWatch {
     const [list] = lists
       .filter((each) => each !== undefined && each.view.checkpoint.size <= (root?.size ?? 0))
       .toSorted((a, b) => b!.view.checkpoint.size - a!.view.checkpoint.size)
-    const followed = list && (await followGroups(list, groups, this.#options))
+    const followed = list && (await followGroups(list, groups, { trails, trustPolicy, depth }))
     if (followed !== undefined && this.#state !== undefined) this.#state = { ...this.#state, groups: followed.seen }
     return {
       state: this.#state,

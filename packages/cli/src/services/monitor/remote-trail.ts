@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { get as httpGet, type IncomingMessage } from 'node:http'
 import { get as httpsGet } from 'node:https'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, fromBase64, utf8ToString } from '@cipherlog/core'
 import { tileBytes, type ReadTile } from '@cipherlog/merkle/tree'
 import { entriesPath, entryBytesMax, parseEntryBundle, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 
@@ -29,11 +29,14 @@ export interface RemoteTrail {
 }
 
 /** @param url - the URL of a node, such as https://127.0.0.1:7101, or of the folder that holds `checkpoint`. */
-export function remoteTrail(url: string): RemoteTrail {
+export const remoteTrail = (url: string): RemoteTrail => trailAt(url, [404])
+
+/** @param absences - the status codes that stand for a missing file. */
+function trailAt(url: string, absences: readonly number[]): RemoteTrail {
   const { origin, pathname } = new URL(url)
   const base = pathname === '/' ? `${origin}/trail` : `${origin}${pathname.replace(/\/+$/, '')}`
   const get = (path: string, bytesMax: number): Promise<Uint8Array | undefined> =>
-    fetchFile(`${base}/${path}`, bytesMax)
+    fetchFile(`${base}/${path}`, bytesMax, absences)
   /** Partial files may have gone once the full one is there. */
   const grown = async (pathOf: (width?: number) => string, width: number, bytesMax: number): Promise<Uint8Array> => {
     const part = width === tileWidthMax ? undefined : await get(pathOf(width), bytesMax)
@@ -56,18 +59,50 @@ export function remoteTrail(url: string): RemoteTrail {
   }
 }
 
-async function fetchFile(url: string, bytesMax: number): Promise<Uint8Array | undefined> {
+/**
+ * The root log of a node's mirror, as its index shows it now (docs/operating/mirror.md).
+ * @returns undefined if `url` has no such index.
+ * @throws CipherlogError `ERR_UNAVAILABLE`
+ */
+export async function mirroredTrail(url: string): Promise<RemoteTrail | undefined> {
+  const base = url.replace(/\/+$/, '')
+  const bytes = await fetchFile(`${base}/logs.json`, 2 * groupsBytesMax)
+  if (bytes === undefined) return undefined
+  let index: { root?: { checkpoint?: unknown } | null; directory?: unknown } | null
+  try {
+    index = JSON.parse(utf8ToString(bytes)) as typeof index
+  } catch {
+    // A static host may answer every request with a page of its own.
+    return undefined
+  }
+  const [note, directory] = [index?.root?.checkpoint, index?.directory]
+  const folder = typeof note === 'string' ? /^[^\n]*\/([\da-f]{16}\/0{32}\/\d{1,15})\n/.exec(note)?.[1] : undefined
+  if (folder === undefined) return undefined
+  // A bucket that the reader may not list answers 403 for a missing file.
+  const beside = (log: string): RemoteTrail => trailAt(`${base}/${log}`, [403, 404])
+  const groups = async () => (typeof directory === 'string' ? fromBase64(directory) : undefined)
+  return { ...beside(folder), url, groups, beside }
+}
+
+async function fetchFile(
+  url: string,
+  bytesMax: number,
+  absences: readonly number[] = [404],
+): Promise<Uint8Array | undefined> {
   const signal = AbortSignal.timeout(answerMsMax)
   try {
     const request = url.startsWith('https:')
       ? httpsGet(url, { signal, rejectUnauthorized: false })
       : httpGet(url, { signal })
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
-    if (response.statusCode === 404) {
+    if (absences.includes(response.statusCode ?? 0)) {
       response.resume()
       return undefined
     }
-    if (response.statusCode !== 200) throw unavailable(`${url} answers ${response.statusCode}`)
+    if (response.statusCode !== 200) {
+      response.destroy()
+      throw unavailable(`${url} answers ${response.statusCode}`)
+    }
     const chunks: Uint8Array[] = []
     let bytes = 0
     for await (const chunk of response as AsyncIterable<Uint8Array>) {

@@ -4,11 +4,14 @@
  *
  * Invariant: no failure of the mirror stops or delays the node. It becomes a finding, and the next update tries again.
  */
-import { toHex, type Clock, type Logger } from '@cipherlog/core'
+import { create, toBinary } from '@bufbuild/protobuf'
+import { GetGroupsResponseSchema } from '@cipherlog/api'
+import { toBase64, toHex, type Clock, type Logger } from '@cipherlog/core'
 import { openMirror, type MirroredLog, type MirroredLogs, type TrailReader } from '@cipherlog/storage'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import type { Problem } from '../../problem.ts'
+import { getGroups } from '../api/read-calls.ts'
 import type { NodeContext } from '../node-context.ts'
 
 export interface MirroringOptions {
@@ -30,8 +33,10 @@ export function mirroringOf(
   const url = `${config.mirror.location.replace(/\/+$/, '')}/${selfId}`
   let mirror: ReturnType<typeof openMirror> | undefined
   const update = async (signal: AbortSignal): Promise<void> => {
+    // First, so that the mirrored root log reaches the checkpoint that proves it.
+    const directory = await directoryOf(groups)
     const logs = logsToMirror(groups)
-    if (logs !== undefined) await (mirror ??= openMirror(url, signal)).update(logs)
+    if (logs !== undefined) await (mirror ??= openMirror(url, signal)).update({ ...logs, directory })
   }
   const onFailure = (): void => metrics.mirrorFailures.inc()
   const mirroring = new Mirroring({ update, intervalMs: config.mirror.intervalMs, selfId, clock, logger, onFailure })
@@ -59,6 +64,13 @@ function logsToMirror(groups: NodeGroups): MirroredLogs | undefined {
       return log !== undefined && sizeOf(log) >= (recorded?.treeSize ?? 0) && sizeOf(root) >= attested ? [log] : []
     }),
   }
+}
+
+/** The addresses of the nodes are left out, so that a monitor of the mirror puts no load on the cluster. */
+async function directoryOf({ root }: NodeGroups): Promise<string | undefined> {
+  if (root.ledger.directory === undefined || logOf(root.trail) === undefined) return undefined
+  const answer = create(GetGroupsResponseSchema, await getGroups(root.replica))
+  return toBase64(toBinary(GetGroupsResponseSchema, { ...answer, nodes: [] }))
 }
 
 function logOf(trail: TrailReader | undefined): MirroredLog | undefined {
