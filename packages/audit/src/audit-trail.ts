@@ -11,6 +11,8 @@ import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { policyChain as policyChainCodec, type Seen, type TrustPolicy } from '@cipherlog/format'
 import { fillWraps, type State, type StateMachine } from '@cipherlog/machine'
 import { createInlineVerifier, type ProofVerifier } from '@cipherlog/proof'
+import type { Rescue } from '@cipherlog/format/rescue'
+import type { Restores } from '@cipherlog/registry'
 import { CheckpointsOfLogs, openTrustedTree, type TrustedTree } from './checkpoints.ts'
 import { ErasedBodies } from './erased-bodies.ts'
 import { checkFiles } from './files-check.ts'
@@ -132,7 +134,7 @@ export async function rebuildState(
 export async function rebuildInto(
   store: ReplayStore,
   source: TrailSource,
-  options: Parameters<typeof rebuildState>[1] & { readonly checksOnly?: boolean | undefined },
+  options: Parameters<typeof rebuildState>[1] & Unsigned & { readonly checksOnly?: boolean | undefined },
 ): Promise<RebuiltState> {
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
   const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options)
@@ -172,6 +174,11 @@ export async function rebuildInto(
   return { report, groups: serving, state, policyChain: chainBefore(trusted, trusted.links.length) }
 }
 
+interface Unsigned {
+  /** The ends of a rescue that this very process has made, and that operators are yet to sign. Never take them from a file. */
+  readonly rescue?: Rescue | undefined
+}
+
 interface Audited {
   readonly report: AuditReport
   readonly trusted: TrustedTree | undefined
@@ -181,7 +188,11 @@ interface Audited {
   readonly wrapDigests: readonly State[]
 }
 
-async function audit(store: ReplayStore, source: TrailSource, options: AuditOptions & Watchers): Promise<Audited> {
+async function audit(
+  store: ReplayStore,
+  source: TrailSource,
+  options: AuditOptions & Watchers & Unsigned,
+): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
   const { verifier = createInlineVerifier(), signatures } = options
   const tools: ReplayTools = { verifier, signatures, machines }
@@ -191,7 +202,9 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
   const tally: Tally = { leaves: {}, verdicts: {}, erased }
   const ofLogs = new CheckpointsOfLogs(earlier)
   const ofThisLog = earlier.filter(({ origin }) => origin === undefined)
-  const trusted = await openTrustedTree(reader, trustPolicy, ofThisLog, ofLogs)
+  const unsigned = [{ start: { rescue: options.rescue, startedAt: 0 } }]
+  const trusted = await openTrustedTree(reader, trustPolicy, ofThisLog, ofLogs, { groupStarts: unsigned })
+  const restores = { groupStarts: [...(trusted?.policy.groupStarts ?? []), ...unsigned] }
   const wrapDigests: State[] = []
   let replayed: ReplayResult | undefined
   let groups: AuditedGroups | undefined
@@ -211,7 +224,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
       name: nameOf(trusted),
       tally,
       chain: new PolicyChainCheck(trusted, remarks),
-      transactions: transactions.ofRoot(),
+      transactions: transactions.ofRoot(Infinity, trusted.tail?.cosigned),
       onLeaf: watch.files,
     })
     erased.isBeforeOlderTrails = false
@@ -225,6 +238,7 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
         trails,
         erased,
         ofLogs,
+        restores,
         watchers: options,
       })
       if (older !== 'unavailable') {
@@ -241,6 +255,8 @@ async function audit(store: ReplayStore, source: TrailSource, options: AuditOpti
           store,
           erased,
           ofLogs,
+          // An earlier rescue has no say about the groups that have begun since.
+          restores: { groupStarts: unsigned },
           earlier: older?.groups,
           watchers: options,
           transactions,
@@ -296,6 +312,7 @@ interface OlderOptions {
   readonly wrapDigests: State[]
   readonly trails: GroupTrails
   readonly ofLogs: CheckpointsOfLogs
+  readonly restores: Restores
   readonly erased: ErasedBodies
   readonly watchers: Watchers
 }
@@ -336,6 +353,7 @@ async function replayOlder(
         ofLogs,
         watchers,
         earlier: older?.groups,
+        restores: options.restores,
         ends: start.groups,
         transactions,
       }))
@@ -374,7 +392,7 @@ async function replayOne(
   const reader = await TrailReader.open(source, remarks)
   const { start: _, ...anyStart } = trustPolicy
   const policy = generation === trustPolicy.generation ? trustPolicy : { ...anyStart, generation }
-  const trusted = await openTrustedTree(reader, policy, [end], options.ofLogs)
+  const trusted = await openTrustedTree(reader, policy, [end], options.ofLogs, options.restores)
   if (trusted === undefined) return undefined
   const observe = watchers.observer?.ofLog(trusted.checkpoint.origin, end.treeSize)
   const watch = (total: number) => watchLog(watchers, total, `generation ${generation}`, observe)
@@ -383,7 +401,7 @@ async function replayOne(
     name: nameOf(trusted),
     tally: { leaves: {}, verdicts: {}, erased },
     chain: new PolicyChainCheck(trusted, remarks),
-    transactions: transactions.ofRoot(end.treeSize),
+    transactions: transactions.ofRoot(end.treeSize, trusted.tail?.cosigned),
     onLeaf: watch(trusted.checkpoint.size).files,
   })
   if (!files.sound || remarks.problemCount > 0) return undefined

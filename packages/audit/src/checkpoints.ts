@@ -7,9 +7,19 @@
  */
 import { CipherlogError, decode, PolicyError, utf8ToString } from '@cipherlog/core'
 import { policyChain as policyChainCodec, type PolicyChainLink, type Seen, type TrustPolicy } from '@cipherlog/format'
+import type { RescuedLog } from '@cipherlog/format/rescue'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { noteBytesMax, openCheckpoint, parseNote, parseVkey, type NoteSignature } from '@cipherlog/merkle/verify'
-import { noteKeysOf, openPolicyChain, type PolicyView, type VerifiedCheckpoint } from '@cipherlog/registry'
+import {
+  isLostTree,
+  openRescuedEnd,
+  tailOf,
+  type Restores,
+  noteKeysOf,
+  openPolicyChain,
+  type PolicyView,
+  type VerifiedCheckpoint,
+} from '@cipherlog/registry'
 import type { Remarks } from './report.ts'
 import type { TrailReader } from './trail-reader.ts'
 import type { KnownRoot } from './tree-check.ts'
@@ -23,6 +33,8 @@ export interface TrustedTree {
   readonly checkpoint: VerifiedCheckpoint
   /** Roots that the tree must have at other sizes. */
   readonly known: readonly KnownRoot[]
+  /** Set if a rescue has ended the log. */
+  readonly tail: RescuedLog | undefined
 }
 
 /** Checkpoints from before that name their log. The audit of that log takes them, and none may be left. */
@@ -52,12 +64,14 @@ type EarlierCheckpoint = Seen & { readonly origin?: string | undefined }
 /**
  * Reads and verifies policy chain and notes. Undefined, with problems, if no checkpoint is accepted.
  * @param earlier - checkpoints that the auditor has verified before.
+ * @param restores - those of later generations, which may have ended this log.
  */
 export async function openTrustedTree(
   reader: TrailReader,
   trustPolicy: TrustPolicy,
   earlier: readonly Seen[],
   ofLogs: CheckpointsOfLogs,
+  restores: Restores,
 ): Promise<TrustedTree | undefined> {
   const { remarks } = reader
   const chainBytes = await readTop(reader, 'policy-chain', policyChainBytesMax)
@@ -73,7 +87,11 @@ export async function openTrustedTree(
   })
   if (trustPolicy.start !== undefined && policy.generation === trustPolicy.generation)
     known.push(rootOf(trustPolicy.start, 'The start of the trust policy'))
-  for (const seen of [...earlier, ...ofLogs.take(policy.origin)]) known.push(earlierRoot(seen))
+  const tail = tailOf(restores, policy.origin)
+  known.push(...keptRoots([...earlier, ...ofLogs.take(policy.origin)], tail, remarks))
+  const text = tail && note && remarks.attempt('checkpoint', () => utf8ToString(note))
+  const end = text === undefined ? undefined : openRescuedEnd(restores, policy.origin, text)
+  if (end !== undefined) return { policy, signedGenesis, links, checkpoint: end, known, tail }
 
   // Outside witnesses sign later than the quorum, so the two notes may differ. The one that the witnesses have signed is
   // audited.
@@ -112,7 +130,7 @@ export async function openTrustedTree(
     const message = `${source} has ${size} leaves, but this trail has only ${accepted.size}. Fetch the newest trail. If this is the newest, the log has lost leaves, for example in a restore.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', where, message)
   }
-  return { policy, signedGenesis, links, checkpoint: accepted, known }
+  return { policy, signedGenesis, links, checkpoint: accepted, known, tail }
 }
 
 async function readTop(reader: TrailReader, path: string, bytesMax: number): Promise<Uint8Array | undefined> {
@@ -123,7 +141,16 @@ async function readTop(reader: TrailReader, path: string, bytesMax: number): Pro
   return reader.whole(path, bytesMax)
 }
 
-export const earlierRoot = (seen: Seen): KnownRoot => rootOf(seen, 'A checkpoint verified before')
+/** The roots of checkpoints from before. One that a rescue has lost is a problem, but no fork. */
+export function keptRoots(earlier: readonly Seen[], tail: RescuedLog | undefined, remarks: Remarks): KnownRoot[] {
+  return earlier.flatMap((seen) => {
+    const root = rootOf(seen, 'A checkpoint verified before')
+    if (!isLostTree(tail, seen)) return root
+    const message = `${root.source} has ${root.size} leaves, and the rescue of this log has not kept all of them.`
+    remarks.problem('ERR_AUDIT_ROLLED_BACK', root.where, message)
+    return []
+  })
+}
 
 function rootOf({ treeSize, rootHash }: Seen, source: string): KnownRoot {
   return { size: treeSize, rootHash, source, where: 'what the auditor knows' }

@@ -21,6 +21,7 @@ import {
   type CommandBundle,
   type ListedErasures,
 } from '@cipherlog/format'
+import type { SettleLeaf } from '@cipherlog/format/rescue'
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
 import { checkOperation, claimOperation } from '@cipherlog/registry'
 import type { Remarks } from './report.ts'
@@ -91,6 +92,13 @@ export class ErasedBodies {
       names: new Set(names.map(([namespace, key]) => keyName(namespace, key))),
       subjects: new Set(subjects.map(toHex)),
     })
+  }
+
+  /** Records the erasures that a rescue has added to a log. */
+  seeSettled(leaf: number, { generation, names = [], subjects = [] }: SettleLeaf): void {
+    this.#generation = generation
+    for (const [namespace, key] of names) this.#seeErasure(keyName(namespace, key), leaf, 0)
+    for (const [keyset, subject] of subjects) this.#erasedInBatch.add(subjectName(keyset, subject))
   }
 
   /** Records the end of a batch. The erasure of a subject covers all envelopes before the end of its batch. */
@@ -243,7 +251,7 @@ export class ErasedBodies {
 }
 
 /** Undefined for arguments of an application's own machine, which may have operations of the same names. */
-function argumentsIn(args: Uint8Array): CommandArguments | undefined {
+export function argumentsIn(args: Uint8Array): CommandArguments | undefined {
   try {
     return decode(commandArguments, args)
   } catch (error) {

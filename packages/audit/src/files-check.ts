@@ -1,6 +1,7 @@
 /** The first pass of an audit: reads every file of a trail, and finds changes in single files. */
 import { decode } from '@cipherlog/core'
 import { leafKinds, leafRecord, verdicts, type LeafRecord } from '@cipherlog/format'
+import type { RescuedLog } from '@cipherlog/format/rescue'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrustedTree } from './checkpoints.ts'
 import type { SeeLeaf } from './groups/transaction-check.ts'
@@ -27,6 +28,7 @@ export interface FilesOptions {
 /** The result of the first pass over a log. */
 export interface CheckedFiles extends Pick<FilesOptions, 'store' | 'name'> {
   readonly sound: boolean
+  readonly tail: RescuedLog | undefined
   readonly quarantines: readonly FoundQuarantine[]
   readonly hasAllBodyPacks: boolean
   /** The namespaces in which bodies are zeros. */
@@ -36,12 +38,24 @@ export interface CheckedFiles extends Pick<FilesOptions, 'store' | 'name'> {
 /** The first pass. Returns whether all files are consistent. The signed root is checked separately. */
 export async function checkFiles(
   reader: TrailReader,
-  trusted: Pick<TrustedTree, 'checkpoint' | 'known'>,
+  trusted: Pick<TrustedTree, 'checkpoint' | 'known' | 'tail'>,
   { tally, store, name, chain, transactions, onLeaf = () => {} }: FilesOptions,
 ): Promise<CheckedFiles> {
   const { remarks } = reader
   const { size, rootHash } = trusted.checkpoint
-  const tree = new TreeCheck(reader, size, rootHash, [...trusted.known, ...store.knownRoots(name)])
+  const { tail } = trusted
+  if (tail !== undefined) {
+    store.forgetAbove(name, tail)
+    const message = `The end of this log was signed by operators in a rescue. By their account, replicas had cosigned ${tail.cosigned} leaves, survivors held ${tail.held}, and the rescue added ${tail.end.treeSize - tail.held}.`
+    remarks.finding('rescued', 'checkpoint', message)
+  }
+  const ofTail = (tail ? [...tail.checkpoints, tail.end] : []).map((seen) => ({
+    size: seen.treeSize,
+    rootHash: seen.rootHash,
+    source: 'The rescue',
+    where: 'policy-chain',
+  }))
+  const tree = new TreeCheck(reader, size, rootHash, [...trusted.known, ...ofTail, ...store.knownRoots(name)])
   const quarantines: FoundQuarantine[] = []
   let sound = true
   let hasAllBodyPacks = true
@@ -64,6 +78,9 @@ export async function checkFiles(
         if (recorded?.kind === leafKinds.quarantine) {
           quarantines.push({ signed: leaf.signed, logIndex: recorded.logIndex })
         }
+        if (checked.kind === leafKinds.settle && leaf.index < (tail?.held ?? Infinity)) {
+          remarks.problem('ERR_AUDIT_REPLAY', `leaf ${leaf.index}`, 'Only a rescue may add such a leaf, and none has.')
+        }
         if (leaf.index === size - 1 && checked.kind !== leafKinds.batchRecord) {
           remarks.problem('ERR_AUDIT_CHECKPOINT', 'checkpoint', `Its last leaf, ${leaf.index}, is not a batch record.`)
         }
@@ -80,7 +97,7 @@ export async function checkFiles(
   chain?.finish(size)
   findBeyond(reader, size)
   sound &&= whole && size > 0 && !tree.damaged
-  return { store, name, sound, quarantines, hasAllBodyPacks, zeroedNamespaces: tally.erased.namespaces }
+  return { store, name, tail, sound, quarantines, hasAllBodyPacks, zeroedNamespaces: tally.erased.namespaces }
 }
 
 /** The leaf record of a sound leaf; undefined for a batch record. */

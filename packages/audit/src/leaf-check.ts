@@ -13,9 +13,11 @@ import {
   leafRecord,
   signedCommandBundle,
   splitBodies,
+  unsignedLeaf,
   verdictName,
   zeroedCommands,
 } from '@cipherlog/format'
+import { settleLeaf } from '@cipherlog/format/rescue'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import type { ErasedBodies } from './erased-bodies.ts'
 import type { Remarks } from './report.ts'
@@ -33,6 +35,7 @@ const kindNames: Readonly<Record<number, string>> = {
   [leafKinds.checkpoints]: 'checkpoints of groups',
   [leafKinds.decide]: 'request to decide',
   [leafKinds.decisions]: 'decisions of the root log',
+  [leafKinds.settle]: 'settlement of a rescue',
   [leafKinds.order]: 'order',
   [leafKinds.members]: 'exchange of members',
   [leafKinds.registry]: 'word of the root log',
@@ -70,6 +73,8 @@ export function checkLeaf(leaf: TrailLeaf, tally: Tally, remarks: Remarks): { ki
     }
     if (kind === leafKinds.commandBundle) checkBodies(leaf, verdicts ?? [], logTime, tally.erased)
     else checkNoBody(leaf)
+    if (kind === leafKinds.settle)
+      tally.erased.seeSettled(leaf.index, decode(settleLeaf, decode(unsignedLeaf, leaf.signed)[0]))
     // A malformed event could hide a change of cosigners.
     if (kind === leafKinds.keyEvent)
       tally.erased.retention.seeEvent(decodeKeyEvent(leaf.signed).event.operation, logTime)

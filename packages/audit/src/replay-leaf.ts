@@ -38,7 +38,6 @@ import {
   type Successor,
 } from '@cipherlog/machine'
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
-import type { Registry } from '@cipherlog/registry'
 import { describeDifference } from './difference.ts'
 import { announcedBodyBytes, kindOf } from './leaf-check.ts'
 import { byTheRules, LeafProblem } from './leaf-problem.ts'
@@ -91,6 +90,8 @@ export interface ReplayStart {
   readonly quarantines: readonly FoundQuarantine[]
   /** Set for a generation above 0. */
   readonly older?: OlderGeneration | undefined
+  /** A rescue has added the leaves from this one on. */
+  readonly held?: number | undefined
   /** Set for a group. */
   readonly group?: BeginningGroup | undefined
 }
@@ -101,8 +102,22 @@ export interface BeginningGroup {
   readonly inherit: (state: State) => Promise<Successor>
   /** For a merged group, the final state of the right predecessor. */
   readonly right?: State | undefined
-  /** The root log, which holds the key events that the group syncs. */
-  readonly root: { readonly registry: Registry; readonly roots: TableMap<string> }
+  /** The signed key events of the root log after a number, up to an attestation. @throws {@link LeafProblem} */
+  readonly eventsAfter: (number: number, attestation: Attestation) => Uint8Array[]
+}
+
+/** What a `registry` leaf says of the root log. */
+export interface Attestation {
+  readonly size: number
+  readonly rootHash: Uint8Array
+  readonly registryHead: BatchRecord['registryHead']
+}
+
+/** Nothing is verified here. @throws DecodeError */
+export function attestationIn(signed: Uint8Array): Attestation {
+  const { rootBatchRecord, tlogProof } = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
+  const { size, rootHash } = parseCheckpoint(parseNote(parseTlogProof(tlogProof).checkpoint).text)
+  return { size, rootHash, registryHead: decode(batchRecord, rootBatchRecord).registryHead }
 }
 
 /** Leaves whose signatures are verified together. */
@@ -189,10 +204,12 @@ export class Replay {
    * @param firstBatch - with leaf 0, the record of leaf 1.
    * @throws {@link LeafProblem}; errors of the verifier, which are no fault of the trail.
    */
-  async step(leaf: TrailLeaf, firstBatch?: Uint8Array): Promise<void> {
+  async step(leaf: TrailLeaf, firstBatch?: Uint8Array): Promise<Leaf> {
     if (this.#made.length === 0) {
       const ledger = this.#ledger
-      this.#made.push(...(await (ledger === undefined ? this.#begin(leaf, firstBatch) : this.#make(ledger, leaf))))
+      this.#made.push(
+        ...(await (ledger === undefined ? this.begin(leaf.signed, firstBatch) : this.#make(ledger, leaf))),
+      )
     }
     const expected = this.#made.shift()!
     if (!equalBytes(expected.record, leaf.record)) {
@@ -202,6 +219,7 @@ export class Replay {
       throw new LeafProblem('The signed bytes in the pack do not belong to this leaf.')
     }
     if (!this.trustsVerdicts) this.leavesReplayed++
+    return expected
   }
 
   /** The leaves that follow from this one, itself first. */
@@ -224,7 +242,8 @@ export class Replay {
       const { signed } = leaf
       const body = kind === leafKinds.registry ? this.#eventsSince(ledger, leaf) : (leaf.body ?? emptyBytes)
       const erased = isBundle && !this.trustsVerdicts ? erasedIn(ledger, signed, body) : []
-      const plan = ledger.plan({ kind, signed, body, wrapsIncluded: false, erased, ...onTrust }, stamp)
+      const isOfRescue = leaf.index >= (this.#start.held ?? Infinity)
+      const plan = ledger.plan({ kind, signed, body, wrapsIncluded: false, erased, isOfRescue, ...onTrust }, stamp)
       if (plan.outcome === 'refused') throw plan.error
       if (plan.outcome === 'duplicate') throw new LeafProblem(`The leaf repeats leaf ${plan.answer.leaf}.`)
       const commands = plan.opened?.bundle.heads.length
@@ -240,8 +259,8 @@ export class Replay {
     return [made]
   }
 
-  /** A log begins with two leaves. */
-  async #begin({ signed }: TrailLeaf, firstBatch: Uint8Array | undefined): Promise<Leaf[]> {
+  /** A log begins with two leaves. Only a rescue calls this itself, because a group that no survivor has needs no trail. */
+  async begin(signed: Uint8Array, firstBatch?: Uint8Array): Promise<Leaf[]> {
     const { cluster, older, group, quarantines } = this.#start
     const successor = await group?.inherit(this.state)
     if (older !== undefined && older.state !== this.state) await copyPairs(older.state, this.state)
@@ -264,21 +283,7 @@ export class Replay {
 
   /** The key events that a group synced with this leaf. Its trail leaves them out, because the root log has them. */
   #eventsSince({ registry }: Ledger, { signed }: TrailLeaf): Uint8Array {
-    const { root } = this.#start.group!
-    const { rootBatchRecord, tlogProof } = decode(registryLeaf, decode(unsignedLeaf, signed)[0])
-    const { size, rootHash } = parseCheckpoint(parseNote(parseTlogProof(tlogProof).checkpoint).text)
-    const { number } = decode(batchRecord, rootBatchRecord).registryHead
-    const known = root.roots.get(size)
-    if (known === undefined || number > root.registry.head.number) {
-      const message = `The group synced with a root log of ${size} leaves, which the root log's trail does not reach; copy that trail last.`
-      throw new LeafProblem(message, 'ERR_AUDIT_ROLLED_BACK')
-    }
-    if (known !== toHex(rootHash)) {
-      const message = `The root log showed the group a different tree of ${size} leaves. Keep both trails: they prove a fork.`
-      throw new LeafProblem(message, 'ERR_AUDIT_FORK')
-    }
-    const events = []
-    for (let next = registry.head.number + 1; next <= number; next++) events.push(root.registry.event(next)!.signed)
+    const events = this.#start.group!.eventsAfter(registry.head.number, attestationIn(signed))
     return events.length === 0 ? emptyBytes : encode(followedEvents, events)
   }
 
@@ -328,7 +333,7 @@ export class Replay {
  * Commands without a body. The first pass has found out whether each was erased. An application's own machine may decide by
  * its bodies.
  */
-function erasedIn({ registry }: Ledger, signed: Uint8Array, body: Uint8Array): number[] {
+export function erasedIn({ registry }: Ledger, signed: Uint8Array, body: Uint8Array): number[] {
   const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
   const zeroed = zeroedCommands(heads, splitBodies(heads, body, ['ciphertext', 'proof']))
   return zeroed.filter((command) => registry.namespace(heads[command]!.namespace)?.application === undefined)

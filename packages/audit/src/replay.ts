@@ -17,7 +17,7 @@ import type { TrailReader } from './trail-reader.ts'
 import { wrongRoot } from './tree-check.ts'
 import type { LogWatch } from './watch.ts'
 
-export interface ReplayOptions extends Omit<ReplayStart, 'quarantines'> {
+export interface ReplayOptions extends Omit<ReplayStart, 'quarantines' | 'held'> {
   readonly files: CheckedFiles
   /** Number of leaves; default: all under the checkpoint. */
   readonly size?: number | undefined
@@ -54,7 +54,7 @@ export async function replay(
   { size = checkpoint.size, onLeaf, files, cluster, older, group }: ReplayOptions,
 ): Promise<ReplayResult> {
   const { store, name, quarantines } = files
-  const start = { cluster, quarantines, older, group }
+  const start = { cluster, quarantines, older, group, held: files.tail?.held }
   // One of the problems may be that the trail lacks the root of the earlier replay.
   const resumed = reader.remarks.problemCount === 0 ? await resume(start, tools, files, size) : undefined
   const ledger = resumed ?? begin(start, tools, files)

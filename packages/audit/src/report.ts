@@ -17,6 +17,8 @@ export type FindingCode =
   | 'unknown file'
   /** Leaves that the checkpoint does not cover yet, so nothing proves them. Normal in a live trail. */
   | 'beyond the checkpoint'
+  /** The last leaves of a log were signed by operators in a rescue, and not by its replicas. */
+  | 'rescued'
   /** Sealed values were erased. Their heads and verdicts were checked, and their contents were not. */
   | 'erased'
   /** Verdicts and sums were taken from the cosigned records, not computed again. */

@@ -10,6 +10,7 @@ import { clusterId, cosignerSet, cosignersMax, formatVersion, groupId, seen, sig
 import { roleSignature } from './genesis.ts'
 import { place } from './group-directory.ts'
 import { listedErasures, listedErasuresBytesMax } from './listed-erasures.ts'
+import { rescue } from './rescue.ts'
 
 /** Groups that served data when a cluster was backed up. */
 export const restoredGroupsMax = 1024
@@ -41,6 +42,7 @@ export const groupStart = record(
      */
     groups: [11, array(record('restored-group', { group: [1, groupId], end: [2, seen] }), restoredGroupsMax, 1)],
     erasures: [12, listedErasures],
+    rescue: [13, rescue],
   },
 )
 export type GroupStart = TypeOf<typeof groupStart>
@@ -72,7 +74,7 @@ export const successorStart = record(
 )
 export type SuccessorStart = TypeOf<typeof successorStart>
 
-/** Largest group start: it lists seven replicas, 64 bytes for each group, and erasures. */
+/** Largest group start: it lists seven replicas, 64 bytes for each group, and erasures, which share their room with a rescue. */
 export const groupStartBytesMax = 8192 + 64 * restoredGroupsMax + listedErasuresBytesMax
 export const signedGroupStart = tuple(bytes(1, groupStartBytesMax), array(roleSignature, 16, 1))
 export type SignedGroupStart = TypeOf<typeof signedGroupStart>

@@ -9,7 +9,7 @@ export const leafRecord = record(
   'leaf-record',
   {
     /** Any kind but `batchRecord`: batch records have a format of their own, which begins with the same keys. */
-    kind: [1, refine(uint(14), (kind) => (kind === leafKinds.batchRecord ? 'that is a batch record' : undefined))],
+    kind: [1, refine(uint(15), (kind) => (kind === leafKinds.batchRecord ? 'that is a batch record' : undefined))],
     group: [2, groupId],
     logIndex: [3, uint()],
     logTime: [4, timeMs],

@@ -35,6 +35,8 @@ export const leafKinds = {
   members: 13,
   /** A group syncs with the root log. */
   registry: 14,
+  /** A rescue finishes a log (rules 6). No entry of a running log has this kind. */
+  settle: 15,
 } as const
 
 /** Kinds of log entries: leaf kinds keep their number. */

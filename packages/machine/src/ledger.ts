@@ -27,6 +27,7 @@ import {
   lastingQuarantinesSince,
   batchLeavesMax,
   Registry,
+  rescueRules,
   rulesVersionMax,
   unknownRules,
   type KeyRange,
@@ -222,7 +223,7 @@ export class Ledger {
     const bytes = state.get(stateKeys.ledger)
     if (bytes === undefined) return undefined
     const stored = decodeStored(storedLedger, bytes)
-    if (stored.rulesVersion > rulesVersionMax) {
+    if (stored.rulesVersion > rulesVersionMax && stored.rulesVersion !== rescueRules) {
       throw unknownRules(`The log follows rules ${stored.rulesVersion}`, stored.rulesVersion)
     }
     const registry = await openRegistry(state)

@@ -27,6 +27,7 @@ export {
   routingKeyOf,
   rangeContains,
   successorId,
+  verifyCheckpointOrEnd,
   verifyGroupCheckpoint,
   type KeyRange,
   type RootAttestation,
@@ -49,6 +50,7 @@ export {
 } from './verify/group-orders.ts'
 export type { GroupSettings, NodeEntry } from './events/check-groups.ts'
 export { openPolicyChain, PolicyView, type PolicySet } from './verify/policy-chain.ts'
+export { isLostLeaf, isLostTree, openRescuedEnd, rescuedNote, tailOf, type Restores } from './verify/rescued-end.ts'
 export { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 export {
   noteKeysOf,
@@ -135,6 +137,7 @@ export {
   retentionFromEndSince,
   lastingQuarantinesSince,
   unerasedConditionsSince,
+  rescueRules,
   rulesVersionMax,
   retentionSince,
   snapshotsByBytesSince,
@@ -230,3 +233,4 @@ export {
   type OutcomeAsJson,
 } from './model/own-machines.ts'
 export { lossInJson, refusingLoss } from './model/json-loss.ts'
+export { changesPolicy } from './events/operator-sets.ts'

@@ -31,7 +31,7 @@ import { changesPolicy, checkEventSignatures, operatorsAfter } from './events/op
 import { ownCopy } from './model/own-copy.ts'
 import { openPolicyChain, type PolicyView, splitView } from './verify/policy-chain.ts'
 import { Registry } from './registry.ts'
-import { knowsRules } from './model/rules.ts'
+import { knowsRules, rescueRules } from './model/rules.ts'
 
 /** Bytes of an encoded batch record. */
 const batchRecordBytesMax = 1024
@@ -159,7 +159,8 @@ export function verifyRegistryProof(proof: RegistryProof): ProvenRegistry {
   // A replica that is a little behind must not cost a fold from the genesis.
   const known = folded?.eventDigest(number)
   if (known !== undefined && equalBytes(known, digest)) checkNotBack(number, remembered)
-  const isFolded = folded?.head.number === number && equalBytes(folded.head.digest, digest)
+  const isFolded =
+    folded?.head.number === number && folded.generation === view.generation && equalBytes(folded.head.digest, digest)
   const registry = isFolded ? folded : foldTo(number, view, proof)
   if (!equalBytes(registry.head.digest, digest)) {
     throw unproven('head', `Event ${number} is not the one that the batch record names`)
@@ -251,7 +252,7 @@ function openLastLeaf({ size, rootHash }: VerifiedCheckpoint, proof: RegistryPro
     if (!equalBytes(record.group, proof.trustPolicy.group) || record.firstLeaf + record.leafCount !== size - 1) {
       throw unproven('batch-record', 'The last leaf closes another batch than the checkpoint')
     }
-    if (!knowsRules(record.rulesVersion)) {
+    if (!knowsRules(record.rulesVersion) && record.rulesVersion !== rescueRules) {
       throw unproven('rules', `Rules ${record.rulesVersion} are in effect, install software that knows them`)
     }
     return record

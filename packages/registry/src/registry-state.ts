@@ -316,7 +316,11 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
       return
     case 'restoreGroup': {
       for (const each of indexesInGroup(state, operation))
-        state.indexes.set(each.namespace, { ...each, eventNumber: stamp.number, restoredBy: stamp.number })
+        state.indexes.set(each.namespace, {
+          ...each,
+          eventNumber: stamp.number,
+          restoredBy: Math.max(stamp.number, each.restoredBy + 1),
+        })
       return
     }
     case 'announceBackup': {
@@ -333,11 +337,16 @@ export function applyOperation(state: MutableRegistryState, operation: KeyOperat
 /** Begins a generation: its group start sets the cosigners, and everything else stays. */
 export function applyGroupStart(
   state: MutableRegistryState,
-  { generation, cosigners, registryHead }: GroupStart,
+  { generation, cosigners, registryHead, rescue }: GroupStart,
 ): void {
   const eventNumber = registryHead.number
   state.cosignerSets.push({ set: cosigners, generation, first: true, eventNumber, eventLeaf: 0 })
   claimKeys(state, usesOfCosignerSet(cosigners))
+  if (rescue !== undefined) state.rulesVersion = rescue.rules
+  // Every scan so far has begun at an earlier number, so none of them counts.
+  for (const each of rescue?.hasGaps === undefined ? [] : state.indexes.values()) {
+    state.indexes.set(each.namespace, { ...each, restoredBy: Math.max(eventNumber, each.restoredBy) + 1 })
+  }
 }
 
 function addNamespace(state: MutableRegistryState, definition: NamespaceDefinition, { number }: EventStamp): void {

@@ -6,7 +6,7 @@
  * in which they ended.
  */
 import { emptyBytes, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
-import { group0, type GroupEntry, type GroupStart, type Seen } from '@cipherlog/format'
+import { group0, type GroupEntry, type GroupStart, type ListedErasures, type Seen } from '@cipherlog/format'
 import {
   restoredErasures,
   restoredSuccessor,
@@ -16,9 +16,10 @@ import {
   type Successor,
 } from '@cipherlog/machine'
 import { noteBytesMax, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
-import { originOfGroup, verifyGroupCheckpoint } from '@cipherlog/registry'
-import { earlierRoot, type CheckpointsOfLogs } from '../checkpoints.ts'
+import { openRescuedEnd, tailOf, type Restores, originOfGroup, verifyGroupCheckpoint } from '@cipherlog/registry'
+import { keptRoots, type CheckpointsOfLogs } from '../checkpoints.ts'
 import type { ErasedBodies } from '../erased-bodies.ts'
+import { LeafProblem } from '../leaf-problem.ts'
 import { checkFiles } from '../files-check.ts'
 import type { Tally } from '../leaf-check.ts'
 import { replay, type ReplayResult } from '../replay.ts'
@@ -39,6 +40,7 @@ interface GroupOptions {
   readonly ofLogs: CheckpointsOfLogs
   readonly watchers: Watchers
   readonly transactions: TransactionCheck
+  readonly restores: Restores
   /** The groups of the generations before a restore. */
   readonly earlier?: AuditedGroups | undefined
   /** Where a restore ended groups of this generation. */
@@ -75,6 +77,7 @@ export async function auditGroups(
   if (ledger?.directory === undefined) return undefined
   const { entries } = ledger.directory
   const audited = new Map(earlier)
+  const eventsAfter = eventsOfRoot(root, tailOf(options.restores, ledger.registry.origin)?.cosigned)
   for (const entry of entries.slice(1)) {
     const group = toHex(entry.group)
     if (audited.has(group)) continue
@@ -91,7 +94,9 @@ export async function auditGroups(
       continue
     }
     const ended = before.map(({ group: id }) => (equalBytes(id, group0) ? root : audited.get(toHex(id))?.result))
-    const start = beginning(entry, ended, root, options.erased)
+    const inherited = inheritance(entry, ended, root)
+    if (inherited?.erasures !== undefined) options.erased.seeListed(entry.generation, inherited.erasures)
+    const start = inherited && { ...inherited, eventsAfter }
     const end = ends.find((each) => equalBytes(each.group, entry.group))?.end
     // An earlier replay counts only if it began from the same states. The root log's data do not change after its hand-over.
     const name = [
@@ -132,34 +137,50 @@ export async function openGroupTrails(sources: readonly TrailSource[], remarks: 
   return trails
 }
 
-/** The initial state of the group; undefined if a predecessor was not replayed to its end. */
-function beginning(
-  { group, generation }: GroupEntry,
-  before: readonly (ReplayResult | undefined)[],
-  { ledger, state: rootState, roots }: ReplayResult,
-  erased: ErasedBodies,
-): BeginningGroup | undefined {
+/** @param cosigned - a rescue may have other leaves above this size. The root log's cosignatures and the key events count there. */
+function eventsOfRoot({ lastLedger, roots }: ReplayResult, cosigned = Infinity): BeginningGroup['eventsAfter'] {
+  const { registry } = lastLedger!
+  return (after, { size, rootHash, registryHead: { number } }) => {
+    const known = size > cosigned ? toHex(rootHash) : roots.get(size)
+    if (known === undefined || number > registry.head.number) {
+      const message = `The group synced with a root log of ${size} leaves, which the root log's trail does not reach; copy that trail last.`
+      throw new LeafProblem(message, 'ERR_AUDIT_ROLLED_BACK')
+    }
+    if (known !== toHex(rootHash)) {
+      const message = `The root log showed the group a different tree of ${size} leaves. Keep both trails: they prove a fork.`
+      throw new LeafProblem(message, 'ERR_AUDIT_FORK')
+    }
+    return Array.from({ length: number - after }, (_, i) => registry.event(after + 1 + i)!.signed)
+  }
+}
+
+type Replayed = Pick<ReplayResult, 'state' | 'ledger'>
+
+/** The initial state of the group, and the erasures that a restore lists for it; undefined if a predecessor was not replayed to its end. */
+export function inheritance(
+  { group }: Pick<GroupEntry, 'group'>,
+  before: readonly (Replayed | undefined)[],
+  { ledger, state: rootState }: Replayed,
+): (Omit<BeginningGroup, 'eventsAfter'> & { readonly erasures?: ListedErasures | undefined }) | undefined {
   const states = before.flatMap((log) => log?.state ?? [])
   if (states.length < before.length || ledger === undefined) return undefined
   const isNext = (each: Successor): boolean => equalBytes(each.group, group)
-  const root = { registry: ledger.registry, roots }
   for (const log of before) {
     const successor = log!.ledger!.successors.find(isNext)
     if (successor === undefined) continue
     // The right group of a merge does not name its successor.
     const right = states.find((state) => state !== log!.state)
-    return { inherit: (state) => copyPairs(log!.state!, state).then(() => successor), right, root }
+    return { inherit: (state) => copyPairs(log!.state!, state).then(() => successor), right }
   }
   // The successors of a group that a restore has ended are named by the root log or by the operators.
   const restored = ledger.successors.find(isNext) ?? restoredSuccessor(ledger.registry, group)
   if (restored === undefined || states[0] === undefined) return undefined
   const erasures = restoredErasures(rootState!, restored)
-  if (erasures !== undefined) erased.seeListed(generation, erasures)
   const inherit = async (state: State): Promise<Successor> => {
     await copyPairs(states[0]!, state)
     return takeRootRegistry(state, rootState!, restored)
   }
-  return { inherit, root }
+  return { inherit, erasures }
 }
 
 /** @param end - where a restore ended the group. The rest of the trail is ignored. */
@@ -172,7 +193,7 @@ async function auditGroup(
     end,
   }: { readonly name: string; readonly start: BeginningGroup | undefined; readonly end: Seen | undefined },
   { registry }: Pick<Ledger, 'registry'>,
-  { tools, store, erased, ofLogs, watchers, transactions }: GroupOptions,
+  { tools, store, erased, ofLogs, watchers, transactions, restores }: GroupOptions,
 ): Promise<{ readonly report: AuditedGroup; readonly result?: ReplayResult }> {
   const { remarks } = reader
   const recorded = end ?? entry.recorded
@@ -182,13 +203,17 @@ async function auditGroup(
     const message = `The root log has recorded ${recorded.treeSize} leaves, but this trail has only ${size}. The trail is an older one; fetch the newest.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', 'checkpoint', message)
   }
-  const checkpoint = remarks.attempt('checkpoint', () => verifyGroupCheckpoint(registry, entry, note))
+  const origin = originOfGroup(registry, entry)
+  const tail = tailOf(restores, origin)
+  const checkpoint =
+    openRescuedEnd(restores, origin, note) ??
+    remarks.attempt('checkpoint', () => verifyGroupCheckpoint(registry, entry, note))
   if (checkpoint === undefined) return { report: reportOf(entry) }
   const known =
     recorded === undefined
       ? []
       : [{ size: recorded.treeSize, rootHash: recorded.rootHash, source: 'The root log', where: 'the directory' }]
-  for (const root of ofLogs.take(checkpoint.origin).map(earlierRoot)) {
+  for (const root of keptRoots(ofLogs.take(origin), tail, remarks)) {
     known.push(root)
     if (root.size <= size) continue
     const message = `${root.source} has ${root.size} leaves, but this trail has only ${size}. Fetch the newest trail. If this is the newest, the log has lost leaves, for example in a restore.`
@@ -205,7 +230,7 @@ async function auditGroup(
   const watch = watchLog(watchers, checkpoint.size, `group ${toHex(entry.group)}`, observe)
   const files = await checkFiles(
     reader,
-    { checkpoint, known },
+    { checkpoint, known, tail },
     {
       tally,
       store,

@@ -18,6 +18,7 @@ export type SeeLeaf = (leaf: TrailLeaf, record: LeafRecord) => void
 
 interface Commit {
   readonly leaf: number
+  readonly isInTail: boolean
   readonly deadline: number
   /** In hex. */
   readonly groups: readonly string[]
@@ -41,6 +42,8 @@ interface GroupParts {
   readonly ended: TableMap<SecondLeaf>
   readonly endedIds: TableList<string>
   logTime: number
+  /** A rescue has settled the locks of this group. */
+  isSettled: boolean
 }
 
 /** The end of a group's trail. */
@@ -68,16 +71,24 @@ export class TransactionCheck {
     this.#commitIds = new TableList(tables.create())
   }
 
-  /** @param size - the number of leaves that count. A restore has dropped the others. */
-  ofRoot(size = Infinity): SeeLeaf {
+  /**
+   * @param size - the number of leaves that count. A restore has dropped the others.
+   * @param cosigned - after a rescue, the groups may have seen other decisions from this leaf on.
+   */
+  ofRoot(size = Infinity, cosigned = Infinity): SeeLeaf {
     return ({ index, signed }, record) => {
       if (index >= size) return
-      this.#rootTime = record.logTime
+      if (index < cosigned) this.#rootTime = record.logTime
       if (record.kind !== leafKinds.decide) return
       const { cluster, client, transactions } = decode(decideRequest, decode(signedDecideRequest, signed)[0])
       for (const [i, { descriptor }] of transactions.entries()) {
         if (record.verdicts?.[i] !== verdicts.applied) continue
-        const commit = { leaf: index, deadline: descriptor.deadline, groups: descriptor.groups.map(toHex) }
+        const commit = {
+          leaf: index,
+          isInTail: index >= cosigned,
+          deadline: descriptor.deadline,
+          groups: descriptor.groups.map(toHex),
+        }
         const id = toHex(transactionId(cluster, client, descriptor))
         if (this.#commits.get(id) === undefined) this.#commitIds.add(id)
         this.#commits.set(id, commit)
@@ -93,6 +104,7 @@ export class TransactionCheck {
       ended: new TableMap(this.#tables.create()),
       endedIds: new TableList(this.#tables.create()),
       logTime: 0,
+      isSettled: false,
     }
     let preparedCount = 0
     const countPrepared = (id: string, change: number): void => {
@@ -105,6 +117,7 @@ export class TransactionCheck {
     return ({ index, signed }, { kind, digest, logTime, verdicts: [verdict] = [] }) => {
       if (index >= size) return
       parts.logTime = logTime
+      parts.isSettled ||= kind === leafKinds.settle
       if (kind !== leafKinds.commandBundle) return
       if (verdict === verdicts.prepared) {
         const { cluster, client, transaction } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
@@ -187,7 +200,7 @@ function judgeOf(
   const locked = new Set(ledger?.locks.all.map(({ id }) => toHex(id)))
   // A group hands over only without locks, so one that ended in another way was restored.
   const mayBeRestored = hasEnded && ledger?.hasEnded !== true
-  return (id, { deadline }) => {
+  return (id, { deadline, isInTail }) => {
     const second = parts.ended.get(id)
     if (second?.earlier !== undefined) {
       return {
@@ -198,6 +211,8 @@ function judgeOf(
     if (second?.isApplied === true) return { is: 'applied' }
     if (second !== undefined) return { is: 'missing', because: `operators quarantined leaf ${second.leaf}` }
     if (parts.preparedCounts.get(id) !== undefined) {
+      if (parts.isSettled || isInTail)
+        return { is: 'missing', because: 'a rescue lacked another part, and dropped this one' }
       if (mayBeRestored) return { is: 'missing', because: 'the group was restored before it applied the part' }
       return { is: ledger === undefined || locked.has(id) ? 'unchecked' : 'dropped' }
     }

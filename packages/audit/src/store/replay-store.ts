@@ -6,6 +6,8 @@
  */
 import { fromHex } from '@cipherlog/core'
 import type { State } from '@cipherlog/machine'
+import type { RescuedLog } from '@cipherlog/format/rescue'
+import { isLostTree } from '@cipherlog/registry'
 import type { KnownRoot } from '../tree-check.ts'
 import type { Tables } from './tables.ts'
 
@@ -42,6 +44,7 @@ export class ReplayStore {
   readonly scratch: Tables
   readonly #kept: KeptTables | undefined
   readonly #ids = new Map<string, LogTables<number>>()
+  readonly #lost = new Set<string>()
   #mayContinue: boolean
   /** The logs that this audit has replayed completely, by name. */
   readonly logs = new Map<string, KeptLog>()
@@ -65,17 +68,23 @@ export class ReplayStore {
     await this.#kept?.tables.settle()
   }
 
+  /** Gives up an earlier replay of leaves that a rescue has lost. */
+  forgetAbove(name: string, tail: RescuedLog): void {
+    const log = this.#kept?.logs.get(name)
+    if (log && isLostTree(tail, { treeSize: log.treeSize, rootHash: fromHex(log.rootHash) })) this.#lost.add(name)
+  }
+
   /** The root that the first pass must find in the trail of a log, if that trail is long enough. */
   knownRoots(name: string): KnownRoot[] {
     const log = this.#kept?.logs.get(name)
-    if (log === undefined) return []
+    if (log === undefined || this.#lost.has(name)) return []
     return [{ size: log.treeSize, rootHash: fromHex(log.rootHash), source: 'An earlier replay', where: 'the store' }]
   }
 
   /** The earlier replay of a log, unless it went beyond `size`. */
   earlier(name: string, size: number): (Omit<KeptLog, 'tables'> & { readonly tables: LogTables }) | undefined {
     const log = this.#kept?.logs.get(name)
-    if (log === undefined || log.treeSize > size || !this.#mayContinue) return undefined
+    if (log === undefined || log.treeSize > size || !this.#mayContinue || this.#lost.has(name)) return undefined
     return { ...log, tables: this.#open(name, log.tables) }
   }
 

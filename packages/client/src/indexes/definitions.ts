@@ -44,7 +44,12 @@ export class DefinitionCache {
     const entry = view.current.registry.indexesOf(namespace)
     if (entry?.definitions === undefined) return { entry, indexes: [] }
     let loaded = this.#loaded.get(namespace)
-    if (isFresh || loaded?.entry.eventNumber !== entry.eventNumber || loaded.validUntil <= replicas.clock.monotonic()) {
+    if (
+      isFresh ||
+      loaded?.entry.eventNumber !== entry.eventNumber ||
+      loaded.entry.restoredBy !== entry.restoredBy ||
+      loaded.validUntil <= replicas.clock.monotonic()
+    ) {
       const original = loaded?.entry.eventNumber === entry.eventNumber ? loaded.original : undefined
       const next: Loaded = { entry, definitions: this.#read(entry, original), original, validUntil: Infinity }
       next.definitions.then(

@@ -258,7 +258,12 @@ export class IndexAdmin {
   ): Promise<IndexReport> {
     const { clock } = this.#events.log
     if (repair) await this.#untilSynced(entry!.eventNumber)
-    let scan = begun ?? { since: entry!.eventNumber, records: 0, indexed: 0, cursor: undefined }
+    let scan = begun ?? {
+      since: Math.max(entry!.eventNumber, entry!.restoredBy),
+      records: 0,
+      indexed: 0,
+      cursor: undefined,
+    }
     const duplicates: Duplicate[] = []
     const broken = new Set<string>()
     const counts = indexes.map(({ definition: { name } }) => ({ name, records: 0 }))

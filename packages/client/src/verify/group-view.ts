@@ -14,7 +14,7 @@ import {
   type SuccessorStart,
 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
-import { receiptBytesMax, verifyGroupCheckpoint, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { receiptBytesMax, verifyCheckpointOrEnd, type VerifiedCheckpoint } from '@cipherlog/registry'
 import type { Connection } from '../transport/connection.ts'
 import { checkExtends } from './consistency.ts'
 import type { Directory } from './directory.ts'
@@ -206,7 +206,7 @@ export class GroupView implements LogView {
       if (entry === undefined) {
         throw new PolicyError('ERR_POLICY_ORIGIN', 'The root log names no such group; ask another replica.')
       }
-      const checkpoint = verifyGroupCheckpoint(root.current.policy, entry, note)
+      const checkpoint = verifyCheckpointOrEnd(root.current.policy, entry, note)
       const { recorded } = entry
       if (recorded?.treeSize === checkpoint.size && !equalBytes(recorded.rootHash, checkpoint.rootHash)) {
         throw new VerificationError(

@@ -1,7 +1,8 @@
 /**
  * The directory of a cluster with many logs, as the root log's ledger keeps it (state root algorithm 3).
  *
- * Invariants: entry `i` has number `i`. Entries are added and replaced, never removed. {@link Directory.entries}, root
+ * Invariants: entry `i` has number `i`. Entries are added and replaced, and only a rescue removes any.
+ * {@link Directory.entries}, root
  * and proofs are those of the newest batch record: a change of the open batch is seen by {@link Directory.present}
  * alone.
  */
@@ -14,7 +15,7 @@ import { decodeStored, type State } from '../state/state.ts'
 export class Directory {
   readonly #entries: GroupEntry[] = []
   readonly #encoded: Uint8Array[] = []
-  readonly #tree = new CellTree()
+  #tree = new CellTree()
   /** Entries that the open batch has added or replaced, by number. */
   readonly #changed = new Map<number, GroupEntry>()
 
@@ -77,6 +78,17 @@ export class Directory {
   put(entry: GroupEntry): void {
     invariant(entry.number <= this.presentSize, 'A group was added out of order.', { number: entry.number })
     this.#changed.set(entry.number, entry)
+  }
+
+  /** For a rescue: replaces all entries from the number of the first one on. */
+  replaceFrom(entries: readonly GroupEntry[], state: Pick<State, 'put' | 'delete'>): void {
+    const first = entries[0]!.number
+    this.record(state)
+    for (const { number } of this.#entries.splice(first)) state.delete(groupKeys.entry(number))
+    this.#encoded.length = first
+    this.#tree = new CellTree()
+    for (const [number, bytes] of this.#encoded.entries()) this.#tree.set(number, bytes)
+    for (const entry of entries) this.put(entry)
   }
 
   /**

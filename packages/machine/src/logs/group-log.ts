@@ -30,7 +30,7 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import type { Cells } from '../cells/cells.ts'
-import { groupKeys } from '../state/state-keys.ts'
+import { groupKeys, groupPrefixes } from '../state/state-keys.ts'
 import type { BatchEnd, LogRole, LogSigners, Successor } from './log-role.ts'
 import { decodeStored, readStored, type State } from '../state/state.ts'
 import { readSuccessors, writeSuccessors } from './successors.ts'
@@ -264,6 +264,13 @@ class Members implements LogSigners {
     const { members, exchange } = this.#stored()
     if (exchange === undefined || (exchange.until !== undefined && size > exchange.until)) return [members]
     return size > exchange.leaf ? [exchange.before, members] : [exchange.before]
+  }
+}
+
+/** The signed key events that the group of a state has synced from the root log. */
+export async function* followedEventsIn(state: Pick<State, 'iterate'>): AsyncGenerator<Uint8Array> {
+  for await (const [, value] of state.iterate(groupPrefixes.followedEvents)) {
+    yield decodeStored(storedFollowedEvent, value).signed
   }
 }
 

@@ -5,6 +5,7 @@
 import { encode, RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafKinds, storedKeyEvent, verdicts, type KeyOperation } from '@cipherlog/format'
+import { rescueRules } from '@cipherlog/registry'
 import type { TransitionEnd } from '@cipherlog/format/policy-chain'
 import { checkCircuits, checkKeysOfRules } from '../state/circuits.ts'
 import { checkMayBackUp } from '../logs/backup-point.ts'
@@ -32,8 +33,13 @@ export function planKeyEvent(
   if (log.kind !== 'root') {
     throw new RefusedError('ERR_OTHER_GROUP', 'Key events belong in the root log; send the event there.')
   }
-  const { signed } = proposal
-  const checked = registry.check(signed, { logTime, isEarly, knowsSeen: (checkpoint) => seen.knows(checkpoint) })
+  // A rescue adds events that groups have followed. The checkpoints and the directory of their time are lost.
+  const { signed, isOfRescue = false } = proposal
+  const checked = registry.check(signed, {
+    logTime,
+    isEarly,
+    knowsSeen: (checkpoint) => isOfRescue || seen.knows(checkpoint),
+  })
   if (checked.kind === 'duplicate') {
     const known = registry.event(checked.number)!
     if (known.generation < generation) {
@@ -47,7 +53,7 @@ export function planKeyEvent(
   }
   const { operation, number } = checked.event
   if (operation.type === 'setRules') checkKeysOfRules(operation.circuits ?? [])
-  if (operation.type === 'backup' || operation.type === 'announceBackup') checkMayBackUp(log.directory)
+  if (!isOfRescue && (operation.type === 'backup' || operation.type === 'announceBackup')) checkMayBackUp(log.directory)
   const changed = operation.type === 'restoreGroup' ? afterRestore(log.directory, registry, operation, logTime) : []
   const digest = sha256(signed)
   if (!quarantined) checkKnown(operation, machines)
@@ -55,7 +61,9 @@ export function planKeyEvent(
     outcome: 'accepted',
     proofs: [],
     admission:
-      operation.type === 'setRules' ? { ...operatorsWork, rulesVersion: operation.rulesVersion } : operatorsWork,
+      operation.type === 'setRules' && registry.rulesVersion !== rescueRules
+        ? { ...operatorsWork, rulesVersion: operation.rulesVersion }
+        : operatorsWork,
     run: (_proofs, stamp, leafIndex) => {
       const record = { kind: leafKinds.keyEvent, group, ...stamp, digest }
       // The chain does not change, so operators can sign another event with the same number.

@@ -1,7 +1,7 @@
 /** Passes a proposal to the planner of its kind. */
 import { RefusedError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { entryKinds } from '@cipherlog/format'
+import { entryKinds, leafKinds } from '@cipherlog/format'
 import type { EntryStamp, Proposal } from '../state/entry.ts'
 import type { OpenedBundle } from './open-bundle.ts'
 import { planBundle } from './bundle.ts'
@@ -14,6 +14,7 @@ import { planQuarantine } from './quarantine.ts'
 import { planRegistry } from './root-sync.ts'
 import { planDecide } from '../transactions/decide.ts'
 import { planDecisions } from '../transactions/decisions.ts'
+import { planSettle } from './settle.ts'
 
 /**
  * @param stamp - undefined at admission, when the entry is not in the log yet.
@@ -28,6 +29,8 @@ export function planEntry(
   closedIndex: number,
 ): Planned {
   const { quarantines, log } = context
+  // Half a merge leaves a group that has handed over, and whose data the rescue still needs.
+  if (proposal.kind === leafKinds.settle && proposal.isOfRescue === true) return planSettle(context, proposal)
   if (log.endsWithItsData) checkServes(log)
   const quarantined =
     stamp !== undefined &&

@@ -22,6 +22,8 @@ export interface Proposal {
    * command. They are taken on trust, and the commands change no state. Everything that needs no bodies is checked.
    */
   readonly verdictsOnTrust?: readonly number[]
+  /** A rescue adds the entry above the leaves that survivors held. A replica never sets this. */
+  readonly isOfRescue?: boolean
 }
 
 /** The log index and log time of an entry. */

@@ -313,12 +313,7 @@ export async function eraseListed(
   let isAny = false
   for (const [namespace, key] of listed.names) {
     if (!names.has(namespace) || !rangeContains(range, routingKeyOf(namespace, key))) continue
-    const value = stateKeys.value(namespace, key)
-    const stored = readStored(state, value, storedValue)
-    // No command stands for this erasure, so a record that stays still names the command that wrote it.
-    if (stored?.commitment === undefined) state.delete(value)
-    else state.put(value, encode(storedValue, { ...stored, removed: true }))
-    state.put(stateKeys.erasure(namespace, key), record)
+    eraseName(state, namespace, key, record)
     isAny = true
   }
   for (const id of await envelopesOf(state, listed.subjects, keysets)) {
@@ -326,6 +321,30 @@ export async function eraseListed(
     isAny = true
   }
   if (isAny) state.put(stateKeys.newestErasure, record)
+}
+
+/** Carries out the erasures of names in a `settle` leaf. Those of its subjects follow when the batch ends. */
+export function eraseSettled(
+  state: State,
+  names: ListedErasures['names'],
+  position: StoredErasure,
+  registry: Pick<Registry, 'namespace'>,
+): void {
+  const record = encode(storedErasure, position)
+  for (const [namespace, key] of names) {
+    const { machine, application } = registry.namespace(namespace) ?? {}
+    if (machine === 'kv' && application === undefined) eraseName(state, namespace, key, record)
+  }
+  state.put(stateKeys.newestErasure, record)
+}
+
+function eraseName(state: State, namespace: string, key: Uint8Array, record: Uint8Array): void {
+  const value = stateKeys.value(namespace, key)
+  const stored = readStored(state, value, storedValue)
+  // No command stands for this erasure, so a record that stays still names the command that wrote it.
+  if (stored?.commitment === undefined) state.delete(value)
+  else state.put(value, encode(storedValue, { ...stored, removed: true }))
+  state.put(stateKeys.erasure(namespace, key), record)
 }
 
 async function envelopesOf(

@@ -76,6 +76,8 @@ export function buildGroupStart(parts: {
   readonly groups?: readonly NonNullable<GroupStart['groups']>[number][]
   /** The data that was erased after the backup and must stay erased. */
   readonly erasures?: ListedErasures
+  /** Set if a rescue has finished the old logs. */
+  readonly rescue?: GroupStart['rescue']
 }): Uint8Array {
   const { log, end, registryHead, cosigners, possessions, startedAt, groups = [], erasures } = parts
   const listsNothing = erasures === undefined || erasures.names.length + erasures.subjects.length === 0
@@ -93,6 +95,7 @@ export function buildGroupStart(parts: {
     startedAt,
     ...(groups.length === 0 ? {} : { groups: groups.map(({ group, end }) => ({ group, end })) }),
     ...(listsNothing ? {} : { erasures }),
+    rescue: parts.rescue,
   })
 }
 
@@ -134,6 +137,7 @@ export function checkGroupStart(opened: OpenedGroupStart, log: ContinuedLog): vo
     throw badStart(`Generation ${start.generation} does not follow generation ${log.generation}`)
   }
   if (start.operatorSetVersion !== log.operatorSetVersion) throw badStart('It is signed for another operator set')
+  if (!hasOwnTails(start)) throw badStart('Its rescue names other ends than it continues')
   // A replica with a key of the old log would take part in both logs.
   if (usesOfCosignerSet(start.cosigners).some(({ publicKey }) => log.keyUses.has(toHex(publicKey)))) {
     throw badStart('It names a key that an earlier replica had, and restored replicas have new ones')
@@ -145,6 +149,19 @@ export function checkGroupStart(opened: OpenedGroupStart, log: ContinuedLog): vo
     if (!(cause instanceof CipherlogError)) throw cause
     throw badStart(cause.message.replace(/\.$/, ''), cause)
   }
+}
+
+/** Whether the tails of a rescue are well formed, and agree with the ends from which the new logs continue. */
+function hasOwnTails({ rescue, oldOrigin, end: rootEnd, groups = [] }: GroupStart): boolean {
+  if (rescue === undefined) return true
+  const ends = new Map(groups.map(({ group, end }) => [toHex(group), end]))
+  const origins = new Set(rescue.logs.map(({ origin }) => origin))
+  if (origins.size < rescue.logs.length || !origins.has(oldOrigin)) return false
+  return rescue.logs.every(({ origin, end, cosigned, held, partsFrom }) => {
+    const continued = origin === oldOrigin ? rootEnd : (ends.get(origin.split('/').at(-2) ?? '') ?? end)
+    const isSame = continued.treeSize === end.treeSize && equalBytes(continued.rootHash, end.rootHash)
+    return isSame && cosigned <= held && held <= partsFrom && partsFrom <= end.treeSize
+  })
 }
 
 /** The error for an invalid group start. */

@@ -10,6 +10,7 @@
  * | 3 | also idempotency keys on commands of built-in state machines; conditions, partitions and expiry of `kv` values; negative amounts on counters; names of cells; snapshots by bytes as well as by leaves; keysets whose readers change; operators who change; clients that change their keys; key versions that end; name keys that are replaced; ordered namespaces; namespaces with retention; many logs |
  * | 4 | the erasure of a subject takes effect at its own position; range proofs without a set-up; polls and keys of trustees; an application's own circuits |
  * | 5 | one log decides each idempotency key; namespaces without deletion; erasures need no active key version; conditions on values under earlier name keys see erasures; values that commit to their key; field indexes; appends with a partition, with tags and in transactions |
+ * | 6 | older logs whose ends operators have signed in a rescue |
  *
  * Circuits come with the rules: a log accepts those of the genesis and of every `setRules` since.
  */
@@ -18,8 +19,11 @@ import { modes, type Circuit, type Genesis, type KeyOperation } from '@cipherlog
 import { checkOwnCircuits } from './own-circuits.ts'
 import { refuse, type RegistryRefusalCode } from './refusal.ts'
 
-/** The newest rules that this software knows. It knows all earlier ones too. */
+/** The newest rules that a genesis or a key event can choose. This software knows all earlier ones too. */
 export const rulesVersionMax = 5
+
+/** The rules of a generation that begins with a rescue. Nothing else leads to them. */
+export const rescueRules = 6
 
 /** First rules under which a namespace may name an application's own state machine. */
 export const applicationMachinesSince = 2
@@ -136,7 +140,7 @@ export function acceptsRangeCircuit({ rulesVersion }: { readonly rulesVersion: n
  */
 export const idempotencyKeyMs = 8 * 86_400_000
 
-/** Whether this software knows these rules. */
+/** Whether this software lets a genesis or a key event choose these rules. */
 export function knowsRules(rulesVersion: number): boolean {
   return rulesVersion >= 1 && rulesVersion <= rulesVersionMax
 }
@@ -190,7 +194,8 @@ export function checkSetRules(
   checkOwnCircuits(rulesVersion, circuits)
   const problem = problemOfCircuits(state.genesis.mode, circuits, state.circuits)
   if (problem !== undefined) refuse('ERR_REGISTRY_RULES', problem.message)
-  if (!knowsRules(rulesVersion)) throw unknownRules(`The key event asks for rules ${rulesVersion}`, rulesVersion)
+  if (rulesVersion !== state.rulesVersion && !knowsRules(rulesVersion))
+    throw unknownRules(`The key event asks for rules ${rulesVersion}`, rulesVersion)
 }
 
 /**

@@ -39,6 +39,8 @@ export interface VerifiedCheckpoint {
   readonly witnessedAtSeconds?: number | undefined
   /** Lines by unknown keys. They are not checked and count for nothing. */
   readonly unknownLines: readonly NoteSignature[]
+  /** Operators have signed this end in a rescue, at `cosignedAtSeconds`. No replica and no witness has signed it. */
+  readonly rescued?: true
 }
 
 /** The signatures that a checkpoint must have. */

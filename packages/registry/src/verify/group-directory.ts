@@ -2,7 +2,16 @@
  * The root log's directory entry for a group: its key range, its members, and whether it has ended. An entry is proven
  * under a checkpoint of the root log, whose last leaf contains the root hash of the directory.
  */
-import { compareBytes, concatBytes, decode, encode, fromBase64, utf8, VerificationError } from '@cipherlog/core'
+import {
+  compareBytes,
+  concatBytes,
+  decode,
+  encode,
+  equalBytes,
+  fromBase64,
+  utf8,
+  VerificationError,
+} from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   batchRecord as batchRecordCodec,
@@ -18,6 +27,7 @@ import {
 import { leafHash, origin, parseTlogProof, verifyInclusion } from '@cipherlog/merkle/verify'
 import { type VerifiedCheckpoint, verifyCheckpoint } from './checkpoint-policy.ts'
 import type { PolicyView } from './policy-chain.ts'
+import { checkNotReplaced, openRescuedEnd, type Restores } from './rescued-end.ts'
 
 /** The routing keys that a group serves: `from` is included, and `to` is not. */
 export type KeyRange = Pick<GroupEntry, 'from' | 'to'>
@@ -132,6 +142,20 @@ export function verifyGroupCheckpoint(
     witnesses: [],
     witnessesRequired: 0,
   })
+}
+
+/** As {@link verifyGroupCheckpoint}. For a group that has ended, it also accepts the end that operators have signed in a rescue. */
+export function verifyCheckpointOrEnd(
+  policy: Pick<PolicyView, 'cluster' | 'genesis'> & Restores,
+  entry: GroupEntry,
+  note: string,
+): VerifiedCheckpoint {
+  const { successors, recorded } = entry
+  const end = successors && openRescuedEnd(policy, originOfGroup(policy, entry), note)
+  if (end !== undefined && end.size === recorded?.treeSize && equalBytes(end.rootHash, recorded.rootHash)) return end
+  const checkpoint = verifyGroupCheckpoint(policy, entry, note)
+  checkNotReplaced(policy, checkpoint)
+  return checkpoint
 }
 
 function wrongEntry(what: string): VerificationError {

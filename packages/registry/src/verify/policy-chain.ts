@@ -49,6 +49,7 @@ import {
 } from '../events/operator-sets.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import { badWitnesses, witnessKeys } from './trust-policy.ts'
+import { checkNotReplaced, openRescuedEnd } from './rescued-end.ts'
 
 /** A cosigner set of the chain, with the digest of its event. */
 export interface PolicySet extends CosignerSetEntry {
@@ -198,10 +199,12 @@ export class PolicyView {
    * @throws as {@link verifyCheckpoint}; {@link PolicyError} `ERR_POLICY_GENERATION` if no group start names it.
    */
   verifyEnd(note: string): VerifiedCheckpoint {
-    const { origin, size } = parseCheckpoint(parseNote(note).text)
+    const { origin, size, rootHash } = parseCheckpoint(parseNote(note).text)
     const ended = this.cosignerSets.find(({ generation }) => this.originOf(generation) === origin)
-    if (ended !== undefined && this.endOf(ended.generation)?.start.end.treeSize === size) {
-      return this.#verify(note, size, ended.generation)
+    const end = ended && this.endOf(ended.generation)?.start.end
+    if (ended !== undefined && end?.treeSize === size) {
+      const rescued = equalBytes(end.rootHash, rootHash) ? openRescuedEnd(this, origin, note) : undefined
+      return rescued ?? this.#verify(note, size, ended.generation)
     }
     throw new PolicyError(
       'ERR_POLICY_GENERATION',
@@ -211,6 +214,7 @@ export class PolicyView {
 
   #verify(note: string, claimedSize: number, generation: number): VerifiedCheckpoint {
     const checkpoint = verifyCheckpoint(note, this.#demandFor(claimedSize, generation))
+    checkNotReplaced(this, checkpoint)
     const { size, rootHash } = checkpoint
     const { start, generation: least } = this.trustPolicy
     const end = this.endOf(generation)?.start.end

@@ -32,9 +32,10 @@ import {
   verifyInclusion,
 } from '@cipherlog/merkle/verify'
 import type { VerifiedCheckpoint } from './checkpoint-policy.ts'
-import { openEntry, openRootAttestation, verifyGroupCheckpoint } from './group-directory.ts'
+import { openEntry, openRootAttestation, verifyCheckpointOrEnd } from './group-directory.ts'
 import { ownCopy } from '../model/own-copy.ts'
 import { openPolicyChain, splitView, type PolicyView } from './policy-chain.ts'
+import { isLostTree, tailOf } from './rescued-end.ts'
 
 /** Bytes of an encoded receipt. */
 export const receiptBytesMax = policyChainBytesMax + 524_288
@@ -92,7 +93,10 @@ export function openReceipt(parts: {
   const checkpoint = isEnd(policy, note) ? policy.verifyEnd(note) : policy.verifyCheckpoint(note)
   const next = policy.groupStarts.find(({ start }) => start.oldOrigin === checkpoint.origin)
   const { group } = parts.trustPolicy
-  const endedAt = next?.start.end.treeSize
+  checkWitnessable(checkpoint, parts.trustPolicy)
+  const tail = tailOf(policy, checkpoint.origin)
+  const isLost = isLostTree(tail, { treeSize: checkpoint.size, rootHash: checkpoint.rootHash })
+  const endedAt = isLost ? tail!.held : next?.start.end.treeSize
   const { leafRecord } = receipt
   return openLeaf({ leafRecord, leafIndex, proof, checkpoint, group, bundle: parts.bundle, endedAt })
 }
@@ -119,7 +123,8 @@ function openGroupReceipt(
   const { batchRecord } = openRootAttestation(policy, rootBatchRecord, rootTlogProof)
   const entry = openEntry(entryProof, batchRecord)
   const { index: leafIndex, proof, checkpoint: note } = parseTlogProof(tlogProof)
-  const checkpoint = verifyGroupCheckpoint(policy, entry, note)
+  const checkpoint = verifyCheckpointOrEnd(policy, entry, note)
+  checkWitnessable(checkpoint, trustPolicy)
   const { recorded, group } = entry
   if (recorded?.treeSize === checkpoint.size && !equalBytes(recorded.rootHash, checkpoint.rootHash)) {
     throw splitView(note, checkpoint, recorded.rootHash)
@@ -140,6 +145,14 @@ function openGroupReceipt(
 function isEnd(policy: PolicyView, note: string): boolean {
   const { origin, size } = parseCheckpoint(parseNote(note).text)
   return policy.groupStarts.some(({ start }) => start.oldOrigin === origin && start.end.treeSize === size)
+}
+
+function checkWitnessable({ rescued }: VerifiedCheckpoint, { witnessesRequired }: TrustPolicy): void {
+  if (rescued !== true || witnessesRequired === 0) return
+  throw new PolicyError(
+    'ERR_POLICY_WITNESSES',
+    'The checkpoint was signed by operators in a rescue, so no witness has seen it. Use a receipt from before the rescue, or a trust policy without witnesses.',
+  )
 }
 
 /** Bytes of a signed command bundle. */

@@ -72,6 +72,7 @@ const kindsInWords: Readonly<Record<number, string>> = {
   [leafKinds.handOver]: 'The log hands its data over',
   [leafKinds.checkpoints]: 'Checkpoints of groups',
   [leafKinds.decide]: 'Transactions decided',
+  [leafKinds.settle]: 'Settlement of a rescue',
   [leafKinds.decisions]: 'Decisions from the root log',
   [leafKinds.order]: 'Order to a group',
   [leafKinds.members]: 'Group membership changed',

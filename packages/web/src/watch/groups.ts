@@ -13,7 +13,7 @@ import {
 } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
-import { originOfGroup, verifyGroupCheckpoint, type PolicyView, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { originOfGroup, verifyCheckpointOrEnd, type PolicyView, type VerifiedCheckpoint } from '@cipherlog/registry'
 import { leadersOf, type Said } from './leader.ts'
 import type { NodeClient } from './node-client.ts'
 import type { SeenTrees } from './seen-trees.ts'
@@ -114,7 +114,7 @@ export async function pollGroup({ entry, members, policy, trees, before, now }: 
       }
       try {
         const { checkpoint: note } = await member.checkpoint(id)
-        const checkpoint = verifyGroupCheckpoint(policy, entry, note)
+        const checkpoint = verifyCheckpointOrEnd(policy, entry, note)
         await trees.accept({ trailFile: (path) => member.trailFile(path, id) }, checkpoint, note)
         checkpoints.push(checkpoint)
       } catch (error) {

@@ -31,7 +31,7 @@ import {
   openPolicyChain,
   openRootAttestation,
   originOfGroup,
-  verifyGroupCheckpoint,
+  verifyCheckpointOrEnd,
   type PolicyView,
 } from '@cipherlog/registry'
 import {
@@ -200,7 +200,7 @@ async function followGroup(
       // It has never been a member, or the group has not published anything yet.
       if (bytes === undefined) return undefined
       const note = utf8ToString(bytes)
-      const checkpoint = verifyGroupCheckpoint(list.policy, entry, note)
+      const checkpoint = verifyCheckpointOrEnd(list.policy, entry, note)
       const published: View = { checkpoint, signed: { checkpoint: note, policyChain, group } }
       return { trail, published, others: [], known: () => known && openSeen(known, trustPolicy) }
     })
@@ -226,6 +226,6 @@ function openSeen({ checkpoint: note, policyChain: chain, group, records }: Seen
   const policy = openPolicyChain(policyChain, { ...trust, witnessesRequired: 0 })
   const { entry, rootBatchRecord, rootTlogProof } = group!
   const { batchRecord: word } = openRootAttestation(policy, fromBase64(rootBatchRecord), rootTlogProof)
-  const checkpoint = verifyGroupCheckpoint(policy, openEntry(decode(entryProof, fromBase64(entry)), word), note)
+  const checkpoint = verifyCheckpointOrEnd(policy, openEntry(decode(entryProof, fromBase64(entry)), word), note)
   return { view: { checkpoint, signed: { checkpoint: note, policyChain, group } }, records }
 }

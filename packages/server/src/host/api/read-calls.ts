@@ -44,7 +44,7 @@ export async function getCheckpoint(node: NodeApi): Promise<ResponseOf<'getCheck
   return { checkpoint, policyChain, lastLeaf, proof: [...proof] }
 }
 
-export async function getGroups(root: NodeApi): Promise<ResponseOf<'getGroups'>> {
+export async function getGroups(root: Pick<NodeApi, 'groups'>): Promise<ResponseOf<'getGroups'>> {
   if (root.groups === undefined) throw noGroupSupport()
   const { checkpoint, lastLeaf, proof, entries, nodes } = await root.groups()
   return {

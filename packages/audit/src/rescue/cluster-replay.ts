@@ -1,0 +1,242 @@
+/**
+ * One attempt to replay all logs of a cluster for a rescue. The groups follow from the logs themselves, and not from the
+ * directory: a group begins if every predecessor has reached the end that its first leaf names.
+ */
+import { decode, emptyBytes, encode, equalBytes, toHex } from '@cipherlog/core'
+import { labelledHash, labels } from '@cipherlog/crypto/hash'
+import {
+  group0,
+  leafKinds,
+  policyChain,
+  successorStart,
+  verdicts,
+  type GroupStart,
+  type Seen,
+  type SuccessorStart,
+} from '@cipherlog/format'
+import { restoredSuccessor, type Leaf, type State, type Successor } from '@cipherlog/machine'
+import { changesPolicy, originOfGroup, tailOf } from '@cipherlog/registry'
+import { inheritance } from '../groups/group-trails.ts'
+import { kindOf } from '../leaf-check.ts'
+import { attestationIn, type Attestation, type OlderGeneration } from '../replay-leaf.ts'
+import { erasedByList, erasedInBundle, RescuedErasures } from './erasures.ts'
+import { RebuiltLog, type LogContext, type LogName, type TrailSink } from './rebuilt-log.ts'
+import { unusable } from './sources.ts'
+import { bundleIn } from './trail-copy.ts'
+import { RescuedTransactions } from './transactions.ts'
+
+export interface ReplayOptions extends Omit<LogContext, 'onLeaf'> {
+  /** The most leaves of each log, by origin. */
+  readonly limits: ReadonlyMap<string, number>
+  readonly createTrail: (log: LogName) => Promise<TrailSink>
+  /** Gets each leaf that the sources hold. */
+  readonly onLeaf: (log: RebuiltLog, leaf: Leaf) => void
+}
+
+export class ClusterReplay {
+  /** The logs of all generations by origin, predecessors first. */
+  readonly logs = new Map<string, RebuiltLog>()
+  /** The first leaf of each group. */
+  readonly starts = new Map<RebuiltLog, SuccessorStart>()
+  /** The policy chain that each trail gets. */
+  readonly chains = new Map<RebuiltLog, Uint8Array>()
+  /** The SHA-256 of each envelope's wraps, by its id. */
+  readonly wrapDigests: State
+  readonly transactions: RescuedTransactions
+  readonly erasures = new RescuedErasures()
+  /** The root log of the newest generation so far. */
+  root!: RebuiltLog
+  /** The number of key events that the root log has taken from groups. */
+  eventsAdded = 0
+  readonly #options: ReplayOptions
+
+  constructor(options: ReplayOptions) {
+    this.#options = options
+    this.wrapDigests = options.tables.create()
+    this.transactions = new RescuedTransactions(options.tables)
+  }
+
+  /** The logs of the newest generation. */
+  get current(): RebuiltLog[] {
+    return [...this.logs.values()].filter(({ name }) => !name.isOlder)
+  }
+
+  /** The groups of the newest generation, by id. */
+  get groups(): ReadonlyMap<string, RebuiltLog> {
+    return new Map(this.current.slice(1).map((log) => [log.name.group, log]))
+  }
+
+  /** The logs that have the data. */
+  get serving(): RebuiltLog[] {
+    return this.root.ledger.directory === undefined
+      ? [this.root]
+      : [...this.groups.values()].filter(({ successors }) => successors.length === 0)
+  }
+
+  /** @throws Restart; CipherlogError `ERR_BACKUP_TRAIL` */
+  async run(): Promise<void> {
+    const { policy, signedGenesis, links } = this.#options.sources
+    let older: OlderGeneration | undefined
+    for (const [i, begun] of [undefined, ...policy.groupStarts].entries()) {
+      const generation = begun?.start.generation ?? 0
+      const next = policy.groupStarts[i]?.start
+      const origin = policy.originOf(generation)
+      this.root = await this.#create({ origin, group: toHex(group0), generation, isOlder: next !== undefined })
+      await this.#replay(this.root, begun?.signed ?? signedGenesis, { older }, next?.end)
+      if (next === undefined) await this.#prepareRoot()
+      await this.#replayGroups(next)
+      const chain = encode(policyChain, [
+        signedGenesis,
+        links.slice(0, this.root.ledger.registry.cosignerSets.length - 1),
+      ])
+      for (const log of this.logs.values()) if (!this.chains.has(log)) this.chains.set(log, chain)
+      older = { state: this.root.state, isOnTrust: false, policyChain: chain }
+    }
+  }
+
+  async close(): Promise<void> {
+    for (const { trail } of this.logs.values()) await trail.close()
+  }
+
+  async #create(name: LogName): Promise<RebuiltLog> {
+    const { sources, tools, tables, createTrail } = this.#options
+    const log = new RebuiltLog(name, await createTrail(name), {
+      sources,
+      tools,
+      tables,
+      onLeaf: (of, leaf) => this.#see(of, leaf),
+    })
+    this.logs.set(name.origin, log)
+    return log
+  }
+
+  /** @param end - where operators have ended the log before. */
+  async #replay(
+    log: RebuiltLog,
+    first: Uint8Array,
+    start: Pick<Parameters<RebuiltLog['replay']>[1], 'older' | 'group'>,
+    end: Seen | undefined,
+  ): Promise<void> {
+    const { sources, limits } = this.#options
+    const { origin, isOlder } = log.name
+    const held = isOlder ? tailOf(sources.policy, origin)?.held : undefined
+    const limit = Math.min(end?.treeSize ?? Infinity, limits.get(origin) ?? Infinity)
+    await log.replay(first, { ...start, cluster: sources.policy.cluster, held }, limit)
+    await log.trail.flush({ sync: false })
+    if (!isOlder || log.endsAt(end!)) return
+    throw unusable(
+      `No source has leaf ${log.held} of ${origin}, which is from before the last restore; add a backup or a node that has it`,
+    )
+  }
+
+  async #prepareRoot(): Promise<void> {
+    const { root } = this
+    const { policy, events } = this.#options.sources
+    // Only both quorums can sign the link of the policy chain for such an event.
+    const unsigned = root.ledger.registry.cosignerSets.find(
+      ({ generation, transitionSize = 0 }, i) =>
+        generation === policy.generation &&
+        (transitionSize > root.held || transitionSize !== (policy.cosignerSets[i]?.transitionSize ?? 0)),
+    )
+    if (unsigned !== undefined)
+      throw root.cut(
+        unsigned.eventLeaf,
+        'it changes the cosigners or operators, and no source has the checkpoint of that change',
+      )
+    for (const copy of root.copies) {
+      for await (const { record, signed } of copy.leavesFrom(root.held))
+        if (kindOf(record) === leafKinds.keyEvent) events.add(signed)
+    }
+  }
+
+  /** @param next - the start of the following generation, which has ended these groups. */
+  async #replayGroups(next: GroupStart | undefined): Promise<void> {
+    const { root } = this
+    const { directory, registry, successors } = root.ledger
+    const waiting = successors.map(startOf)
+    const isReached = ({ origin, end }: SuccessorStart['predecessors'][number]): boolean =>
+      origin === root.name.origin || this.logs.get(origin)?.endsAt(end) === true
+    for (let at; (at = waiting.findIndex(({ predecessors }) => predecessors.every(isReached))) >= 0;) {
+      const start = waiting.splice(at, 1)[0]!
+      const entry = directory!.present(start.group)
+      if (next !== undefined && entry === undefined) continue
+      const { group, generation } = start
+      const log = await this.#create({
+        origin: originOfGroup(registry, start),
+        group: toHex(group),
+        generation,
+        isOlder: next !== undefined,
+      })
+      const before = start.predecessors.map(({ origin }) => this.logs.get(origin)!)
+      for (const each of before) each.successors.push(log)
+      this.starts.set(log, start)
+      const { erasures, ...inherited } = inheritance(start, before, root)!
+      const replacement =
+        entry?.order === undefined ? entry?.successors && restoredSuccessor(registry, entry.successors[0]!) : undefined
+      const signedEnd = next?.groups?.find((each) => equalBytes(each.group, group))?.end
+      const eventsAfter = (after: number, attestation: Attestation) =>
+        this.#eventsFor(log, after, attestation).map(({ signed }) => signed)
+      await this.#replay(
+        log,
+        emptyBytes,
+        { group: { ...inherited, eventsAfter } },
+        signedEnd ?? ((next ?? replacement) && entry?.recorded),
+      )
+      if (next === undefined) {
+        if (erasures !== undefined) this.erasures.see(log, erasedByList(erasures, registry), start.startedAt)
+        if (entry?.recorded !== undefined) log.checkCosigned(entry.recorded, 'the root log')
+      }
+      waiting.push(...(replacement === undefined ? log.ledger.successors : [replacement]).map(startOf))
+    }
+  }
+
+  #eventsFor(log: RebuiltLog, after: number, { registryHead }: Attestation, leaf = log.ledger.treeSize) {
+    const events = this.#options.sources.events.upTo(registryHead, after)
+    if (events === undefined) throw log.cut(leaf, `no source has all key events up to number ${registryHead.number}`)
+    return events
+  }
+
+  async #see(log: RebuiltLog, leaf: Leaf): Promise<void> {
+    const { kind, signed, verdicts: decided } = leaf
+    if (leaf.leafIndex >= log.held) return
+    this.#options.onLeaf(log, leaf)
+    if (kind === leafKinds.keyEvent) this.#options.sources.events.add(signed, true)
+    const bundle = kind === leafKinds.commandBundle ? bundleIn(signed) : undefined
+    for (const [i, { args, wraps }] of bundle?.heads.entries() ?? []) {
+      if (args && wraps && decided[i] === verdicts.applied)
+        this.wrapDigests.put(labelledHash(labels.envelopeId, args), wraps.sha256)
+    }
+    if (log.name.isOlder) return
+    this.transactions.see(log, leaf, bundle)
+    if (bundle !== undefined)
+      this.erasures.see(log, erasedInBundle(bundle, decided, log.ledger.registry), log.ledger.logTime)
+    if (kind === leafKinds.registry) await this.#catchUp(log, leaf)
+  }
+
+  /** Appends to the root log the key events that a group has verified under the root log's cosignatures. */
+  async #catchUp(group: RebuiltLog, { signed, leafIndex }: Leaf): Promise<void> {
+    const { root } = this
+    const { registry } = root.ledger
+    const attestation = attestationIn(signed)
+    root.checkCosigned({ treeSize: attestation.size, rootHash: attestation.rootHash }, group.title)
+    const common = Math.min(registry.head.number, attestation.registryHead.number)
+    if (!equalBytes(registry.eventDigest(common)!, group.ledger.registry.eventDigest(common)!)) {
+      throw root.contradicted(registry.event(common)!.leafIndex, group.title)
+    }
+    for (const { event, signed: lost } of this.#eventsFor(group, registry.head.number, attestation, leafIndex)) {
+      const refusal =
+        changesPolicy(event.operation) || event.operation.type === 'restoreGroup'
+          ? 'it changes the cosigners or operators, or restores a group'
+          : await root.add(
+              { kind: leafKinds.keyEvent, signed: lost, body: emptyBytes },
+              Math.min(group.ledger.logTime, event.notAfter),
+            )
+      if (refusal !== undefined)
+        throw group.cut(leafIndex, `the root log lacks key event ${event.number}, and cannot take it: ${refusal}`)
+      await root.close()
+      this.eventsAdded++
+    }
+  }
+}
+
+const startOf = ({ start }: Successor): SuccessorStart => decode(successorStart, start)

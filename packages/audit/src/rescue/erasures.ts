@@ -1,0 +1,158 @@
+/** Keeps erased data erased in a rescue: in groups that lag, and before the leaves that the rescue leaves out. */
+import { compareBytes, decode, fromHex, toHex } from '@cipherlog/core'
+import {
+  leafKinds,
+  leafRecord,
+  successorStart,
+  suites,
+  unsignedLeaf,
+  verdicts,
+  type CommandBundle,
+  type ListedErasures,
+} from '@cipherlog/format'
+import { settledItemsMax, settleLeaf, type SettleLeaf } from '@cipherlog/format/rescue'
+import { eraseOperation } from '@cipherlog/machine'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
+import { decodeKeyEvent, rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
+import { argumentsIn } from '../erased-bodies.ts'
+import { kindOf } from '../leaf-check.ts'
+import type { TrailLeaf } from '../trail-leaves.ts'
+import type { RebuiltLog } from './rebuilt-log.ts'
+import { bundleIn, unlessInvalid, type TrailCopy } from './trail-copy.ts'
+
+type Erased = Pick<SettleLeaf, 'names' | 'subjects'>
+
+/** A client erases a subject in all groups within this time, or its call fails. */
+const spreadMsMax = 60_000
+/** Erasures of one subject in two groups within this time belong to one call, in whichever order. */
+const sameCallMs = 1_000
+const keysetBytes = 16
+
+export class RescuedErasures {
+  /** By keyset and subject in hex: the log times of its erasures in each log. */
+  readonly #subjects = new Map<string, { readonly log: RebuiltLog; readonly time: number }[]>()
+  readonly #later: (Erased & { readonly range: KeyRange | undefined })[] = []
+
+  see(log: RebuiltLog, { subjects = [] }: Erased, time: number): void {
+    for (const subject of subjects) {
+      const name = subject.map(toHex).join('')
+      this.#subjects.set(name, [...(this.#subjects.get(name) ?? []), { log, time }])
+    }
+  }
+
+  /** Collects the erasures in the leaves of a copy that the rescue leaves out. */
+  async seeLeftOut(copy: TrailCopy, first: number, registry: Registry): Promise<void> {
+    const start = await copy.leaf(0)
+    const range = start && unlessInvalid(() => decode(successorStart, decode(unsignedLeaf, start.signed)[0]))
+    for await (const leaf of copy.leavesFrom(first)) {
+      const erased = unlessInvalid(() => erasedInLeaf(leaf, registry))
+      if (erased?.names?.length || erased?.subjects?.length) this.#later.push({ ...erased, range })
+    }
+  }
+
+  /** Adds to a serving log the erasures that it lacks. @returns their number. */
+  async settle(log: RebuiltLog): Promise<number> {
+    const range = log.ledger.role.kept!
+    const later = this.#later.filter((each) => each.range === undefined || overlap(each.range, range))
+    const names = later
+      .flatMap((each) => each.names ?? [])
+      .filter(([namespace, key]) => rangeContains(range, routingKeyOf(namespace, key)))
+    const lacking = [...this.#subjects.keys()].filter((name) => this.#lacks(log, name))
+    const subjects = [
+      ...new Set([...later.flatMap((each) => each.subjects ?? []).map((each) => each.map(toHex).join('')), ...lacking]),
+    ].map((name): [Uint8Array, Uint8Array] => [
+      fromHex(name.slice(0, 2 * keysetBytes)),
+      fromHex(name.slice(2 * keysetBytes)),
+    ])
+    const { erasures: step } = settledItemsMax
+    for (let at = 0; at < names.length; at += step) await log.settle({ names: names.slice(at, at + step) })
+    for (let at = 0; at < subjects.length; at += step) await log.settle({ subjects: subjects.slice(at, at + step) })
+    return names.length + subjects.length
+  }
+
+  /**
+   * Whether a log ends before an erasure of a subject that another group has. An erasure that it has must not be repeated,
+   * because the subject may have been written again. Clocks differ, so the numbers of recent erasures must differ too.
+   */
+  #lacks(log: RebuiltLog, subject: string): boolean {
+    const recent = this.#subjects.get(subject)!.filter(({ time }) => time >= log.ledger.logTime - 10 * spreadMsMax)
+    const own = recent.filter((each) => precedes(each.log, log))
+    return recent.some(({ log: other, time }) => {
+      if (precedes(other, log) || time < log.ledger.logTime - spreadMsMax) return false
+      const isMatched = own.some((each) => each.time >= time - sameCallMs)
+      return (
+        time > log.ledger.logTime + spreadMsMax ||
+        (!isMatched && recent.filter((each) => precedes(each.log, other)).length > own.length)
+      )
+    })
+  }
+}
+
+const precedes = (log: RebuiltLog, other: RebuiltLog): boolean => descendantsOf(log).has(other)
+
+function descendantsOf(log: RebuiltLog): Set<RebuiltLog> {
+  const logs = new Set([log])
+  // A set's iterator also visits what is added meanwhile.
+  for (const each of logs) for (const next of each.successors) logs.add(next)
+  return logs
+}
+
+const overlap = (a: KeyRange, b: KeyRange): boolean =>
+  (a.to === undefined || compareBytes(b.from, a.to) < 0) && (b.to === undefined || compareBytes(a.from, b.to) < 0)
+
+export function erasedInBundle({ heads }: CommandBundle, decided: readonly number[], registry: Registry): Erased {
+  const erasures = heads.filter(
+    ({ op, namespace }, i) =>
+      op === eraseOperation &&
+      decided[i] === verdicts.applied &&
+      registry.namespace(namespace)?.application === undefined,
+  )
+  return {
+    names: erasures.flatMap(({ namespace, key }) => (key === undefined ? [] : [[namespace, key.slice()]])),
+    subjects: erasures.flatMap(({ keyset, key, args }) => {
+      const subject = key === undefined && args !== undefined ? argumentsIn(args)?.subject : undefined
+      return subject === undefined ? [] : [[keyset.slice(), subject.slice()]]
+    }),
+  }
+}
+
+/** The list of a group's restore names subjects in all keysets. */
+export function erasedByList({ names, subjects }: ListedErasures, registry: Registry): Erased {
+  const sealed = registry.namespaces().filter(({ suite, application }) => suite === suites.hpkeXwing && !application)
+  const keysets = [...new Set(sealed.map(({ keyset }) => toHex(keyset)))].map((keyset) => fromHex(keyset))
+  return {
+    names,
+    subjects: keysets.flatMap((keyset) => subjects.map((subject): [Uint8Array, Uint8Array] => [keyset, subject])),
+  }
+}
+
+function erasedInLeaf({ record, signed }: TrailLeaf, registry: Registry): Erased | undefined {
+  const kind = kindOf(record)
+  if (kind === leafKinds.settle) return decode(settleLeaf, decode(unsignedLeaf, signed)[0])
+  if (kind === leafKinds.commandBundle)
+    return erasedInBundle(bundleIn(signed), decode(leafRecord, record).verdicts ?? [], registry)
+  if (kind !== leafKinds.keyEvent) return undefined
+  const { operation } = decodeKeyEvent(signed).event
+  const listed = operation.type === 'restoreGroup' || operation.type === 'listErasures' ? operation.erasures : undefined
+  return listed && erasedByList(listed, registry)
+}
+
+/** Overwrites the bodies in the new trail of a log that the serving logs have erased. No node would do it for a `settle` leaf. */
+export async function overwriteErased({ trail, end }: RebuiltLog, serving: readonly RebuiltLog[]): Promise<void> {
+  const ledgers = serving.map(({ ledger }) => ledger).filter(({ erasures }) => erasures.newest !== undefined)
+  for (let first = 0; first < end.treeSize && ledgers.length > 0; first += tileWidthMax) {
+    const bodies = []
+    for (let leaf = first; leaf < Math.min(end.treeSize, first + tileWidthMax); leaf++) {
+      if (kindOf(await trail.readEntry(leaf)) !== leafKinds.commandBundle) continue
+      const bundle = bundleIn(await trail.readSigned(leaf))
+      const owners = bundle.heads.map(({ namespace, key }) =>
+        ledgers.find(({ role }) => rangeContains(role.kept!, routingKeyOf(namespace, key))),
+      )
+      const commands = [...new Set(owners)].flatMap(
+        (owner) => owner?.erasures.of(leaf, bundle).filter((at) => owners[at] === owner) ?? [],
+      )
+      if (commands.length > 0) bodies.push({ leaf, commands: commands.sort((a, b) => a - b) })
+    }
+    if (bodies.length > 0) await trail.erase(bodies)
+  }
+}

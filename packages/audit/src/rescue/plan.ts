@@ -1,0 +1,99 @@
+/** The account that a rescue gives of itself: where each log ends, and what it could not make whole. */
+import type { Rescue } from '@cipherlog/format/rescue'
+import type { ClusterReplay } from './cluster-replay.ts'
+import type { LogName } from './rebuilt-log.ts'
+import type { OpenedSources } from './sources.ts'
+
+export interface PlannedLog extends LogName {
+  /** The source of its newest leaf. Undefined if no source has the log. */
+  readonly source: string | undefined
+  /** No later log has its data. */
+  readonly serves: boolean
+  readonly size: number
+  readonly cosigned: number
+  readonly held: number
+  /** The number of later leaves that other logs prove. */
+  readonly lost: number
+  /** The log is complete up to this time, in milliseconds. */
+  readonly time: number
+  /** The newest cosigned note of the sources. */
+  readonly checkpoint: string | undefined
+}
+
+export interface RescuePlan {
+  readonly logs: readonly PlannedLog[]
+  /** The range of time to which the sources can be restored, in milliseconds. */
+  readonly covers: { readonly from: number; readonly to: number }
+  /** The numbers of key events that the root log took from groups, of finished transactions, and of repeated erasures. */
+  readonly added: { readonly keyEvents: number; readonly transactions: number; readonly erasures: number }
+  /** One sentence for each thing that is not whole. */
+  readonly gaps: readonly string[]
+  /** For the group start. Undefined if all logs end at cosigned checkpoints that fit together, as in an ordinary backup. */
+  readonly rescue: Rescue | undefined
+}
+
+/** A followed backup may lack a group that is this young. */
+const followMsMax = 10_000
+
+/**
+ * Names the leaves that the replay has not reached.
+ * @param reasons - why a log was cut, by origin.
+ * @param isPublished - all sources are backups, which are expected to end a little apart.
+ */
+export async function gapsOfLogs(
+  cluster: ClusterReplay,
+  { copies, logs: entries }: OpenedSources,
+  reasons: ReadonlyMap<string, string>,
+  isPublished: boolean,
+): Promise<string[]> {
+  const gaps: string[] = []
+  const newest = Math.max(...cluster.current.map(({ ledger }) => ledger.logTime))
+  for (const log of cluster.current) {
+    const { title, held, proven, source, ledger, name } = log
+    if (log !== cluster.root && log.successors.length > 0) continue
+    const longer: string[] = entries.flatMap((each) =>
+      each.group === name.group && each.baseIndex > ledger.appliedIndex ? each.source : [],
+    )
+    for (const copy of log.copies) {
+      const claimed = Math.max(copy.claimed?.size ?? 0, copy.of.held ?? 0)
+      const mayGoOn = copy.of.held === undefined && (!copy.of.isPublished || copy.claimed === undefined)
+      if (claimed > held || (mayGoOn && (await copy.leavesFrom(held).next()).done !== true)) longer.push(copy.of.source)
+    }
+    const isListed = cluster.root.ledger.directory?.present(ledger.group) !== undefined
+    const reason = reasons.get(name.origin) ?? (longer[0] && `that leaf is damaged or missing in ${longer[0]}`)
+    if (reason !== undefined) {
+      gaps.push(`Everything in ${title} from leaf ${held} on is lost, because ${reason.replace(/\.$/, '')}.`)
+    } else if (source === undefined && ((isListed && !isPublished) || newest - ledger.logTime > followMsMax)) {
+      gaps.push(
+        `No source has ${title}, so all writes to its range since ${new Date(ledger.logTime).toISOString()} are lost.`,
+      )
+    } else if (proven > held && !isPublished) {
+      gaps.push(`Other logs prove ${proven} leaves of ${title}, and the sources hold only ${held}.`)
+    }
+  }
+  const used = new Set([...cluster.logs.values()].map(({ name }) => name.group))
+  for (const copy of copies) {
+    if (used.has(copy.of.group) || !copy.of.isCurrent || (await copy.leavesFrom(2).next()).done === true) continue
+    used.add(copy.of.group)
+    gaps.push(
+      `The writes of group ${copy.of.group} in ${copy.of.source} are lost, because no source has the end of the log before it.`,
+    )
+  }
+  return gaps
+}
+
+/** Names the transactions of which one group has applied its part, while the copy of another group lacks its own. */
+export function tornTransactions({ transactions, groups }: ClusterReplay): string[] {
+  const torn = new Map<string, { count: number; readonly first: string[] }>()
+  for (const part of transactions.applied) {
+    for (const group of transactions.lacking(part, groups)) {
+      const found = torn.get(group) ?? { count: 0, first: [] }
+      if (++found.count <= 5) found.first.push(`${groups.get(part.group)!.name.origin}#${part.leaf}`)
+      torn.set(group, found)
+    }
+  }
+  return [...torn].map(
+    ([group, { count, first }]) =>
+      `Group ${group} lacks its part of the transactions at ${first.join(', ')}${count > first.length ? `, and ${count - first.length} more` : ''}.`,
+  )
+}

@@ -1,0 +1,163 @@
+/** Reads the leaves of one copy of a log, and leaves out those whose files are damaged, so that another copy can supply them. */
+import { CipherlogError, decode, equalBytes, InvariantViolation } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import {
+  batchRecord,
+  commandBundle,
+  findWrongBody,
+  keepsProof,
+  leafKinds,
+  leafRecord,
+  signedCommandBundle,
+  splitBodies,
+  zeroedCommands,
+  type CommandBundle,
+} from '@cipherlog/format'
+import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
+import { kindOf } from '../leaf-check.ts'
+import type { FoundQuarantine } from '../replay-leaf.ts'
+import { hashRow, readTile, recordRow } from '../tile-files.ts'
+import { readLeaves, type TrailLeaf } from '../trail-leaves.ts'
+import type { TrailReader } from '../trail-reader.ts'
+
+interface CopyOf {
+  readonly source: string
+  /** In hex. */
+  readonly group: string
+  /** Default: the one in the note. */
+  readonly origin: string | undefined
+  readonly note: string | undefined
+  /** The copy is from a backup, and ends at its checkpoint. */
+  readonly isPublished: boolean
+  /** Its source is of the newest generation. */
+  readonly isCurrent: boolean
+  /** An earlier rescue has added the leaves from this one on. */
+  readonly held: number | undefined
+}
+
+export interface IntactLeaf extends TrailLeaf {
+  /** The number of commands whose bodies are zeros. */
+  readonly zeroed: number
+  /** The leaves that were read with it, for checking their proofs together. */
+  readonly run: readonly TrailLeaf[]
+}
+
+export class TrailCopy {
+  readonly of: CopyOf
+  /** The checkpoint in its note, which is not verified yet. */
+  readonly claimed: Checkpoint | undefined
+  /** No leaf from this one on is replayed. */
+  limit: number
+  readonly #reader: TrailReader
+  readonly #tiles: readonly number[]
+  #open:
+    | { readonly tile: number; readonly runs: AsyncGenerator<TrailLeaf[], void>; run: TrailLeaf[]; next: number }
+    | undefined
+
+  constructor(reader: TrailReader, of: CopyOf) {
+    const { note, held, isPublished } = of
+    this.of = of
+    this.#reader = reader
+    this.claimed = note === undefined ? undefined : unlessInvalid(() => parseCheckpoint(parseNote(note).text))
+    this.limit = held ?? (isPublished ? (this.claimed?.size ?? 0) : Infinity)
+    this.#tiles = [...reader.tiles()]
+      .flatMap(([, { tile }]) => (tile.kind === 'entries' ? [tile.index] : []))
+      .sort((a, b) => a - b)
+  }
+
+  isOf(origin: string): boolean {
+    return origin.split('/').at(-2) === this.of.group && (this.of.origin ?? this.claimed?.origin ?? origin) === origin
+  }
+
+  /** Undefined if the leaf is missing or damaged. Reading in order reads each file once. */
+  async leaf(index: number): Promise<IntactLeaf | undefined> {
+    const tile = Math.floor(index / tileWidthMax)
+    if (this.#open?.tile !== tile || index < this.#open.next - this.#open.run.length) {
+      this.#open = {
+        tile,
+        runs: readLeaves(this.#reader, tile, await this.#records(tile)),
+        run: [],
+        next: tile * tileWidthMax,
+      }
+    }
+    const open = this.#open
+    while (index >= open.next) {
+      const { value: run } = await open.runs.next()
+      if (run === undefined) return undefined
+      open.run = run
+      open.next += run.length
+    }
+    const leaf = open.run.at(index - open.next)!
+    const zeroed = unlessInvalid(() => countZeroed(leaf))
+    return zeroed === undefined ? undefined : { ...leaf, zeroed, run: open.run }
+  }
+
+  /** All intact leaves from an index on, also after a gap and above the limit. */
+  async *leavesFrom(first: number): AsyncGenerator<IntactLeaf> {
+    for (const tile of this.#tiles) {
+      for (let index = Math.max(first, tile * tileWidthMax); index < (tile + 1) * tileWidthMax; index++) {
+        const leaf = await this.leaf(index)
+        if (leaf !== undefined) yield leaf
+      }
+    }
+    this.release()
+  }
+
+  /** A quarantine decides about an earlier entry, so a replay needs them all before it begins. */
+  async quarantines(): Promise<FoundQuarantine[]> {
+    const found: FoundQuarantine[] = []
+    for (const tile of this.#tiles) {
+      for (const [slot, record] of (await this.#records(tile)).entries()) {
+        const leaf = kindOf(record) === leafKinds.quarantine ? await this.leaf(tile * tileWidthMax + slot) : undefined
+        if (leaf !== undefined) found.push({ signed: leaf.signed, logIndex: decode(leafRecord, record).logIndex })
+      }
+    }
+    return found
+  }
+
+  /** Frees the leaves that were read last. */
+  release(): void {
+    this.#open = undefined
+  }
+
+  /** The records of a tile, as far as they fit its hashes. A crash can tear the widest file, and leave a narrower one. */
+  async #records(tile: number): Promise<readonly Uint8Array[]> {
+    for (const width of this.#reader.widthsOf(recordRow.path(tile)).toReversed()) {
+      const records = (await readTile(this.#reader, recordRow, tile, width))?.items
+      if (records === undefined) continue
+      const hashes = (await readTile(this.#reader, hashRow(0), tile, width))?.items
+      // A record that differs from its hash becomes one that does not decode.
+      return records.map((record, i) =>
+        !hashes || equalBytes(leafHash(record), hashes[i]!) ? record : record.subarray(0, 0),
+      )
+    }
+    return []
+  }
+}
+
+/** Undefined unless all parts of the leaf have their digests. @throws DecodeError */
+function countZeroed({ record, signed, body }: TrailLeaf): number | undefined {
+  if (kindOf(record) === leafKinds.batchRecord)
+    return (decode(batchRecord, record), signed.length === 0 ? 0 : undefined)
+  const { kind, digest, verdicts = [] } = decode(leafRecord, record)
+  if (body === undefined || !equalBytes(digest, sha256(signed))) return undefined
+  if (kind !== leafKinds.commandBundle) return body.length === 0 ? 0 : undefined
+  const { heads } = bundleIn(signed)
+  const bodies = splitBodies(heads, body, ['ciphertext', 'proof'])
+  const zeroed = zeroedCommands(heads, bodies)
+  for (const at of zeroed) bodies[at] = keepsProof(heads[at]!, verdicts[at]) ? { proof: bodies[at]!.proof } : {}
+  return findWrongBody(heads, bodies) === undefined ? zeroed.length : undefined
+}
+
+export const bundleIn = (signed: Uint8Array): CommandBundle =>
+  decode(commandBundle, decode(signedCommandBundle, signed)[0])
+
+/** Undefined if bytes of a source do not decode or verify. The plan names what no other source supplies. */
+export function unlessInvalid<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch (error) {
+    if (error instanceof CipherlogError && !(error instanceof InvariantViolation)) return undefined
+    throw error
+  }
+}
