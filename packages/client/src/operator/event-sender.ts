@@ -27,13 +27,14 @@ import type { OpenLog } from '../verify/logs.ts'
 import { deliver, type Delivered } from '../write/delivery.ts'
 import { EventOutcomeUnknownError } from './event-outcome.ts'
 import { inTurn } from './event-turns.ts'
+import { firstCheckpointOfHour } from './lasting-checkpoint.ts'
 import type { AppliedEvent, SubmitOptions, WaitOptions } from './operator.ts'
 import { prepareQuarantine, type PausedEntry } from './quarantine.ts'
 import { EventDraft } from './signing-requests.ts'
 
 /**
- * The default validity of a draft, which may travel to several people. The log remembers the checkpoints that events
- * name for 30 days.
+ * The default validity of a draft, which may travel to several people. The log remembers the checkpoint that a draft
+ * names for 30 days.
  */
 const draftMs = 7 * 86_400_000
 
@@ -102,11 +103,12 @@ export class EventSender {
     { validMs = draftMs, byRecovery = false }: { readonly validMs?: number; readonly byRecovery?: boolean },
   ): Promise<string> {
     const { view, clock } = this.log
-    const { registry, batchRecord } = await view.refresh()
-    const { treeSize, rootHash } = view.trusted.head!
+    const proven = await view.refresh()
+    const { registry, batchRecord } = proven
+    const seen = await firstCheckpointOfHour(this.log, proven)
     const notAfter = Math.max(clock.now(), batchRecord.logTime) + validMs
     const events = new EventSender(this.log, this.#signers)
-    const draft = new EventDraft(registry, { seen: { treeSize, rootHash }, notAfter })
+    const draft = new EventDraft(registry, { seen, notAfter })
     events.#draft = draft
     await work(events)
     return draft.request(byRecovery ? roles.recovery : roles.operator)
