@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cli/cluster'
-import { Cipherlog, inMemory, type WatchEntry } from '@cipherlog/client'
+import { Cipherlog, inMemory, type ClientMemory, type WatchEntry } from '@cipherlog/client'
 import type { CopiedGroups } from '@cipherlog/server'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 
@@ -143,28 +143,49 @@ test('a program whose write was lost in a restore is told so, until it writes ag
     return Cipherlog.connect({ endpoints, keyring, memory, trustPolicy: { ...trustPolicy, generation } })
   }
   // The root log may grow after the backup, and a program that has verified that stops before its first read.
-  const ofGroups = {
-    ...saved,
-    load: async (origin: string) => (origin.includes('0'.repeat(32)) ? undefined : saved.load(origin)),
-  }
+  const groupsIn = (memory: ClientMemory): ClientMemory => ({
+    load: async (origin) => (origin.includes('0'.repeat(32)) ? undefined : memory.load(origin)),
+    save: () => Promise.resolve(),
+  })
   const before = await connect()
   for (const name of ['kept', 'lost']) await (await before.kv('orders').put(name, 'old')).receipt()
   await json('backup', join(folder, 'backup'))
   const { position } = await before.kv('orders').put('lost', 'new')
+  const first = await before.kv('orders').put('first', 1)
   await before.close()
+  const ofReader = inMemory()
+  const reader = await connect(ofReader)
+  await reader.kv('orders').get('lost')
+  await reader.close()
   await json('down')
   await json('restore', join(folder, 'backup'), '--nodes', '1')
   await json('up', '--detach')
 
-  await using accepting = await connect(
-    { ...ofGroups, save: () => Promise.resolve() },
-    await withLog((log) => Promise.resolve(log.view.generation)),
-  )
-  expect(await accepting.kv('orders').get('lost')).toMatchObject({ value: 'old' })
-  await using after = await connect(ofGroups)
+  const generation = await withLog((log) => Promise.resolve(log.view.generation))
+  for (const memory of [saved, ofReader]) {
+    await using accepting = await connect(groupsIn(memory), generation)
+    expect(await accepting.kv('orders').get('lost')).toMatchObject({ value: 'old' })
+    expect(await accepting.kv('orders').get('first')).toBeUndefined()
+  }
+  await using stopped = await connect(groupsIn(ofReader))
+  const evidence = { code: 'ERR_POLICY_RESTORED', details: { origin: position.split('#')[0], generation } }
+  await expect(stopped.kv('orders').get('kept')).rejects.toMatchObject(evidence)
+  await expect(stopped.kv('orders').put('other', 1)).rejects.toMatchObject(evidence)
+
+  // The writer has verified no checkpoint with its lost writes.
+  await using after = await connect(groupsIn(saved))
   const orders = after.kv('orders')
   expect(await orders.get('kept')).toMatchObject({ value: 'old' })
   await expect(orders.get('lost')).rejects.toMatchObject({ code: 'ERR_POLICY_RESTORED', details: { position } })
+  for (const options of [{}, { confirmed: true }, { replicas: 'quorum' }] as const) {
+    await expect(orders.get('first', options)).rejects.toMatchObject({
+      code: 'ERR_POLICY_RESTORED',
+      details: { position: first.position },
+    })
+  }
+  expect(await orders.get('never written')).toBeUndefined()
+  await orders.delete('first')
+  expect(await orders.get('first')).toBeUndefined()
   await orders.put('lost', 'new')
   expect(await orders.get('lost')).toMatchObject({ value: 'new' })
 })

@@ -196,6 +196,9 @@ export class Reader {
   async read(scope: NameScope, name: string, asked: HowAsked): Promise<Read | undefined> {
     for (let erased: ProvenPut | undefined; ;) {
       const newest = await this.newest(scope, name, asked)
+      if (this.#options.view.logs.areMany && newest?.version !== this.names.versionsOf(scope.namespace).current) {
+        await this.#requireNotLost(scope, name, newest?.version ?? -1)
+      }
       if (newest === undefined || isGone(newest.put)) return undefined
       const { put } = newest
       // A replica that is behind may still name the erased value.
@@ -208,6 +211,21 @@ export class Reader {
       }
       // The subject was erased during the read, and the name may have got another value before that.
       erased = put
+    }
+  }
+
+  /**
+   * Checks that a name does not lack a value only because a restore has lost it. The reads that writes make do not check
+   * this, because a new write is the remedy.
+   * @param found - the version of the newest name key under which the name has a command.
+   */
+  async #requireNotLost(scope: NameScope, name: string, found: number): Promise<void> {
+    for (const { key, version } of this.names.keysOf(scope, composed(name))) {
+      if (version <= found) return
+      const { view } = await this.#options.view.logs.find(() => routingKeyOf(scope.namespace, key))
+      const seen = view.lastSeen(scope.namespace, key)
+      if (seen?.lostAt !== undefined) throw lostInRestore(seen.lostAt)
+      if (seen !== undefined) return
     }
   }
 

@@ -81,6 +81,21 @@ describe('a client of a restored cluster', () => {
     expect(await pinned).toMatchObject({ code: 'ERR_POLICY_GENERATION', details: { generation: 0, least: 1 } })
   })
 
+  test('stops if a second restore has left out the generation that it verified, and never returns to that one', async () => {
+    const first = await connect(restored)
+    await first.kv('orders').put('given up', 2)
+    await first.close()
+    const second = await world.testLog.restored(7)
+    for (const generation of [0, 1]) {
+      expect(await failure(connect(second, { generation }))).toMatchObject({
+        code: 'ERR_POLICY_RESTORED',
+        details: { origin: restored.ledger.origin, generation: 7 },
+      })
+    }
+    await (await connect(second, { generation: 7 })).close()
+    expect(await failure(connect(restored))).toMatchObject({ code: 'ERR_POLICY_GENERATION', details: { next: 7 } })
+  })
+
   test('must reconnect if it was connected during the restore', async () => {
     let serving = world.testLog
     // The addresses stay the same, but another cluster answers there.

@@ -26,6 +26,7 @@ import { GroupView } from './group-view.ts'
 import { GroupLineage, RootLineage, type Lineage } from './lineage.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
 import type { RegistryView, RegistryViewOptions } from './registry-view.ts'
+import { checkGroupsKept } from './restore-losses.ts'
 import { TrustedState } from './trusted-state.ts'
 
 /** A log and the replicas that have it. */
@@ -287,7 +288,11 @@ export class Logs {
     const { view, replicas } = this.#options
     this.#renewing ??= replicas
       .read((connection) => Directory.fetch(connection, view))
-      .then((directory) => {
+      .then(async (directory) => {
+        // A handle belongs to one generation, so its first directory shows every restore of the cluster.
+        if (this.#directory === undefined) {
+          await checkGroupsKept(view.current.policy, directory.entries, (entry) => this.#trustedStateOf(entry))
+        }
         this.#directory = directory
         this.#ended = undefined
         this.#learnAddresses()

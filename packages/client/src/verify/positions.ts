@@ -76,11 +76,11 @@ export function restored(position: string, point: BackupPoint): PolicyError {
   )
 }
 
-/** The error for a name whose newest value is older than one that this client has seen. */
+/** The error for a name whose newest value is missing, or older than one that this client has seen. */
 export function lostInRestore(position: string): PolicyError {
   return new PolicyError(
     'ERR_POLICY_RESTORED',
-    `A restore has lost the value that this client wrote or read at ${position}, and the name has an older one now. Write the value again. To accept the loss, move this client's memory file away.`,
+    `A restore has lost the value that this client wrote or read at ${position}, and the name has an older one or none now. Write the value again. To accept the loss, move this client's memory file away.`,
     { details: { position } },
   )
 }

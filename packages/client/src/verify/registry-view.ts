@@ -30,7 +30,6 @@ import {
   openPolicyChain,
   verifyRegistryProof,
   type LaterEvents,
-  type OpenedGroupStart,
   type PolicyView,
   type Registry,
   type VerifiedCheckpoint,
@@ -45,6 +44,7 @@ import type { LogId, LogView } from './log-view.ts'
 import { Logs } from './logs.ts'
 import { BehindError, publishingMs, type Replicas } from '../transport/replicas.ts'
 import { generationOfOrigin } from './positions.ts'
+import { checkNothingLost, checkSameBranch } from './restore-losses.ts'
 
 /** Key events in one request. A replica also limits the bytes of its answer. */
 const eventsPerAnswerMax = 1000
@@ -391,6 +391,7 @@ export class RegistryView implements LogView {
       const { start } = opened
       const ended = await TrustedState.load(start.oldOrigin, memory)
       session = Math.max(session, ended.session)
+      checkSameBranch(ended, opened, policy)
       // An operator who raises the policy's generation has accepted the losses.
       if (start.generation > trustPolicy.generation) checkNothingLost(ended, opened)
       const acknowledged = start.generation <= trustPolicy.generation
@@ -432,37 +433,6 @@ interface OlderState {
   readonly next: number
   /** Undefined if the client remembers nothing, or if the trust policy accepts the losses of the restore. */
   readonly head: ProvenHead | undefined
-}
-
-/**
- * A restore removes everything after its backup. A client that saw more must stop.
- * @throws PolicyError `ERR_POLICY_RESTORED`, VerificationError `ERR_VERIFY_SPLIT_VIEW`, each with the evidence.
- */
-function checkNothingLost({ head, origin }: TrustedState, { start, signed }: OpenedGroupStart): void {
-  if (head === undefined) return
-  const { end, registryHead, generation } = start
-  const details = {
-    origin,
-    generation,
-    knownSize: head.treeSize,
-    knownCheckpoint: head.checkpoint,
-    restoredSize: end.treeSize,
-    groupStart: signed,
-  }
-  if (head.treeSize > end.treeSize || head.number > registryHead.number) {
-    throw new PolicyError(
-      'ERR_POLICY_RESTORED',
-      `The cluster was restored from a backup of ${end.treeSize} leaves, but this client has verified ${head.treeSize}: the later leaves are lost. Keep both checkpoints; to accept the loss, move this client's memory file away, or set the generation of the trust policy to ${generation}.`,
-      { details },
-    )
-  }
-  if (head.treeSize === end.treeSize && !equalBytes(head.rootHash, end.rootHash)) {
-    throw new VerificationError(
-      'ERR_VERIFY_SPLIT_VIEW',
-      `The cluster was restored from a log of ${end.treeSize} leaves that differs from the one this client has verified; keep both: they show a fork.`,
-      { details },
-    )
-  }
 }
 
 /** Key events continue across generations. The remembered newest event must still have its number. */
