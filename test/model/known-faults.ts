@@ -195,6 +195,12 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     { op: 'request', namespace: 'people', times: 2, submits: 1 },
     put('fresh', 'people'),
   ),
+  'a restore undoes a longer retention': onOneNode(
+    { op: 'keep', namespace: 'events', hours: 1 },
+    { op: 'backup' },
+    { op: 'keep', namespace: 'events', hours: 72 },
+    { op: 'restore', survives: 'list' },
+  ),
   'a restore undoes a revocation': onOneNode({ op: 'invite' }, { op: 'backup' }, { op: 'revoke' }, { op: 'restore' }),
   'a replaced value goes before its time': onOneNode(put('admin', 'sorted'), { op: 'mistake', namespace: 'sorted' }),
   'an update writes an erased record back after a new name key': onOneNode(

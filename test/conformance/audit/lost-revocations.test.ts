@@ -1,10 +1,13 @@
 /** The plan with which a restore repeats the key events that took a right away after its backup. */
+import { readFileSync } from 'node:fs'
 import { toHex } from '@cipherlog/core'
-import { roles, type Grant, type KeyOperation } from '@cipherlog/format'
+import { keyOperation, roles, type Grant, type KeyOperation } from '@cipherlog/format'
 import { clientKeySignature, possessionOf } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { formatChanges, parseChanges, type ListedEvent } from '../../../packages/cli/src/admin/restore/erasure-list.ts'
 import { narrowedGrants } from '../../../packages/cli/src/admin/restore/revocations/common-grants.ts'
+import { eventFates } from '../../../packages/cli/src/admin/restore/revocations/event-fates.ts'
+import { planSettings } from '../../../packages/cli/src/admin/restore/revocations/lost-settings.ts'
 import { lostEvents } from '../../../packages/cli/src/admin/restore/revocations/lost-events.ts'
 import { planRevocations } from '../../../packages/cli/src/admin/restore/revocations/plan.ts'
 import * as example from '../../../packages/registry/src/example-cluster.fixture.ts'
@@ -129,4 +132,79 @@ test('an event with too few operator signatures is reported, and never signed by
 
 test('an event list with a damaged event is refused with its line number', () => {
   expect(() => parseChanges('subject 07\nevent AAAA log/0#3\n')).toThrow('Line 2 ')
+})
+
+test('every type of key event has a fate, and the manual states the same one', () => {
+  const { shape } = keyOperation
+  expect(Object.keys(eventFates).sort()).toEqual(shape.kind === 'choice' && shape.cases.map(({ name }) => name).sort())
+  const manual = readFileSync(new URL('../../../docs/operating/restore.md', import.meta.url), 'utf8')
+  const stated = [...manual.matchAll(/\| (`[^|]+`) \| (repeated|named|harmless) \|/g)].flatMap(([, types, fate]) =>
+    types!.match(/\w+/g)!.map((type) => [type, fate]),
+  )
+  expect(Object.fromEntries(stated)).toEqual(eventFates)
+})
+
+test('a listed node that was retired after the backup stays retired', () => {
+  const [listing, retirement] = [example.nodesEvent({ n4: 'a', n5: 'b' }), example.nodesEvent({}, ['n5'])]
+  const lost = logWith(listing, example.nodesEvent({ n6: 'c' }), example.nodesEvent({}, ['n5', 'n6', 'r1']))
+  expect(planOf(eventsOf(lost), logWith(listing))).toMatchObject({ operations: [retirement], notRepeated: [] })
+})
+
+const dayMs = 86_400_000
+const keep = (namespace: string, days?: number): KeyOperation => ({
+  type: 'setRetention',
+  namespace,
+  retention: days === undefined ? {} : { keepMs: days * dayMs },
+})
+const create = (name: string): KeyOperation => ({
+  type: 'createNamespace',
+  name,
+  machine: 'kv',
+  suite: 1,
+  keyset: idOf('keys'),
+  readPolicy: 1,
+  retention: { keepMs: 7 * dayMs },
+})
+const policy = (days: number): KeyOperation => ({
+  type: 'setKeyRules',
+  keyset: idOf('keys'),
+  rotateAfterMs: days * dayMs,
+})
+const groups = (membersMin: number): KeyOperation => ({
+  type: 'groups',
+  membersMin,
+  zonesMin: 1,
+  registryAgeMsMax: 60_000,
+})
+const rules5: KeyOperation = { type: 'setRules', rulesVersion: 5 }
+const announcement: KeyOperation = {
+  type: 'announceOperators',
+  operators: { ...example.genesis.operators, threshold: 1 },
+  possessions: [],
+}
+
+test.each<[string, KeyOperation[], KeyOperation[], string[]]>([
+  ['longer retentions', [keep('a', 1), keep('a', 9), keep('b')], [keep('a', 9), keep('b')], []],
+  ['a shorter retention', [keep('a'), keep('a', 2)], [], ['retention of a was shortened']],
+  ['settings that were changed back', [keep('a'), policy(1), groups(2), keep('a', 7), policy(90), groups(3)], [], []],
+  ['a namespace that the backup lacks', [create('c'), keep('c')], [], []],
+  ['a rotation policy', [policy(1), policy(30)], [policy(30)], []],
+  [
+    'new rules and an index',
+    [rules5, { type: 'setIndexes', namespace: 'b', replaces: 0, definitions: idOf('index') }],
+    [],
+    ['indexes list b', 'cluster rules 5'],
+  ],
+  ['a circuit', [{ type: 'setRules', rulesVersion: 3, circuits: [example.circuitOf('later')] }], [], ['Circuits']],
+  ['the settings of groups', [groups(2)], [], ['settings of groups']],
+  ['announced operators', [announcement], [], ['operators recover']],
+  ['a refused announcement', [announcement, { type: 'refuseOperators', reason: 'no' }], [], []],
+])('a restore repeats or names %s as the manual says', (_, later, repeated, named) => {
+  const { registry } = logWith(create('a'), create('b'), policy(90), groups(3))
+  const lost = later.map((operation) => ({ operation, generation: 0, signedBy: registry.operatorSet }))
+  const { steps, notRepeated } = planSettings(registry, lost)
+  expect(steps.map(({ operation }) => operation)).toEqual(repeated)
+  expect(notRepeated.map(({ message }) => message)).toEqual(named.map((text): unknown => expect.stringContaining(text)))
+  const unsigned = lost.map((event) => ({ ...event, signedBy: undefined }))
+  expect(planSettings(registry, unsigned)).toEqual({ steps: [], notRepeated: [] })
 })

@@ -80,13 +80,22 @@ export async function restore(
   const options = ['--nodes', String(cluster.shape.nodes), ...(survives === 'list' ? ['--erasures', list] : [])]
   const { text } = await cluster.run(step, 'restore', backup.path, ...options)
   kept.restoredFrom = dirname(backup.path)
+  const isKnown = survives !== 'nothing' && backup.history.restores === history.restores
+  const lengthened = [...model.stored.retention].filter(
+    ([namespace, hours]) => isKnown && hours > (backup.model.stored.retention.get(namespace) ?? Infinity),
+  )
   model.restore(backup.model)
   // The next generation may use the positions of a generation that was given up.
   if (backup.history.restores < history.restores) kept.readers.clear()
   Object.assign(history, backup.history, { restores: history.restores + 1 })
   forgetGeneration(scene)
   await cluster.start()
-  await scene.handle('veteran')
+  const { registry } = (await scene.handle('veteran')).view.current
+  for (const [namespace, hours] of lengthened) {
+    const keepMs = registry.namespace(namespace)!.retention?.keepMs ?? Infinity
+    assert.ok(keepMs >= hours * 3_600_000, 'a restore undoes a longer retention')
+    model.setRetention(namespace, hours)
+  }
   if (survives === 'nothing') await repeatAnnounced(scene, kept.backups.at(-1)!, text)
   await checkRights(scene)
   // A backup from before the kit does not know it, so the manual says to make the kit again.

@@ -252,6 +252,7 @@ async function openPipeline(
     },
     clock,
     logBytesMax: () => context.config.storage.logBytesMax,
+    pauseRetention: context.config.storage.pauseRetention,
     hasWitnesses: () => (context.config.witnesses ?? []).length > 0,
     onStrayFrame: (from) => metrics.peerStrayFrames.inc({ peer: from }),
   })

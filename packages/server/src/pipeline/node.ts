@@ -27,6 +27,7 @@ export interface NodePipelineOptions {
   readonly clock: TimedClock
   /** The size limit of the write-ahead log. It can change while the node runs. */
   readonly logBytesMax: () => number
+  readonly pauseRetention?: NodeGroupsOptions['pauseRetention']
   /** Whether this node collects signatures of outside witnesses. Default: it does not. */
   readonly hasWitnesses?: () => boolean
   /** Called when a peer sends a frame for a group that does not run here. */
@@ -59,6 +60,7 @@ export class NodePipeline {
       stores: options.groupStores(openAs(groupRole(rootLog))),
       wal: stores.wal,
       bytesMax: logBytesMax,
+      pauseRetention: options.pauseRetention,
       router: this.router,
       send: transport.send,
       connected: transport.connected,

@@ -6,7 +6,7 @@ import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { readNodeKeys, writeNodeKeys } from '@cipherlog/server'
-import { parse, stringify } from 'smol-toml'
+import { parse, stringify, type TomlTable } from 'smol-toml'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
 import { witnessesIn, type WitnessSettings } from './witnesses.ts'
@@ -131,7 +131,7 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
 }
 
 /** Adds the settings that a node's configuration lacks. */
-export async function setUnlessSet(configFile: string, added: Readonly<Record<string, string>>): Promise<void> {
+export async function setUnlessSet(configFile: string, added: TomlTable): Promise<void> {
   const settings = parse(decodeFileText(await readFile(configFile)).text)
   await writeFile(nextOf(configFile), stringify({ ...added, ...settings }))
   await rename(nextOf(configFile), configFile)

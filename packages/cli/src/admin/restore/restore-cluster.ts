@@ -54,8 +54,7 @@ import { originOfTrail, type EndOf } from './changes-since.ts'
 import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
 import { recordRepeated } from './repeated-erasures.ts'
 import { lostEvents } from './revocations/lost-events.ts'
-import { planRevocations } from './revocations/plan.ts'
-import { hasWork, repeatOnNodes, skipRevocations, type Outcome } from './revocations/repeat.ts'
+import { repeatEvents, type Outcome, type Revocations } from './revocations/repeat.ts'
 import { fitting, formatErasures, roomBeside } from './erasure-list.ts'
 import {
   clusterFiles,
@@ -89,6 +88,8 @@ export interface RestoreOptions extends SearchOptions {
 
 export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil'> {
   readonly generation: number
+  /** The settings on the log that were changed after the backup. */
+  readonly settings: Revocations
   /** Number of leaves in the backup. */
   readonly treeSize: number
   readonly endpoints: readonly string[]
@@ -165,7 +166,6 @@ async function restoreWith(
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
   const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups), old, options)
   const { first, rest } = fitting(lost.erasures, roomBeside(policyChain))
-  const plan = planRevocations(registry, lostEvents(registry, lost.events))
   const ended = options.generation === undefined ? endingGeneration(profile, lost.generation) : options.generation - 1
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
   const startBytes = buildGroupStart({
@@ -218,11 +218,12 @@ async function restoreWith(
     await writeFiles(staged[i]!.dataDirectory, ceremonies)
     await giveModules(staged[i]!.directory, modules)
   }
-  const isRepeating = hasWork(plan) && options.skipRevocations !== true
-  if (isRepeating) options.onStep?.('Repeating the revocations …')
-  const outcome = isRepeating
-    ? await repeatOnNodes(plan, staged, { cluster: registry.cluster, keyring })
-    : skipRevocations(plan, registry)
+  const outcome = await repeatEvents(lostEvents(registry, lost.events), staged, {
+    registry,
+    keyring,
+    skipsRevocations: options.skipRevocations === true,
+    onStart: () => options.onStep?.('Repeating the revocations and settings …'),
+  })
   const setAside = await moveAside(nodesOf(profile), ended)
   const { hosts } = options
   // Folders of an earlier generation that were not moved to their hosts yet.

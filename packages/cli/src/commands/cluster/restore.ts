@@ -85,7 +85,8 @@ export function addRestore(program: CliCommand): void {
         { ...restored, accessWarnings: undefined, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
-      for (const { message } of restored.revocations.repeated) context.output.note(`Repeated: ${message}`)
+      for (const { message } of [...restored.revocations.repeated, ...restored.settings.repeated])
+        context.output.note(`Repeated: ${message}`)
       for (const warning of warnings) context.output.note(warning)
       if (restored.erased > 0) {
         context.output.note(`${restored.erased} names and subjects that were erased after the backup stay erased.`)
@@ -103,16 +104,18 @@ export function addRestore(program: CliCommand): void {
 }
 
 /** Warnings that the operator must read before the cluster starts. */
-function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil, filesLacking }: Restored): string[] {
+function warningsOf(restored: Restored): string[] {
+  const { revocations, settings, rotated, mayHaveReturned, searchedUntil, filesLacking } = restored
   const what = mayHaveReturned.map((kind) =>
     kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys',
   )
   const readers = mayHaveReturned.includes('revocations')
-    ? ' A reader that joined after that time is not listed, but still has the keys: run `cipherlog keys rotate NAMESPACE --grace 0s` for each keyset that it could read.'
+    ? ' A reader that joined after that time is not listed, but still has the keys: run `cipherlog keys rotate NAMESPACE --grace 0s` for each keyset that it could read. Later settings are lost too: if you lengthened a retention, start the nodes with storage.pause_retention until you have repeated that.'
     : ''
   const unknown = `What was taken away after ${new Date(searchedUntil).toISOString()} could not all be searched, so ${what.join(', and ')} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.${readers}`
   return [
     ...revocations.notRepeated.map(({ message }) => `Not repeated, so a right may have returned: ${message}`),
+    ...settings.notRepeated.map(({ message }) => `Not repeated: ${message}`),
     ...rotated.map(
       (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
     ),

@@ -127,6 +127,7 @@ const schema = z.strictObject({
       log_bytes_max: count(1, 1_099_511_627_776).default(268_435_456),
       snapshot_bytes_per_second: count(65_536, 10_737_418_240).default(67_108_864),
       scrub_bytes_per_second: count(0, 10_737_418_240).default(1_048_576),
+      pause_retention: z.boolean().default(false),
     })
     .readonly()
     .prefault({}),
@@ -226,6 +227,8 @@ export interface NodeConfig {
     readonly snapshotBytesPerSecond: number
     /** Speed at which the log is read again, so that damage is found while peers can still repair it. 0: never. */
     readonly scrubBytesPerSecond: number
+    /** Keeps the data whose retention has expired. Erasures are still carried out. */
+    readonly pauseRetention?: boolean
   }
   /** `place` is the setting `archive.location`, to which old files of the trails move. The newest `keepLeaves` stay. */
   readonly archive?: { readonly place: string; readonly keepLeaves: number } | undefined
@@ -299,6 +302,7 @@ export const configKeys: readonly ConfigKey[] = [
   key('storage.log_bytes_max', 'integer', '<bytes>', 'target size of the write-ahead log'),
   key('storage.snapshot_bytes_per_second', 'integer', '<bytes>', 'how fast a snapshot is fetched, at most'),
   key('storage.scrub_bytes_per_second', 'integer', '<bytes>', 'how fast the log is reread to find damage; 0: never'),
+  key('storage.pause_retention', 'boolean', '<true|false>', 'keep data whose retention has expired'),
   key('archive.place', 'text', '<place>', 'deprecated name of archive.location'),
   key('archive.location', 'text', '<folder|url>', 'folder or bucket to which old files of the trail move'),
   key('archive.keep_leaves', 'integer', '<n>', 'newest leaves of each log whose files stay'),
@@ -607,6 +611,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
       logBytesMax: data.storage.log_bytes_max,
       snapshotBytesPerSecond: data.storage.snapshot_bytes_per_second,
       scrubBytesPerSecond: data.storage.scrub_bytes_per_second,
+      pauseRetention: data.storage.pause_retention,
     },
     ...(data.archive && {
       archive: { place: (data.archive.location ?? data.archive.place)!, keepLeaves: data.archive.keep_leaves },

@@ -22,6 +22,8 @@ export interface NodeGroupsOptions
   extends Omit<RunningGroupsOptions, 'router' | 'send'>, Pick<LogLengthOptions, 'bytesMax'> {
   readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
+  /** Keeps the bodies whose retention has expired. */
+  readonly pauseRetention?: boolean | undefined
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: NodeFrame, bodies?: readonly Uint8Array[]) => boolean
 }
@@ -154,7 +156,7 @@ export class NodeGroups {
     this.#running.tick()
     this.#recorder.tick()
     this.#logLength.tick()
-    this.#sweep()
+    if (this.#options.pauseRetention !== true) this.#sweep()
   }
 
   /** Drops expired bodies in each log that runs here. */

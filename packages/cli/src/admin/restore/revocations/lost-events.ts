@@ -12,6 +12,7 @@ import {
   type Registry,
 } from '@cipherlog/registry'
 import { generationOf, type ListedEvent } from '../erasure-list.ts'
+import { eventFates } from './event-fates.ts'
 
 export type Operators = Pick<OperatorSet, 'quorum' | 'recovery'>
 
@@ -23,16 +24,9 @@ export interface LostEvent {
   readonly signedBy: Operators | undefined
 }
 
-/** The operations that take a right away, and those that the repetition of such an operation may need. */
-const relevantTypes: ReadonlySet<KeyOperation['type']> = new Set([
-  ...(['addClient', 'setGrants', 'revokeClient', 'changeClientKey', 'replaceNameKey'] as const),
-  ...(['addKeyVersion', 'activateKeyVersion', 'addReader', 'compromiseKeyVersion', 'endKeyVersion'] as const),
-  ...(['setOperators', 'refuseOperators'] as const),
-])
-
 /** @throws RefusedError `ERR_REGISTRY_UNDECODABLE` */
 export const mattersToRestore = ({ signed }: Pick<ListedEvent, 'signed'>): boolean =>
-  relevantTypes.has(decodeKeyEvent(signed).event.operation.type)
+  eventFates[decodeKeyEvent(signed).event.operation.type] !== 'harmless'
 
 /** @returns the events that the registry of a backup lacks, each once, in the order in which they were applied. */
 export function lostEvents(registry: Registry, found: readonly ListedEvent[]): LostEvent[] {
@@ -40,7 +34,7 @@ export function lostEvents(registry: Registry, found: readonly ListedEvent[]): L
   for (const { signed, position } of found) {
     const each = { ...decodeKeyEvent(signed), generation: generationOf(position.origin) }
     const { cluster, number, operation } = each.event
-    if (!equalBytes(cluster, registry.cluster) || !relevantTypes.has(operation.type)) continue
+    if (!equalBytes(cluster, registry.cluster) || eventFates[operation.type] === 'harmless') continue
     if (equalBytes(registry.eventDigest(number) ?? new Uint8Array(0), each.digest)) continue
     // The backup is newer than such an event, and may have given the right again. Only a revocation is permanent.
     if (each.generation < registry.generation && operation.type !== 'revokeClient') continue

@@ -15,12 +15,13 @@ import { narrowedGrants } from './common-grants.ts'
 import type { LostEvent } from './lost-events.ts'
 import { operatorsAfter } from './lost-operators.ts'
 
-/** A right that was taken away after the backup. Ids are in hex. */
+/** A right that was taken away after the backup, or a setting that was changed. Ids are in hex. */
 export interface Revocation {
   /** The type of its key event. */
   readonly kind: KeyOperation['type']
   readonly client?: string
   readonly keyset?: string
+  readonly namespace?: string
   readonly message: string
 }
 
@@ -60,6 +61,7 @@ export function planRevocations(backup: Registry, lost: readonly LostEvent[]): R
   addLostReaders(draft, events)
   addLostClients(draft, events)
   repeatClientChanges(draft, events)
+  repeatRetirements(draft, events)
   const refusal = events.find(({ operation }) => operation.type === 'refuseOperators')
   if (refusal !== undefined && backup.operatorSet.announced !== undefined) {
     draft.repeat(refusal.operation, 'The operators that the recovery set announced were refused')
@@ -71,7 +73,7 @@ export function planRevocations(backup: Registry, lost: readonly LostEvent[]): R
 }
 
 /** The registry of the restored cluster, with the steps so far. */
-class Draft {
+export class Draft {
   readonly registry: Registry
   readonly steps: Step[] = []
   readonly notRepeated: Revocation[] = []
@@ -112,6 +114,7 @@ function revocationOf(operation: KeyOperation, message: string): Revocation {
     kind: operation.type,
     ...('client' in operation ? { client: toHex(operation.client) } : {}),
     ...('keyset' in operation ? { keyset: toHex(operation.keyset) } : {}),
+    ...('namespace' in operation ? { namespace: operation.namespace } : {}),
     message: `${message}.`,
   }
 }
@@ -257,5 +260,13 @@ function repeatClientChanges(draft: Draft, events: readonly LostEvent[]): void {
     )
     const grants = event === last ? narrowedGrants(known.grants, operation.grants) : undefined
     if (grants !== undefined) draft.repeat({ type: 'setGrants', client: known.id, grants }, `The ${name} lost grants`)
+  }
+}
+
+/** A node that the backup lists for groups stays listed, so it could join them again. */
+function repeatRetirements(draft: Draft, events: readonly LostEvent[]): void {
+  for (const id of events.flatMap(({ operation }) => (operation.type === 'nodes' ? (operation.retired ?? []) : []))) {
+    const isListed = draft.registry.nodes().some(({ member, retired }) => !retired && equalBytes(member.peerId, id))
+    if (isListed) draft.repeat({ type: 'nodes', retired: [id] }, `The node ${toHex(id)} was retired`)
   }
 }

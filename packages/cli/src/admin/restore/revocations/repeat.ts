@@ -1,5 +1,5 @@
 /**
- * Carries out a plan of revocations. Only a running cluster can apply key events, so the new nodes run once in a scratch
+ * Repeats lost revocations and settings. Only a running cluster can apply key events, so the new nodes run once in a scratch
  * folder.
  *
  * Invariant: until every log has the events, the nodes listen only on loopback ports that no client knows.
@@ -13,15 +13,18 @@ import { activeVersionOf, type KeysetEntry, type Registry } from '@cipherlog/reg
 import { accessWarnings, logTimeOf } from '../../access-findings.ts'
 import { policyOf } from '../../backup/rebuild-backup.ts'
 import type { NodeFiles } from '../../cluster/layout.ts'
+import { setUnlessSet } from '../../cluster/node-files.ts'
 import { startNodes, stopNodes } from '../../cluster/processes/run-nodes.ts'
-import { isAmong, keysetName, withReason, type Revocation, type RevocationPlan } from './plan.ts'
+import type { LostEvent } from './lost-events.ts'
+import { planSettings } from './lost-settings.ts'
+import { isAmong, keysetName, planRevocations, withReason, type Revocation, type RevocationPlan } from './plan.ts'
 
 /** Time for a group to apply the key events of the root log. */
 const syncMsMax = 60_000
 
 export interface Revocations {
   readonly repeated: readonly Revocation[]
-  /** These rights are back. */
+  /** These rights or settings are as in the backup. */
   readonly notRepeated: readonly Revocation[]
 }
 
@@ -33,7 +36,7 @@ export interface Outcome {
   readonly accessWarnings: readonly string[]
 }
 
-export const hasWork = ({ steps, staleKeysets, isNameKeyStale, operators }: RevocationPlan): boolean =>
+const hasWork = ({ steps, staleKeysets, isNameKeyStale, operators }: RevocationPlan): boolean =>
   steps.length + staleKeysets.length > 0 || isNameKeyStale || operators !== undefined
 
 const rotationOf = (registry: Registry, keyset: Uint8Array): Revocation => ({
@@ -59,7 +62,7 @@ function lastJoined({ steps }: RevocationPlan): Uint8Array[] {
 }
 
 /** The outcome of a plan that is not carried out. */
-export function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
+function skipRevocations(plan: RevocationPlan, registry: Registry): Outcome {
   const notRepeated = [
     ...[...plan.steps, plan.operators].flatMap((step) => step?.revocation ?? []),
     ...plan.staleKeysets.map(({ keyset }) => rotationOf(registry, keyset)),
@@ -74,12 +77,49 @@ export function skipRevocations(plan: RevocationPlan, registry: Registry): Outco
   }
 }
 
+interface RepeatOptions {
+  /** The registry of the backup. */
+  readonly registry: Registry
+  readonly keyring: Keyring
+  /** Only names the revocations. Settings are still repeated, because a lost retention would drop data. */
+  readonly skipsRevocations: boolean
+  readonly onStart: () => void
+}
+
+const noRevocations: RevocationPlan = {
+  steps: [],
+  staleKeysets: [],
+  isNameKeyStale: false,
+  operators: undefined,
+  notRepeated: [],
+}
+
 /** @throws CipherlogError `ERR_NODE_START`, `ERR_UNAVAILABLE` */
-export async function repeatOnNodes(
+export async function repeatEvents(
+  lost: readonly LostEvent[],
+  nodes: readonly NodeFiles[],
+  { registry, keyring, skipsRevocations, onStart }: RepeatOptions,
+): Promise<Outcome & { readonly settings: Revocations }> {
+  const [revocations, settings] = [planRevocations(registry, lost), planSettings(registry, lost)]
+  const chosen = skipsRevocations ? noRevocations : revocations
+  const plan = { ...chosen, steps: [...chosen.steps, ...settings.steps.map(({ operation }) => ({ operation }))] }
+  let outcome = skipRevocations(revocations, registry)
+  if (hasWork(plan)) {
+    onStart()
+    const done = await repeatOnNodes(plan, nodes, { cluster: registry.cluster, keyring })
+    if (!skipsRevocations) outcome = done
+  }
+  const repeated = settings.steps.map(({ revocation }) => revocation!)
+  return { ...outcome, settings: { repeated, notRepeated: settings.notRepeated } }
+}
+
+async function repeatOnNodes(
   plan: RevocationPlan,
   nodes: readonly NodeFiles[],
   { cluster, keyring }: { readonly cluster: Uint8Array; readonly keyring: Keyring },
 ): Promise<Outcome> {
+  // Until the lost events are applied, the nodes would drop data by the retention of the backup.
+  for (const { configFile } of nodes) await setUnlessSet(configFile, { storage: { pause_retention: true } })
   const running = await startNodes(nodes)
   try {
     const endpoints = running.map(({ apiUrl }) => apiUrl)
@@ -124,7 +164,7 @@ async function repeatRevocations(plan: RevocationPlan, log: Cipherlog): Promise<
     await operator.submit(plan.operators.operation, { inGroups: false })
     repeated.push(plan.operators.revocation!)
   }
-  await requireInGroups(log)
+  await requireOnReplicas(log)
   const warnings = accessWarnings(log.view.current.registry, logTimeOf(log))
   return { revocations: { repeated, notRepeated }, rotated, accessWarnings: warnings }
 }
@@ -171,15 +211,17 @@ async function failureOf(work: () => Promise<unknown>): Promise<string | undefin
   }
 }
 
-/** A group that lacked an event would serve the revoked client for a moment after its next start. */
-async function requireInGroups({ view, clock }: Cipherlog): Promise<void> {
+/** A replica that lacked an event would serve the revoked client, or drop data, for a moment after its next start. */
+async function requireOnReplicas({ view, clock }: Cipherlog): Promise<void> {
   const { number } = (await view.refresh()).registry.head
-  for (const entry of await view.logs.servingGroups()) {
-    const { replicas } = await view.logs.of(entry)
-    const hasSynced = async (): Promise<boolean> =>
-      (await replicas.read((replica) => replica.status())).registryNumber >= number
+  for (const log of [view, ...(await view.logs.servingGroups())]) {
+    const { replicas } = await view.logs.of(log)
+    const hasSynced = async (): Promise<boolean> => {
+      const answers = await Promise.allSettled(replicas.addresses.map((each) => replicas.connection(each).status()))
+      return answers.every((answer) => answer.status === 'fulfilled' && answer.value.registryNumber >= number)
+    }
     if (await pollUntil(clock, { msMax: syncMsMax, pollMs: 100 }, hasSynced)) continue
-    const message = `Group ${toHex(entry.group)} has not applied the revocations. Nothing was restored; repeat the command.`
+    const message = `A replica of log ${toHex(log.group)} has not applied the repeated events. Nothing was restored; repeat the command.`
     throw new CipherlogError('ERR_UNAVAILABLE', message)
   }
 }
