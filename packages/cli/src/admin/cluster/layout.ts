@@ -6,6 +6,7 @@
  *     trust-policy.cbor     the trust that clients and auditors begin with
  *     me.keyring            operator, writer and reader keys, sealed with the passphrase
  *     me.memory             checkpoints that this client has seen, so that it refuses an older log
+ *     generation            the newest generation that a restore has begun here; `unknown` after `kit recover`
  *     zones.json            zones of new replicas by peer id, until the first `up` has put them on the log
  *     kubernetes.json       for a cluster from the Helm chart: context, namespace and name of the release
  *     nodes/<n>/            node.toml, node.keys, data/, node.log, node.pid

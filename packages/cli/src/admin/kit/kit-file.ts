@@ -10,6 +10,7 @@ import { recoveryKit, type RecoveryKit } from '@cipherlog/format/recovery-kit'
 import { encodeTrustPolicy, Registry } from '@cipherlog/registry'
 import { requireEmpty } from '../cluster/create-cluster.ts'
 import { clusterFiles } from '../cluster/layout.ts'
+import { recordGeneration } from '../restore/generation.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, replaceContent, writeNew } from '../../files.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
@@ -75,6 +76,7 @@ export async function recoverDirectory(directory: string, kits: readonly Recover
     if (identities.length > 0) await writeNew(join(draft, identityFile), `${identities.join('\n')}\n`, 0o600)
     const paths = { trustPolicyFile: file('trustPolicy'), keyringFile: file('keyring'), memoryFile: file('memory') }
     await writeFile(file('profile'), formatProfile({ directory: draft, name, endpoints, client, token, ...paths }))
+    await recordGeneration(draft, 'unknown')
     await rename(draft, directory)
     return { name, client, operatorKeys: keyring.operators(cluster).length, hasIdentity: identities.length > 0 }
   } catch (error) {

@@ -6,7 +6,6 @@
  * Files of the old nodes are moved away and never used again, because their keys may have signed data that the backup
  * lacks.
  */
-import { existsSync } from 'node:fs'
 import { copyFile, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
@@ -51,6 +50,7 @@ import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
+import { chooseGeneration, recordGeneration } from './generation.ts'
 import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
 import { recordRepeated } from './repeated-erasures.ts'
 import { lostEvents } from './revocations/lost-events.ts'
@@ -79,8 +79,8 @@ export interface RestoreOptions extends SearchOptions {
   readonly basePort?: number
   readonly passphrase: string
   readonly onProgress: (progress: AuditProgress) => void
-  /** Default: the one after all that this cluster ever had. */
-  readonly generation?: number
+  /** Default: as `chooseGeneration` decides. */
+  readonly generation?: number | undefined
   /** Only names the lost revocations, and does not repeat them. */
   readonly skipRevocations?: boolean | undefined
   readonly onStep?: (step: string) => void
@@ -166,7 +166,10 @@ async function restoreWith(
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
   const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups), old, options)
   const { first, rest } = fitting(lost.erasures, roomBeside(policyChain))
-  const ended = options.generation === undefined ? endingGeneration(profile, lost.generation) : options.generation - 1
+  const { ended, generation } = await chooseGeneration(profile, {
+    newestFound: lost.generation,
+    wanted: options.generation,
+  })
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
   const startBytes = buildGroupStart({
     log: {
@@ -176,7 +179,7 @@ async function restoreWith(
       origin: old.origin,
       operatorSetVersion: registry.operatorSetVersion,
     },
-    generation: ended + 1,
+    generation,
     end: { treeSize: old.treeSize, rootHash: fromHex(report.rootHash!) },
     registryHead: registry.head,
     cosigners: { members: keys.map(cosignerMemberOf), quorum: majorityOf(keys.length) },
@@ -224,6 +227,7 @@ async function restoreWith(
     skipsRevocations: options.skipRevocations === true,
     onStart: () => options.onStep?.('Repeating the revocations and settings …'),
   })
+  await recordGeneration(profile.directory, generation)
   const setAside = await moveAside(nodesOf(profile), ended)
   const { hosts } = options
   // Folders of an earlier generation that were not moved to their hosts yet.
@@ -309,17 +313,6 @@ async function deleteOutOfRange(ledger: Ledger, state: State): Promise<void> {
 }
 
 const nodesOf = ({ directory }: Profile): string => join(directory, 'nodes')
-
-/**
- * The generation that this restore ends. It is above that of the backup if the same backup was restored before, because
- * two logs must never have the same origin.
- */
-function endingGeneration(profile: Profile, newestKnown: number): number {
-  const names = [nodesOf(profile), profile.memoryFile, join(profile.directory, 'hosts')]
-  let generation = newestKnown
-  while (names.some((name) => existsSync(`${name}.${generation}`))) generation += 1
-  return generation
-}
 
 /**
  * Renames a file or folder of a generation that has ended. @returns its new name; undefined if there is nothing at

@@ -13,16 +13,15 @@ import { encodeTrustPolicy } from '@cipherlog/registry'
 import { connectAs } from '../cluster/connect.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
+import { generationMax } from './generation.ts'
 import { restoreCluster, type RestoreOptions } from './restore-cluster.ts'
 import { startNodes, stopNodes } from '../cluster/processes/run-nodes.ts'
 import { readTrustPolicy } from '../../files.ts'
 
 /** Records that are read of each namespace, the newest first. */
 const valuesMax = 20
-/**
- * The log of a test must not have the name of any real one, which would look like a fork. No cluster is restored a million times.
- */
-const generationMin = 2 ** 20
+/** The log of a test must not have the name of any real one, which would look like a fork. */
+const generationMin = generationMax + 1
 
 export interface TestedNamespace {
   readonly namespace: string

@@ -6,6 +6,7 @@ import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
+import { generationMax } from '../../admin/restore/generation.ts'
 import type { Restored } from '../../admin/restore/restore-cluster.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand, Context } from '../../context.ts'
@@ -34,6 +35,11 @@ export function addRestore(program: CliCommand): void {
       'keep later erasures and revocations: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
     )
     .option('--skip-revocations', 'name the revocations that came after the backup, but do not repeat them')
+    .option(
+      '--generation <n>',
+      'the number of the new generation, above that of every earlier attempt; default: the next one, or a random one after `kit recover`',
+      integer(1, generationMax),
+    )
     .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
@@ -65,6 +71,7 @@ export function addRestore(program: CliCommand): void {
             passphrase,
             onProgress,
             ...sources,
+            generation: options.generation,
             skipRevocations: options.skipRevocations,
             onStep: (step) => context.output.progress(step),
             onUnknownErasures: (groups) => acceptReturning(context, groups),
@@ -146,6 +153,7 @@ interface RestoreArguments {
   readonly basePort?: number
   readonly erasures?: readonly string[]
   readonly skipRevocations?: boolean
+  readonly generation?: number
 }
 
 /** A running node could continue with entries that the restore removes. */
