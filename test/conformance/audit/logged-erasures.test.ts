@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { encode, toHex, utf8 } from '@cipherlog/core'
 import { commandArguments, suites } from '@cipherlog/format'
-import { loggedErasures } from '@cipherlog/storage'
+import { loggedChanges, loggedErasures } from '@cipherlog/storage'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -49,6 +49,8 @@ test('a trail lists the erasures from a given leaf on, without rejected ones', a
     { leaf: later, names: [['orders', keyOf('c')]], subjects: [] },
   ]
   expect(await loggedErasures(folder, 0)).toEqual(both)
+  const scope = { namespace: 'orders', keyset: idOf('records'), client: idOf('dpo') }
+  expect((await loggedChanges(folder, 0))!.erasures.map(({ scopes }) => scopes)).toEqual([[scope], []])
   expect(await loggedErasures(folder, leaf)).toEqual(both)
   expect(await loggedErasures(folder, leaf + 1)).toEqual(both.slice(1))
   expect(await loggedErasures(folder, later + 50)).toEqual([])

@@ -5,6 +5,7 @@ import { keyOperation, roles, type Grant, type KeyOperation } from '@cipherlog/f
 import { clientKeySignature, possessionOf } from '@cipherlog/registry'
 import { expect, test } from 'vitest'
 import { formatChanges, parseChanges, type ListedEvent } from '../../../packages/cli/src/admin/restore/erasure-list.ts'
+import { withinScope } from '../../../packages/cli/src/admin/restore/erasure-scope.ts'
 import { narrowedGrants } from '../../../packages/cli/src/admin/restore/revocations/common-grants.ts'
 import { eventFates } from '../../../packages/cli/src/admin/restore/revocations/event-fates.ts'
 import { planSettings } from '../../../packages/cli/src/admin/restore/revocations/lost-settings.ts'
@@ -207,4 +208,37 @@ test.each<[string, KeyOperation[], KeyOperation[], string[]]>([
   expect(notRepeated.map(({ message }) => message)).toEqual(named.map((text): unknown => expect.stringContaining(text)))
   const unsigned = lost.map((event) => ({ ...event, signedBy: undefined }))
   expect(planSettings(registry, unsigned)).toEqual({ steps: [], notRepeated: [] })
+})
+
+test.each([
+  ['in every keyset', 'unknown', ['a', 'b'], 'repeated'],
+  ['in one keyset by a client that may erase in all', 'dpo', ['a'], 'repeated'],
+  ['in the only keyset of its client', 'tenant', ['a'], 'named'],
+  ["by an operation of an application's own machine", 'dpo', ['own'], 'ignored'],
+])('a subject that was erased %s (%s, %j) is %s', (_, client, namespaces, fate) => {
+  const other = memberKeysVersion('other', [0, 1])
+  const inOther = { type: 'createNamespace', suite: 1, keyset: idOf('other'), readPolicy: 1 } as const
+  const { registry, logTime } = logWith(
+    create('a'),
+    example.createKeyset('other', 1, other),
+    activate('other', 1, other),
+    { ...inOther, name: 'b', machine: 'kv' },
+    { ...inOther, name: 'own', machine: 'tickets', application: { version: 1, code: new Uint8Array(32) } },
+    addClient('dpo', [{ namespaces: '*', operations: ['erase'] }]),
+    addClient('tenant', [{ namespaces: 'a', operations: ['erase'] }]),
+  )
+  const subject = idOf('ada')
+  const erasures = namespaces.map((namespace, leaf) => ({
+    subject,
+    scope: { namespace, keyset: registry.namespace(namespace)!.keyset, client: idOf(client) },
+    position: { origin: 'log/0', leaf },
+  }))
+  for (const found of [erasures, parseChanges(formatChanges({ erasures, events: [], ends: [] })).erasures]) {
+    expect(withinScope(found, registry, logTime)).toEqual({
+      listed: fate === 'repeated' ? erasures : [],
+      partlyErased: fate === 'named' ? [toHex(subject)] : [],
+    })
+    // A line that the operator has written counts for all keysets.
+    expect(withinScope([...found, { subject }], registry, logTime).listed).toContainEqual({ subject })
+  }
 })

@@ -30,9 +30,21 @@ export interface LoggedErasures extends ListedErasures {
   readonly leaf: number
 }
 
+/** A command erases a subject only in the keyset of its namespace. */
+interface SubjectScope {
+  readonly namespace: string
+  readonly keyset: Uint8Array
+  readonly client: Uint8Array
+}
+
+interface ScopedErasures extends ListedErasures {
+  /** One for each subject. Absent in the list of a restore, which erases in all keysets. */
+  readonly scopes?: readonly SubjectScope[]
+}
+
 /** The changes in a trail from a leaf on. Times are log times in milliseconds. */
 export interface LoggedChanges {
-  readonly erasures: (LoggedErasures & { readonly logTime: number })[]
+  readonly erasures: (LoggedErasures & ScopedErasures & { readonly logTime: number })[]
   /** Those that were applied. */
   readonly keyEvents: { readonly leaf: number; readonly signed: Uint8Array }[]
   /** The number of leaves in the trail, and the time of the last one. */
@@ -82,7 +94,11 @@ export async function loggedChanges(
 
 /** The erasures of {@link loggedChanges}. */
 export async function loggedErasures(directory: string, from: number): Promise<LoggedErasures[] | undefined> {
-  return (await loggedChanges(directory, from))?.erasures.map(({ logTime: _, ...erasures }) => erasures)
+  return (await loggedChanges(directory, from))?.erasures.map(({ leaf, names, subjects }) => ({
+    leaf,
+    names,
+    subjects,
+  }))
 }
 
 type Found = Pick<LoggedChanges, 'erasures' | 'keyEvents'>
@@ -136,13 +152,16 @@ async function searchTile(
   }
 }
 
-function erasedBy(signed: Uint8Array, decided: readonly number[]): ListedErasures | undefined {
-  const { heads } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
+function erasedBy(signed: Uint8Array, decided: readonly number[]): ScopedErasures | undefined {
+  const { heads, client } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
   const erasures = heads.filter(({ op }, command) => op === 'erase' && decided[command] === verdicts.applied)
   if (erasures.length === 0) return undefined
   return {
     names: erasures.flatMap(({ namespace, key }) => (key === undefined ? [] : [[namespace, key]])),
     subjects: erasures.flatMap((head) => subjectOf(head) ?? []),
+    scopes: erasures
+      .filter((head) => subjectOf(head) !== undefined)
+      .map(({ namespace, keyset }) => ({ namespace, keyset, client })),
   }
 }
 

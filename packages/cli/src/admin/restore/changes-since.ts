@@ -131,9 +131,9 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
     if (end === Infinity) return { erasures: [], events: [], ends: [{ origin, size: 0, logTime: 0 }] }
     const logged = await loggedChanges(trail, end)
     if (logged === undefined) return undefined
-    const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects }): Erasure[] => [
+    const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects, scopes }): Erasure[] => [
       ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
-      ...subjects.map((subject) => ({ subject, position: { origin, leaf }, logTime })),
+      ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
     ])
     const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
     return { erasures, events, ends: [{ origin, size: logged.size, logTime: logged.logTime }] }

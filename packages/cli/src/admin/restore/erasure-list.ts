@@ -2,7 +2,8 @@
  * Lists of erasures, which a restore from an older backup must repeat. Their names are blinded, as on the log. A line
  * is `name`, namespace and key, or `subject` and its bytes, in hex, followed by the position of the erasure:
  * origin#leaf. A line `event` has a signed key event in base64 and its position, and a line `end` says how far a log was
- * searched: origin#size and the log time there.
+ * searched: origin#size and the log time there. A line `scope` has the subject, namespace, keyset, client and position of
+ * the command behind a line `subject`.
  */
 import type { BlindedErasures } from '@cipherlog/client'
 import { encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipherlog/core'
@@ -15,6 +16,8 @@ import { UsageError } from '../../exit-codes.ts'
 export interface Erasure {
   readonly name?: BlindedErasures['names'][number]
   readonly subject?: Uint8Array
+  /** Where a command has erased the subject, and whose it was. Absent: in all keysets. */
+  readonly scope?: { readonly namespace: string; readonly keyset: Uint8Array; readonly client: Uint8Array } | undefined
   /** Absent in a list that was written by hand: the erasure is newer than any backup. */
   readonly position?: { readonly origin: string; readonly leaf: number }
   /** In milliseconds. Only trails have it. */
@@ -48,10 +51,16 @@ const namePattern = new RegExp(`^name (\\S+) ${hex}${position}$`)
 const subjectPattern = new RegExp(`^subject ${hex}${position}$`)
 const logPosition = '(\\S{1,256}/[0-9]{1,15})#(0|[1-9][0-9]{0,14})'
 const eventPattern = new RegExp(`^event (\\S+) ${logPosition}$`)
+const scopePattern = new RegExp(`^scope ${hex} (\\S{1,256}) ([0-9a-f]{32}) ([0-9a-f]{32}) ${logPosition}$`)
 const endPattern = new RegExp(`^end ${logPosition} ([0-9]{1,15})$`)
 
 export function formatChanges({ erasures, events, ends }: Changes): string {
   const lines = [
+    ...erasures.flatMap(({ subject, scope, position: at }) =>
+      scope === undefined
+        ? []
+        : `scope ${toHex(subject!)} ${scope.namespace} ${toHex(scope.keyset)} ${toHex(scope.client)} ${at!.origin}#${at!.leaf}\n`,
+    ),
     ...events.map(({ signed, position: at }) => `event ${toBase64(signed)} ${at.origin}#${at.leaf}\n`),
     ...ends.map(({ origin, size, logTime }) => `end ${origin}#${size} ${logTime}\n`),
   ]
@@ -73,7 +82,18 @@ export function parseChanges(text: string): Changes {
       throw errorCode(error) === undefined ? error : malformed(i)
     }
   }
-  return { erasures: parseErasures(text), events, ends }
+  return { erasures: [...parseErasures(text), ...parseScopes(text)], events, ends }
+}
+
+function parseScopes(text: string): Erasure[] {
+  const lines = new Set(text.split(/\r?\n/))
+  return [...lines].flatMap((line) => {
+    const [, subject, namespace, keyset, client, origin, leaf] = scopePattern.exec(line) ?? []
+    // An operator may have removed the erasure from the list.
+    if (subject === undefined || !lines.has(`subject ${subject} ${origin}#${leaf}`)) return []
+    const scope = { namespace: namespace!, keyset: fromHex(keyset!), client: fromHex(client!) }
+    return { subject: fromHex(subject), scope, position: { origin: origin!, leaf: Number(leaf) } }
+  })
 }
 
 const malformed = (line: number): UsageError =>
@@ -98,7 +118,7 @@ export function parseErasures(text: string): Erasure[] {
       return [{ name: { namespace: name[1]!, key: fromHex(name[2]!) }, ...positionOf(name[3], name[4]) }]
     }
     if (subject !== null) return [{ subject: fromHex(subject[1]!), ...positionOf(subject[2], subject[3]) }]
-    if (line.trim() === '' || eventPattern.test(line) || endPattern.test(line)) return []
+    if (line.trim() === '' || [eventPattern, endPattern, scopePattern].some((pattern) => pattern.test(line))) return []
     throw malformed(i)
   })
 }

@@ -4,6 +4,7 @@ import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../../exit-codes.ts'
 import { changesInSource, changesOnNodes, type EndOf } from './changes-since.ts'
 import { generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { withoutApplied } from './repeated-erasures.ts'
 
 export interface SearchOptions {
@@ -18,7 +19,7 @@ export interface SearchOptions {
   readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
 }
 
-export interface LostChanges extends Pick<Changes, 'erasures' | 'events'> {
+export interface LostChanges extends Pick<Changes, 'erasures' | 'events'>, Pick<ScopedErasures, 'partlyErased'> {
   /** The newest generation of the root log that any source has. */
   readonly generation: number
   /** The kinds of changes that may be undone if they came after `searchedUntil`. */
@@ -61,8 +62,11 @@ export async function lostChanges(
   // A later generation says nothing about the end of the backup's own.
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
   const canErase = registry.rulesVersion >= erasuresSince
+  const due = canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : []
+  const { listed, partlyErased } = withinScope(due, registry, logTime)
   return {
-    erasures: canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : [],
+    erasures: listed,
+    partlyErased,
     events,
     generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
     mayHaveReturned: [

@@ -86,7 +86,7 @@ export interface RestoreOptions extends SearchOptions {
   readonly onStep?: (step: string) => void
 }
 
-export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil'> {
+export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'partlyErased'> {
   readonly generation: number
   /** The settings on the log that were changed after the backup. */
   readonly settings: Revocations
@@ -260,6 +260,7 @@ async function restoreWith(
     filesLacking,
     ...outcome,
     mayHaveReturned: lost.mayHaveReturned,
+    partlyErased: lost.partlyErased,
     searchedUntil: lost.searchedUntil,
   }
 }

@@ -12,6 +12,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { checkpointOfTrail, type EndOf } from './changes-since.ts'
 import type { GroupCopy } from './group-erasures.ts'
 import { inLists, type Erasure } from './erasure-list.ts'
+import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { ledgerOptions } from './restore-cluster.ts'
 import { machinesOf } from '../backup/named-files.ts'
 import { replayBackup } from '../backup/rebuild-backup.ts'
@@ -20,7 +21,7 @@ import { replayBackup } from '../backup/rebuild-backup.ts'
 const listsMax = 7
 
 /** A rebuilt group, ready to start. */
-export interface RestorableGroup {
+export interface RestorableGroup extends Pick<ScopedErasures, 'partlyErased'> {
   /** For the operators to sign, in this order. The last one begins the group. */
   readonly operations: readonly KeyOperation[]
   readonly group: RestoredGroup
@@ -93,7 +94,7 @@ export async function rebuildGroup(
     if (entry.successors?.some((next) => logs.has(toHex(next))) === true) logs.add(toHex(entry.group))
   }
   const trails = copy.groupTrails.filter((trail) => logs.has(trail.group))
-  const lists = inLists(
+  const { listed, partlyErased } = withinScope(
     await erasedAfter({
       origin: originOfGroup(registry, lost),
       treeSize: found.end.treeSize,
@@ -101,7 +102,10 @@ export async function rebuildGroup(
       trails: trails.map(({ path }) => path),
       endOf: isBackup ? await endsOfGroups(copy, root) : undefined,
     }),
+    registry,
+    found.logTime,
   )
+  const lists = inLists(listed)
   if (lists.length > listsMax) {
     const message = `More was erased since this copy than ${listsMax} key events can list; restore the group from a newer copy.`
     throw new UsageError(message)
@@ -119,6 +123,7 @@ export async function rebuildGroup(
     operations: [...earlier.map((each) => ({ type: 'listErasures' as const, group, erasures: each })), begin],
     group: { state: found.state, started },
     trails,
+    partlyErased,
     erased: lists.reduce((sum, { names, subjects }) => sum + names.length + subjects.length, 0),
     treeSize: found.end.treeSize,
     logTime: found.logTime,

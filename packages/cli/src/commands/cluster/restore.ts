@@ -87,7 +87,12 @@ export function addRestore(program: CliCommand): void {
         hosts === undefined
           ? 'start it with `cipherlog up`'
           : `move each folder below ${shown(join(context.directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
-      const warnings = [...warningsOf(restored), ...restored.accessWarnings]
+      const { partlyErasedWarning } = await import('../../admin/restore/erasure-scope.ts')
+      const warnings = [
+        ...warningsOf(restored),
+        ...restored.partlyErased.map(partlyErasedWarning),
+        ...restored.accessWarnings,
+      ]
       context.output.result(
         { ...restored, accessWarnings: undefined, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,

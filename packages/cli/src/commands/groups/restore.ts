@@ -88,6 +88,8 @@ export function addGroupsRestore(groups: CliCommand): void {
           `The copy has ${rebuilt.treeSize} leaves, up to ${time}; the root log knows of ${recorded}. Later writes of the group will be lost permanently.`,
         )
         context.output.note(unknownErasures(rebuilt.logTime))
+        const { partlyErasedWarning } = await import('../../admin/restore/erasure-scope.ts')
+        for (const subject of rebuilt.partlyErased) context.output.warn(partlyErasedWarning(subject))
         if (!yes && !(await confirm(context, 'Restore the group from this copy?'))) {
           throw new UsageError('Nothing was changed. To restore the group without a question, add --yes.')
         }
