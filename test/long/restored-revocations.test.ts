@@ -109,7 +109,11 @@ test('a revocation, a removed grant, new keys and new operators survive restores
   await cp(join(folder, 'old.keyring'), join(directory, 'me.keyring'))
   const listed = await cipherlog<Restored>('restore', backup, '--nodes', '1', '--erasures', list)
   expect([kindsOf(listed.revocations.repeated), listed.mayHaveReturned]).toEqual([kinds, ['revocations', 'erasures']])
-  expect(listed.warnings).toEqual([expect.stringContaining('only copy'), expect.stringContaining('may have returned')])
+  expect(listed.warnings).toEqual([
+    expect.stringContaining('only copy'),
+    expect.stringContaining('may have returned'),
+    expect.stringContaining('default settings'),
+  ])
   expect(await rights()).toEqual([false, false, true, false])
   await cipherlog('up', '--detach')
   await cipherlog('put', 'own', 'a', '2')

@@ -32,6 +32,8 @@ export interface NodePlan {
   readonly others: readonly (NodeAddress & { readonly tlsKey?: string })[]
   /** The replica is not in the first configuration of the cluster. It waits until a leader contacts it. */
   readonly join: boolean
+  /** Further settings of the operator. */
+  readonly settings?: TomlTable | undefined
 }
 
 const loopback = '127.0.0.1'
@@ -83,6 +85,7 @@ function formatConfig(
     listen: { api: peersAddress(api, listen), peers: peersAddress(peers, listen) },
     ...(isElsewhere ? { advertise: { api: apiUrl(api, host), peers: peersAddress(peers, host) } } : {}),
     peers: peersOf(plan),
+    ...plan.settings,
     ...witnesses,
   })
 }

@@ -52,6 +52,7 @@ import { stopRunning } from '../cluster/processes/pid-file.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
 import { chooseGeneration, recordGeneration } from './generation.ts'
 import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
+import { carrySettings, type CarriedSettings } from './node-settings.ts'
 import { recordRepeated } from './repeated-erasures.ts'
 import { lostEvents } from './revocations/lost-events.ts'
 import { repeatEvents, type Outcome, type Revocations } from './revocations/repeat.ts'
@@ -99,6 +100,8 @@ export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' |
   readonly memorySetAside: string | undefined
   /** Number of names and subjects that were erased after the backup, and stay erased. */
   readonly erased: number
+  /** What the operator must still do about the settings of the nodes. */
+  readonly nodeWarnings: readonly string[]
   /** The circuits whose files were not found. */
   readonly filesLacking: readonly string[]
   /** File with erasures that a group start has no room for, so that their contents are back. */
@@ -236,10 +239,13 @@ async function restoreWith(
     hosts === undefined
       ? await choosePorts(profile.endpoints, keys.length)
       : endpointsOn(hosts, options.basePort ?? portOf(profile))
-  const endpoints = await writeNodes(profile.directory, keys, ports, hosts !== undefined)
-  for (const { number, directory } of staged) {
-    const folder =
-      hosts === undefined ? nodeFiles(profile.directory, number).directory : hostDirectory(profile.directory, number)
+  const folders = staged.map(({ number }) =>
+    hosts === undefined ? nodeFiles(profile.directory, number).directory : hostDirectory(profile.directory, number),
+  )
+  const carried = await carrySettings(profile.directory, folders, hosts === undefined)
+  const endpoints = await writeNodes(profile.directory, keys, ports, hosts !== undefined, carried.settings)
+  for (const [i, { directory }] of staged.entries()) {
+    const folder = folders[i]!
     for (const name of await readdir(directory)) {
       if (name === 'data' || name.endsWith('.used')) await rename(join(directory, name), join(folder, name))
     }
@@ -258,6 +264,7 @@ async function restoreWith(
     erased,
     erasures,
     filesLacking,
+    nodeWarnings: carried.warnings,
     ...outcome,
     mayHaveReturned: lost.mayHaveReturned,
     partlyErased: lost.partlyErased,
@@ -354,6 +361,7 @@ async function writeNodes(
   keys: readonly NodeKeys[],
   ports: readonly Endpoint[],
   elsewhere: boolean,
+  settings: CarriedSettings['settings'] = [],
 ): Promise<string[]> {
   const plans = keys.map((own, i) => ({ keys: own, ...ports[i]! }))
   const genesis = await readFile(join(directory, clusterFiles.genesis))
@@ -365,7 +373,7 @@ async function writeNodes(
         peers: peersAddress(other.peers, other.host),
         api: apiUrl(other.api, other.host),
       }))
-    const node = { ...plan, others, join: false }
+    const node = { ...plan, others, join: false, settings: settings[i] }
     if (elsewhere) await writeHostFolder(hostDirectory(directory, i + 1), node, genesis)
     else await writeNodeFiles(directory, i + 1, node)
   }

@@ -91,10 +91,11 @@ export function addRestore(program: CliCommand): void {
       const warnings = [
         ...warningsOf(restored),
         ...restored.partlyErased.map(partlyErasedWarning),
+        ...restored.nodeWarnings,
         ...restored.accessWarnings,
       ]
       context.output.result(
-        { ...restored, accessWarnings: undefined, warnings },
+        { ...restored, accessWarnings: undefined, nodeWarnings: undefined, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
       for (const { message } of [...restored.revocations.repeated, ...restored.settings.repeated])
