@@ -77,7 +77,7 @@ export async function openedBackupAt(path: string): Promise<string> {
   return backup
 }
 
-const isEncrypted = async (backup: string): Promise<boolean> =>
+export const isEncrypted = async (backup: string): Promise<boolean> =>
   ((await readManifest(backup))?.encryptedTo.length ?? 0) > 0
 
 async function needsIdentity(backup: string): Promise<UsageError> {

@@ -47,13 +47,14 @@ export async function othersOf(configFile: string): Promise<ClusterClient[]> {
 }
 
 /** The public data of the node's cluster. Nothing is remembered. @throws as `Cipherlog.connect` */
-export async function logOf(configFile: string): Promise<Cipherlog> {
+export async function logOf(configFile: string, registryMaxAgeMs?: number): Promise<Cipherlog> {
   const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
   const { cluster } = openGenesis(await readBytes(config.genesisFile))
   return Cipherlog.connect({
     endpoints: [configuredAddresses(config).localApi, ...config.peers.map(({ api }) => api)],
     trustPolicy: policyOf(cluster),
     memory: inMemory(),
+    registryMaxAgeMs,
   })
 }
 

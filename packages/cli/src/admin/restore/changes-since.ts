@@ -84,10 +84,10 @@ async function dataDirectoriesIn(folder: string): Promise<string[]> {
   return names.filter((name) => /^[1-9]\d?$/.test(name)).map((name) => join(folder, name, 'data'))
 }
 
-/** Searches the groups on the local nodes, which may be running or may have lost their disks. */
-export async function changesInLogs(clusterDirectory: string, endOf: EndOf): Promise<Changes> {
+/** Searches the groups in `dataDir` and on the local nodes, which may be running or may have lost their disks. */
+export async function changesInLogs(clusterDirectory: string, dataDir: string, endOf: EndOf): Promise<Changes> {
   const found: Changes[] = []
-  for (const dataDirectory of await dataDirectoriesIn(join(clusterDirectory, 'nodes'))) {
+  for (const dataDirectory of new Set([dataDir, ...(await dataDirectoriesIn(join(clusterDirectory, 'nodes')))])) {
     if (existsSync(dataDirectory)) found.push(...(await changesBeside(dataDirectory, endOf)))
   }
   return joinChanges(found)

@@ -26,10 +26,20 @@ export interface GroupCopy {
   readonly endOf: EndOf | undefined
 }
 
-/** @throws UsageError if a source that the user has named cannot be read. */
-export async function erasuresOfGroup(directory: string, sources: Sources, copy: GroupCopy): Promise<Erasure[]> {
+/**
+ * @param local - the cluster directory, which need not exist, and the data of the node that gets the group.
+ * @throws UsageError if a source that the user has named cannot be read.
+ */
+export async function erasuresOfGroup(
+  local: { readonly directory: string; readonly dataDir: string },
+  sources: Sources,
+  copy: GroupCopy,
+): Promise<Erasure[]> {
   const from: EndOf = (origin) => (isRoot(origin) || copy.endOf?.(origin) === Infinity ? Infinity : 0)
-  const found = [await changesInLogs(directory, from), ...(await changesInNamed(sources.erasures, from))]
+  const found = [
+    await changesInLogs(local.directory, local.dataDir, from),
+    ...(await changesInNamed(sources.erasures, from, copy.origin)),
+  ]
   const newer = await Promise.all(sources.newerBackups.map((backup) => changesInSource(backup, from)))
   const own = await Promise.all(copy.trails.map((trail) => changesIn(trail, () => 0)))
   const erasuresOf = (all: typeof own) => joinChanges(all.filter((each) => each !== undefined)).erasures

@@ -28,13 +28,23 @@ export interface LostChanges extends Pick<Changes, 'erasures' | 'events'>, Pick<
   readonly searchedUntil: number
 }
 
-/** Searches the sources that the user has named. @throws UsageError if one cannot be read. */
-export async function changesInNamed(sources: readonly string[], endOf: EndOf): Promise<Changes[]> {
+/** An origin without its group and generation. */
+const clusterOf = (origin: string): string => origin.split('/').slice(0, -2).join('/')
+
+/**
+ * Searches the sources that the user has named.
+ * @param origin - that of any log of the cluster.
+ * @throws UsageError if one cannot be read, or is of another cluster.
+ */
+export async function changesInNamed(sources: readonly string[], endOf: EndOf, origin: string): Promise<Changes[]> {
   const found: Changes[] = []
   for (const source of sources) {
     const changes = await changesInSource(source, endOf)
     if (changes === undefined) {
       throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
+    }
+    if (changes.ends.length > 0 && !changes.ends.some((end) => clusterOf(end.origin) === clusterOf(origin))) {
+      throw new UsageError(`${source} is of another cluster; give --erasures a list, backup or node of this one.`)
     }
     found.push(changes)
   }
@@ -48,7 +58,7 @@ export async function lostChanges(
   { registry, logTime, origin }: Ledger,
   { erasures: named = [], newerBackups = [], onUnknownErasures }: SearchOptions,
 ): Promise<LostChanges> {
-  const found = await changesInNamed(named, endOf)
+  const found = await changesInNamed(named, endOf, origin)
   for (const backup of newerBackups) {
     const changes = await changesInSource(backup, endOf)
     if (changes !== undefined) found.push(changes)

@@ -1,6 +1,6 @@
 /** Opens the backups that a restore searches for later erasures and revocations. */
 import { resolve } from 'node:path'
-import { withDecrypted, type DecryptOptions } from '../backup/decrypted-backup.ts'
+import { isEncrypted, withDecrypted, type DecryptOptions } from '../backup/decrypted-backup.ts'
 import { newerThan } from '../backup/kept-backups.ts'
 import type { SearchOptions } from './lost-changes.ts'
 
@@ -24,6 +24,11 @@ export async function withSources<T>(
     // A newer backup that the user did not name may be damaged, which may be the reason for restoring this one.
     allDecrypted(newer, { ...open, mayBeDamaged: true }, (newerBackups) => use({ erasures, newerBackups })),
   )
+}
+
+/** Whether a restore needs an identity for its backup or one of its sources. */
+export async function isAnyEncrypted(backup: string, named: readonly string[]): Promise<boolean> {
+  return (await Promise.all([backup, ...named, ...(await newerThan(backup))].map(isEncrypted))).includes(true)
 }
 
 /** Opens several backups at once. Other files stay as they are. */

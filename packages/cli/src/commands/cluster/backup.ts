@@ -406,7 +406,7 @@ export async function dataOf(configFile: string) {
   const { loadConfig, readNodeKeys } = await import('@cipherlog/server')
   const { clusterOfSigned } = await import('@cipherlog/registry')
   const { config } = await loadConfig({ file: configFile, env: {}, flags: {} })
-  const { peerId } = await readNodeKeys(config.keysFile)
+  const { peerId } = await readNodeKeys(config.keysFile, config.token)
   const { dataDir, machinesDir } = config
   return { dataDir, machinesDir, cluster: clusterOfSigned(await readBytes(config.genesisFile)), peerId }
 }

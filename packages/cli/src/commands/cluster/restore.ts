@@ -5,12 +5,13 @@ import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
-import { readProfile } from '@cipherlog/client/profile'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from '../../admin/restore/generation.ts'
 import type { Restored } from '../../admin/restore/restore-cluster.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
+import { exists } from '../../files.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 import { hostList, requireHosts } from '../../arguments/hosts.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
@@ -40,6 +41,7 @@ export function addRestore(program: CliCommand): void {
       'the number of the new generation, above that of every earlier attempt; default: the next one, or a random one after `kit recover`',
       integer(1, generationMax),
     )
+    .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
     .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
@@ -52,6 +54,7 @@ export function addRestore(program: CliCommand): void {
         throw new UsageError('--base-port requires --hosts, because local nodes keep the ports that clients know.')
       }
       await requireStopped(context.directory)
+      await requireSilent(context, profile, options.allowRunning === true)
       await ignoreInGit(context.directory)
       // Fails early, before the long audit.
       for (const path of options.erasures ?? []) await access(path)
@@ -60,8 +63,11 @@ export function addRestore(program: CliCommand): void {
       const onProgress = showSteps(context.output)
       const { backupAt } = await import('../../admin/backup/kept-backups.ts')
       const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
-      const { withSources } = await import('../../admin/restore/opened-sources.ts')
+      const { isAnyEncrypted, withSources } = await import('../../admin/restore/opened-sources.ts')
       const chosen = await backupAt(resolve(backup))
+      if (options.identity !== undefined && !(await isAnyEncrypted(chosen, options.erasures ?? []))) {
+        context.output.warn('--identity has no effect, because none of these backups is encrypted.')
+      }
       const open = { identity: options.identity, scratch: context.directory }
       const restored = await withDecrypted(chosen, open, (folder) =>
         withSources(chosen, options.erasures ?? [], open, (sources) =>
@@ -160,6 +166,7 @@ interface RestoreArguments {
   readonly erasures?: readonly string[]
   readonly skipRevocations?: boolean
   readonly generation?: number
+  readonly allowRunning?: boolean
 }
 
 /** A running node could continue with entries that the restore removes. */
@@ -170,4 +177,21 @@ async function requireStopped(directory: string): Promise<void> {
     const message = `Node ${node.number} runs (process ${pid}); stop all nodes with \`cipherlog down\` before a restore.`
     throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { node: node.number, pid } })
   }
+}
+
+/** As {@link requireStopped}, for nodes that run elsewhere. */
+async function requireSilent({ directory, output }: Context, profile: Profile, isAllowed: boolean): Promise<void> {
+  const loss = 'The restored cluster will lack every write that they acknowledge.'
+  // The old pods keep their volumes until the restore has succeeded, and `kubernetes approve` refuses to begin beside them.
+  if (await exists(join(directory, clusterFiles.release))) {
+    return output.warn(`The old pods may still run, so stop your clients until they are deleted. ${loss}`)
+  }
+  const { findAnswering } = await import('../../admin/restore/old-replicas.ts')
+  const endpoints = await findAnswering(profile)
+  if (endpoints.length === 0) return
+  const found = `Nodes of this cluster still run at ${endpoints.join(', ')}. ${loss}`
+  if (isAllowed) return output.warn(found)
+  throw new CipherlogError('ERR_ALREADY_RUNNING', `${found} Stop them, or add --allow-running for a rehearsal.`, {
+    details: { endpoints },
+  })
 }

@@ -1,0 +1,95 @@
+/** Restores that are made away from the nodes' cluster directory: from a kit, and on the host of a node. */
+import { appendFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Cipherlog, inMemory } from '@cipherlog/client'
+import { Operator, type GroupInfo } from '@cipherlog/client/operator'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { run } from '../../packages/cli/src/program.ts'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { passphrase } from '../integration/processes.ts'
+
+let folder: string
+const file = (name: string): string => join(folder, name)
+beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-restored-'))))
+afterEach(async () => {
+  for (const directory of ['admin', 'spare']) await attempt(directory, 'down')
+  await rm(folder, { recursive: true, force: true })
+})
+
+async function attempt(directory: string, ...args: string[]) {
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_KIT_PASSPHRASE: 'of the kit' })
+  const code = await run(['--dir', file(directory), '--json', ...args], io)
+  return { code, out: io.out(), err: io.err() }
+}
+
+async function cipherlog<T>(directory: string, ...args: string[]): Promise<T> {
+  const { code, out, err } = await attempt(directory, ...args)
+  expect(code, err).toBe(0)
+  return JSON.parse(out) as T
+}
+
+const open = (directory: string) => Cipherlog.open(file(directory), { passphrase, memory: inMemory() })
+
+test('a rehearsal needs an option while the cluster runs, and a restore keeps settings and the records of a longer retention', async () => {
+  await cipherlog('admin', 'up', '--detach', '--nodes', '1', '--base-port', '0')
+  await cipherlog('admin', 'namespaces', 'create', 'trail', '--machine', 'log')
+  await cipherlog('admin', 'kit', 'create', file('kit'))
+  {
+    await using log = await open('admin')
+    await log.log('trail').append('evidence')
+    // A log as short as this one drops nothing until it has ended.
+    await new Operator(log).setRetention('trail', 1)
+    await cipherlog('admin', 'backup', file('backup'))
+  }
+  await cipherlog('admin', 'namespaces', 'keep', 'trail', 'all')
+  await cipherlog('spare', 'kit', 'recover', file('kit'))
+  expect(await readFile(file('spare/generation'), 'utf8')).toBe('unknown\n')
+  const restore = ['restore', file('backup'), '--nodes', '1']
+  expect((await attempt('spare', ...restore)).err).toContain('ERR_ALREADY_RUNNING')
+  expect((await attempt('spare', ...restore, '--allow-running')).out).toContain('still run at')
+
+  await cipherlog('admin', 'down')
+  await appendFile(file('admin/nodes/1/node.toml'), '\n[tuning]\npriority = 3\n')
+  await writeFile(file('foreign'), `end example.test/other/${'0'.repeat(32)}/0#9 1\n`)
+  expect((await attempt('admin', ...restore, '--erasures', file('foreign'))).err).toContain('of another cluster')
+  expect(
+    await cipherlog('admin', ...restore, '--generation', '70', '--skip-revocations', '--identity', 'unused'),
+  ).toMatchObject({
+    generation: 70,
+    settings: { repeated: [{ kind: 'setRetention', namespace: 'trail' }], notRepeated: [] },
+    warnings: [expect.stringContaining('--identity has no effect')],
+  })
+  const settings = await readFile(file('admin/nodes/1/node.toml'), 'utf8')
+  expect([settings.includes('priority = 3'), settings.includes('pause_retention')]).toEqual([true, false])
+  await cipherlog('admin', 'up', '--detach')
+  await using restored = await open('admin')
+  expect((await restored.read({ namespace: 'trail' })).entries.map(({ value }) => value)).toContain('evidence')
+}, 600_000)
+
+test('a group is restored in the folder of a node, without a cluster directory, and begins when operators have signed', async () => {
+  const groups = (...args: string[]) => cipherlog<GroupInfo[]>('admin', 'cluster', 'groups', ...args)
+  await cipherlog('admin', 'up', '--detach', '--nodes', '3', '--base-port', '0')
+  await cipherlog('admin', 'namespaces', 'create', 'orders', '--machine', 'kv')
+  await groups('on', '--members-min', '2', '--yes')
+  await groups('pause')
+  const { group } = (await groups()).at(-1)!
+  await groups('move', group, '--from', '3')
+  await cipherlog('admin', 'put', 'orders', 'kept', '1', '--receipt', file('receipt'))
+  const onHost = ['cluster', 'groups', 'restore', group, '--from', file('admin/nodes/1'), '--yes']
+  expect((await attempt('nowhere', ...onHost)).err).toContain('add --request')
+  onHost.push('--request', file('request'))
+  expect((await attempt('nowhere', ...onHost)).err).toContain('ERR_ALREADY_RUNNING')
+  await cipherlog('admin', 'down', '--node', '1')
+  await expect.poll(async () => (await attempt('nowhere', ...onHost)).err).toContain('has a majority')
+
+  await cipherlog('admin', 'down', '--node', '2')
+  await rm(file('admin/nodes/2'), { recursive: true })
+  const { group: next } = await cipherlog<{ group: string }>('nowhere', ...onHost)
+  await cipherlog('admin', 'up', '--detach')
+  await cipherlog('admin', 'operators', 'sign', file('request'), '--yes')
+  await cipherlog('admin', 'operators', 'submit', file('request'))
+  expect(await cipherlog('admin', 'get', 'orders', 'kept')).toMatchObject({ value: 1 })
+  await groups('move', next, '--to', '3')
+  await cipherlog('admin', 'put', 'orders', 'new', '2')
+}, 600_000)
