@@ -4,9 +4,11 @@ import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
 
 test.each([
+  ['restore saved --request file', '--request'],
   ['restore saved --hosts a.test --host b.test', '--host'],
   ['restore saved --generation 0', 'number'],
   ['restore saved --generation 1048576', 'number'],
+  ['kit recover a.kit --request file', '--request'],
   ['kit recover a.kit --kit-passphrase-file a --kit-passphrase-file b', 'once for each kit'],
   ['cluster groups restore 3f --from 1 --to 2', '--to'],
   ['cluster groups restore 3f --from 1 --backup saved', 'Name the source'],

@@ -43,6 +43,11 @@ export function addRestore(program: CliCommand): void {
     )
     .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
     .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
+      if (context.requestFile !== undefined) {
+        throw new UsageError(
+          'A restore cannot be signed later; leave out --request. To bring the keys of several operators together, use `cipherlog kit recover`.',
+        )
+      }
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
       const nodes = hosts?.length ?? options.nodes
