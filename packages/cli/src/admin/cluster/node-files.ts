@@ -6,7 +6,7 @@ import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { readNodeKeys, writeNodeKeys } from '@cipherlog/server'
-import { parse, stringify } from 'smol-toml'
+import { parse, stringify, type TomlTable } from 'smol-toml'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
 import { witnessesIn, type WitnessSettings } from './witnesses.ts'
@@ -32,6 +32,8 @@ export interface NodePlan {
   readonly others: readonly (NodeAddress & { readonly tlsKey?: string })[]
   /** The replica is not in the first configuration of the cluster. It waits until a leader contacts it. */
   readonly join: boolean
+  /** Further settings of the operator. */
+  readonly settings?: TomlTable | undefined
 }
 
 const loopback = '127.0.0.1'
@@ -83,6 +85,7 @@ function formatConfig(
     listen: { api: peersAddress(api, listen), peers: peersAddress(peers, listen) },
     ...(isElsewhere ? { advertise: { api: apiUrl(api, host), peers: peersAddress(peers, host) } } : {}),
     peers: peersOf(plan),
+    ...plan.settings,
     ...witnesses,
   })
 }
@@ -131,7 +134,7 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
 }
 
 /** Adds the settings that a node's configuration lacks. */
-export async function setUnlessSet(configFile: string, added: Readonly<Record<string, string>>): Promise<void> {
+export async function setUnlessSet(configFile: string, added: TomlTable): Promise<void> {
   const settings = parse(decodeFileText(await readFile(configFile)).text)
   await writeFile(nextOf(configFile), stringify({ ...added, ...settings }))
   await rename(nextOf(configFile), configFile)

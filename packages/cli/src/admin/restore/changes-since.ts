@@ -84,10 +84,10 @@ async function dataDirectoriesIn(folder: string): Promise<string[]> {
   return names.filter((name) => /^[1-9]\d?$/.test(name)).map((name) => join(folder, name, 'data'))
 }
 
-/** Searches the groups on the local nodes, which may be running or may have lost their disks. */
-export async function changesInLogs(clusterDirectory: string, endOf: EndOf): Promise<Changes> {
+/** Searches the groups in `dataDir` and on the local nodes, which may be running or may have lost their disks. */
+export async function changesInLogs(clusterDirectory: string, dataDir: string, endOf: EndOf): Promise<Changes> {
   const found: Changes[] = []
-  for (const dataDirectory of await dataDirectoriesIn(join(clusterDirectory, 'nodes'))) {
+  for (const dataDirectory of new Set([dataDir, ...(await dataDirectoriesIn(join(clusterDirectory, 'nodes')))])) {
     if (existsSync(dataDirectory)) found.push(...(await changesBeside(dataDirectory, endOf)))
   }
   return joinChanges(found)
@@ -131,9 +131,9 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
     if (end === Infinity) return { erasures: [], events: [], ends: [{ origin, size: 0, logTime: 0 }] }
     const logged = await loggedChanges(trail, end)
     if (logged === undefined) return undefined
-    const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects }): Erasure[] => [
+    const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects, scopes }): Erasure[] => [
       ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
-      ...subjects.map((subject) => ({ subject, position: { origin, leaf }, logTime })),
+      ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
     ])
     const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
     return { erasures, events, ends: [{ origin, size: logged.size, logTime: logged.logTime }] }

@@ -4,6 +4,7 @@ import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../../exit-codes.ts'
 import { changesInSource, changesOnNodes, type EndOf } from './changes-since.ts'
 import { generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { withoutApplied } from './repeated-erasures.ts'
 
 export interface SearchOptions {
@@ -18,7 +19,7 @@ export interface SearchOptions {
   readonly onUnknownErasures: (groups: readonly string[]) => Promise<void>
 }
 
-export interface LostChanges extends Pick<Changes, 'erasures' | 'events'> {
+export interface LostChanges extends Pick<Changes, 'erasures' | 'events'>, Pick<ScopedErasures, 'partlyErased'> {
   /** The newest generation of the root log that any source has. */
   readonly generation: number
   /** The kinds of changes that may be undone if they came after `searchedUntil`. */
@@ -27,13 +28,23 @@ export interface LostChanges extends Pick<Changes, 'erasures' | 'events'> {
   readonly searchedUntil: number
 }
 
-/** Searches the sources that the user has named. @throws UsageError if one cannot be read. */
-export async function changesInNamed(sources: readonly string[], endOf: EndOf): Promise<Changes[]> {
+/** An origin without its group and generation. */
+const clusterOf = (origin: string): string => origin.split('/').slice(0, -2).join('/')
+
+/**
+ * Searches the sources that the user has named.
+ * @param origin - that of any log of the cluster.
+ * @throws UsageError if one cannot be read, or is of another cluster.
+ */
+export async function changesInNamed(sources: readonly string[], endOf: EndOf, origin: string): Promise<Changes[]> {
   const found: Changes[] = []
   for (const source of sources) {
     const changes = await changesInSource(source, endOf)
     if (changes === undefined) {
       throw new UsageError(`${source} is neither a list of erasures nor the folder of a backup or a node.`)
+    }
+    if (changes.ends.length > 0 && !changes.ends.some((end) => clusterOf(end.origin) === clusterOf(origin))) {
+      throw new UsageError(`${source} is of another cluster; give --erasures a list, backup or node of this one.`)
     }
     found.push(changes)
   }
@@ -47,7 +58,7 @@ export async function lostChanges(
   { registry, logTime, origin }: Ledger,
   { erasures: named = [], newerBackups = [], onUnknownErasures }: SearchOptions,
 ): Promise<LostChanges> {
-  const found = await changesInNamed(named, endOf)
+  const found = await changesInNamed(named, endOf, origin)
   for (const backup of newerBackups) {
     const changes = await changesInSource(backup, endOf)
     if (changes !== undefined) found.push(changes)
@@ -61,8 +72,11 @@ export async function lostChanges(
   // A later generation says nothing about the end of the backup's own.
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
   const canErase = registry.rulesVersion >= erasuresSince
+  const due = canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : []
+  const { listed, partlyErased } = withinScope(due, registry, logTime)
   return {
-    erasures: canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : [],
+    erasures: listed,
+    partlyErased,
     events,
     generation: Math.max(registry.generation, ...roots.map((end) => generationOf(end.origin))),
     mayHaveReturned: [

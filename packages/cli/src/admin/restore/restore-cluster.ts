@@ -6,7 +6,6 @@
  * Files of the old nodes are moved away and never used again, because their keys may have signed data that the backup
  * lacks.
  */
-import { existsSync } from 'node:fs'
 import { copyFile, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
@@ -51,11 +50,12 @@ import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
+import { chooseGeneration, recordGeneration } from './generation.ts'
 import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
+import { carrySettings, type CarriedSettings } from './node-settings.ts'
 import { recordRepeated } from './repeated-erasures.ts'
 import { lostEvents } from './revocations/lost-events.ts'
-import { planRevocations } from './revocations/plan.ts'
-import { hasWork, repeatOnNodes, skipRevocations, type Outcome } from './revocations/repeat.ts'
+import { repeatEvents, type Outcome, type Revocations } from './revocations/repeat.ts'
 import { fitting, formatErasures, roomBeside } from './erasure-list.ts'
 import {
   clusterFiles,
@@ -80,15 +80,17 @@ export interface RestoreOptions extends SearchOptions {
   readonly basePort?: number
   readonly passphrase: string
   readonly onProgress: (progress: AuditProgress) => void
-  /** Default: the one after all that this cluster ever had. */
-  readonly generation?: number
+  /** Default: as `chooseGeneration` decides. */
+  readonly generation?: number | undefined
   /** Only names the lost revocations, and does not repeat them. */
   readonly skipRevocations?: boolean | undefined
   readonly onStep?: (step: string) => void
 }
 
-export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil'> {
+export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'partlyErased'> {
   readonly generation: number
+  /** The settings on the log that were changed after the backup. */
+  readonly settings: Revocations
   /** Number of leaves in the backup. */
   readonly treeSize: number
   readonly endpoints: readonly string[]
@@ -98,6 +100,8 @@ export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' |
   readonly memorySetAside: string | undefined
   /** Number of names and subjects that were erased after the backup, and stay erased. */
   readonly erased: number
+  /** What the operator must still do about the settings of the nodes. */
+  readonly nodeWarnings: readonly string[]
   /** The circuits whose files were not found. */
   readonly filesLacking: readonly string[]
   /** File with erasures that a group start has no room for, so that their contents are back. */
@@ -165,8 +169,10 @@ async function restoreWith(
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
   const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups), old, options)
   const { first, rest } = fitting(lost.erasures, roomBeside(policyChain))
-  const plan = planRevocations(registry, lostEvents(registry, lost.events))
-  const ended = options.generation === undefined ? endingGeneration(profile, lost.generation) : options.generation - 1
+  const { ended, generation } = await chooseGeneration(profile, {
+    newestFound: lost.generation,
+    wanted: options.generation,
+  })
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
   const startBytes = buildGroupStart({
     log: {
@@ -176,7 +182,7 @@ async function restoreWith(
       origin: old.origin,
       operatorSetVersion: registry.operatorSetVersion,
     },
-    generation: ended + 1,
+    generation,
     end: { treeSize: old.treeSize, rootHash: fromHex(report.rootHash!) },
     registryHead: registry.head,
     cosigners: { members: keys.map(cosignerMemberOf), quorum: majorityOf(keys.length) },
@@ -218,11 +224,13 @@ async function restoreWith(
     await writeFiles(staged[i]!.dataDirectory, ceremonies)
     await giveModules(staged[i]!.directory, modules)
   }
-  const isRepeating = hasWork(plan) && options.skipRevocations !== true
-  if (isRepeating) options.onStep?.('Repeating the revocations …')
-  const outcome = isRepeating
-    ? await repeatOnNodes(plan, staged, { cluster: registry.cluster, keyring })
-    : skipRevocations(plan, registry)
+  const outcome = await repeatEvents(lostEvents(registry, lost.events), staged, {
+    registry,
+    keyring,
+    skipsRevocations: options.skipRevocations === true,
+    onStart: () => options.onStep?.('Repeating the revocations and settings …'),
+  })
+  await recordGeneration(profile.directory, generation)
   const setAside = await moveAside(nodesOf(profile), ended)
   const { hosts } = options
   // Folders of an earlier generation that were not moved to their hosts yet.
@@ -231,10 +239,13 @@ async function restoreWith(
     hosts === undefined
       ? await choosePorts(profile.endpoints, keys.length)
       : endpointsOn(hosts, options.basePort ?? portOf(profile))
-  const endpoints = await writeNodes(profile.directory, keys, ports, hosts !== undefined)
-  for (const { number, directory } of staged) {
-    const folder =
-      hosts === undefined ? nodeFiles(profile.directory, number).directory : hostDirectory(profile.directory, number)
+  const folders = staged.map(({ number }) =>
+    hosts === undefined ? nodeFiles(profile.directory, number).directory : hostDirectory(profile.directory, number),
+  )
+  const carried = await carrySettings(profile.directory, folders, hosts === undefined)
+  const endpoints = await writeNodes(profile.directory, keys, ports, hosts !== undefined, carried.settings)
+  for (const [i, { directory }] of staged.entries()) {
+    const folder = folders[i]!
     for (const name of await readdir(directory)) {
       if (name === 'data' || name.endsWith('.used')) await rename(join(directory, name), join(folder, name))
     }
@@ -253,8 +264,10 @@ async function restoreWith(
     erased,
     erasures,
     filesLacking,
+    nodeWarnings: carried.warnings,
     ...outcome,
     mayHaveReturned: lost.mayHaveReturned,
+    partlyErased: lost.partlyErased,
     searchedUntil: lost.searchedUntil,
   }
 }
@@ -310,17 +323,6 @@ async function deleteOutOfRange(ledger: Ledger, state: State): Promise<void> {
 const nodesOf = ({ directory }: Profile): string => join(directory, 'nodes')
 
 /**
- * The generation that this restore ends. It is above that of the backup if the same backup was restored before, because
- * two logs must never have the same origin.
- */
-function endingGeneration(profile: Profile, newestKnown: number): number {
-  const names = [nodesOf(profile), profile.memoryFile, join(profile.directory, 'hosts')]
-  let generation = newestKnown
-  while (names.some((name) => existsSync(`${name}.${generation}`))) generation += 1
-  return generation
-}
-
-/**
  * Renames a file or folder of a generation that has ended. @returns its new name; undefined if there is nothing at
  * `path`
  */
@@ -359,6 +361,7 @@ async function writeNodes(
   keys: readonly NodeKeys[],
   ports: readonly Endpoint[],
   elsewhere: boolean,
+  settings: CarriedSettings['settings'] = [],
 ): Promise<string[]> {
   const plans = keys.map((own, i) => ({ keys: own, ...ports[i]! }))
   const genesis = await readFile(join(directory, clusterFiles.genesis))
@@ -370,7 +373,7 @@ async function writeNodes(
         peers: peersAddress(other.peers, other.host),
         api: apiUrl(other.api, other.host),
       }))
-    const node = { ...plan, others, join: false }
+    const node = { ...plan, others, join: false, settings: settings[i] }
     if (elsewhere) await writeHostFolder(hostDirectory(directory, i + 1), node, genesis)
     else await writeNodeFiles(directory, i + 1, node)
   }

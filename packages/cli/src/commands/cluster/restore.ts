@@ -5,11 +5,13 @@ import { CipherlogError } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import { clusterFiles, listNodes } from '../../admin/cluster/layout.ts'
 import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
-import { readProfile } from '@cipherlog/client/profile'
+import { readProfile, type Profile } from '@cipherlog/client/profile'
+import { generationMax } from '../../admin/restore/generation.ts'
 import type { Restored } from '../../admin/restore/restore-cluster.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
+import { exists } from '../../files.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 import { hostList, requireHosts } from '../../arguments/hosts.ts'
 import { showSteps } from '../../terminal/progress-bar.ts'
@@ -34,7 +36,18 @@ export function addRestore(program: CliCommand): void {
       'keep later erasures and revocations: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
     )
     .option('--skip-revocations', 'name the revocations that came after the backup, but do not repeat them')
+    .option(
+      '--generation <n>',
+      'the number of the new generation, above that of every earlier attempt; default: the next one, or a random one after `kit recover`',
+      integer(1, generationMax),
+    )
+    .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
     .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
+      if (context.requestFile !== undefined) {
+        throw new UsageError(
+          'A restore cannot be signed later; leave out --request. To bring the keys of several operators together, use `cipherlog kit recover`.',
+        )
+      }
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
       const nodes = hosts?.length ?? options.nodes
@@ -46,6 +59,7 @@ export function addRestore(program: CliCommand): void {
         throw new UsageError('--base-port requires --hosts, because local nodes keep the ports that clients know.')
       }
       await requireStopped(context.directory)
+      await requireSilent(context, profile, options.allowRunning === true)
       await ignoreInGit(context.directory)
       // Fails early, before the long audit.
       for (const path of options.erasures ?? []) await access(path)
@@ -54,8 +68,11 @@ export function addRestore(program: CliCommand): void {
       const onProgress = showSteps(context.output)
       const { backupAt } = await import('../../admin/backup/kept-backups.ts')
       const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
-      const { withSources } = await import('../../admin/restore/opened-sources.ts')
+      const { isAnyEncrypted, withSources } = await import('../../admin/restore/opened-sources.ts')
       const chosen = await backupAt(resolve(backup))
+      if (options.identity !== undefined && !(await isAnyEncrypted(chosen, options.erasures ?? []))) {
+        context.output.warn('--identity has no effect, because none of these backups is encrypted.')
+      }
       const open = { identity: options.identity, scratch: context.directory }
       const restored = await withDecrypted(chosen, open, (folder) =>
         withSources(chosen, options.erasures ?? [], open, (sources) =>
@@ -65,6 +82,7 @@ export function addRestore(program: CliCommand): void {
             passphrase,
             onProgress,
             ...sources,
+            generation: options.generation,
             skipRevocations: options.skipRevocations,
             onStep: (step) => context.output.progress(step),
             onUnknownErasures: (groups) => acceptReturning(context, groups),
@@ -80,12 +98,19 @@ export function addRestore(program: CliCommand): void {
         hosts === undefined
           ? 'start it with `cipherlog up`'
           : `move each folder below ${shown(join(context.directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
-      const warnings = [...warningsOf(restored), ...restored.accessWarnings]
+      const { partlyErasedWarning } = await import('../../admin/restore/erasure-scope.ts')
+      const warnings = [
+        ...warningsOf(restored),
+        ...restored.partlyErased.map(partlyErasedWarning),
+        ...restored.nodeWarnings,
+        ...restored.accessWarnings,
+      ]
       context.output.result(
-        { ...restored, accessWarnings: undefined, warnings },
+        { ...restored, accessWarnings: undefined, nodeWarnings: undefined, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
-      for (const { message } of restored.revocations.repeated) context.output.note(`Repeated: ${message}`)
+      for (const { message } of [...restored.revocations.repeated, ...restored.settings.repeated])
+        context.output.note(`Repeated: ${message}`)
       for (const warning of warnings) context.output.note(warning)
       if (restored.erased > 0) {
         context.output.note(`${restored.erased} names and subjects that were erased after the backup stay erased.`)
@@ -103,16 +128,18 @@ export function addRestore(program: CliCommand): void {
 }
 
 /** Warnings that the operator must read before the cluster starts. */
-function warningsOf({ revocations, rotated, mayHaveReturned, searchedUntil, filesLacking }: Restored): string[] {
+function warningsOf(restored: Restored): string[] {
+  const { revocations, settings, rotated, mayHaveReturned, searchedUntil, filesLacking } = restored
   const what = mayHaveReturned.map((kind) =>
     kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys',
   )
   const readers = mayHaveReturned.includes('revocations')
-    ? ' A reader that joined after that time is not listed, but still has the keys: run `cipherlog keys rotate NAMESPACE --grace 0s` for each keyset that it could read.'
+    ? ' A reader that joined after that time is not listed, but still has the keys: run `cipherlog keys rotate NAMESPACE --grace 0s` for each keyset that it could read. Later settings are lost too: if you lengthened a retention, start the nodes with storage.pause_retention until you have repeated that.'
     : ''
   const unknown = `What was taken away after ${new Date(searchedUntil).toISOString()} could not all be searched, so ${what.join(', and ')} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.${readers}`
   return [
     ...revocations.notRepeated.map(({ message }) => `Not repeated, so a right may have returned: ${message}`),
+    ...settings.notRepeated.map(({ message }) => `Not repeated: ${message}`),
     ...rotated.map(
       (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
     ),
@@ -143,6 +170,8 @@ interface RestoreArguments {
   readonly basePort?: number
   readonly erasures?: readonly string[]
   readonly skipRevocations?: boolean
+  readonly generation?: number
+  readonly allowRunning?: boolean
 }
 
 /** A running node could continue with entries that the restore removes. */
@@ -153,4 +182,21 @@ async function requireStopped(directory: string): Promise<void> {
     const message = `Node ${node.number} runs (process ${pid}); stop all nodes with \`cipherlog down\` before a restore.`
     throw new CipherlogError('ERR_ALREADY_RUNNING', message, { details: { node: node.number, pid } })
   }
+}
+
+/** As {@link requireStopped}, for nodes that run elsewhere. */
+async function requireSilent({ directory, output }: Context, profile: Profile, isAllowed: boolean): Promise<void> {
+  const loss = 'The restored cluster will lack every write that they acknowledge.'
+  // The old pods keep their volumes until the restore has succeeded, and `kubernetes approve` refuses to begin beside them.
+  if (await exists(join(directory, clusterFiles.release))) {
+    return output.warn(`The old pods may still run, so stop your clients until they are deleted. ${loss}`)
+  }
+  const { findAnswering } = await import('../../admin/restore/old-replicas.ts')
+  const endpoints = await findAnswering(profile)
+  if (endpoints.length === 0) return
+  const found = `Nodes of this cluster still run at ${endpoints.join(', ')}. ${loss}`
+  if (isAllowed) return output.warn(found)
+  throw new CipherlogError('ERR_ALREADY_RUNNING', `${found} Stop them, or add --allow-running for a rehearsal.`, {
+    details: { endpoints },
+  })
 }
