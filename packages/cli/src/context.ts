@@ -1,6 +1,7 @@
 /** The context of every command: output, cluster directory and passphrase prompt. */
 import { resolve } from 'node:path'
-import { Command } from 'commander'
+import { Command, type Option } from 'commander'
+import { checkIgnored, type GivenOption } from './arguments/ignored-arguments.ts'
 import { exitCodes, type ExitCode } from './exit-codes.ts'
 import { createOutput, type Output, type Streams } from './terminal/output.ts'
 import { readPassphrase } from './terminal/passphrase.ts'
@@ -34,6 +35,7 @@ export class CommandEnded extends Error {
 /** A command of `cipherlog`. Its subcommands have the same class, and the same streams. */
 export class CliCommand extends Command {
   readonly io: Io
+  readonly #given = new Map<Option, string[]>()
 
   constructor(name: string | undefined, io: Io) {
     super(name)
@@ -44,9 +46,36 @@ export class CliCommand extends Command {
     return new CliCommand(name, this.io)
   }
 
-  /** As commander's `action`, but the handler gets the context before the arguments, the options and the command. */
+  override addOption(option: Option): this {
+    this.on(`option:${option.name()}`, (text: string = '') => {
+      this.#given.set(option, [...(this.#given.get(option) ?? []), text])
+    })
+    return super.addOption(option)
+  }
+
+  /** The options on the command line, including those of the parent commands. */
+  get givenOptions(): GivenOption[] {
+    const own = [...this.#given].map(([option, texts]) => ({ option, texts }))
+    return this.parent instanceof CliCommand ? [...this.parent.givenOptions, ...own] : own
+  }
+
+  /**
+   * As commander's `action`, but the handler gets the context before the arguments, the options and the command. It does not
+   * run if it would ignore an argument that changes the result.
+   */
   handle<A extends unknown[]>(handler: (context: Context, ...args: A) => Promise<void>): this {
-    return this.action((...args) => handler(contextOf(this, this.io), ...(args as A)))
+    return this.action(async (...args) => {
+      const { finish, ...context } = contextOf(this, this.io)
+      for (const warning of checkIgnored(this, this.givenOptions)) context.output.warn(warning)
+      try {
+        await handler(context, ...(args as A))
+      } catch (error) {
+        // After any other error, a program expects that error alone on standard error.
+        if (error instanceof CommandEnded) finish()
+        throw error
+      }
+      finish()
+    })
   }
 }
 
@@ -72,7 +101,8 @@ export function addGlobalOptions(program: Command): void {
     )
 }
 
-export function contextOf(command: Command, io: Io): Context {
+/** @returns also `finish`, which prints the warnings that are left when the command has ended. */
+export function contextOf(command: Command, io: Io): Context & { readonly finish: () => void } {
   const {
     json = false,
     dir = io.env['CIPHERLOG_DIR'] ?? '.cipherlog',
@@ -87,6 +117,11 @@ export function contextOf(command: Command, io: Io): Context {
     output,
     directory: resolve(dir),
     requestFile: request,
+    finish() {
+      if (passphraseFile !== undefined && passphrase === undefined)
+        output.warn('--passphrase-file has no effect, because the command has opened no keyring.')
+      output.flush()
+    },
     passphrase(confirm = false) {
       output.progress(undefined)
       return (passphrase ??= readPassphrase(

@@ -256,7 +256,7 @@ describe('cipherlog', () => {
     const bob = join(folder, 'bob')
     const added = ['clients', 'add', '--label', 'bob', '--grant', 'orders:put', '--out', bob]
     // What failed can be repeated.
-    expect((await cipherlog(...added, '--label', 'b'.repeat(1000))).code).not.toBe(0)
+    expect((await cipherlog(...added.with(3, 'b'.repeat(1000)))).code).not.toBe(0)
     const { client } = await json<{ client: string }>(...added)
     const asBob = (...args: string[]) => runHere(['--dir', bob, ...args], { CIPHERLOG_PASSPHRASE: 'of bob' })
     expect(await asBob('put', 'orders', 'from-bob', '"hello"')).toMatchObject({ code: 0 })

@@ -60,3 +60,12 @@ export function formatSize(bytes: number): string {
   const value = bytes / 1000 ** power
   return `${power === 0 || value >= 100 ? Math.floor(value) : Math.floor(value * 10) / 10} ${units[power]}`
 }
+
+/** The two ends of a range of time, as {@link parseMoment} reads them. @throws UsageError if the range holds no time. */
+export function parsePeriod(start: string | undefined, end: string | undefined, now: number) {
+  const [since, until] = [start, end].map((text) => (text === undefined ? undefined : parseMoment(text, now)))
+  if (since === undefined || until === undefined || since < until) return { since, until }
+  throw new UsageError(
+    `The range since ${start} until ${end} holds no time. Give a later end: a range until a date ends before that day, and a duration counts back from now.`,
+  )
+}

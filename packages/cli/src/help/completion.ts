@@ -22,9 +22,9 @@ export function addCompletion(program: CliCommand): void {
     .command('completion')
     .description('print a completion script for bash, zsh or fish')
     .addArgument(new Argument('<shell>', 'the shell').choices(Object.keys(scripts)))
-    .action(
-      (shell: keyof typeof scripts) =>
-        void program.io.stdout.write(scripts[shell](visibleTree(program).map(completionsOf))),
+    .handle(
+      async ({ stdout }, shell: keyof typeof scripts) =>
+        void stdout.write(scripts[shell](visibleTree(program).map(completionsOf))),
     )
 }
 

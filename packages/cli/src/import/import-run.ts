@@ -115,6 +115,11 @@ export async function runImport<R extends SourceRecord>(
   const writeAll = async (log: Cipherlog): Promise<ImportOutcome<R>> => {
     const togetherMax = await begin?.(log, count, proofThreads)
     const isNamed = (id !== undefined || !fromStdin) && (await takesKeys(log))
+    if (id !== undefined && !isNamed) {
+      throw new UsageError(
+        '--idempotency-key needs rules 3 and a name key, so a repeated import would write twice. Raise the rules and get that key, or leave the option out.',
+      )
+    }
     const imported = await importRecords(records(), {
       signal,
       togetherMax,

@@ -95,3 +95,12 @@ describe('printError()', () => {
     expect(io.err()).toMatch(/^ERR_INTERNAL: x is undefined\n(.|\n)*output\.test\.ts/)
   })
 })
+
+test('with --json, a warning does not turn a list into an object', () => {
+  const io = testIo()
+  const output = createOutput(true, io)
+  output.warn('Careful.')
+  output.result([1], '')
+  output.flush()
+  expect([io.out(), io.err()]).toEqual(['[1]\n', '{"warnings":["Careful."]}\n'])
+})

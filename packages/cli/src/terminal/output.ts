@@ -21,6 +21,8 @@ export interface Output {
   note(text: string): void
   /** A warning that programs need too. With `--json` it goes into the field `warnings` of the next result. */
   warn(text: string): void
+  /** With `--json`, prints the warnings that no result has taken as one object on standard error. */
+  flush(): void
   /** A line that changes in place on a terminal. Undefined clears it. Prints nothing with `--json`. */
   progress(text: string | undefined): void
 }
@@ -30,7 +32,7 @@ export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Stream
   let shown = false
   const pending: string[] = []
   const withWarnings = (value: unknown): unknown => {
-    if (pending.length === 0) return value
+    if (pending.length === 0 || Array.isArray(value)) return value
     const { warnings = [] } = value as { readonly warnings?: readonly string[] }
     return { ...(value as object), warnings: [...warnings, ...pending.splice(0)] }
   }
@@ -52,6 +54,9 @@ export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Stream
       clear()
       if (json) pending.push(text)
       else stderr.write(`${style(stderr, 'yellow', 'Warning:')} ${forTerminal(stderr, asTyped(text, env))}\n`)
+    },
+    flush: () => {
+      if (pending.length > 0) stderr.write(`${jsonFor(stderr, { warnings: pending.splice(0) })}\n`)
     },
     progress: (text) => {
       if (!live) return

@@ -63,6 +63,7 @@ export function addReceipt(program: CliCommand): void {
         const message = `${file} is not a disclosure, and only a disclosure proves the writer's signature. Ask for one, or leave out --require-signature.`
         throw new PolicyError('ERR_POLICY_SIGNATURE', message)
       }
+      if (options.trustWriter === true) output.warn('--trust-writer has no effect, because a receipt shows no value.')
       const input = {
         receipt: bytes,
         trustPolicy,

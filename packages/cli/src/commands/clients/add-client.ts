@@ -8,11 +8,10 @@ import type { Cipherlog, Keyring } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
 import { toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
-import type { Command } from 'commander'
 import { hexBytes } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { formatProfile, readProfile, tlsOf } from '@cipherlog/client/profile'
-import { contextOf, type Context, type Io } from '../../context.ts'
+import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readBytes, requireAbsent, writeNew } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
@@ -74,7 +73,7 @@ command, and send back the invitation that it prints. Only the requester can
 decrypt the invitation.
 `
 
-export function addAddClient(clients: Command, io: Io): void {
+export function addAddClient(clients: CliCommand): void {
   clients
     .command('add')
     .description('add a client from its request, in a new folder (--out), as a secret (--secret), or by its public key')
@@ -98,12 +97,16 @@ export function addAddClient(clients: Command, io: Io): void {
     .option('--public-key <hex>', 'the Ed25519 public key of a client that created its own key, 32 bytes')
     .option('--possession <hex>', 'with --public-key: its proof of possession for this cluster, 64 bytes')
     .addHelpText('after', aboutAdding)
-    .action(async (name: string | undefined, rest: readonly string[], options: AddOptions, command: Command) => {
-      const context = contextOf(command, io)
+    .handle(async (context, name: string | undefined, rest: readonly string[], options: AddOptions) => {
       const words = [...(name === undefined ? [] : [name]), ...rest]
       const at = words.findIndex((word) => word.includes(requestPrefix))
       const request = at === -1 ? undefined : words.slice(at).join('')
-      const label = visibleName(options.label ?? words.slice(0, at === -1 ? words.length : at).join(' ')) || undefined
+      if (request !== undefined && request.split(requestPrefix).length > 2) {
+        throw new UsageError('Give one request. `cipherlog clients import` adds a list of clients.')
+      }
+      const named = visibleName(words.slice(0, at === -1 ? words.length : at).join(' '))
+      const label = visibleName(options.label ?? named) || undefined
+      if (named !== '' && named !== label) throw new UsageError('Give a name or --label, not both.')
       const { read: reads = false } = options
       const grants = grantsOf(options.grant, reads)
       await checkGrants(context, grants)
@@ -195,6 +198,12 @@ async function invite(
   const { registry } = view.current
   const { rulesVersion, readersChange } = registry
   const { label } = registration
+  const known = registry.client(invited.client)
+  if (label !== undefined && known !== undefined && known.label !== label) {
+    output.warn(
+      `The label ${label} has no effect, because the request is of the existing client ${known.label ?? toHex(known.id)}.`,
+    )
+  }
   const namesakes = registry.clients().filter((client) => client.label === label && client.revoked === undefined)
   if (label !== undefined && namesakes.length > 1)
     output.note(

@@ -8,7 +8,7 @@ import { addRevokeClient } from './revoke-client.ts'
 
 export function addClients(program: CliCommand): void {
   const clients = program.command('clients').description('add and revoke clients, and set their grants')
-  addAddClient(clients, clients.io)
+  addAddClient(clients)
   addImportClients(clients)
 
   addGrantClient(clients)

@@ -59,11 +59,6 @@ export function addImportClients(clients: CliCommand): void {
 async function importClients(context: Context, source: string, options: ImportOptions): Promise<void> {
   const { output } = context
   const { grant: grants, requestField } = options
-  if (context.requestFile !== undefined) {
-    throw new UsageError(
-      'A list cannot wait for the signatures of other operators; run this where enough of their keys are.',
-    )
-  }
   const list = await readList(context, source, options)
   await checkGrants(context, grants)
   const remedy = 'Imported clients get no keys, so add those that must write there with `cipherlog clients add --read`.'

@@ -61,9 +61,11 @@ export function addBackup(program: CliCommand): void {
     .option('--scratch <folder>', "a folder with space for twice the backup; default: the system's temporary folder")
     // A new folder may have the name `test`.
     .addOption(backup.createOption('--node <n>').hideHelp())
-    .handle(async (context, folder: string | undefined, options: TestOptions & BackupOptions) => {
+    .handle(async (context, folder: string | undefined, options: TestOptions) => {
+      // The parent command takes its options first.
+      const ofBackup = backup.opts<BackupOptions>()
       if (folder !== undefined) await test(context, resolve(folder), options)
-      else if (options.node !== undefined) await backUp(context, resolve('test'), options)
+      else if (ofBackup.node !== undefined) await backUp(context, resolve('test'), ofBackup)
       else throw new UsageError('Name the folder of the backup to test.')
     })
   backup
@@ -73,10 +75,10 @@ export function addBackup(program: CliCommand): void {
     .argument('[folder]', 'new folder')
     .option('--identity <file>', 'the age identity file')
     .addOption(backup.createOption('--node <n>').hideHelp())
-    .handle(async (context, from: string | undefined, to: string | undefined, options: TestOptions & BackupOptions) => {
-      const { identity } = options
-      if (from === undefined && options.node !== undefined) {
-        await backUp(context, resolve('open'), options)
+    .handle(async (context, from: string | undefined, to: string | undefined, { identity }: TestOptions) => {
+      const ofBackup = backup.opts<BackupOptions>()
+      if (from === undefined && ofBackup.node !== undefined) {
+        await backUp(context, resolve('open'), ofBackup)
         return
       }
       if (from === undefined || to === undefined || identity === undefined)
@@ -84,9 +86,12 @@ export function addBackup(program: CliCommand): void {
       await requireWritable(resolve(to))
       const { backupAt, makeBackup } = await import('../../admin/backup/kept-backups.ts')
       const { decryptTo } = await import('../../admin/backup/decrypted-backup.ts')
-      const backup = await backupAt(resolve(from))
-      await makeBackup(resolve(to), (folder) => decryptTo(folder, backup, identity))
-      context.output.result({ backup, folder: resolve(to) }, `Decrypted ${shown(backup)} into ${shown(resolve(to))}.`)
+      const found = await backupAt(resolve(from))
+      await makeBackup(resolve(to), (folder) => decryptTo(folder, found, identity))
+      context.output.result(
+        { backup: found, folder: resolve(to) },
+        `Decrypted ${shown(found)} into ${shown(resolve(to))}.`,
+      )
     })
 }
 
@@ -357,15 +362,17 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   await mkdir(resolve(scratch), { recursive: true })
   // A new private folder, which no other user can have prepared or can read.
   const workFolder = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
-  const tested = await withDecrypted(backup, { identity, scratch: workFolder }, (plain) =>
-    testBackup(profile, {
+  const tested = await withDecrypted(backup, { identity, scratch: workFolder }, (plain) => {
+    if (identity !== undefined && plain === backup)
+      output.warn('--identity has no effect, because the backup is not encrypted.')
+    return testBackup(profile, {
       backup: plain,
       scratch: workFolder,
       passphrase,
       onProgress: showSteps(output),
       onStep: (step) => output.progress(step),
-    }),
-  ).finally(() => rm(workFolder, { recursive: true, force: true }))
+    })
+  }).finally(() => rm(workFolder, { recursive: true, force: true }))
   output.progress(undefined)
   const lines = tested.namespaces.map(
     ({ namespace, machine, read, unreadable }) =>

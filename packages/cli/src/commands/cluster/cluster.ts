@@ -1,4 +1,5 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
+import type { Cipherlog } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin, ClusterStatus } from '../../admin/cluster/members/admin.ts'
@@ -53,6 +54,7 @@ export function addCluster(program: CliCommand): void {
       if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
+        warnOfBackup(context, log, options.backup)
         const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
         return addLocal(context.directory, log, admin, progress, options)
@@ -69,6 +71,7 @@ export function addCluster(program: CliCommand): void {
       }
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
+        warnOfBackup(context, log, options.backup)
         const { replaceLocal, replaceRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
@@ -126,6 +129,7 @@ async function fromHost(
   await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
+    warnOfBackup(context, log, backup)
     const { bringInFromHost } = await import('../../admin/cluster/members/host-members.ts')
     return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, force, instead }, progress)
   })
@@ -138,6 +142,11 @@ async function fromHost(
     node,
     [`Made a replica for ${host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
   )
+}
+
+function warnOfBackup({ output }: Context, { view }: Cipherlog, backup: string | undefined): void {
+  if (backup === undefined || view.current.policy.generation > 0) return
+  output.warn('--backup has no effect, because the cluster was never restored.')
 }
 
 function showAdded({ output }: Context, node: AddedNode, instead?: string): void {

@@ -58,7 +58,6 @@ export function addKubernetes(program: CliCommand): void {
 }
 
 async function init(context: Context, name: string, options: InitArguments): Promise<void> {
-  refuseRequest(context)
   const [{ bootstrap, start }, { kubectl, Pods }, { readRelease, releaseSchema }] = await Promise.all([
     import('../../admin/kubernetes/bootstrap.ts'),
     import('../../admin/kubernetes/pods.ts'),
@@ -83,7 +82,6 @@ async function init(context: Context, name: string, options: InitArguments): Pro
 }
 
 async function podsOf(context: Context): Promise<Pods> {
-  refuseRequest(context)
   const [{ Pods }, { readRelease }] = await Promise.all([
     import('../../admin/kubernetes/pods.ts'),
     import('../../admin/cluster/helm/release.ts'),
@@ -92,9 +90,4 @@ async function podsOf(context: Context): Promise<Pods> {
   if (release !== undefined) return new Pods(release)
   const message = `${shown(context.directory)} has no cluster on Kubernetes; run \`cipherlog kubernetes init\`, or name another folder with --dir.`
   throw new CipherlogError('ERR_DIRECTORY', message)
-}
-
-/** The option promises that nothing is sent, and these commands send several changes that depend on each other. */
-function refuseRequest({ requestFile }: Context): void {
-  if (requestFile !== undefined) throw new UsageError('`cipherlog kubernetes` does not work with --request.')
 }

@@ -45,13 +45,18 @@ export function addUp(program: CliCommand): void {
       initDefaults.basePort,
     )
     .option('--detach', 'run the nodes in the background; `cipherlog down` stops them')
-    .handle(async (context, options: UpOptions) => {
+    .handle(async (context, options: UpOptions, command: CliCommand) => {
       const isNew = !(await exists(join(context.directory, clusterFiles.profile)))
       const profile = isNew ? await init(context, options) : await readProfile(context.directory)
+      if (!isNew && command.getOptionValueSource('basePort') === 'cli') {
+        context.output.warn('--base-port has no effect, because the cluster exists and keeps its ports.')
+      }
       await ignoreInGit(context.directory)
       const here = await nodesOf(context, options)
       const stopSignal = context.stopSignal()
       if (here.length === 0) {
+        if (options.detach === true)
+          context.output.warn('--detach has no effect, because no node runs on this machine.')
         await waitForRemoteNodes(context, profile, stopSignal)
         return
       }

@@ -6,7 +6,7 @@ import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, Wat
 import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
-import { parseMoment } from '../../arguments/units.ts'
+import { parsePeriod } from '../../arguments/units.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { asUsageError, UsageError } from '../../exit-codes.ts'
@@ -136,8 +136,7 @@ async function exportWithProof(context: Context, namespace: string, options: Exp
       'An export with --proof has every record of its range; select only by --partition, --since and --until.',
     )
   }
-  const momentOf = (text: string | undefined) => (text === undefined ? undefined : parseMoment(text, Date.now()))
-  const range = { since: momentOf(since), until: momentOf(until), allPartitions: partition === undefined }
+  const range = { ...parsePeriod(since, until, Date.now()), allPartitions: partition === undefined }
   const signal = context.stopSignal()
   let [header, trailer] = ['', '']
   async function* linesOf(log: Cipherlog): AsyncGenerator<string> {

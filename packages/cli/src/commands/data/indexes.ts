@@ -3,7 +3,7 @@ import type { Duplicate, IndexReport, IndexWorkOptions, Operator } from '@cipher
 import { CipherlogError, counted, errorCode, toHex } from '@cipherlog/core'
 import { collect } from '../../arguments/arguments.ts'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
-import { exitCodes, UsageError } from '../../exit-codes.ts'
+import { exitCodes } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 import { table } from '../../terminal/table.ts'
@@ -97,7 +97,6 @@ export function addIndexes(program: CliCommand): void {
 
 async function check(context: Context, namespace: string, { repair }: { readonly repair?: true }): Promise<void> {
   const { output } = context
-  if (context.requestFile !== undefined) throw new UsageError('A check needs no signature; leave out --request.')
   const { report, all } = await withOperator(context, async (operator, log) => ({
     report: await operator.checkIndexes(namespace, { repair, ...progressOf(context) }),
     all: await log.kv(namespace).indexes(),

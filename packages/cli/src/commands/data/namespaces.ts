@@ -142,6 +142,11 @@ export function addNamespaces(program: CliCommand): void {
       }
       if (options.ordered === true && machine !== 'kv') throw new UsageError('--ordered is for --machine kv.')
       if (options.delete === false && machine !== 'kv') throw new UsageError('--no-delete is for --machine kv.')
+      if (options.circuit !== undefined && machine !== 'counter' && parts.circuit === undefined) {
+        context.output.warn(`--circuit has no effect, because ${options.circuit} is for counters.`)
+      }
+      if (options.isolation === false && own === undefined)
+        context.output.warn('--no-isolation has no effect on a built-in machine.')
       const keyset = options.keyset === 'new' ? undefined : id(options.keyset, 'keyset')
       if (keepMs !== undefined) requireValidRetention(machine, keepMs)
       const created = await changeAccess(context, async (operator, log) => {
@@ -294,7 +299,7 @@ function partsFor(machine: Machine, options: CreateOptions): Pick<NamespaceDefin
 
 /**
  * The rule of a `kv` namespace, if the options give one. Released scripts may pass a circuit of counters for every machine,
- * so that is ignored. Any other id must be registered, or a mistyped one would leave the namespace without a rule forever.
+ * which only gets a warning. Any other id must be registered, or a mistyped one would leave the namespace without a rule forever.
  */
 function ruleOf(
   machine: Machine,
@@ -302,6 +307,11 @@ function ruleOf(
 ): Pick<NamespaceDefinition, 'circuit' | 'parameter'> {
   const isRule = machine === 'kv' && circuit !== undefined && !/^sealed-amount-(?:16|32)$/.test(circuit)
   if (isRule) return parameter === undefined ? { circuit } : { circuit, parameter }
+  if (machine !== 'counter' && circuit !== undefined && !/^(?:sealed-amount|range)-(?:16|32)$/.test(circuit)) {
+    throw new UsageError(
+      'Only --machine kv can have a rule in --circuit. Choose that machine, or leave the option out.',
+    )
+  }
   if (parameter !== undefined) throw new UsageError('--parameter is for --machine kv with a rule in --circuit.')
   return {}
 }

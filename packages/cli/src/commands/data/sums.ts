@@ -29,6 +29,8 @@ export function addSums(program: CliCommand): void {
     .handle(async (context, namespace: string, text: string, options: CellOptions) => {
       const vector = text.trim().startsWith('[') ? numbers(text) : undefined
       const value = vector === undefined ? amount(text) : 0n
+      if (vector !== undefined && options.hideSign)
+        context.output.warn('--hide-sign has no effect, because a vector never shows its signs.')
       const cell = { ...keyOf(options), ...(options.cell === undefined ? {} : { cell: options.cell }) }
       await write(context, options, (log) => {
         requireMachine(log, namespace, vector === undefined ? 'counter' : 'vector')

@@ -5,7 +5,7 @@ import { integer } from '../../arguments/arguments.ts'
 import { isPosition, longPosition, shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { parseMoment } from '../../arguments/units.ts'
+import { parsePeriod } from '../../arguments/units.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import { withReadOnlyLog } from '../../session.ts'
 import { readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
@@ -101,12 +101,13 @@ export function rangeOf({ from, after, since, until, namespace }: RangeOptions) 
   if ([from, after, since].filter((start) => start !== undefined).length > 1) {
     throw new UsageError('Choose one of --from, --after and --since.')
   }
-  const momentOf = (text: string): number => parseMoment(text, Date.now())
+  const endsAtPosition = until !== undefined && isPosition(until)
+  const period = parsePeriod(since, endsAtPosition ? undefined : until, Date.now())
   return {
     from,
     after,
-    since: since === undefined ? undefined : momentOf(since),
-    until: until === undefined || isPosition(until) ? until : momentOf(until),
+    since: period.since,
+    until: endsAtPosition ? until : period.until,
     ...(namespace === undefined ? {} : { namespace }),
   }
 }

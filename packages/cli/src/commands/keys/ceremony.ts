@@ -161,7 +161,9 @@ async function contribute(
   const { output } = context
   const prover = await loadProver('A ceremony')
   const circuits = await circuitsOf(options)
-  const before = hashesOf(prover.ceremonyState(content, circuits), name)
+  const received = prover.ceremonyState(content, circuits)
+  warnOfOwnPowers(context, received, options)
+  const before = hashesOf(received, name)
   const state = await prover
     .contribute(content, {
       circuits,
@@ -189,6 +191,11 @@ async function contribute(
       ? `The ceremony is complete. An operator runs \`cipherlog ${last}\`.`
       : `Pass ${file} on: ${prover.waitingFor(state)}.`,
   )
+}
+
+function warnOfOwnPowers({ output }: Context, { finishedPowers }: CeremonyState, { trustPowers }: TrustOptions): void {
+  if (trustPowers === undefined || finishedPowers !== undefined) return
+  output.warn('--trust-powers has no effect, because this ceremony makes its own powers of tau.')
 }
 
 function hashesOf(state: CeremonyState, name: string): [part: string, hash: string][] {
@@ -267,6 +274,7 @@ export async function verifiedCeremony(
     )
   }
   const result = await prover.verifyCeremony(content, options)
+  warnOfOwnPowers(context, result, given)
   return { content, result, listing: tableOf(result) }
 }
 

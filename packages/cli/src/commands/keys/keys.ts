@@ -2,7 +2,7 @@
 import type { Rewrapped } from '@cipherlog/client'
 import type { KeyUse } from '@cipherlog/client/operator'
 import { equalBytes, toHex } from '@cipherlog/core'
-import { suiteNames, type KeyState, type Suite } from '@cipherlog/format'
+import { suiteNames, suites, type KeyState, type Suite } from '@cipherlog/format'
 import { integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand } from '../../context.ts'
 import { formatDuration, formatSize, parseDuration } from '../../arguments/units.ts'
@@ -184,7 +184,12 @@ function addRekey(keys: CliCommand): void {
       const onProgress = ({ moved, total }: { readonly moved: number; readonly total: number }): void =>
         context.output.progress(`Moving ${progressBar(moved, total, Date.now() - start)}`)
       const keySwitches = file === undefined ? undefined : await readBytes(file)
-      const [keyset, result] = await withKeyset(context, name, (log, id) => log.rekey(id, { keySwitches, onProgress }))
+      const [keyset, result] = await withKeyset(context, name, (log, id) => {
+        if (file !== undefined && log.view.current.registry.keyset(id)!.suite === suites.elgamalBjj) {
+          context.output.warn('--with has no effect, because one reader moves the sums of counters alone.')
+        }
+        return log.rekey(id, { keySwitches, onProgress })
+      })
       const { moved, left, keyEpoch } = result
       const what = moved === 1 ? '1 sum' : `${moved} sums`
       context.output.result({ keyset, ...result }, `Moved ${what} to version ${keyEpoch}.`)

@@ -60,7 +60,8 @@ const patterns = routes.map((route) => {
   const path = route.path.replace('.', '\\.').replace('{namespace}', '([^/]+)').replace('{name}', '(.+)')
   return { route, pattern: new RegExp(`^${path}$`) }
 })
-const headerNames = Object.keys(requestHeaders) as HeaderName[]
+/** With the two standard headers that restrict a write, and that no call takes. */
+const headerNames = [...Object.keys(requestHeaders), 'if-unmodified-since', 'content-range']
 const digestOf = (text: string): Buffer => hash('sha256', text, 'buffer')
 
 function requireRoom({ memory }: AgentOptions, bytes = 0): void {
@@ -129,7 +130,7 @@ export class Agent {
     const [, path = '', queryText = ''] = /^([^?]*)\??(.*)$/s.exec(request.url!)!
     const { route, namespace, name } = routeOf(request.method!, path)
     const query = checked(route.query, queryOf(queryText), 'The query')
-    const headers = headersOf(request, route)
+    const headers = headersOf(response, route)
     let bytes = 0
     const hold = (length: number): void => {
       requireRoom(this.#options)
@@ -144,6 +145,7 @@ export class Agent {
     }
     try {
       hold(announcedBytes(request))
+      if (route.body === undefined) await requireNoBody(response, hold)
       const body = route.body && checked(route.body, await this.#readValue(response, route, hold), 'The body')
       const untilLeft = () => this.#untilLeft(response)
       return await route.handle({ log: this.#log, namespace, name, query, headers, body, untilLeft })
@@ -250,16 +252,28 @@ function routeOf(method: string, path: string): { route: Route; namespace: strin
   throw new RequestError(405, `This path takes ${allowed.join(' or ')}, not ${method}.`, { allow: allowed.join(', ') })
 }
 
-/** A write whose condition or idempotency key were ignored would do harm, so such a header is refused. */
-function headersOf(request: IncomingMessage, route: Route): Partial<Record<HeaderName, string>> {
+/** A write whose condition or idempotency key were ignored would do harm, so such a header is refused. A read only warns. */
+function headersOf(response: ServerResponse, route: Route): Partial<Record<HeaderName, string>> {
+  const { req: request } = response
   const headers: Partial<Record<HeaderName, string>> = {}
   for (const name of headerNames) {
     const value = request.headers[name]
     if (typeof value !== 'string') continue
-    if (route.headers?.includes(name) === true) headers[name] = value
-    else if (route.method !== 'GET') throw new RequestError(400, `This call does not take the header ${name}.`)
+    const taken = route.headers?.find((each) => each === name)
+    if (taken !== undefined) headers[taken] = value
+    else if (route.method === 'GET') response.appendHeader('cipherlog-warning', `The header ${name} has no effect.`)
+    else throw new RequestError(400, `This call does not take the header ${name}.`)
   }
   return headers
+}
+
+/** A partition in the body of a DELETE would be ignored, and another value deleted. Some clients always send an empty object. */
+async function requireNoBody(response: ServerResponse, hold: (length: number) => void): Promise<void> {
+  const { req: request } = response
+  if (announcedBytes(request) === 0 && request.headers['transfer-encoding'] === undefined) return
+  if (request.headers.expect !== undefined) response.writeContinue()
+  if (['', '{}', 'null'].includes(new TextDecoder().decode(await bodyOf(request, hold)).trim())) return
+  throw new RequestError(400, 'This call takes no body. Send its parameters in the query.')
 }
 
 /** The status waits for the first event, so that a wrong namespace or position is an ordinary error. */

@@ -3,7 +3,7 @@ import type { CaughtUp, Value, WatchEntry } from '@cipherlog/client'
 import { CipherlogError, Semaphore, toHex } from '@cipherlog/core'
 import { z } from 'zod'
 import { parseExactJson } from '../../arguments/exact-json.ts'
-import { parseMoment } from '../../arguments/units.ts'
+import { parseMoment, parsePeriod } from '../../arguments/units.ts'
 import { RequestError } from './errors.ts'
 import { checked } from './request.ts'
 import {
@@ -88,7 +88,7 @@ const readRecords = route({
   }),
   answer: z.strictObject({ entries: z.array(entry), next: z.string().optional().describe('Absent on the last page.') }),
   async handle({ log, namespace, query: { partition, tags, since, until, ...others } }) {
-    const options = { ...others, tags: tagsIn(tags), since: momentIn(since), until: momentIn(until) }
+    const options = { ...others, tags: tagsIn(tags), ...parsePeriod(since, until, Date.now()) }
     const { entries, cursor } = await pages.take(() => log.log(namespace, { partition }).read(options))
     return { json: present({ entries: entries.map(entryOf), next: cursor }) }
   },
@@ -214,7 +214,7 @@ const exportWithProof = route({
     if ((partition === undefined) !== (others.allPartitions === true)) {
       throw new RequestError(400, 'Give either the parameter partition or allPartitions=true.')
     }
-    const options = { ...others, since: momentIn(since), until: momentIn(until), signal: untilLeft() }
+    const options = { ...others, ...parsePeriod(since, until, Date.now()), signal: untilLeft() }
     return { lines: log.log(namespace, { partition }).exportWithProof(options) }
   },
 })

@@ -1,0 +1,95 @@
+/**
+ * The arguments and options that have no effect in some forms of a command. One is refused if ignoring it would change the
+ * result, and otherwise gets a warning. A command itself checks those whose effect depends on a value, a file or the cluster.
+ */
+
+/** Options are named by their flags, and arguments in capitals. */
+export type ArgumentRule = ({ readonly refuse: readonly string[] } | { readonly warn: readonly string[] }) & {
+  /** The rule applies only if one of these is given. */
+  readonly with?: readonly string[]
+  /** The rule applies only if none of these is given. */
+  readonly without?: readonly string[]
+  readonly advice?: string
+}
+
+const ofNewReplica: readonly ArgumentRule[] = [
+  { refuse: ['--member'], with: ['--host'], advice: 'Give one of the two.' },
+  { refuse: ['--peers-address', '--api'], without: ['--member'] },
+  { refuse: ['--base-port'], without: ['--host'] },
+  { warn: ['--backup'], with: ['--member'], advice: 'The command writes no files for such a replica.' },
+]
+
+/** Commander also accepts the options of `backup` after its subcommands. */
+const ofBackup = ['--node', '--keep', '--store', '--encrypt-to']
+const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicores', '--state-mib', '--orders-max']
+
+export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {
+  erase: [
+    {
+      refuse: ['NAMESPACE', '--partition'],
+      with: ['--subject'],
+      advice: 'A subject is erased in all namespaces and partitions. To erase less, erase single names.',
+    },
+    {
+      refuse: ['NAMESPACE', '--partition'],
+      with: ['--list', '--export'],
+      advice: 'Leave it out, because a list covers all namespaces and partitions.',
+    },
+    { refuse: ['--from'], without: ['--export'] },
+    { warn: ['NAMESPACE', '--partition', '--yes'], with: ['--status'] },
+    { warn: ['--timeout', '--yes'], with: ['--export'] },
+  ],
+  get: [{ warn: ['--early'], with: ['--at'] }],
+  import: [
+    { warn: ['--drop-subjects'], with: ['--amount-field'] },
+    { warn: ['--idempotency-key'], with: ['--key-field'], advice: 'The fields alone identify each record.' },
+  ],
+  resume: [{ refuse: ['--receipt'], with: ['--look-up'], advice: 'Give one of the two.' }],
+  'cluster add': ofNewReplica,
+  'cluster replace': ofNewReplica,
+  'cluster rules': [{ warn: ['--yes', '--request'], without: ['VERSION'] }],
+  'cluster groups limits': [{ warn: ['--request'], without: limits }],
+  'backup test': [
+    { refuse: ofBackup, with: ['FOLDER'], advice: 'Leave it out, because it is for making a backup.' },
+    { refuse: ['--identity', '--scratch'], without: ['FOLDER'], advice: 'Name the backup.' },
+  ],
+  'backup open': [
+    { refuse: ofBackup, with: ['BACKUP'], advice: 'Leave it out, because it is for making a backup.' },
+    { refuse: ['--identity'], without: ['BACKUP'], advice: 'Name the backup and a new folder.' },
+  ],
+  'clients add': [
+    {
+      refuse: ['--new-passphrase-file'],
+      with: ['--secret'],
+      advice: 'Leave it out, because a secret is not encrypted.',
+    },
+    { warn: ['--new-passphrase-file'], without: ['--out'] },
+    { warn: ['--no-checksum'], without: ['--secret'] },
+  ],
+  'operators change': [
+    {
+      refuse: ['--recovery-threshold', '--recovery-delay'],
+      without: ['--recovery-key'],
+      advice: 'Name all recovery keys, because the recovery set is replaced as a whole.',
+    },
+  ],
+  'ceremony begin': [{ refuse: ['--trust-powers'], without: ['--powers-of-tau'] }],
+  'audit verify': [{ warn: ['--store', '--machines-dir'], with: ['--files-only'] }],
+  'audit watch': [{ warn: ['--every'], with: ['--once'] }],
+}
+
+/** The commands that write a signing request with `--request`. */
+export const draftingCommands = `namespaces create, namespaces keep, indexes create, indexes rebuild, indexes drop,
+  circuits register, cluster groups on, cluster groups restore, cluster groups pause, cluster groups resume,
+  cluster groups limits, cluster nodes zone, cluster nodes retire, cluster rules, rules raise, clients add, clients grant,
+  clients change-key, clients revoke, keys create, keys rotate, keys revoke, keys rotate-names, keys destroy,
+  keys rotation-policy, keys rotate-due, keys retire, kit create, operators change, operators recover, operators refuse,
+  ceremony register, trustees register, polls create`.split(/,\s+/)
+
+/** The commands that change nothing in the cluster, and so only warn of `--request`. A command on neither list refuses it. */
+export const harmlessCommands =
+  `get, list, history, find, read, watch, log, export, status, doctor, disclose, completion,
+  namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups,
+  cluster groups explain, cluster nodes, rules show, node fsck, clients list, keys list, kit check, operators list,
+  operators key, operators sign, ceremony verify, polls list, polls result, receipt verify, audit verify, audit export,
+  audit policy, audit watch, audit evidence`.split(/,\s+/)

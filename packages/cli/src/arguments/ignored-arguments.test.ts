@@ -1,0 +1,216 @@
+import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Command } from 'commander'
+import { afterAll, describe, expect, test } from 'vitest'
+import { createProgram, run } from '../program.ts'
+import { testIo } from '../streams.fixture.ts'
+import { argumentRules, draftingCommands, harmlessCommands } from './argument-rules.ts'
+
+const folder = await mkdtemp(join(tmpdir(), 'cipherlog-ignored-'))
+afterAll(() => rm(folder, { recursive: true }))
+
+/** There is no cluster, so a command that accepts its arguments fails at its first file, or for want of a confirmation. */
+async function attempt(line: string) {
+  const io = testIo({ CIPHERLOG_DIR: join(folder, 'none') })
+  const words = line.split(' ').filter((word) => word !== '')
+  const code = await run(
+    words.map((word) => word.replace('~', `${folder}/`)),
+    io,
+  )
+  const err = io.err()
+  const isAccepted = code !== 2 || /without a question, add --yes|has no node|no trail that can be read/.test(err)
+  expect(code, err).not.toBe(70)
+  return { code, err, outcome: !isAccepted ? 'refused' : err.includes('Warning:') ? 'warned' : 'used' }
+}
+
+const program = createProgram(testIo())
+const commandAt = (path: string): Command =>
+  path.split(' ').reduce<Command>((parent, name) => parent.commands.find((each) => each.name() === name)!, program)
+
+interface Row {
+  /** The arguments that every line has. */
+  readonly always?: string
+  /** A sample of each other option and argument. */
+  readonly parts: readonly string[]
+  /** Is added to a pair that has none of `forms`. */
+  readonly defaultForm?: string
+  readonly forms?: readonly string[]
+  /** Patterns for the pairs, in the order of `parts`. In every other pair, both parts have an effect. */
+  readonly refused?: readonly RegExp[]
+  readonly warned?: readonly RegExp[]
+}
+
+const [peer, key] = ['ab'.repeat(16), 'cd'.repeat(32)]
+const request = '--request ~request'
+
+/** The commands that erase, drop, revoke or restore. */
+const rows: Readonly<Record<string, Row>> = {
+  erase: {
+    parts: [
+      'staff',
+      'staff eve',
+      '--subject eve',
+      '--list ~list',
+      '--export ~list',
+      '--status 3.0',
+      '--partition north',
+      '--from ~backup',
+      '--timeout 1s',
+      '--yes',
+      request,
+    ],
+    forms: ['staff', '--subject', '--list', '--export', '--status'],
+    defaultForm: 'staff eve',
+    refused: [
+      /^staff$|^staff (?!eve|--status)/,
+      /(eve|~list) --(subject|list|export|status)/,
+      /^--(subject|list|export) .*--partition/,
+      /^(?!--export).*--from/,
+      /--request/,
+    ],
+    warned: [/^staff --status/, /--status .*--(partition|yes)/, /--export .*--(timeout|yes)/],
+  },
+  delete: {
+    always: 'staff eve',
+    parts: ['--partition north', '--subject eve', '--if-position 3.0', '--idempotency-key k', '--receipt ~r', request],
+    refused: [/--request/],
+  },
+  'namespaces keep': { always: 'staff 1d', parts: [request] },
+  'indexes drop': { always: 'staff email', parts: [request] },
+  'clients revoke': { always: 'eve --reason left', parts: ['--yes', request] },
+  'clients grant': { always: 'eve --grant staff', parts: ['--add', '--read', '--yes', request] },
+  'keys rotate': { always: 'staff', parts: ['--grace 0s', '--without eve', request] },
+  'keys revoke': { always: 'staff 1 --reason leaked', parts: [request] },
+  'keys retire': { always: 'staff 1', parts: ['--undo', request] },
+  // The warning says that the secret stays in the keyring.
+  'keys destroy': { always: 'staff 1', parts: ['--yes', request], warned: [/--yes --request/] },
+  'operators change': {
+    always: `--remove ${key}`,
+    parts: ['--recovery-key k', '--recovery-threshold 1', '--recovery-delay 1d', '--add k', '--threshold 1', request],
+    refused: [/^--recovery-(threshold|delay)/],
+  },
+  'operators recover': { always: `--remove ${key}`, parts: ['--add k', '--threshold 1', request] },
+  'cluster remove': { always: peer, parts: ['--force', request], refused: [/--request/] },
+  'cluster replace': {
+    always: peer,
+    parts: [
+      '--host 127.0.0.1',
+      '--member ~m --peers-address 127.0.0.1:1 --api https://127.0.0.1:2',
+      '--peers-address 127.0.0.1:1',
+      '--api https://127.0.0.1:2',
+      '--base-port 7000',
+      '--backup ~backup',
+      '--force',
+      request,
+    ],
+    refused: [/^(?!--member).*--(peers-address|api)/, /^(?!--host).*--base-port/, /--request/],
+    warned: [/--member .*--backup/],
+  },
+  'cluster nodes retire': { always: peer, parts: ['--yes', request] },
+  'cluster groups move': { always: `ab --from ${peer}`, parts: ['--to 2', '--force', request], refused: [/--request/] },
+  'kubernetes shrink': { always: '3', parts: ['--yes', request], refused: [/--request/] },
+  'backup test': {
+    always: '~backup',
+    parts: ['--identity ~id', '--scratch ~scratch', '--node 1', '--keep 2', '--store ~s', '--encrypt-to age1', request],
+    refused: [/--(node|keep|store|encrypt-to|request)/],
+  },
+}
+
+describe.each(Object.entries(rows))('cipherlog %s', (path, row) => {
+  const { always = '', parts, forms = [], defaultForm = '', refused = [], warned = [] } = row
+
+  test('has all its options in the table', () => {
+    const { options, parent } = commandAt(path)
+    const flags = [...options, ...(parent === program ? [] : parent!.options)].map(({ long }) => long)
+    expect([always, ...parts].join(' ').split(' ')).toEqual(expect.arrayContaining([...flags, '--request']))
+  })
+
+  test('uses, refuses or warns of each option and each pair, as the table says', async () => {
+    const pairs = parts.flatMap((first, i) => [first, ...parts.slice(i + 1).map((second) => `${first} ${second}`)])
+    for (const pair of pairs) {
+      const matches = (pattern: RegExp): boolean => pattern.test(pair)
+      const form = forms.some((each) => pair.includes(each)) ? '' : defaultForm
+      const { outcome, err } = await attempt(`${path} ${always} ${form} ${pair}`)
+      expect
+        .soft(outcome, `${pair}: ${err}`)
+        .toBe(refused.some(matches) ? 'refused' : warned.some(matches) ? 'warned' : 'used')
+    }
+    expect(await readdir(folder)).toEqual([])
+  })
+})
+
+test.each([
+  ['erase --subject eve --subject bob --yes', '--subject is given 2 times'],
+  ['keys rotate staff --without eve --without=bob', '--without is given 2 times'],
+  ['down --node 1 --node 2', '--node is given 2 times'],
+  ['circuits build ~rule --fields a:u8 --fields b:u8', '--fields is given 2 times'],
+  ['audit export ~file ~trail --since 2h --since 1h', '--since is given 2 times'],
+  [`operators submit ~signed ${request}`, 'does not work with --request'],
+  [`cluster nodes demote 2 ${request}`, 'does not work with --request'],
+  [`backup ~backup ${request}`, 'does not work with --request'],
+  ['backup open ~backup ~plain --identity ~id --encrypt-to age1', '--encrypt-to has no effect'],
+  ['cluster add --api https://127.0.0.1:2', '--api has no effect without --member'],
+  ['resume ~write --look-up --receipt ~r', '--receipt has no effect'],
+  ['namespaces create events --machine log --circuit stock', 'Only --machine kv'],
+  ['clients add eve --label bob --out ~eve', 'a name or --label'],
+  ['clients add eve cipherlog-request:AA cipherlog-request:BB', 'Give one request'],
+  ['clients add --secret --grant staff --new-passphrase-file ~p', 'not encrypted'],
+  [`ceremony begin ~c --name eve --trust-powers ${key}${key}`, 'without --powers-of-tau'],
+  ['log --since 2031-03-04 --until 2031-03-04', 'holds no time'],
+  ['log --since 1h --until 1h', 'holds no time'],
+  ['watch --since 1h --until 2h', 'holds no time'],
+])('%s is refused', async (line, says) => {
+  expect(await attempt(line)).toMatchObject({ code: 2, err: expect.stringContaining(says) as string })
+})
+
+test.each([
+  [`keys list ${request}`, '--request'],
+  [`cluster rules ${request}`, '--request'],
+  ['status --dir ~a --dir ~b', '--dir'],
+  ['down --passphrase-file ~p', '--passphrase-file'],
+  ['get staff eve --at 3.0 --early', '--early'],
+  ['add latency [1] --hide-sign', '--hide-sign'],
+  ['import staff ~file --key-field id --idempotency-key march', '--idempotency-key'],
+  ['namespaces create events --machine log --circuit range-32', '--circuit'],
+  ['namespaces create events --machine log --no-isolation', '--no-isolation'],
+  ['clients add --out ~eve --no-checksum', '--no-checksum'],
+  ['audit watch --once --every 1s', '--every'],
+])('%s warns of %s', async (line, flag) => {
+  expect(await attempt(line)).toMatchObject({
+    outcome: 'warned',
+    err: expect.stringContaining(`Warning: ${flag} `) as string,
+  })
+})
+
+test.each([
+  'erase --subject eve --subject eve --yes --yes',
+  'erase --status 3.0 --status 4.0',
+  'append events 1 --tag a=1 --tag b=2',
+  'clients grant eve --grant staff --grant events',
+  'import staff ~file --key-field a,b --key-field c',
+  'log --since 2031-03-04 --until 2031-03-05',
+  'log --since 1h --until 3.0',
+  'backup test --node 1',
+])('%s is accepted', async (line) => {
+  expect(await attempt(line)).toMatchObject({ outcome: 'used' })
+})
+
+test('with --json, a warning that follows the last result goes to standard error', async () => {
+  const { code, err } = await attempt('down --json --passphrase-file ~p')
+  expect([code, JSON.parse(err)]).toEqual([0, { warnings: [expect.stringContaining('--passphrase-file')] }])
+})
+
+test('the rules name only commands, options and arguments that exist', () => {
+  for (const path of [...draftingCommands, ...harmlessCommands]) expect(commandAt(path), path).toBeDefined()
+  for (const [path, rules] of Object.entries(argumentRules)) {
+    const { options, parent, registeredArguments } = commandAt(path)
+    const known = [
+      ...[...options, ...parent!.options, ...program.options].map(({ long }) => long),
+      ...registeredArguments.map((each) => each.name().toUpperCase()),
+    ]
+    expect(known).toEqual(
+      expect.arrayContaining(rules.flatMap(({ advice: _, ...names }) => Object.values(names).flat())),
+    )
+  }
+})
