@@ -2,6 +2,7 @@
 export {
   checkOwner,
   groupFolders,
+  lockDataDirectory,
   openDataDirectory,
   readIdentity,
   type DataDirectory,

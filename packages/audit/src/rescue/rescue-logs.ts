@@ -20,6 +20,8 @@ import { unlessInvalid } from './trail-copy.ts'
 export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'> {
   readonly sources: readonly RescueSource[]
   readonly trustPolicy: TrustPolicy
+  /** What the caller already knows to be lost. */
+  readonly gaps?: readonly string[]
   /** Leaves with a later log time are left out, apart from their erasures. In milliseconds. */
   readonly until?: number | undefined
   /** Makes an empty trail. It can be called again for the same log, and for logs that the plan then lacks. */
@@ -53,7 +55,7 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
   const whole = await replay()
   let cluster = whole
   try {
-    const gaps = await gapsOfLogs(whole, sources, reasons, isPublished)
+    const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, reasons, isPublished))]
     const covers = coveredBy(whole, sources, until)
     const sizes = new Map(whole.current.map((log) => [log, Math.max(2, sizesAtTime.get(log) ?? 0)]))
     if (isPublished || until !== undefined) stepBack(whole, sizes, until)
@@ -91,7 +93,7 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
       }
     })
     const rescue = { rules: rescueRules, logs: tails, hasGaps: gaps.length > 0 ? 1 : undefined } as const
-    return { logs, covers, added, gaps, rescue: tails.length === 0 ? undefined : rescue }
+    return { logs, covers, added, gaps: [...new Set(gaps)], rescue: tails.length === 0 ? undefined : rescue }
   } finally {
     await cluster.close()
   }

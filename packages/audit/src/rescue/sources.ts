@@ -56,8 +56,8 @@ export interface RescueSource {
   readonly entries?: ReadonlyMap<string, HeldEntries>
   /** Wraps of content keys, in any order. */
   readonly wraps: () => AsyncIterable<Uint8Array>
-  /** The signed key events that the groups have followed. */
-  readonly keyEvents?: () => AsyncIterable<Uint8Array>
+  /** The signed key events that the groups have followed. They are read after the wraps. */
+  readonly keyEvents?: () => Iterable<Uint8Array>
 }
 
 export interface OpenedSources {
@@ -147,7 +147,7 @@ export async function openSources(
         for (const bytes of found ?? []) await (kind === entryKinds.registry ? events.add(bytes) : addWraps(bytes))
       }
     }
-    for await (const signed of source.keyEvents?.() ?? []) events.add(signed)
+    for (const signed of source.keyEvents?.() ?? []) events.add(signed)
   }
   // A source from before a restore may go on with leaves that the restore has dropped.
   copies.sort((a, b) => Number(b.of.isCurrent) - Number(a.of.isCurrent))

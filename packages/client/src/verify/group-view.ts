@@ -14,7 +14,14 @@ import {
   type SuccessorStart,
 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
-import { receiptBytesMax, verifyCheckpointOrEnd, type VerifiedCheckpoint } from '@cipherlog/registry'
+import {
+  receiptBytesMax,
+  isLostLeaf,
+  isLostTree,
+  tailOf,
+  verifyCheckpointOrEnd,
+  type VerifiedCheckpoint,
+} from '@cipherlog/registry'
 import type { Connection } from '../transport/connection.ts'
 import { checkExtends } from './consistency.ts'
 import type { Directory } from './directory.ts'
@@ -140,7 +147,11 @@ export class GroupView implements LogView {
       const seen = trusted.position(namespace, key)
       if (seen === undefined) continue
       const end = this.#options.directory().of({ group, generation })?.recorded
-      if (end === undefined || seen.leaf < end.treeSize) return { ...seen, group, generation }
+      if (
+        end === undefined ||
+        (seen.leaf < end.treeSize && !isLostLeaf(tailOf(this.current.policy, trusted.origin), seen.leaf))
+      )
+        return { ...seen, group, generation }
       if (this.#acceptsLossesOf(group)) continue
       return { ...seen, group, generation, lostAt: `${trusted.origin}#${seen.leaf}.${seen.command}` }
     }
@@ -166,6 +177,8 @@ export class GroupView implements LogView {
     const { size: treeSize, rootHash } = checkpoint
     const offered = { treeSize, rootHash, checkpoint: note }
     const { head } = this.trusted
+    // The client has accepted the loss of such a head, or it would not have come this far.
+    if (head !== undefined && isLostTree(tailOf(this.current.policy, checkpoint.origin), head)) return checkpoint
     if (head === undefined) await this.trusted.setHead({ ...this.current.registry.head, ...offered })
     else if (treeSize >= head.treeSize || !this.#isEndedAt(treeSize))
       this.trusted.setCheckpoint(await checkExtends(connection, head, offered))

@@ -7,6 +7,8 @@
  * ended, is proven by its first leaf. That takes requests, so it is done only for the logs that a reader asks about.
  */
 import type { SuccessorStart } from '@cipherlog/format'
+import type { Rescue, RescuedLog } from '@cipherlog/format/rescue'
+import { tailOf } from '@cipherlog/registry'
 
 /** Where a log ended, and the successor that recorded it. */
 export interface LogEnd {
@@ -27,10 +29,15 @@ export interface Lineage {
   startedAt(generation: number): Promise<number>
   /** Undefined if the log has no successor in this lineage. */
   endOf(generation: number): Promise<LogEnd | undefined>
+  /** Undefined unless a rescue has ended the log. */
+  tailOf(origin: string): RescuedLog | undefined
 }
 
 interface Restore {
-  readonly start: LogEnd['successor'] & { readonly end: { readonly treeSize: number } }
+  readonly start: LogEnd['successor'] & {
+    readonly rescue?: Rescue | undefined
+    readonly end: { readonly treeSize: number }
+  }
 }
 
 /** The part of a policy chain that describes the generations of the root log. */
@@ -65,6 +72,10 @@ export class RootLineage implements Lineage {
 
   before(generation: number): readonly number[] {
     return this.generations.filter((each) => each < generation).slice(-1)
+  }
+
+  tailOf(origin: string): RescuedLog | undefined {
+    return tailOf(this.#policy, origin)
   }
 
   async startedAt(generation: number): Promise<number> {
@@ -119,6 +130,10 @@ export class GroupLineage implements Lineage {
 
   before(generation: number): readonly number[] {
     return this.#groups.get(generation)?.before ?? this.#root.before(generation)
+  }
+
+  tailOf(origin: string): RescuedLog | undefined {
+    return this.#root.tailOf(origin)
   }
 
   async startedAt(generation: number): Promise<number> {

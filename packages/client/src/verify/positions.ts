@@ -5,6 +5,7 @@
  * log. The proven policy chain then locates it, and no replica has to be trusted.
  */
 import { PolicyError } from '@cipherlog/core'
+import { isLostLeaf } from '@cipherlog/registry'
 import type { Lineage } from './lineage.ts'
 
 export interface Location {
@@ -50,7 +51,7 @@ export interface BackupPoint {
 export async function backupPointOf(lineage: Lineage, generation: number): Promise<BackupPoint | undefined> {
   const end = await lineage.endOf(generation)
   if (end === undefined) return undefined
-  const restoredSize = end.treeSize
+  const restoredSize = lineage.tailOf(lineage.originOf(generation))?.held ?? end.treeSize
   return {
     goOnAfter: `${lineage.originOf(generation)}#${restoredSize - 1}`,
     restoredSize,
@@ -60,7 +61,10 @@ export async function backupPointOf(lineage: Lineage, generation: number): Promi
 
 /** The backup point of the restore that removed a position. Undefined if the position was kept. */
 export async function backupPointBefore(lineage: Lineage, position: string): Promise<BackupPoint | undefined> {
-  const { origin, leaf } = parsePosition(position)
+  const { origin, leaf, command } = parsePosition(position)
+  const tail = lineage.tailOf(origin)
+  // A reader of the restored cluster also meets the leaves that the rescue has added, and the end of the log.
+  if (tail && (!isLostLeaf(tail, leaf) || (leaf === tail.end.treeSize - 1 && command === undefined))) return undefined
   const generation = generationOfOrigin(lineage, origin)!
   // A generation that is not in the chain was removed as a whole.
   const kept = lineage.generations.findLast((known) => known <= generation)!

@@ -4,7 +4,7 @@
  */
 import { equalBytes, PolicyError, VerificationError } from '@cipherlog/core'
 import type { GroupEntry, Seen } from '@cipherlog/format'
-import type { OpenedGroupStart, PolicyView } from '@cipherlog/registry'
+import { isLostTree, tailOf, type OpenedGroupStart, type PolicyView } from '@cipherlog/registry'
 import type { TrustedState } from './trusted-state.ts'
 
 /**
@@ -19,17 +19,22 @@ export function checkNothingLost(
   if (head === undefined) return
   const { registryHead, generation } = start
   const end = groupEnd ?? start.end
+  const tail = tailOf({ groupStarts: [{ start }] }, origin)
   const details = {
     origin,
     generation,
     knownSize: head.treeSize,
     knownCheckpoint: head.checkpoint,
-    restoredSize: end.treeSize,
+    restoredSize: tail?.held ?? end.treeSize,
     groupStart: signed,
   }
-  const leaves = `${end.treeSize} leaves${groupEnd === undefined ? '' : ` in ${origin}`}`
+  const leaves = `${details.restoredSize} leaves${groupEnd === undefined ? '' : ` in ${origin}`}`
   // A client may first read a group after its end, and then stores a later registry head with it.
-  if (head.treeSize > end.treeSize || (groupEnd === undefined && head.number > registryHead.number)) {
+  if (
+    head.treeSize > end.treeSize ||
+    isLostTree(tail, head) ||
+    (groupEnd === undefined && head.number > registryHead.number)
+  ) {
     throw new PolicyError(
       'ERR_POLICY_RESTORED',
       `The cluster was restored from a backup of ${leaves}, but this client has verified ${head.treeSize}: the later leaves are lost. Keep both checkpoints; to accept the loss, ${howToAccept(generation)}.`,

@@ -198,7 +198,11 @@ function summaryOf({
   return `${what} is in the log at leaf ${leafIndex}, with log time ${momentText(logTime)}.${lost}`
 }
 
-function signedInWords({ checkpoint: { size, cosignatures, cosignedAtSeconds, witnesses } }: VerifiedReceipt): string {
+function signedInWords({
+  checkpoint: { size, cosignatures, cosignedAtSeconds, witnesses, rescued },
+}: VerifiedReceipt): string {
+  if (rescued)
+    return `No replica has. The tree of ${countOfText(size, 'leaf', 'leaves')} was signed by operators in a rescue, by ${momentText(cosignedAtSeconds * 1000)}.`
   const signed = cosignatures.map(
     ({ quorum, timesSeconds }) => `${countOfText(timesSeconds.length, 'replica')} (${quorum} required)`,
   )

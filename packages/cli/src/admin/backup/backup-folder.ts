@@ -22,7 +22,17 @@ export interface Manifest {
   readonly time: number
   /** Recipients of age; none: the files are not encrypted. */
   readonly encryptedTo: readonly string[]
-  readonly logs: readonly { readonly folder: string; readonly origin: string; readonly size: number }[]
+  readonly logs: readonly {
+    readonly folder: string
+    readonly origin: string
+    readonly size: number
+    /** After a rescue: the number of leaves that survivors held, and the newest cosigned note. */
+    readonly rescued?: { readonly held: number; readonly checkpoint?: string | undefined }
+  }[]
+  /** A rescue has finished the logs. Nobody has signed their ends, so a restore finishes them again. */
+  readonly rescued?: { readonly gaps: readonly string[] }
+  /** `backup --follow` has written the logs, which end a little apart. It has replaced values and wraps from this time on. */
+  readonly followed?: { readonly keptSince: number }
   /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
   readonly checked?: string
 }

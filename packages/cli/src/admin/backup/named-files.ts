@@ -145,11 +145,31 @@ export async function modulesOf(backup: Trails, cluster: Uint8Array): Promise<Fo
  * @throws CipherlogError `ERR_MACHINE_INVALID`
  */
 export async function machinesOf(backup: Trails, cluster: Uint8Array): Promise<StateMachine[]> {
+  return withModules(await modulesOf(backup, cluster), dirname(backup.trail))
+}
+
+/** As {@link machinesOf}, for trails whose modules lie elsewhere. They are copied to `scratch`. */
+export async function machinesFrom(
+  trails: readonly Trails[],
+  cluster: Uint8Array,
+  sources: readonly FileSource[],
+  scratch: string,
+): Promise<StateMachine[]> {
+  const named = (await Promise.all(trails.map((each) => namedFiles(each, cluster)))).flat()
+  const { found } = await findFiles(
+    named.filter(({ kind }) => kind === 'machines'),
+    sources,
+  )
+  await writeFiles(scratch, found)
+  return withModules(found, scratch)
+}
+
+async function withModules(modules: readonly FoundFile[], folder: string): Promise<StateMachine[]> {
   const machines = await ownMachines()
-  for (const { path, bytes } of await modulesOf(backup, cluster)) {
+  for (const { path, bytes } of modules) {
     const code = fromHex(digestOf('sha256', bytes))
     if (machines.some((machine) => equalBytes(machine.code!, code))) continue
-    machines.push(await loadMachine(join(dirname(backup.trail), path), { code }))
+    machines.push(await loadMachine(join(folder, path), { code }))
   }
   return machines
 }

@@ -4,6 +4,7 @@ import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { rebuildInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
 import { group0, type TrustPolicy } from '@cipherlog/format'
+import type { Rescue } from '@cipherlog/format/rescue'
 import type { State, StateMachine } from '@cipherlog/machine'
 import { clusterOfSigned } from '@cipherlog/registry'
 import type { Backup } from '@cipherlog/server'
@@ -27,6 +28,8 @@ export interface RebuildOptions {
   readonly trustPolicy?: TrustPolicy
   /** The states stay without their wrapped keys. */
   readonly checksOnly?: boolean
+  /** The ends of a rescue that this command has just made. */
+  readonly rescue?: Rescue | undefined
   readonly onProgress?: ((progress: AuditProgress) => void) | undefined
 }
 
@@ -67,6 +70,7 @@ export async function rebuildBackup(
     trustPolicy,
     onProgress,
     machines,
+    rescue: options.rescue,
   })
   if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
   if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
@@ -85,7 +89,11 @@ export async function replayBackup(
     only,
     machines,
     checksOnly,
-  }: Pick<Parameters<typeof rebuildInto>[2], 'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines'>,
+    rescue,
+  }: Pick<
+    Parameters<typeof rebuildInto>[2],
+    'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines' | 'rescue'
+  >,
 ): ReturnType<typeof rebuildInto> {
   const verifier = await createWorkerVerifier({ threads: 2 })
   try {
@@ -100,6 +108,7 @@ export async function replayBackup(
       now: Date.now,
       onProgress,
       only,
+      rescue,
     })
   } finally {
     await verifier.close()

@@ -9,9 +9,11 @@
 import { copyFile, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { AuditProgress, RebuiltGroup } from '@cipherlog/audit'
+import type { RescuePlan } from '@cipherlog/audit/rescue'
+import { rescue as rescueCodec, type Rescue } from '@cipherlog/format/rescue'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { openKeyringFile } from '@cipherlog/client'
-import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
+import { CipherlogError, encode, plainBytes, fromHex, toHex } from '@cipherlog/core'
 import { roles, type KeyQuorum, type NodeKeys } from '@cipherlog/format'
 import { Ledger, takeRootRegistry, type LedgerOptions, type State, type StateMachine } from '@cipherlog/machine'
 import {
@@ -49,6 +51,9 @@ import {
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readManifest } from '../backup/backup-folder.ts'
+import { writeRescued } from '../rescue/write-rescued.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
 import { chooseGeneration, recordGeneration } from './generation.ts'
 import { lostChanges, type LostChanges, type SearchOptions } from './lost-changes.ts'
@@ -85,6 +90,14 @@ export interface RestoreOptions extends SearchOptions {
   /** Only names the lost revocations, and does not repeat them. */
   readonly skipRevocations?: boolean | undefined
   readonly onStep?: (step: string) => void
+  /** Leaves out what was written after this time, in milliseconds. */
+  readonly until?: number | undefined
+  /**
+   * Gets the plan if the logs must be finished first. Nothing has changed yet, so it may throw.
+   * @param accepted - the gaps that the backup was made with.
+   */
+  readonly onPlan?: (plan: RescuePlan, accepted: readonly string[]) => void
+  readonly warn?: (sentence: string) => void
 }
 
 export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'partlyErased'> {
@@ -151,24 +164,26 @@ async function restoreWith(
     ...[...(options.erasures ?? []), ...(options.newerBackups ?? [])],
     ...(await listNodes(profile.directory)).map((node) => node.dataDirectory),
   ]
-  const { state, report, policyChain, backup, groups, machines } = await rebuildCompleted(
-    await openBackup(options.backup),
-    {
-      name: options.backup,
-      onProgress: options.onProgress,
-      scratch,
-      tables,
-      // Witnesses sign later than replicas, and a restore takes everything that the backup has.
-      trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
-      sources,
-    },
-  )
+  const { folder: finished, rescue } = await finishLogs(profile, options, scratch)
+  const { state, report, policyChain, backup, groups, machines } = await rebuildCompleted(await openBackup(finished), {
+    rescue,
+    name: options.backup,
+    onProgress: options.onProgress,
+    scratch,
+    tables,
+    // Witnesses sign later than replicas, and a restore takes everything that the backup has.
+    trustPolicy: { ...trustPolicy, witnessesRequired: 0 },
+    sources,
+  })
   const old = await Ledger.open(state, ledgerOptions(machines))
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
-  const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups), old, options)
-  const { first, rest } = fitting(lost.erasures, roomBeside(policyChain))
+  const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups, rescue), old, options)
+  const { first, rest } = fitting(
+    lost.erasures,
+    roomBeside(policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0),
+  )
   const { ended, generation } = await chooseGeneration(profile, {
     newestFound: lost.generation,
     wanted: options.generation,
@@ -190,6 +205,7 @@ async function restoreWith(
     startedAt: Math.max(Date.now(), old.logTime, ...groups.map(({ logTime }) => logTime)),
     groups,
     erasures: first,
+    rescue,
   })
   const { ledger, leaf, closed } = await Ledger.startGeneration(
     state,
@@ -284,7 +300,11 @@ export async function writeJoinerData(
   start: OpenedGroupStart,
   options: { readonly backup: string; readonly peerId: Uint8Array; readonly dataDir: string },
 ): Promise<FoundFile[]> {
-  const { cluster } = start.start
+  const { cluster, rescue } = start.start
+  if (rescue !== undefined)
+    throw new UsageError(
+      'This cluster began with a rescue, so a new node starts from a snapshot of the others; leave out --backup.',
+    )
   // The backup may be valid and still be another one. The group start identifies the right one.
   const name = await openedBackupAt(await restoredAmong(options.backup, start.start))
   const backup = await openBackup(name)
@@ -304,14 +324,45 @@ export async function writeJoinerData(
   })
 }
 
+/** Runs a rescue if the logs of the backup do not end together, or must end earlier. @returns the folder to restore. */
+async function finishLogs(
+  { directory }: Profile,
+  { backup, until, onProgress, onPlan, warn = () => {} }: RestoreOptions,
+  scratch: string,
+): Promise<{ readonly folder: string; readonly rescue?: Rescue | undefined }> {
+  const { rescued, followed, logs = [] } = (await readManifest(backup)) ?? {}
+  const isHeld = (origin: string, held: number) =>
+    logs.some((log) => log.origin === origin && log.rescued?.held === held)
+  if ((until ?? rescued ?? followed) === undefined) return { folder: backup }
+  await openBackup(backup)
+  if (until !== undefined && until < (followed?.keptSince ?? 0)) {
+    warn(
+      `The backup has replaced values and wraps only since ${new Date(followed!.keptSince).toISOString()}. If the restore needs older ones, it fails.`,
+    )
+  }
+  const folder = join(scratch, 'finished')
+  const signedGenesis = plainBytes(await readFile(join(directory, clusterFiles.genesis)))
+  const sources = [{ name: 'the backup', folder: backup, isNode: false }]
+  const { plan } = await writeRescued(folder, { sources, signedGenesis, until, onProgress, warn })
+  // An operator who has accepted gaps is not asked again, although they may now be described in other words.
+  onPlan?.(plan, rescued?.gaps.length && plan.logs.every(({ origin, held }) => isHeld(origin, held)) ? plan.gaps : [])
+  return { folder, rescue: plan.rescue }
+}
+
 /** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
-async function endsOf(backup: Backup, { origin, treeSize }: Ledger, groups: readonly RebuiltGroup[]): Promise<EndOf> {
+async function endsOf(
+  backup: Backup,
+  { origin, treeSize }: Ledger,
+  groups: readonly RebuiltGroup[],
+  rescue: Rescue | undefined,
+): Promise<EndOf> {
   const ends = new Map([[origin, treeSize]])
   const serving = new Map(groups.map(({ group, end }) => [toHex(group), end.treeSize]))
   for (const { group, path } of backup.groupTrails) {
     ends.set(await originOfTrail(path), serving.get(group) ?? Infinity)
   }
   for (const { path } of backup.olderTrails) ends.set(await originOfTrail(path), Infinity)
+  for (const tail of rescue?.logs ?? []) if (ends.get(tail.origin) !== Infinity) ends.set(tail.origin, tail.held)
   return (each) => ends.get(each) ?? 0
 }
 

@@ -46,7 +46,7 @@ export interface TestedBackup {
   readonly kitFindings: readonly Finding[]
 }
 
-interface TestOptions extends Pick<RestoreOptions, 'backup' | 'passphrase' | 'onProgress'> {
+interface TestOptions extends Pick<RestoreOptions, 'backup' | 'passphrase' | 'onProgress' | 'onPlan' | 'warn'> {
   readonly scratch: string
   readonly onStep: (step: string) => void
 }
@@ -54,7 +54,7 @@ interface TestOptions extends Pick<RestoreOptions, 'backup' | 'passphrase' | 'on
 /** @throws as `restoreCluster`; CipherlogError `ERR_NODE_START`. */
 export async function testBackup(
   profile: Profile,
-  { backup, scratch, passphrase, onProgress, onStep }: TestOptions,
+  { backup, scratch, passphrase, onProgress, onStep, onPlan, warn }: TestOptions,
 ): Promise<TestedBackup> {
   await mkdir(scratch, { recursive: true })
   const directory = await mkdtemp(join(scratch, 'restored-'))
@@ -78,6 +78,8 @@ export async function testBackup(
         nodes: 1,
         passphrase,
         onProgress,
+        onPlan,
+        warn,
         generation: generationMin + (readU32(systemRandom.bytes(4), 0) % generationMin),
         // Later erasures do not matter here.
         onUnknownErasures: () => Promise.resolve(),

@@ -100,7 +100,12 @@ export function addReceipt(program: CliCommand): void {
         ...(verdict === undefined ? {} : { verdict: verdictName(verdict) }),
         ...(head === undefined ? {} : { namespace: head.namespace, operation: head.op }),
         ...(partitionId === undefined ? {} : { partitionId }),
-        checkpoint: { origin: checkpoint.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
+        checkpoint: {
+          origin: checkpoint.origin,
+          size: checkpoint.size,
+          rootHash: checkpoint.rootHash,
+          rescued: checkpoint.rescued,
+        },
       }
       const text = [
         `position  ${position}`,
@@ -109,7 +114,7 @@ export function addReceipt(program: CliCommand): void {
         ...(head === undefined ? [] : [`command   ${head.op} in ${head.namespace}: ${inWords(verdict!)}`]),
         ...(partitionId === undefined ? [] : [`partition ${partitionId}`]),
         ...[...new Set(rejected)].map((each) => `reason    ${verdictTexts(each)[0]}.`),
-        `tree      ${checkpoint.size} leaves, cosigned ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,
+        `tree      ${checkpoint.size} leaves, ${checkpoint.rescued ? 'signed by operators in a rescue' : 'cosigned'} ${new Date(checkpoint.cosignedAtSeconds * 1000).toISOString()}`,
         caveats.length === 0 ? 'valid' : `valid, but ${caveats.join(', and ')}`,
       ]
       output.result(value, text.join('\n'))

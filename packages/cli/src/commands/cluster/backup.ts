@@ -2,19 +2,22 @@
  * `cipherlog backup`: copies the data that a restore needs, without keys. `cipherlog backup test` restores it as a
  * trial.
  */
+import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve, sep } from 'node:path'
-import { CipherlogError, counted } from '@cipherlog/core'
+import { CipherlogError, counted, errorCode } from '@cipherlog/core'
 import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
+import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
 import type { Completed } from '../../admin/backup/checked-backup.ts'
 import type { FetchedBackup } from '../../admin/backup/fetch-backup.ts'
 import type { Spared } from '../../admin/backup/kept-backups.ts'
 import type { BackupPoint } from '../../admin/backup/backup-barrier.ts'
 import { listNodes, nodeNumbered, type NodeFiles } from '../../admin/cluster/layout.ts'
-import { stopRunning } from '../../admin/cluster/processes/pid-file.ts'
+import { runningPid, stopRunning } from '../../admin/cluster/processes/pid-file.ts'
+import { reviewPlan } from '../../admin/rescue/plan-text.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -25,7 +28,10 @@ import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 interface BackupOptions {
-  readonly node?: string
+  readonly node?: readonly string[]
+  readonly older?: readonly string[]
+  readonly force?: boolean
+  readonly published?: boolean
   readonly keep?: number
   readonly store?: string
   readonly encryptTo?: readonly string[]
@@ -44,7 +50,16 @@ export function addBackup(program: CliCommand): void {
     .argument('<folder>', 'a new folder; with --keep, a folder that holds one backup per run')
     .option(
       '--node <n>',
-      'the node to copy: the number of a local node, or the folder with its node.toml; default: a follower',
+      'the node to copy: the number of a local node, or the folder with its node.toml; default: a follower. Repeat it to rescue all that several stopped nodes hold',
+      (node: string, before: string[] | undefined) => [...(before ?? []), node],
+    )
+    .option('--older <backup...>', 'with stopped nodes: earlier backups that supply what they lack')
+    .option('--force', 'with stopped nodes: accept the losses that the plan names')
+    .addOption(
+      new Option(
+        '--published',
+        'copy a stopped node only up to its published checkpoint, so that a restore keeps the rules',
+      ).conflicts(['older', 'force']),
     )
     .option('--keep <n>', 'add a backup to the folder, and keep the newest n', integer(1, 10_000))
     .option(
@@ -96,21 +111,31 @@ export function addBackup(program: CliCommand): void {
 }
 
 async function backUp(context: Context, folder: string, options: BackupOptions): Promise<void> {
-  const { node: chosen, keep, encryptTo: recipients = [] } = options
+  const { node: chosen = [], keep, encryptTo: recipients = [], older, force, published } = options
   if (keep === undefined) await requireWritable(folder)
   if (recipients.length > 0) {
     const { encrypterTo } = await import('../../admin/backup/age-keys.ts')
     await encrypterTo(recipients)
   }
-  const node = chosen === undefined ? undefined : await nodeAt(context, chosen)
+  const nodes = await Promise.all(chosen.map((each) => nodeAt(context, each)))
+  const [node] = nodes
+  if (node === undefined && (older ?? force ?? published) !== undefined) {
+    throw new UsageError('--older, --force and --published are for stopped nodes; name them with --node.')
+  }
+  if (published === true && nodes.length > 1) throw new UsageError('--published copies one node; give --node once.')
+  // The lock of a data directory refuses a node that runs although it must be stopped.
+  const mustBeStopped =
+    nodes.length > 1 || (older ?? force ?? published) !== undefined || (node && !existsSync(node.configFile))
   const store = options.store === undefined ? undefined : await openStore(context, resolve(options.store), folder, node)
-  const replicas = await openReplicas(context, node)
+  const replicas = mustBeStopped ? undefined : await openReplicas(context, node)
   if (replicas === undefined) {
     if (keep !== undefined || recipients.length > 0) {
-      const message = `Node ${chosen} does not run. Start it, or copy its disk into a new folder, without --keep and --encrypt-to.`
-      throw new CipherlogError('ERR_UNAVAILABLE', message)
+      const message = `Node ${chosen[0]} does not run. Start it, or copy its disk into a new folder, without --keep and --encrypt-to.`
+      throw mustBeStopped
+        ? new UsageError('--keep and --encrypt-to are for a running cluster; leave them out.')
+        : new CipherlogError('ERR_UNAVAILABLE', message)
     }
-    await copyStopped(context, folder, node!, store)
+    await (published === true ? copyStopped(context, folder, node!, store) : rescue(context, folder, nodes, options))
     return
   }
   const { fetchBackup, replicaSource } = await import('../../admin/backup/fetch-backup.ts')
@@ -156,6 +181,35 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     showBackup(context, path, { ...made, removed, spared })
   } finally {
     await replicas.close()
+  }
+}
+
+/** A node has only some of the groups. If a single local one is not enough, the other local nodes supply the rest. */
+async function rescue(
+  context: Context,
+  folder: string,
+  nodes: readonly ChosenNode[],
+  { older = [], force = false, store }: BackupOptions,
+): Promise<void> {
+  if (store !== undefined) context.output.warn('--store has no effect, because a rescue replays every leaf.')
+  const { backUpSurvivors } = await import('./backup-survivors.ts')
+  try {
+    showBackup(context, folder, await backUpSurvivors(context, folder, { nodes, older, force }))
+  } catch (error) {
+    const [first, second] = nodes
+    if (errorCode(error) !== 'ERR_BACKUP_GAPS' || second !== undefined || first?.files === undefined) throw error
+    const local = (await listNodes(context.directory)).filter((each) =>
+      existsSync(join(each.dataDirectory, 'identity.json')),
+    )
+    const isAnyRunning = (await Promise.all(local.map(runningPid))).some((pid) => pid !== undefined)
+    if (
+      local.length < 2 ||
+      (isAnyRunning && (older.length > 0 || !existsSync(join(first.files.dataDirectory, 'groups'))))
+    )
+      throw error
+    context.output.note(`Node ${first.files.number} lacks some data, so the other local nodes are read too.`)
+    const all = local.map((files) => ({ configFile: files.configFile, files }))
+    await (isAnyRunning ? copyStopped(context, folder, first, undefined) : rescue(context, folder, all, { older }))
   }
 }
 
@@ -346,7 +400,7 @@ async function copyStopped(
   const { loggedChanges } = await import('@cipherlog/storage')
   const { logTime: asOf } = (await loggedChanges(join(folder, 'trail'), made.treeSize, { erasures: false }))!
   context.output.warn(
-    `This backup lacks everything that was written after ${new Date(asOf).toISOString()}. A stopped node with many logs is copied as of the last backup of the running cluster. If you can start a quorum, back up the running cluster instead.`,
+    `This backup lacks everything that was written after ${new Date(asOf).toISOString()}. A stopped node with many logs is copied as of the last backup of the running cluster. If you can start a quorum, back up the running cluster instead. Otherwise stop all nodes, and leave out --published.`,
   )
   showBackup(context, folder, { ...made, asOf })
 }
@@ -371,6 +425,8 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
       passphrase,
       onProgress: showSteps(output),
       onStep: (step) => output.progress(step),
+      onPlan: (plan, accepted) => reviewPlan(output, plan, accepted),
+      warn: (text) => output.warn(text),
     })
   }).finally(() => rm(workFolder, { recursive: true, force: true }))
   output.progress(undefined)

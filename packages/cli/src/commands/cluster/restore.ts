@@ -8,6 +8,8 @@ import { runningPid } from '../../admin/cluster/processes/pid-file.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from '../../admin/restore/generation.ts'
 import type { Restored } from '../../admin/restore/restore-cluster.ts'
+import { planSummary, reviewPlan } from '../../admin/rescue/plan-text.ts'
+import { parseMoment } from '../../arguments/units.ts'
 import { confirm } from '../../terminal/confirm.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -35,6 +37,12 @@ export function addRestore(program: CliCommand): void {
       '--erasures <path...>',
       'keep later erasures and revocations: a list from `cipherlog erase --export`, a newer backup, or the folder of an old node',
     )
+    .option(
+      '--until <time>',
+      'leave out what was written later, such as 2026-12-24T18:00 (UTC) or 2h (ago); erasures and revocations stay',
+      (text: string) => parseMoment(text, Date.now()),
+    )
+    .option('--force', 'restore although the plan names data that cannot be made whole')
     .option('--skip-revocations', 'name the revocations that came after the backup, but do not repeat them')
     .option(
       '--generation <n>',
@@ -74,6 +82,8 @@ export function addRestore(program: CliCommand): void {
         context.output.warn('--identity has no effect, because none of these backups is encrypted.')
       }
       const open = { identity: options.identity, scratch: context.directory }
+      const { until, force = false } = options
+      let plan: ReturnType<typeof planSummary> | undefined
       const restored = await withDecrypted(chosen, open, (folder) =>
         withSources(chosen, options.erasures ?? [], open, (sources) =>
           restoreCluster(profile, {
@@ -82,6 +92,14 @@ export function addRestore(program: CliCommand): void {
             passphrase,
             onProgress,
             ...sources,
+            // The backup itself knows the revocations after that time.
+            newerBackups: [...sources.newerBackups, ...(until === undefined ? [] : [folder])],
+            until,
+            warn: (text) => context.output.warn(text),
+            onPlan(found, accepted) {
+              reviewPlan(context.output, found, force ? 'all' : accepted)
+              plan = planSummary(found)
+            },
             generation: options.generation,
             skipRevocations: options.skipRevocations,
             onStep: (step) => context.output.progress(step),
@@ -92,6 +110,7 @@ export function addRestore(program: CliCommand): void {
         ),
       )
       context.output.progress(undefined)
+      if (force && !plan?.gaps.length) context.output.warn('--force has no effect, because the backup is whole.')
       const aside =
         restored.setAside === undefined ? '' : ` The previous nodes were moved to ${shown(restored.setAside)}.`
       const how =
@@ -106,7 +125,7 @@ export function addRestore(program: CliCommand): void {
         ...restored.accessWarnings,
       ]
       context.output.result(
-        { ...restored, accessWarnings: undefined, nodeWarnings: undefined, warnings },
+        { ...restored, plan, accessWarnings: undefined, nodeWarnings: undefined, warnings },
         `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
       )
       for (const { message } of [...restored.revocations.repeated, ...restored.settings.repeated])
@@ -163,6 +182,8 @@ async function acceptReturning(context: Context, groups: readonly string[]): Pro
 }
 
 interface RestoreArguments {
+  readonly until?: number
+  readonly force?: boolean
   readonly identity?: string
   readonly nodes: number
   readonly host?: readonly string[]

@@ -12,6 +12,7 @@ import {
   encode,
   equalBytes,
   fromBase64,
+  PolicyError,
   toBase64,
   toHex,
   utf8ToString,
@@ -25,8 +26,18 @@ import {
   type TrustPolicy,
 } from '@cipherlog/format'
 import { CompactRange, inclusionProof, tileHeight } from '@cipherlog/merkle/tree'
-import { formatTlogProof, leafHash, noteBytesMax, tileWidthMax, verifyInclusion } from '@cipherlog/merkle/verify'
 import {
+  formatTlogProof,
+  leafHash,
+  noteBytesMax,
+  parseCheckpoint,
+  parseNote,
+  tileWidthMax,
+  verifyInclusion,
+} from '@cipherlog/merkle/verify'
+import {
+  isLostTree,
+  tailOf,
   openEntry,
   openPolicyChain,
   openRootAttestation,
@@ -191,6 +202,14 @@ async function followGroup(
   problems: Faults,
 ): Promise<SeenLog | undefined> {
   const log = origin.split('/').slice(-3).join('/')
+  const isLost = (note: string): boolean => {
+    const { size: treeSize, rootHash } = parseCheckpoint(parseNote(note).text)
+    return isLostTree(tailOf(list.policy, origin), { treeSize, rootHash })
+  }
+  if (known !== undefined && isLost(known.checkpoint)) {
+    const message = `A rescue has lost leaves of ${origin} that this monitor has seen. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`
+    throw new PolicyError('ERR_POLICY_RESTORED', message, { details: { origin, knownCheckpoint: known.checkpoint } })
+  }
   const group = await list.wordOf(entry.number)
   const { policyChain } = list.view.signed
   const asked = hostsOf(entry, list, trails).map((host) => {
@@ -200,6 +219,7 @@ async function followGroup(
       // It has never been a member, or the group has not published anything yet.
       if (bytes === undefined) return undefined
       const note = utf8ToString(bytes)
+      if (isLost(note)) throw fault('shows leaves that a rescue has lost')
       const checkpoint = verifyCheckpointOrEnd(list.policy, entry, note)
       const published: View = { checkpoint, signed: { checkpoint: note, policyChain, group } }
       return { trail, published, others: [], known: () => known && openSeen(known, trustPolicy) }

@@ -6,7 +6,7 @@ import { fromBase64, PolicyError, utf8ToString } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
-import { openPolicyChain, type PolicyView } from '@cipherlog/registry'
+import { isLostTree, openPolicyChain, tailOf, type PolicyView } from '@cipherlog/registry'
 import {
   fault,
   followLog,
@@ -149,11 +149,15 @@ export class LogWatch {
     // Anybody who has kept an old trail can show it, so that is no alarm.
     if (policy.generation < before.generation) throw fault('shows the log from before a restore that was seen here')
     const next = policy.groupStarts.find(({ start }) => start.oldOrigin === state.origin)
-    const end = next?.start.end
-    if (end === undefined || end.treeSize < state.size) {
+    const [end, tail] = [next?.start.end, tailOf(policy, state.origin)]
+    if (
+      end === undefined ||
+      end.treeSize < state.size ||
+      isLostTree(tail, { treeSize: checkpoint.size, rootHash: checkpoint.rootHash })
+    ) {
       throw new PolicyError(
         'ERR_POLICY_RESTORED',
-        `The cluster was restored from a backup of ${end?.treeSize ?? 0} leaves, but this monitor has seen ${state.size}: the later leaves are lost. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`,
+        `The cluster was restored from a backup of ${tail?.held ?? end?.treeSize ?? 0} leaves, but this monitor has seen ${state.size}: the later leaves are lost. To accept that, remove the state file, by default audit-watch.json beside the trust policy.`,
         { details: { origin: policy.origin, knownOrigin: state.origin, knownCheckpoint: state.checkpoint } },
       )
     }

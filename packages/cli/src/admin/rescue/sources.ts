@@ -1,0 +1,172 @@
+/** Opens the data directories of stopped nodes, and backups, as the sources of a rescue. Their data is only read. */
+import { hash } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { TrailSource } from '@cipherlog/audit'
+import { trailDirectory } from '@cipherlog/audit/node'
+import type { HeldEntries, RescueSource } from '@cipherlog/audit/rescue'
+import { CipherlogError, decode, equalBytes, errorCode, plainBytes, toHex } from '@cipherlog/core'
+import { backedUpEnvelopes, backedUpEnvelopesBytesMax, group0 } from '@cipherlog/format'
+import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
+import {
+  archiveMarkerPath,
+  copyFolderWithHoles,
+  createFileWal,
+  createLevelStateStore,
+  lockDataDirectory,
+  readIdentity,
+  type Wal,
+  type WalContents,
+} from '@cipherlog/storage'
+import { unlessMissing } from '../../files.ts'
+import { withArchive } from '../../replay/archived-source.ts'
+import { readManifest } from '../backup/backup-folder.ts'
+
+export interface SourceFolder {
+  readonly name: string
+  /** A data directory, or a backup that is not encrypted. */
+  readonly folder: string
+  readonly isNode: boolean
+  readonly machinesDir?: string | undefined
+}
+
+export interface OpenOptions {
+  readonly cluster: Uint8Array
+  /** Opening a store repairs it, so the rescue opens copies in this folder. */
+  readonly scratch: string
+  /** Gets what the caller must close afterwards. */
+  readonly defer: (close: () => Promise<void>) => void
+  /** Names damage by which writes may be lost. */
+  readonly onGap: (sentence: string) => void
+  /** Names damage that loses nothing unless the rescue fails. */
+  readonly warn: (sentence: string) => void
+}
+
+export function openSource(source: SourceFolder, options: OpenOptions): Promise<RescueSource> {
+  return source.isNode ? openNode(source, options) : openBackedUp(source, options)
+}
+
+/** The trails below a data directory or a backup, the newest root log first. */
+export async function trailsIn(folder: string): Promise<{ readonly group: string; readonly path: string }[]> {
+  const older = (await readdir(folder))
+    .filter((name) => /^trail-\d+$/.test(name))
+    .sort((a, b) => Number(a.slice(6)) - Number(b.slice(6)))
+  const groups = ((await unlessMissing(readdir(join(folder, 'groups')))) ?? []).filter((name) =>
+    /^[\da-f]{32}$/.test(name),
+  )
+  return [
+    ...['trail', ...older].map((path) => ({ group: toHex(group0), path })),
+    ...groups.map((group) => ({ group, path: `groups/${group}/trail` })),
+  ]
+}
+
+async function filesOf(trail: string): Promise<TrailSource> {
+  const files = trailDirectory(trail)
+  if (!existsSync(trail)) return { ...files, list: () => Promise.resolve([]) }
+  return existsSync(join(trail, archiveMarkerPath)) ? withArchive(files, trail) : files
+}
+
+async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: OpenOptions): Promise<RescueSource> {
+  const { logs = [], rescued } = (await readManifest(folder)) ?? {}
+  for (const gap of rescued?.gaps ?? []) onGap(gap)
+  const trails = (await trailsIn(folder)).map(async ({ group, path }) => ({
+    group,
+    files: await filesOf(join(folder, path)),
+    rescued: logs.find((log) => log.folder === path)?.rescued,
+  }))
+  return {
+    name,
+    trails: await Promise.all(trails),
+    async *wraps() {
+      for (const file of (await unlessMissing(readdir(join(folder, 'envelopes')))) ?? []) {
+        if (!/^\d+$/.test(file)) continue
+        const path = join(folder, 'envelopes', file)
+        const read = async () => decode(backedUpEnvelopes, plainBytes(await readFile(path)), backedUpEnvelopesBytesMax)
+        for (const { wraps } of (await unlessDamaged(read, (why) => warn(`${path} cannot be read: ${why}`))) ?? [])
+          yield wraps
+      }
+    },
+  }
+}
+
+async function openNode(
+  { name, folder }: SourceFolder,
+  { cluster, scratch, defer, onGap, warn }: OpenOptions,
+): Promise<RescueSource> {
+  const identity = await readIdentity(folder)
+  if (!equalBytes(identity.cluster, cluster))
+    throw new CipherlogError('ERR_DATA_DIR_FOREIGN', `${name} belongs to another cluster; leave it out.`)
+  const lock = await lockDataDirectory(folder).catch((error: unknown) => {
+    // No node can run on a disk that is read-only.
+    if (errorCode(error) !== 'ERR_STORAGE_FAILED') throw error
+  })
+  defer(async () => lock?.close())
+  const work = await mkdtemp(join(scratch, 'node-'))
+  const found = await trailsIn(folder)
+  const openEntries = async () => {
+    await copyFolderWithHoles(join(folder, 'wal'), join(work, 'wal'))
+    const wal = await createFileWal(join(work, 'wal'), { identity })
+    const contents = await wal.open()
+    defer(() => wal.close())
+    if (contents.groups.some((group) => contents.group(group).recovery?.reason === 'headersLost')) {
+      onGap(`The write-ahead log of ${name} has lost records, so its newest writes may be missing.`)
+    }
+    return heldEntries(wal, contents)
+  }
+  const entries = await unlessDamaged(openEntries, (why) =>
+    onGap(`The write-ahead log of ${name} cannot be read, so its newest writes may be missing: ${why}`),
+  )
+  const events = new Map<string, Uint8Array>()
+  return {
+    name,
+    trails: await Promise.all(
+      found.map(async ({ group, path }) => ({ group, files: await filesOf(join(folder, path)) })),
+    ),
+    entries: entries ?? new Map(),
+    async *wraps() {
+      const copy = join(work, 'state')
+      for (const path of new Set(found.map((trail) => join(folder, trail.path, '../state')))) {
+        if (!existsSync(path)) continue
+        try {
+          await copyFolderWithHoles(path, copy)
+          const state = await createLevelStateStore(copy)
+          try {
+            for await (const { wraps } of storedEnvelopes(state)) yield wraps
+            for await (const signed of followedEventsIn(state)) events.set(hash('sha256', signed), signed)
+          } finally {
+            await state.close()
+          }
+        } catch (error) {
+          warn(`${path} cannot be read, so its wrapped keys must come from elsewhere: ${damageIn(error)}`)
+        }
+        await rm(copy, { recursive: true, force: true })
+      }
+    },
+    keyEvents: () => events.values(),
+  }
+}
+
+/** The entries of each log in an open write-ahead log. */
+export function heldEntries(wal: Pick<Wal, 'read'>, contents: WalContents): Map<string, HeldEntries> {
+  return new Map(
+    contents.groups.map((group) => {
+      const { baseIndex, refs, holes } = contents.group(group)
+      const damaged = new Set(holes.map(({ index }) => index))
+      const payload = async (index: number) =>
+        damaged.has(index) ? undefined : (await wal.read(group, index, index, 1))[0]!.payload
+      return [toHex(group), { baseIndex, refs, payload }]
+    }),
+  )
+}
+
+function unlessDamaged<T>(read: () => Promise<T>, onDamage: (why: string) => void): Promise<T | undefined> {
+  return read().catch((error: unknown) => void onDamage(damageIn(error)))
+}
+
+/** The message of an error that a damaged disk explains. A full scratch folder, and any other error, is thrown again. */
+function damageIn(error: unknown): string {
+  const { code, message } = error as NodeJS.ErrnoException
+  if (code === undefined || /ENOSPC|No space left/.test(message)) throw error
+  return message
+}

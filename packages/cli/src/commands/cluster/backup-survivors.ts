@@ -1,0 +1,99 @@
+/** `cipherlog backup --node` on stopped nodes: keeps everything that any of them holds (docs/operating/rescue.md). */
+import { existsSync } from 'node:fs'
+import { realpath, rm } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { ReplayStore } from '@cipherlog/audit/store'
+import { clusterOfSigned } from '@cipherlog/registry'
+import { loadConfig, openBackup } from '@cipherlog/server'
+import { withScratchTables } from '@cipherlog/storage'
+import { makeBackup, openedBackupAt } from '../../admin/backup/kept-backups.ts'
+import { policyOf, rebuildBackup } from '../../admin/backup/rebuild-backup.ts'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
+import { planSummary, reviewPlan } from '../../admin/rescue/plan-text.ts'
+import type { SourceFolder } from '../../admin/rescue/sources.ts'
+import { writeRescued } from '../../admin/rescue/write-rescued.ts'
+import type { Context } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { readBytes } from '../../files.ts'
+import { showSteps } from '../../terminal/progress-bar.ts'
+import { shown } from '../../terminal/shown-path.ts'
+
+export interface SurvivorOptions {
+  /** The `node.toml` of each node. A data directory has none. */
+  readonly nodes: readonly { readonly configFile: string; readonly files: { readonly number: number } | undefined }[]
+  readonly older: readonly string[]
+  readonly force: boolean
+}
+
+export async function backUpSurvivors(
+  { output, directory }: Context,
+  folder: string,
+  { nodes, older, force }: SurvivorOptions,
+) {
+  const found = await Promise.all(nodes.map(nodeSource))
+  if (new Set(found.map((each) => each.folder)).size < found.length)
+    throw new UsageError('Two options --node name the same data directory; name each node once.')
+  const backups = await Promise.all(older.map((path) => openedBackupAt(resolve(path))))
+  for (const backup of backups) await openBackup(backup)
+  const sources = [...found, ...backups.map((path) => ({ name: shown(path), folder: path, isNode: false }))]
+  const signedGenesis = await readBytes(
+    found.find(({ genesisFile }) => genesisFile !== undefined && existsSync(genesisFile))?.genesisFile ??
+      join(directory, clusterFiles.genesis),
+  )
+  const onProgress = showSteps(output)
+  const { plan, envelopes, filesLacking } = await makeBackup(folder, async (to) => {
+    try {
+      const written = await writeRescued(to, { sources, signedGenesis, onProgress, warn: (text) => output.warn(text) })
+      reviewPlan(output, written.plan, force ? 'all' : [])
+      const check = {
+        name: folder,
+        trustPolicy: policyOf(clusterOfSigned(signedGenesis)),
+        checksOnly: true,
+        rescue: written.plan.rescue,
+        onProgress,
+      }
+      await withScratchTables(async (tables) => rebuildBackup(new ReplayStore(tables), await openBackup(to), check))
+      return written
+    } catch (error) {
+      await rm(to, { recursive: true, force: true })
+      throw error
+    }
+  })
+  const roots = plan.logs.filter(({ group }) => group === plan.logs[0]!.group)
+  const copied = plan.logs.filter((log) => !roots.includes(log)).map(({ group }) => group)
+  return {
+    treeSize: roots.at(-1)!.size,
+    envelopes,
+    olderGenerations: roots.slice(0, -1).map(({ generation }) => generation),
+    ...(copied.length > 0 && { groups: { event: 0, copied, missing: [] }, asOf: plan.covers.to }),
+    checked: 'restore' as const,
+    filesLacking,
+    plan: planSummary(plan),
+  }
+}
+
+async function nodeSource({
+  configFile,
+  files,
+}: SurvivorOptions['nodes'][number]): Promise<SourceFolder & { readonly genesisFile: string | undefined }> {
+  const place = dirname(resolve(configFile))
+  const config = existsSync(configFile)
+    ? (await loadConfig({ file: configFile, env: {}, flags: {} })).config
+    : undefined
+  // The paths in the settings of a disk that is mounted elsewhere may lead to another node of this machine.
+  const own = [join(place, 'data'), place]
+  const candidates = files === undefined ? [...own, config?.dataDir] : [config?.dataDir, ...own]
+  const folder = candidates.find((each) => each !== undefined && existsSync(join(each, 'identity.json')))
+  if (folder === undefined)
+    throw new UsageError(
+      `${shown(place)} holds no data of a node; name the folder with its node.toml, or its data directory.`,
+    )
+  const name = files === undefined ? shown(place) : `node ${files.number}`
+  return {
+    name,
+    folder: await realpath(folder),
+    isNode: true,
+    machinesDir: config?.machinesDir,
+    genesisFile: config?.genesisFile,
+  }
+}
