@@ -20,7 +20,7 @@ const ofNewReplica: readonly ArgumentRule[] = [
 ]
 
 /** Commander also accepts the options of `backup` after its subcommands. */
-const ofBackup = ['--node', '--keep', '--store', '--encrypt-to']
+const ofBackup = ['--node', '--keep', '--store', '--encrypt-to', '--older', '--force', '--published']
 const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicores', '--state-mib', '--orders-max']
 
 export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {

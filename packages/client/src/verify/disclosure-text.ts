@@ -33,6 +33,7 @@ export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
     'rests on': isSigned
       ? "the writer's signature for the content, and a quorum of replicas for the time and the verdict"
       : "a quorum of replicas alone: this file has version 1, which lacks the writer's key",
+    tree: verified.checkpoint.rescued && 'signed by operators in a rescue, in place of the replicas',
   }
   return {
     facts: Object.entries(facts).flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const])),

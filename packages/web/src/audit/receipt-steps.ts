@@ -140,7 +140,7 @@ function stepsOf(context: {
           ] as const,
         ]),
     [
-      'Enough replicas signed the tree',
+      verified?.checkpoint.rescued ? 'Enough operators signed the tree' : 'Enough replicas signed the tree',
       error === undefined || !aboutSignatures.test(error.code),
       verified === undefined ? '' : signedInWords(verified),
       error?.message ?? '',
@@ -202,7 +202,7 @@ function signedInWords({
   checkpoint: { size, cosignatures, cosignedAtSeconds, witnesses, rescued },
 }: VerifiedReceipt): string {
   if (rescued)
-    return `No replica has. The tree of ${countOfText(size, 'leaf', 'leaves')} was signed by operators in a rescue, by ${momentText(cosignedAtSeconds * 1000)}.`
+    return `The tree of ${countOfText(size, 'leaf', 'leaves')} was signed by operators in a rescue, by ${momentText(cosignedAtSeconds * 1000)}.`
   const signed = cosignatures.map(
     ({ quorum, timesSeconds }) => `${countOfText(timesSeconds.length, 'replica')} (${quorum} required)`,
   )

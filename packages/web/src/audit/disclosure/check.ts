@@ -26,10 +26,11 @@ export function checkDisclosure(
     const trustPolicy = policy ?? trustIn(partsOf(decodeDisclosure(disclosure).receipt).policyChain)
     const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter })
     const cluster = toHex(trustPolicy.cluster)
+    const signers = verified.checkpoint.rescued ? 'In a rescue, the operators' : 'The replicas'
     const signed =
       policy === undefined
-        ? `The replicas of the cluster ${cluster} have signed this record. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
-        : `The replicas of the cluster that you trust, ${cluster.slice(0, 16)}…, have signed this record.`
+        ? `${signers} of the cluster ${cluster} have signed this record. Anyone can create a cluster, and you gave no trust policy, so compare this hash with that of your cluster.`
+        : `${signers} of the cluster that you trust, ${cluster.slice(0, 16)}…, have signed this record.`
     const says =
       verified.restsOn === 'signature'
         ? `${signed} Its writer has signed it too.`
