@@ -21,6 +21,8 @@ export interface RunningWatch {
 
 export interface KeptBackup {
   readonly path: string
+  /** A moment at which the cluster had exactly the data of the backup. */
+  readonly time?: number
   readonly model: Backup
   readonly history: { readonly restores: number }
 }

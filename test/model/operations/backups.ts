@@ -9,6 +9,7 @@ import { erasing } from './erasing.ts'
 import { endWatches } from './following.ts'
 import { killedAfter, oneOf, operation, picked, skipped } from './operation.ts'
 import { checkRights, takeAwayAgain } from './rights.ts'
+import { sleep } from '../world/sleep.ts'
 
 /** What is left of the time after the backups: the old nodes, an exported list of erasures, or nothing. */
 type Survivor = 'nodes' | 'list' | 'nothing'
@@ -56,7 +57,10 @@ export async function backUp(scene: Scene, step: Interruption & { readonly store
   )
   kept.backups = kept.backups.filter(({ path }) => existsSync(path))
   const path = realpathSync(join(folder, 'latest'))
-  kept.backups.push({ path, model: scene.model.backup(), history: { ...scene.history } })
+  // No write shares the millisecond of this time.
+  const time = await sleep(5).then(() => Date.now())
+  await sleep(5)
+  kept.backups.push({ path, time, model: scene.model.backup(), history: { ...scene.history } })
 }
 
 /** Ends the programs, and then the nodes. */
@@ -70,15 +74,16 @@ export async function stopAll(scene: Scene): Promise<void> {
 export async function restore(
   scene: Scene,
   step: Interruption & { readonly older?: number; readonly survives?: Survivor } = {},
+  backup: KeptBackup = picked(scene.kept.backups, step.older ?? 0)!,
+  further: readonly string[] = [],
 ): Promise<void> {
   const { cluster, history, kept, model } = scene
-  const { older = 0, survives = 'nodes' } = step
-  const backup = picked(kept.backups, older)!
+  const { survives = 'nodes' } = step
   const list = join(scene.folder, `erasures-${scene.next()}`)
   if (survives === 'list') await cluster.command('erase', '--export', list)
   if (survives !== 'nodes') loseAllNodes(scene)
   const options = ['--nodes', String(cluster.shape.nodes), ...(survives === 'list' ? ['--erasures', list] : [])]
-  const { text } = await cluster.run(step, 'restore', backup.path, ...options)
+  const { text } = await cluster.run(step, 'restore', backup.path, ...options, ...further)
   kept.restoredFrom = dirname(backup.path)
   const isKnown = survives !== 'nothing' && backup.history.restores === history.restores
   const lengthened = [...model.stored.retention].filter(

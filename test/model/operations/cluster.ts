@@ -77,7 +77,7 @@ export const cluster = {
   }),
 
   raiseRules: operation('change', 1, {}, async (scene) => {
-    if ((await rulesOf(scene)) === rulesVersionMax) return skipped
+    if ((await rulesOf(scene)) >= rulesVersionMax) return skipped
     await eventually(() => scene.cluster.command('cluster', 'rules', String(rulesVersionMax), '--yes'))
   }),
 

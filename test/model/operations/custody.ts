@@ -80,7 +80,7 @@ export const custody = {
       if (meanwhile === 'eraseSubject') {
         await erasing.eraseSubject.run(scene, { by: 'fresh', subject: 'ada' }).catch(async (error: unknown) => {
           // Older rules refuse, and must then have erased nothing.
-          if (codeOf(error) !== 'ERR_POLICY_KEYSET' || (await rulesOf(scene)) === rulesVersionMax) throw error
+          if (codeOf(error) !== 'ERR_POLICY_KEYSET' || (await rulesOf(scene)) >= rulesVersionMax) throw error
           await checkValues(scene, await scene.handle('fresh'))
         })
       }

@@ -17,6 +17,7 @@ import type { Operation } from './operation.ts'
 import { polls } from './polls.ts'
 import { racing } from './racing.ts'
 import { reads } from './reads.ts'
+import { rescues } from './rescues.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
 import { tenants } from './tenants.ts'
@@ -39,7 +40,7 @@ const ofApplications = [
   agent,
 ]
 const ofOutsiders = [disclosing, exporting, dishonest]
-const ofOperators = [keys, custody, rights, access, cluster, nodes, trailIndex, backups]
+const ofOperators = [keys, custody, rights, rescues, access, cluster, nodes, trailIndex, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
   [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) =>

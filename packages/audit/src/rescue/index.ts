@@ -2,4 +2,4 @@
 export { rescueLogs, type RescueOptions } from './rescue-logs.ts'
 export type { PlannedLog, RescuePlan } from './plan.ts'
 export type { LogName, TrailSink } from './rebuilt-log.ts'
-export type { HeldEntries, RescueSource } from './sources.ts'
+export { heldEntries, type RescueSource } from './sources.ts'

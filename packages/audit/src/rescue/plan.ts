@@ -1,4 +1,5 @@
 /** The account that a rescue gives of itself: where each log ends, and what it could not make whole. */
+import { entryKinds } from '@cipherlog/format'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { ClusterReplay } from './cluster-replay.ts'
 import type { LogName } from './rebuilt-log.ts'
@@ -72,15 +73,21 @@ export async function gapsOfLogs(
     }
   }
   const used = new Set([...cluster.logs.values()].map(({ name }) => name.group))
+  for (const { group, source, refs } of entries) {
+    if (used.has(group) || !refs.some(({ kind }) => kind < entryKinds.noOp)) continue
+    used.add(group)
+    gaps.push(unreached(group, source))
+  }
   for (const copy of copies) {
     if (used.has(copy.of.group) || !copy.of.isCurrent || (await copy.leavesFrom(2).next()).done === true) continue
     used.add(copy.of.group)
-    gaps.push(
-      `The writes of group ${copy.of.group} in ${copy.of.source} are lost, because no source has the end of the log before it.`,
-    )
+    gaps.push(unreached(copy.of.group, copy.of.source))
   }
   return gaps
 }
+
+const unreached = (group: string, source: string): string =>
+  `The writes of group ${group} in ${source} are lost, because no source has the end of the log before it.`
 
 /** Names the transactions of which one group has applied its part, while the copy of another group lacks its own. */
 export function tornTransactions({ transactions, groups }: ClusterReplay): string[] {

@@ -41,6 +41,25 @@ export interface HeldEntries {
   readonly payload: (index: number) => Promise<Uint8Array | undefined>
 }
 
+/** The entries of each log in an open write-ahead log. */
+export function heldEntries(
+  wal: { read(group: Uint8Array, from: number, to: number, bytesMax: number): Promise<{ payload: Uint8Array }[]> },
+  contents: {
+    readonly groups: readonly Uint8Array[]
+    group(id: Uint8Array): Omit<HeldEntries, 'payload'> & { readonly holes: HeldEntries['refs'] }
+  },
+): Map<string, HeldEntries> {
+  return new Map(
+    contents.groups.map((group) => {
+      const { baseIndex, refs, holes } = contents.group(group)
+      const damaged = new Set(holes.map(({ index }) => index))
+      const payload = async (index: number) =>
+        damaged.has(index) ? undefined : (await wal.read(group, index, index, 1))[0]!.payload
+      return [toHex(group), { baseIndex, refs, payload }]
+    }),
+  )
+}
+
 export interface RescueSource {
   /** For the plan. */
   readonly name: string

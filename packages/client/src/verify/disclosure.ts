@@ -59,7 +59,13 @@ export interface VerifiedDisclosure<T = Value> {
    */
   readonly restsOn: 'signature' | 'quorum'
   /** The signed tree that contains the command. */
-  readonly checkpoint: { readonly origin: string; readonly size: number; readonly rootHash: Uint8Array }
+  readonly checkpoint: {
+    readonly origin: string
+    readonly size: number
+    readonly rootHash: Uint8Array
+    /** Operators have signed this tree in a rescue, in place of the replicas. */
+    readonly rescued?: true
+  }
 }
 
 /**
@@ -134,7 +140,12 @@ export function verifyDisclosure<T = Value>(parts: {
     ...(expiry && { expiresAt: expiryTime(expiry, logTime) }),
     binding,
     restsOn: fields.version === 1 ? 'quorum' : 'signature',
-    checkpoint: { origin: checkpoint.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
+    checkpoint: {
+      origin: checkpoint.origin,
+      size: checkpoint.size,
+      rootHash: checkpoint.rootHash,
+      ...(checkpoint.rescued && { rescued: true }),
+    },
   }
 }
 

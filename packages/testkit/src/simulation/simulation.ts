@@ -10,6 +10,7 @@ import type { NodeStatus } from '@cipherlog/server'
 import { textCanary } from '../canaries.ts'
 import { Prng } from '../prng.ts'
 import { Administrator } from './actors/administrator.ts'
+import { RescueCheck } from './checkers/rescue-check.ts'
 import { checkBackup } from './checkers/backup-check.ts'
 import { blueprintOf, namespaces, type Blueprint } from './world/blueprint.ts'
 import { Checkers } from './checkers/checkers.ts'
@@ -140,6 +141,7 @@ class SimulationWorld {
   readonly #workload: WorkloadWorld
   readonly #clients: SimulatedClient[] = []
   readonly #faults: FaultInjector
+  readonly #rescues: RescueCheck
   readonly #stormMs: number
   /** Only in a cluster that gets many logs. */
   readonly #tellers: Tellers | undefined
@@ -207,6 +209,8 @@ class SimulationWorld {
       damaged: () => replicas.some((replica) => replica.damaged),
       onFailure: fail,
     }
+    // It has random numbers of its own, so that those of the run stay the same.
+    this.#rescues = new RescueCheck(this.#workload, new Prng((seed ^ 0x5a5a_5a5a) >>> 0))
     const clientCount = prng.between(2, 3)
     for (let at = 0; at < clientCount; at++) this.#client(`c${at + 1}`, at)
     this.#faults = new FaultInjector(
@@ -253,6 +257,7 @@ class SimulationWorld {
 
     const writers = [...this.#clients]
     const { manyLogs } = this.#workload
+    if (manyLogs) this.#expectations.observe = () => this.#rescues.sample(this.#fleet.replicas)
     const groups = manyLogs ? await this.#prepareGroups() : undefined
     const storm = this.#scheduler.now + this.#stormMs
     this.#busy = true
@@ -280,6 +285,7 @@ class SimulationWorld {
     await afterFaults?.(sleeps)
     await this.#clientsFinish()
     if (this.#tellers !== undefined) await this.#endLocks(this.#tellers)
+    this.#expectations.observe = undefined
     await this.#settle()
     await this.#finale()
   }
@@ -525,7 +531,7 @@ class SimulationWorld {
     this.counts.add('leaves', this.#checkers.root.ledger.largest)
     if (this.#tellers !== undefined) {
       const { history } = this.#tellers
-      await checkTrails(this.#fleet.replicas, this.#checkers.logs, this.counts)
+      await this.#rescues.check(await checkTrails(this.#fleet.replicas, this.#checkers.logs, this.counts))
       history.check(transacted)
       const whole = this.#fleet.living.filter(({ damaged }) => !damaged)
       await checkBackup(whole, this.#workload, (has) => {

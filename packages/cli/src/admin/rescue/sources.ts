@@ -5,7 +5,7 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { TrailSource } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
-import type { HeldEntries, RescueSource } from '@cipherlog/audit/rescue'
+import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
 import { CipherlogError, decode, equalBytes, errorCode, plainBytes, toHex } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, group0 } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
@@ -16,8 +16,6 @@ import {
   createLevelStateStore,
   lockDataDirectory,
   readIdentity,
-  type Wal,
-  type WalContents,
 } from '@cipherlog/storage'
 import { unlessMissing } from '../../files.ts'
 import { withArchive } from '../../replay/archived-source.ts'
@@ -145,19 +143,6 @@ async function openNode(
     },
     keyEvents: () => events.values(),
   }
-}
-
-/** The entries of each log in an open write-ahead log. */
-export function heldEntries(wal: Pick<Wal, 'read'>, contents: WalContents): Map<string, HeldEntries> {
-  return new Map(
-    contents.groups.map((group) => {
-      const { baseIndex, refs, holes } = contents.group(group)
-      const damaged = new Set(holes.map(({ index }) => index))
-      const payload = async (index: number) =>
-        damaged.has(index) ? undefined : (await wal.read(group, index, index, 1))[0]!.payload
-      return [toHex(group), { baseIndex, refs, payload }]
-    }),
-  )
 }
 
 function unlessDamaged<T>(read: () => Promise<T>, onDamage: (why: string) => void): Promise<T | undefined> {

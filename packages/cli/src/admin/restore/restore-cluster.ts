@@ -51,7 +51,6 @@ import {
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
-import { UsageError } from '../../exit-codes.ts'
 import { readManifest } from '../backup/backup-folder.ts'
 import { writeRescued } from '../rescue/write-rescued.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
@@ -301,13 +300,11 @@ export async function writeJoinerData(
   options: { readonly backup: string; readonly peerId: Uint8Array; readonly dataDir: string },
 ): Promise<FoundFile[]> {
   const { cluster, rescue } = start.start
-  if (rescue !== undefined)
-    throw new UsageError(
-      'This cluster began with a rescue, so a new node starts from a snapshot of the others; leave out --backup.',
-    )
   // The backup may be valid and still be another one. The group start identifies the right one.
   const name = await openedBackupAt(await restoredAmong(options.backup, start.start))
   const backup = await openBackup(name)
+  // No backup has the ends that operators have signed, so the node gets its state from a snapshot of the others.
+  if (rescue !== undefined) return modulesOf(backup, cluster)
   return withScratchTables(async (tables) => {
     const { state, policyChain, machines } = await rebuildBackup(new ReplayStore(tables), backup, {
       name,

@@ -4,7 +4,7 @@
  */
 import { rebuildState, trailFiles, type TrailSource } from '@cipherlog/audit'
 import { decode, encode, fromHex, invariant, toHex, utf8ToString } from '@cipherlog/core'
-import { group0, policyChain, roles } from '@cipherlog/format'
+import { group0, policyChain, roles, type GroupStart } from '@cipherlog/format'
 import { groupsAtBackupPoint, Ledger, storedEnvelopes, takeRootRegistry } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { buildGroupStart, cosignerMemberOf, majorityOf, possessionOf, signGroupStart } from '@cipherlog/registry'
@@ -99,22 +99,26 @@ async function cutTrail(
 
 async function copyTrail(from: MemoryDisk, note: string): Promise<CutTrail> {
   const { origin, size } = parseCheckpoint(parseNote(note).text)
-  const copy = createMemoryDisk()
-  for (const [path, bytes] of await filesOf(from)) {
-    // These cover more leaves than the copy keeps.
-    if (path.startsWith('checkpoint')) continue
-    const folders = path.split('/').slice(0, -1)
-    for (const i of folders.keys()) await copy.makeDirectory(folders.slice(0, i + 1).join('/'))
-    const file = await copy.open(path)
-    await file.write(bytes, 0)
-    await file.close()
-  }
+  // These cover more leaves than the copy keeps.
+  const copy = await diskOf([...(await filesOf(from))].filter(([path]) => !path.startsWith('checkpoint')))
   const [signedGenesis, links] = decode(policyChain, (await copy.readFile('policy-chain'))!)
   const linksBefore = links.filter((link) => link.origin !== origin || link.leafIndex < size)
   const trail = await openMemoryTrail(size, copy)
   await trail.publish({ checkpoint: note, size, policyChain: encode(policyChain, [signedGenesis, linksBefore]) })
   await trail.close()
   return { files: trailFiles(await filesOf(copy)), size }
+}
+
+export async function diskOf(files: Iterable<readonly [string, Uint8Array]>): Promise<MemoryDisk> {
+  const disk = createMemoryDisk()
+  for (const [path, bytes] of files) {
+    const folders = path.split('/').slice(0, -1)
+    for (const i of folders.keys()) await disk.makeDirectory(folders.slice(0, i + 1).join('/'))
+    const file = await disk.open(path)
+    await file.write(bytes, 0)
+    await file.close()
+  }
+  return disk
 }
 
 /** The whole trail of a group that had ended by the backup point. */
@@ -144,9 +148,10 @@ async function wrapsOn(replicas: readonly SimulatedReplica[]): Promise<ReadonlyM
 }
 
 /** Begins the next generation of the root log, and the successors of the groups in the backup. */
-async function restore(
+export async function restore(
   { state, groups, report, policyChain: chain }: Awaited<ReturnType<typeof rebuildState>>,
   { operator }: Blueprint,
+  rescue?: GroupStart['rescue'],
 ): Promise<void> {
   const old = (await Ledger.open(state!, ledgerOptions))!
   const { registry, group, generation, origin, treeSize, logTime } = old
@@ -160,6 +165,7 @@ async function restore(
     possessions: keys.map(({ answer }, i) => [i, possessionOf(answer, roles.answer, cluster)]),
     startedAt: Math.max(logTime, ...groups.map((each) => each.logTime)),
     groups,
+    rescue,
   })
   const { ledger } = await Ledger.startGeneration(state!, signGroupStart(start, [operator]), chain!, ledgerOptions)
   const ranges = []
@@ -167,5 +173,5 @@ async function restore(
     const own = await takeRootRegistry(groups[i]!.state, state!, successor)
     ranges.push((await Ledger.startSuccessor(groups[i]!.state, own, ledgerOptions)).ledger.range!)
   }
-  checkRanges(ranges)
+  checkRanges(ledger.range === undefined ? ranges : [ledger.range])
 }

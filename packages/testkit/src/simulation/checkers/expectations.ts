@@ -14,12 +14,15 @@ export class Expectations {
   #failure: Error | undefined
   /** Every fault has ended. */
   calm = false
+  /** Looks at the world before each event. */
+  observe: (() => void) | undefined
 
   /** @param pollMs - the least virtual time between two checks of a condition. */
   constructor(scheduler: Scheduler, pollMs: number) {
     this.#pollMs = pollMs
     this.#scheduler = scheduler
     scheduler.onEvent = (event) => {
+      this.observe?.()
       this.#recent.push(event)
       if (this.#recent.length > 2 * traceMax) this.#recent.splice(0, traceMax)
     }

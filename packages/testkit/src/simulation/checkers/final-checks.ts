@@ -78,7 +78,7 @@ export async function checkTrails(
   replicas: readonly SimulatedReplica[],
   logs: Checkers['logs'],
   counts: Counts,
-): Promise<void> {
+): Promise<LogsChecker> {
   const checker = new LogsChecker()
   const origins = new Map<string, string>()
   for (const { name, disk, damaged } of replicas) {
@@ -95,6 +95,7 @@ export async function checkTrails(
   counts.add('command on a trail', checker.check())
   checkCommits(checker.signedLeaves, counts)
   for (const { group, ledger } of logs) ledger.kept(checker.recordsOf(origins.get(toHex(group)) ?? ''))
+  return checker
 }
 
 /**
@@ -119,7 +120,6 @@ export async function stateOf(
 }
 
 export async function filesOf(disk: MemoryDisk): Promise<Map<string, Uint8Array>> {
-  const files = new Map<string, Uint8Array>()
-  for (const path of disk.paths()) files.set(path, (await disk.readFile(path))!)
-  return files
+  // All reads happen before the first wait, so the files are those of one moment.
+  return new Map(await Promise.all(disk.paths().map(async (path) => [path, (await disk.readFile(path))!] as const)))
 }

@@ -52,6 +52,10 @@ export class LogsChecker {
     }
   }
 
+  get origins(): readonly string[] {
+    return [...this.#logs.keys()]
+  }
+
   /** Records of a log, from its first leaf on, as far as any disk has them. */
   recordsOf(origin: string): readonly Uint8Array[] {
     return this.#logs.get(origin)?.map(({ record }) => record) ?? []
