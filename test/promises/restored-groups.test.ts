@@ -90,7 +90,7 @@ test('a cluster with groups is restored from a backup, with all its data', async
   const afterBackup = Date.now()
   await json('put', 'orders', 'too late', '4')
   await json('down')
-  const ofDisk = await cipherlog('backup', join(folder, 'of the disk'), '--node', '1')
+  const ofDisk = await cipherlog('backup', join(folder, 'of the disk'), '--node', '1', '--published')
   expect(ofDisk.out).toContain('lacks everything that was written after')
   expect((JSON.parse(ofDisk.out) as { asOf: number }).asOf).toBeLessThan(afterBackup)
   await json('up', '--detach')

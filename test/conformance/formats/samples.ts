@@ -23,6 +23,7 @@ import { operatorSamples, plainPolicy } from './operator-samples.ts'
 import { pollSamples } from './poll-samples.ts'
 import { ownCircuitSamples } from './own-circuit-samples.ts'
 import { rekeySamples } from './rekey-samples.ts'
+import { rescueSamples } from './rescue-samples.ts'
 import { transactionSamples } from './transaction-samples.ts'
 import { caseOf, sample, type Sample } from './sample.ts'
 import * as world from './world.ts'
@@ -772,4 +773,5 @@ export const samples: readonly Sample[] = [
   ...rekeySamples,
   ...pollSamples,
   ...transactionSamples,
+  ...rescueSamples,
 ]

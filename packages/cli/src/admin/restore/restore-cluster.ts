@@ -63,6 +63,7 @@ import { repeatEvents, type Outcome, type Revocations } from './revocations/repe
 import { fitting, formatErasures, roomBeside } from './erasure-list.ts'
 import {
   clusterFiles,
+  finishedBackup,
   hostDirectory,
   isRestoreScratch,
   listNodes,
@@ -110,6 +111,8 @@ export interface Restored extends Outcome, Pick<LostChanges, 'mayHaveReturned' |
   readonly setAside: string | undefined
   /** New location of this client's old memory, if it had one. */
   readonly memorySetAside: string | undefined
+  /** The logs as the restore has finished them, if they differ from the backup. New replicas begin with them. */
+  readonly keptBackup: string | undefined
   /** Number of names and subjects that were erased after the backup, and stay erased. */
   readonly erased: number
   /** What the operator must still do about the settings of the nodes. */
@@ -246,6 +249,9 @@ async function restoreWith(
     onStart: () => options.onStep?.('Repeating the revocations and settings …'),
   })
   await recordGeneration(profile.directory, generation)
+  const keptBackup = finished === options.backup ? undefined : finishedBackup(profile.directory, generation)
+  await rm(finishedBackup(profile.directory, generation), { recursive: true, force: true })
+  if (keptBackup !== undefined) await rename(finished, keptBackup)
   const setAside = await moveAside(nodesOf(profile), ended)
   const { hosts } = options
   // Folders of an earlier generation that were not moved to their hosts yet.
@@ -276,6 +282,7 @@ async function restoreWith(
     endpoints,
     setAside,
     memorySetAside,
+    keptBackup,
     erased,
     erasures,
     filesLacking,
@@ -303,12 +310,11 @@ export async function writeJoinerData(
   // The backup may be valid and still be another one. The group start identifies the right one.
   const name = await openedBackupAt(await restoredAmong(options.backup, start.start))
   const backup = await openBackup(name)
-  // No backup has the ends that operators have signed, so the node gets its state from a snapshot of the others.
-  if (rescue !== undefined) return modulesOf(backup, cluster)
   return withScratchTables(async (tables) => {
     const { state, policyChain, machines } = await rebuildBackup(new ReplayStore(tables), backup, {
       name,
       trustPolicy: policyOf(cluster),
+      rescue,
     })
     const old = await Ledger.open(state, ledgerOptions(machines))
     if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')

@@ -1,5 +1,6 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
 import type { Cipherlog } from '@cipherlog/client'
+import { existsSync } from 'node:fs'
 import { toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin, ClusterStatus } from '../../admin/cluster/members/admin.ts'
@@ -54,10 +55,10 @@ export function addCluster(program: CliCommand): void {
       if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        warnOfBackup(context, log, options.backup)
+        const backup = backupFor(context, log, options.backup)
         const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
-        return addLocal(context.directory, log, admin, progress, options)
+        return addLocal(context.directory, log, admin, progress, { ...options, backup })
       })
       showAdded(context, added)
     })
@@ -71,14 +72,14 @@ export function addCluster(program: CliCommand): void {
       }
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        warnOfBackup(context, log, options.backup)
+        const backup = backupFor(context, log, options.backup)
         const { replaceLocal, replaceRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
           return replaceRemote(context.directory, log, admin, instead, elsewhere, progress, options.force)
         }
         const files = await nodeHere(context, replica)
-        return replaceLocal(files, context.directory, log, admin, progress, options.backup, options.force)
+        return replaceLocal(files, context.directory, log, admin, progress, backup, options.force)
       })
       showAdded(context, added, replica)
     })
@@ -123,13 +124,13 @@ export function addCluster(program: CliCommand): void {
 async function fromHost(
   context: Context,
   host: string,
-  { basePort, backup, forGroups, force }: RemoteOptions,
+  { basePort, backup: named, forGroups, force }: RemoteOptions,
   instead?: string,
 ): Promise<void> {
   await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
-    warnOfBackup(context, log, backup)
+    const backup = backupFor(context, log, named)
     const { bringInFromHost } = await import('../../admin/cluster/members/host-members.ts')
     return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, force, instead }, progress)
   })
@@ -144,9 +145,15 @@ async function fromHost(
   )
 }
 
-function warnOfBackup({ output }: Context, { view }: Cipherlog, backup: string | undefined): void {
-  if (backup === undefined || view.current.policy.generation > 0) return
-  output.warn('--backup has no effect, because the cluster was never restored.')
+/** The backup with which a new replica begins. A restore that had to finish the logs has kept the only one that fits. */
+function backupFor({ output, directory }: Context, { view }: Cipherlog, named: string | undefined): string | undefined {
+  const { generation } = view.current.policy
+  if (named !== undefined && generation === 0)
+    output.warn('--backup has no effect, because the cluster was never restored.')
+  const kept = finishedBackup(directory, generation)
+  if (!existsSync(kept)) return named
+  output.note(`The new replica begins with ${kept}, which the restore has made from its backup.`)
+  return kept
 }
 
 function showAdded({ output }: Context, node: AddedNode, instead?: string): void {

@@ -131,6 +131,8 @@ export function addRestore(program: CliCommand): void {
       for (const { message } of [...restored.revocations.repeated, ...restored.settings.repeated])
         context.output.note(`Repeated: ${message}`)
       for (const warning of warnings) context.output.note(warning)
+      if (restored.keptBackup !== undefined)
+        context.output.note(`Keep ${shown(restored.keptBackup)}, because every new replica begins with it.`)
       if (restored.erased > 0) {
         context.output.note(`${restored.erased} names and subjects that were erased after the backup stay erased.`)
       }

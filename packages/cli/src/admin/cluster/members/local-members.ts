@@ -393,7 +393,7 @@ export async function beginFrom(
   const unfinished = `${dataDir}.new`
   await rm(unfinished, { recursive: true, force: true })
   await giveModules(directory, await writeJoinerData(start, { backup, peerId, dataDir: unfinished }))
-  if (start.start.rescue === undefined) await rename(unfinished, dataDir)
+  await rename(unfinished, dataDir)
 }
 
 async function writeNew(directory: string, number: number, log: Cipherlog, admin: ClusterAdmin): Promise<NodeFiles> {

@@ -1,0 +1,433 @@
+/** Rescues of logs that a real ledger has written and that end at chosen moments, and what verifiers accept afterwards. */
+import { auditTrail, trailFiles } from '@cipherlog/audit'
+import { rescueLogs, type RescueSource } from '@cipherlog/audit/rescue'
+import { memoryTables, rebuildInto, ReplayStore } from '@cipherlog/audit/store'
+import { emptyBytes, encode, fromHex, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import {
+  commandArguments,
+  entryKinds,
+  group0,
+  leafKinds,
+  logEntry,
+  mark,
+  markReasons,
+  suites,
+  unsignedLeaf,
+  type GroupStart,
+  type TrustPolicy,
+} from '@cipherlog/format'
+import { settleLeaf } from '@cipherlog/format/rescue'
+import {
+  decisionsProposal,
+  handOverProposal,
+  Ledger,
+  orderProposal,
+  registryProposal,
+  storedEnvelopes,
+} from '@cipherlog/machine'
+import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { inclusionProof } from '@cipherlog/merkle/tree'
+import { cosignatureKeyType, formatVkey } from '@cipherlog/merkle/verify'
+import {
+  encodeReceipt,
+  formatSplitView,
+  openPolicyChain,
+  rangeContains,
+  rescuedNote,
+  routingKeyOf,
+  verifyCheckpointOrEnd,
+  verifyGroupCheckpoint,
+  verifyReceipt,
+  verifySplitView,
+} from '@cipherlog/registry'
+import { createMemoryDisk, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
+import { keyEvent, Writer, type FixtureCluster } from '@cipherlog/testkit/paper-cluster'
+import { idOf, seedOf } from '@cipherlog/testkit/paper-keys'
+import { describe, expect, test } from 'vitest'
+import { RootLineage } from '../../../packages/client/src/verify/lineage.ts'
+import { locate } from '../../../packages/client/src/verify/positions.ts'
+import { checkNothingLost } from '../../../packages/client/src/verify/restore-losses.ts'
+import { noteOf, opening, record, split, tell, wordOf } from '../../../packages/machine/src/fixtures/groups.fixture.ts'
+import { ledgerOptions, type LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
+import { endOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
+import { storedKeyOf, transacting } from '../../../packages/machine/src/fixtures/transactions.fixture.ts'
+import { noteOf as signedNote, plainLeaf, storeTrail } from './rich-trail.ts'
+
+const verifier = { verify: async (checks: readonly unknown[]) => checks.map(() => true), close: async () => {} }
+const policyOf = ({ id }: FixtureCluster): TrustPolicy => ({
+  version: 1,
+  cluster: id,
+  group: group0,
+  generation: 0,
+  witnesses: [],
+  witnessesRequired: 0,
+})
+
+/** A log as a disk has it now: a trail up to its last batch record, and all entries. */
+async function copyOf(driver: LedgerDriver) {
+  const { treeSize: size } = endOf(driver)
+  const policyChain = driver.ledger.registry.policyChain(() => undefined)
+  const files = await storeTrail(driver.leaves.slice(0, size).map(plainLeaf), [
+    { checkpoint: noteOf(driver), size, policyChain },
+  ])
+  const wraps = (await Array.fromAsync(storedEnvelopes(driver.state))).map((each) => each.wraps)
+  return { group: toHex(driver.ledger.group), files, entries: [...driver.entries], wraps }
+}
+type Copy = Awaited<ReturnType<typeof copyOf>>
+
+async function survivor(...logs: (Copy | LedgerDriver)[]): Promise<RescueSource> {
+  const copies = await Promise.all(logs.map(async (log) => ('files' in log ? log : copyOf(log))))
+  const held = ({ entries }: Copy) => ({
+    baseIndex: 0,
+    refs: entries.map(({ kind, logTime }, i) => ({ index: i + 1, term: 1, kind, time: logTime })),
+    async payload(index: number) {
+      const { proposal } = entries[index - 1]!
+      return proposal ? encode(logEntry, [proposal.signed, proposal.body]) : encode(mark, { reason: markReasons.idle })
+    },
+  })
+  return {
+    name: 'the disk',
+    trails: copies.map(({ group, files }) => ({ group, files: trailFiles(files) })),
+    entries: new Map(copies.map((copy) => [copy.group, held(copy)])),
+    async *wraps() {
+      yield* copies.flatMap(({ wraps }) => wraps)
+    },
+  }
+}
+const backup = async (...logs: (Copy | LedgerDriver)[]): Promise<RescueSource> => ({
+  ...(await survivor(...logs)),
+  entries: undefined,
+})
+
+/** Rescues, begins the next generation, and audits that with the rescued trails. */
+async function rescue(
+  cluster: FixtureCluster,
+  sources: RescueSource[],
+  until?: number,
+  change = (own: GroupStart['rescue']) => own,
+) {
+  const trustPolicy = policyOf(cluster)
+  const [disks, wraps] = [new Map<string, MemoryDisk>(), new Map<string, Uint8Array>()]
+  const plan = await rescueLogs({
+    sources,
+    trustPolicy,
+    until,
+    tables: memoryTables,
+    tools: { machines: [], verifier },
+    createTrail: ({ origin }) => openMemoryTrail(0, disks.set(origin, createMemoryDisk()).get(origin)),
+    onWraps: async (id, bytes) => void wraps.set(toHex(id), bytes),
+  })
+  const filesOf = async (disk: MemoryDisk) =>
+    new Map(await Promise.all(disk.paths().map(async (path) => [path, (await disk.readFile(path))!] as const)))
+  const files = await Promise.all(plan.logs.map(({ origin }) => filesOf(disks.get(origin)!)))
+  const [root, ...groups] = files.map(trailFiles)
+  const rebuilt = await rebuildInto(new ReplayStore(memoryTables), root!, {
+    trustPolicy,
+    verifier,
+    groups,
+    wrapsOf: async (id) => wraps.get(toHex(id)),
+    rescue: plan.rescue,
+  })
+  expect(rebuilt.report).toMatchObject({ problems: [], complete: true })
+  const old = (await Ledger.open(rebuilt.state!, ledgerOptions))!
+  const end = { treeSize: old.treeSize, rootHash: fromHex(rebuilt.report.rootHash!) }
+  const start = cluster.groupStart(old, end, newReplicas, {
+    groups: rebuilt.groups.map(({ group, end }) => ({ group, end })),
+    rescue: change(plan.rescue),
+  })
+  const { ledger, leaf, closed } = await Ledger.startGeneration(
+    rebuilt.state!,
+    start,
+    rebuilt.policyChain!,
+    ledgerOptions,
+  )
+  const policyChain = ledger.registry.policyChain(() => undefined)
+  const checkpoint = signedNote(ledger.origin, { treeSize: 2, rootHash: closed.rootHash }, { cosigners: newReplicas })
+  const next = trailFiles(await storeTrail([leaf, closed.leaf].map(plainLeaf), [{ checkpoint, size: 2, policyChain }]))
+  const audit = (more = {}) => auditTrail(next, { trustPolicy, verifier, olderGenerations: [root!], groups, ...more })
+  const report = await audit()
+  if (change(plan.rescue) === plan.rescue) expect(report.problems).toEqual([])
+  const serving = await Promise.all(rebuilt.groups.map(async ({ state }) => (await Ledger.open(state, ledgerOptions))!))
+  const has = (name: string): boolean =>
+    serving.some(
+      ({ reads, role }) =>
+        rangeContains(role.kept!, routingKeyOf('orders', storedKeyOf(name))) &&
+        reads.value('orders', storedKeyOf(name)) !== undefined,
+    )
+  return { plan, ledger, serving, has, wraps, files, disks, policyChain, report, audit }
+}
+
+/** Two groups, each with a writer and a name in its range. */
+async function twoGroups() {
+  const parts = await transacting()
+  const { cluster, root, group, alice } = parts
+  const early = { root: await copyOf(root), group: await copyOf(group) }
+  const names = ['a', 'b'].sort((x, y) => Buffer.compare(storedKeyOf(x), storedKeyOf(y)))
+  const halves = await split(root, group, 1, routingKeyOf('orders', storedKeyOf(names[1]!).subarray(0, 16)))
+  const sides = halves.map(async (log, i) => {
+    const writer = new Writer(cluster, 'alice', log.ledger)
+    await log.apply(opening(writer, log, 5))
+    const head = { namespace: 'orders', keyset: idOf('records'), suite: suites.hpkeXwing, op: 'erase' }
+    return {
+      log,
+      writer,
+      name: names[i]!,
+      put: (changes = {}) => log.apply(writer.bundle([writer.put(names[i]!, alice.envelope)], changes)),
+      erase: () =>
+        log.apply(
+          writer.bundle([writer.command({ ...head, args: encode(commandArguments, { subject: utf8('ada') }) }, {})]),
+        ),
+    }
+  })
+  return { ...parts, early, left: await sides[0]!, right: await sides[1]! }
+}
+
+describe('the serving groups follow from the groups themselves', () => {
+  test('if the root log has never heard of a split', async () => {
+    const { cluster, early, group, left, right } = await twoGroups()
+    await left.put()
+    const { serving, has, plan } = await rescue(cluster, [await survivor(early.root, group, left.log, right.log)])
+    expect([serving.length, has(left.name), plan.gaps]).toEqual([
+      2,
+      true,
+      [expect.stringContaining('leaves of the root log')],
+    ])
+  })
+
+  test('if the group ends before a split that the root log shows', async () => {
+    const { cluster, early, root, left } = await twoGroups()
+    const { serving, plan } = await rescue(cluster, [await survivor(root, early.group, left.log)])
+    expect(serving).toHaveLength(1)
+    expect(plan.gaps).toContainEqual(expect.stringContaining(`writes of group ${toHex(left.log.ledger.group)}`))
+  })
+
+  test('if one successor is missing everywhere, and the other keeps its writes', async () => {
+    const { cluster, root, group, left, right } = await twoGroups()
+    await left.put()
+    const { serving, has, plan } = await rescue(cluster, [await survivor(root, group, left.log)])
+    expect([serving.length, has(left.name), plan.rescue?.hasGaps]).toEqual([2, true, 1])
+    expect(plan.gaps).toEqual([expect.stringContaining(`No source has group ${toHex(right.log.ledger.group)}`)])
+  })
+
+  test('if half of a merge is done, and the ended group lacks an erasure', async () => {
+    const { cluster, root, group, left, right } = await twoGroups()
+    await root.apply(
+      orderProposal({
+        version: 1,
+        number: 2,
+        group: left.log.ledger.group,
+        change: { type: 'merge', with: right.log.ledger.group },
+      }),
+    )
+    await root.mark()
+    await tell(root, right.log)
+    await right.log.apply(handOverProposal({ version: 1, order: 2, accepted: true }))
+    await record(root, right.log)
+    await left.erase()
+    const { serving, plan } = await rescue(cluster, [await survivor(root, group, left.log, right.log)])
+    expect([serving.length, plan.gaps, plan.added.erasures]).toEqual([2, [], 1])
+  })
+})
+
+test('a key event that a group has followed replaces the uncommitted one of a deposed leader', async () => {
+  const { cluster, root, group } = await transacting()
+  const stale = await copyOf(root)
+  const never = keyEvent(cluster.event(cluster.addClient('never', []), { keep: false }))
+  stale.entries.push({ kind: entryKinds.keyEvent, proposal: never, logTime: root.now })
+  const event = cluster.event(cluster.addClient('zoe', []))
+  await root.apply(keyEvent(event))
+  await root.mark()
+  await group.apply(registryProposal(wordOf(root), [event]))
+  const { ledger, plan } = await rescue(cluster, [await survivor(stale, group)])
+  expect([
+    plan.added.keyEvents,
+    ...['zoe', 'never'].map((name) => ledger.registry.client(idOf(name)) !== undefined),
+  ]).toEqual([1, true, false])
+})
+
+test('an erased subject leaves a group that lags, and stays in the group where it was written again', async () => {
+  const { cluster, root, group, left, right, alice } = await twoGroups()
+  await right.put()
+  await left.erase()
+  // The first envelope of a new writer has the id of the erased one.
+  left.writer.envelope()
+  const again = left.writer.envelope({ subject: 'ada' })
+  await left.log.apply(left.writer.bundle([again]))
+  const { wraps, files, report } = await rescue(cluster, [await survivor(root, group, left.log, right.log)])
+  expect([wraps.has(toHex(alice.envelope)), wraps.has(toHex(again.id)), report.erased]).toEqual([false, true, 1])
+  expect(
+    Buffer.from(files.at(-1)!.get('tile/body/000')!).includes(Buffer.from(right.log.leaves.at(-1)!.trailBody)),
+  ).toBe(false)
+})
+
+test.for([
+  ['prepared only', survivor, false, 'none', [false, false], 0],
+  ['committed', survivor, false, 'root', [true, true], 0],
+  ['applied in one group', survivor, false, 'left', [true, true], 0],
+  ['committed, with a part missing', survivor, true, 'root', [false, false], 1],
+  ['applied in one group, with the other part missing', survivor, true, 'left', [true, false], 1],
+  ['the same in a followed backup, which steps back', backup, true, 'left', [false, false], 0],
+] as const)('a transaction is whole or named: %s', async ([, source, lags, knownTo, kept, gaps]) => {
+  const { cluster, root, group, left, right, begin, decide, decisions } = await twoGroups()
+  const transaction = begin({ groups: [left, right].map(({ log }) => log.ledger.group) })
+  const before = await copyOf(right.log)
+  for (const side of [left, right]) await side.put({ atomic: true, transaction })
+  if (knownTo !== 'none') await decide(transaction)
+  if (knownTo === 'left') {
+    await left.log.apply(decisionsProposal(decisions()))
+    await left.log.apply(left.log.ledger.locks.proposalOf(left.log.ledger.locks.all[0]!))
+    await left.log.mark()
+  }
+  const { has, plan } = await rescue(cluster, [await source(root, group, left.log, lags ? before : right.log)])
+  expect([[has(left.name), has(right.name)], plan.gaps.length]).toEqual([kept, gaps])
+})
+
+describe('a backup', () => {
+  async function written() {
+    const parts = await transacting()
+    const { group, alice } = parts
+    await alice.write(alice.put('good'), alice.put('erased'))
+    const time = group.now
+    group.now += 5
+    await alice.write(alice.put('bad'))
+    await alice.write(alice.erase('erased'))
+    await group.mark()
+    return { ...parts, time }
+  }
+
+  test('is cut at a time within a batch, and keeps later erasures', async () => {
+    const { cluster, root, group, time } = await written()
+    const sources = [await backup(root, group)]
+    expect(['good', 'bad', 'erased'].map((await rescue(cluster, sources, time)).has)).toEqual([true, false, false])
+    for (const outside of [0, time + 6])
+      await expect(rescue(cluster, sources, outside)).rejects.toMatchObject({ code: 'ERR_BACKUP_TIME' })
+  })
+
+  test('that fits together needs no new rules', async () => {
+    const { cluster, root, group } = await written()
+    expect((await rescue(cluster, [await backup(root, group)])).ledger.registry.rulesVersion).toBe(4)
+  })
+
+  test('is refused without the cosignatures of its end, also for an earlier time', async () => {
+    const { cluster, root, group, time } = await written()
+    const forged = await copyOf(group)
+    forged.files.set('checkpoint', utf8(noteOf(group, { replicas: ['r1'] })))
+    await expect(rescue(cluster, [await backup(root, forged)], time)).rejects.toMatchObject({
+      code: 'ERR_BACKUP_TRAIL',
+    })
+  })
+
+  test.for(['tile/body/000', 'tile/bundle/000'])(
+    'with a flipped bit in %s is named, or mended from another',
+    async (path) => {
+      const { cluster, root, group } = await written()
+      const damaged = await copyOf(group)
+      const bytes = damaged.files.get(path)!
+      bytes[bytes.length - 1]! ^= 1
+      const source = await backup(root, damaged)
+      expect((await rescue(cluster, [source])).plan.gaps).toEqual([expect.stringContaining('damaged or missing')])
+      expect((await rescue(cluster, [source, await backup(root, group)])).plan.gaps).toEqual([])
+    },
+  )
+})
+
+describe('a checkpoint without cosignatures', async () => {
+  const { cluster, root, group, alice, begin, request } = await transacting()
+  const seenBefore = endOf(root)
+  await alice.prepare([alice.put('a')])
+  await root.apply(request(begin()))
+  const sources = [await survivor(root, group)]
+  const { plan, ledger, policyChain, files, disks, audit } = await rescue(cluster, sources)
+  // The lost quorum closes the same batch a moment later, so its tree has the size of the rescued one.
+  root.now++
+  await root.mark()
+  const trustPolicy = policyOf(cluster)
+  const policy = openPolicyChain(policyChain, trustPolicy)
+  const [ofRoot, ofGroup] = files.map((each) => utf8ToString(each.get('checkpoint')!)) as [string, string]
+  const tail = plan.rescue!.logs[0]!
+  const [, ended, next] = ledger.directory!.entries
+  const code = (expected: string) => expect.objectContaining({ code: expected })
+
+  test('counts as the end that operators have signed, and as nothing else', () => {
+    expect([policy.verifyEnd(ofRoot).rescued, verifyCheckpointOrEnd(policy, ended!, ofGroup).rescued]).toEqual([
+      true,
+      true,
+    ])
+    const refused = [
+      () => policy.verifyCheckpoint(ofRoot),
+      () => policy.verifyEnd(ofGroup),
+      () => policy.verifyEnd(rescuedNote({ origin: tail.origin, end: seenBefore })),
+      () => policy.verifyEnd(rescuedNote({ origin: tail.origin, end: endOf(root) })),
+      () => policy.verifyEnd(`${ofRoot}— other ${toBase64(new Uint8Array(68))}\n`),
+      () => openPolicyChain(files[0]!.get('policy-chain')!, trustPolicy).verifyEnd(ofRoot),
+      () => verifyGroupCheckpoint(policy, ended!, ofGroup),
+      () => verifyCheckpointOrEnd(policy, next!, ofGroup),
+      () => verifyCheckpointOrEnd(policy, { ...ended!, successors: undefined }, ofGroup),
+      () => verifyCheckpointOrEnd(policy, { ...ended!, recorded: seenBefore }, ofGroup),
+    ]
+    for (const verify of refused) expect(verify, String(verify)).toThrow(/checkpoint|note|sign/i)
+  })
+
+  test('proves a receipt, unless the policy demands witnesses', async () => {
+    const trail = await openMemoryTrail(tail.end.treeSize, disks.get(tail.origin))
+    const leafIndex = tail.held - 1
+    const proof = await inclusionProof(leafIndex, trail.size, (...tile) => trail.readTile(...tile))
+    const receipt = encodeReceipt({
+      leafRecord: await trail.readEntry(leafIndex),
+      leafIndex,
+      inclusionProof: proof,
+      checkpoint: ofRoot,
+      policyChain,
+    })
+    expect(verifyReceipt({ receipt, trustPolicy })).toMatchObject({
+      lostInRestore: false,
+      checkpoint: { rescued: true },
+    })
+    const witnesses = [
+      formatVkey({ name: 'witness', type: cosignatureKeyType, publicKey: publicKeyOf(seedOf('witness')) }),
+    ]
+    expect(() => verifyReceipt({ receipt, trustPolicy: { ...trustPolicy, witnesses, witnessesRequired: 1 } })).toThrow(
+      'in a rescue',
+    )
+  })
+
+  test('makes a lost checkpoint of the same size a loss, and no fork', async () => {
+    expect(() => policy.verifyEnd(noteOf(root))).toThrow(code('ERR_POLICY_RESTORED'))
+    const views = [
+      { checkpoint: ofRoot, policyChain },
+      { checkpoint: noteOf(root), policyChain: files[0]!.get('policy-chain')! },
+    ] as const
+    expect(() => verifySplitView(formatSplitView({ views }), { trustPolicy })).toThrow(/sign/)
+    expect((await audit({ earlier: [{ origin: tail.origin, ...endOf(root) }] })).problems).toEqual([
+      code('ERR_AUDIT_ROLLED_BACK'),
+    ])
+    const client = (head: object) => () =>
+      checkNothingLost({ origin: tail.origin, head: { number: 0, ...head } } as never, policy.groupStarts[0]!)
+    expect(client(seenBefore)).not.toThrow()
+    expect(client(endOf(root))).toThrow(code('ERR_POLICY_RESTORED'))
+    const cursor = (leaf: number) => locate(new RootLineage(policy, 1), `${tail.origin}#${leaf}.0`)
+    await expect(cursor(tail.held - 1)).resolves.toMatchObject({ generation: 0 })
+    await expect(cursor(tail.held)).rejects.toEqual(code('ERR_POLICY_RESTORED'))
+  })
+
+  test('fails the audit unless the group start names it, with the leaves that the rescue has added', async () => {
+    const changed = (change: (log: typeof tail) => typeof tail | []) =>
+      rescue(cluster, sources, undefined, (own) => ({ ...own!, logs: own!.logs.flatMap(change) }))
+    expect((await rescue(cluster, sources, undefined, () => undefined)).report.valid).toBe(false)
+    expect((await changed((log) => (log.origin === tail.origin ? log : []))).report.valid).toBe(false)
+    expect((await changed((log) => ({ ...log, held: log.end.treeSize }))).report.problems).toContainEqual(
+      code('ERR_AUDIT_REPLAY'),
+    )
+    await expect(changed((log) => ({ ...log, end: endOf(root) }))).rejects.toEqual(code('ERR_VERIFY_GROUP_START'))
+  })
+
+  test('gives no replica the right to settle, also under rules 6', () => {
+    for (const log of [group.ledger, ledger]) {
+      const signed = encode(unsignedLeaf, [encode(settleLeaf, { generation: log.generation, committed: [] })])
+      expect(log.plan({ kind: leafKinds.settle, signed, body: emptyBytes })).toMatchObject({
+        error: { code: 'ERR_KIND' },
+      })
+    }
+    expect(ledger.registry.rulesVersion).toBe(6)
+  })
+})
