@@ -20,6 +20,13 @@ export {
   type ClusterClient,
   type ClusterClientOptions,
 } from './host/admin/cluster-client.ts'
+export {
+  followHeads,
+  followLeaves,
+  followWraps,
+  wrapsAskedMax,
+  type FollowHeads,
+} from './host/backup/follow-answers.ts'
 export type { BackupPlan, PlannedLog } from './host/backup/backup-source.ts'
 export type { Replicator } from './replicator.ts'
 export {

@@ -53,6 +53,7 @@ export const problemCodes = [
   'certificate-ends',
   'grant-ends',
   'backup-late',
+  'backup-behind',
 ] as const
 
 export type ProblemCode = (typeof problemCodes)[number]

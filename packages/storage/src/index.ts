@@ -52,7 +52,7 @@ export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
 export { loggedChanges, loggedErasures, type LoggedErasures } from './trail/logged-erasures.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
 export { beginFileTrail, beginTrail, fetchFileTrail, type KnownTree } from './trail/fetch-trail.ts'
-export { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
+export { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'
 export { readTrailEdge, trailEdge, type TrailEdge } from './trail/trail-edge.ts'
 export type {

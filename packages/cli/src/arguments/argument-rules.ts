@@ -20,7 +20,18 @@ const ofNewReplica: readonly ArgumentRule[] = [
 ]
 
 /** Commander also accepts the options of `backup` after its subcommands. */
-const ofBackup = ['--node', '--keep', '--store', '--encrypt-to', '--older', '--force', '--published']
+const ofBackup = [
+  '--node',
+  '--keep',
+  '--store',
+  '--encrypt-to',
+  '--older',
+  '--force',
+  '--published',
+  '--follow',
+  '--history',
+  '--once',
+]
 const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicores', '--state-mib', '--orders-max']
 
 export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {
@@ -49,13 +60,29 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   'cluster replace': ofNewReplica,
   'cluster rules': [{ warn: ['--yes', '--request'], without: ['VERSION'] }],
   'cluster groups limits': [{ warn: ['--request'], without: limits }],
+  backup: [
+    { refuse: ['--history', '--once'], without: ['--follow'] },
+    {
+      refuse: ['--keep', '--store', '--encrypt-to', '--older', '--force', '--published'],
+      with: ['--follow'],
+      advice: 'Leave it out, or make a single backup without --follow.',
+    },
+  ],
   'backup test': [
     { refuse: ofBackup, with: ['FOLDER'], advice: 'Leave it out, because it is for making a backup.' },
-    { refuse: ['--identity', '--scratch'], without: ['FOLDER'], advice: 'Name the backup.' },
+    {
+      refuse: ['--identity', '--scratch', '--follow', '--history', '--once'],
+      without: ['FOLDER'],
+      advice: 'Name the backup.',
+    },
   ],
   'backup open': [
     { refuse: ofBackup, with: ['BACKUP'], advice: 'Leave it out, because it is for making a backup.' },
-    { refuse: ['--identity'], without: ['BACKUP'], advice: 'Name the backup and a new folder.' },
+    {
+      refuse: ['--identity', '--follow', '--history', '--once'],
+      without: ['BACKUP'],
+      advice: 'Name the backup and a new folder.',
+    },
   ],
   'clients add': [
     {

@@ -8,6 +8,7 @@ import { NodePlacement } from '../pipeline/placement/node-placement.ts'
 import type { NodePipeline } from '../pipeline/node.ts'
 import { BackupAge } from './backup/backup-age.ts'
 import { BackupSource } from './backup/backup-source.ts'
+import { FollowLag } from './backup/follow-lag.ts'
 import { createClusterServer } from './admin/cluster-service.ts'
 import type { Address } from './config/config.ts'
 import { Forwarder } from './forwarding/forwarder.ts'
@@ -75,13 +76,17 @@ export async function connectPeers(
   })
   const backups = await BackupAge.open(join(context.config.dataDir, 'backups'))
   backups.observe(metrics.registry)
-  findings.add(() => backups.problems(clock.now()))
+  const follower = await FollowLag.open(join(context.config.dataDir, 'followed'))
+  follower.observe(metrics.registry, () => clock.now())
+  findings.add(() => follower.problems(clock.now()))
+  findings.add(() => (follower.isCurrent(clock.now()) ? [] : backups.problems(clock.now())))
   const administrators = createClusterServer({
     backups: new BackupSource({
       dataDir: context.config.dataDir,
       machinesDir: context.config.machinesDir,
       replica: selfId,
       groups,
+      onLag: (lagMs) => follower.record(lagMs, clock.now()),
       onDone: (time) => backups.record(time, clock.now()),
     }),
     cluster: findings.watchedCluster(member.cluster),

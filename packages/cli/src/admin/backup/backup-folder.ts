@@ -18,7 +18,7 @@ export const manifestName = 'backup.json'
 
 export interface Manifest {
   readonly version: 1
-  /** When it was begun, in milliseconds. */
+  /** When it was begun, in milliseconds. A followed backup has every write up to this time. */
   readonly time: number
   /** Recipients of age; none: the files are not encrypted. */
   readonly encryptedTo: readonly string[]
@@ -26,13 +26,22 @@ export interface Manifest {
     readonly folder: string
     readonly origin: string
     readonly size: number
+    /** In a followed backup, this note counts. The file in the trail can be from a round that was not finished. */
+    readonly checkpoint?: string
     /** After a rescue: the number of leaves that survivors held, and the newest cosigned note. */
     readonly rescued?: { readonly held: number; readonly checkpoint?: string | undefined }
   }[]
   /** A rescue has finished the logs. Nobody has signed their ends, so a restore finishes them again. */
   readonly rescued?: { readonly gaps: readonly string[] }
-  /** `backup --follow` has written the logs, which end a little apart. It has replaced values and wraps from this time on. */
-  readonly followed?: { readonly keptSince: number }
+  /** `backup --follow` has written the logs, which end a little apart. */
+  readonly followed?: {
+    /** It has replaced values and wraps from this time on. */
+    readonly keptSince: number
+    /** In base64: the chain that belongs to the root log's note. */
+    readonly policyChain?: string
+    /** The subfolder that holds the backup while a restored cluster is copied. */
+    readonly instead?: string | undefined
+  }
   /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
   readonly checked?: string
 }

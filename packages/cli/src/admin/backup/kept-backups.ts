@@ -25,6 +25,8 @@ export async function backupsIn(folder: string): Promise<string[]> {
 
 /** Resolves a path to a backup: the path itself, or the newest backup in it. */
 export async function backupAt(path: string): Promise<string> {
+  const instead = (await readManifest(path))?.followed?.instead
+  if (instead !== undefined) return join(path, basename(instead))
   if (!existsSync(path) || isBackup(path)) return path
   return (await backupsIn(path))[0] ?? path
 }

@@ -66,7 +66,7 @@ async function namedFiles(backup: Trails, cluster: Uint8Array): Promise<NamedFil
   return [...new Map(files.map((file) => [file.hash, file])).values()]
 }
 
-function filesOf(operation: KeyOperation): NamedFile[] {
+export function filesOf(operation: KeyOperation): NamedFile[] {
   if (operation.type === 'setRules') return (operation.circuits ?? []).flatMap(filesOfCircuit)
   if (operation.type !== 'createNamespace' || operation.application === undefined) return []
   return [{ kind: 'machines', hash: toHex(operation.application.code), user: `the state machine ${operation.machine}` }]
@@ -92,13 +92,16 @@ export const folderSource =
     return size > namedFileBytesMax ? undefined : unlessMissing(readFile(join(folder, path)))
   }
 
+/** The paths that a file can have in a backup. */
+export const pathsOf = ({ kind, hash }: NamedFile): string[] =>
+  kind === 'machines' ? [`${kind}/${hash}.mts`, `${kind}/${hash}.mjs`] : [`${kind}/${hash}`]
+
 /** The first copy that has the right hash. */
-async function findFile({ kind, hash }: NamedFile, sources: readonly FileSource[]): Promise<FoundFile | undefined> {
-  const paths = kind === 'machines' ? [`${kind}/${hash}.mts`, `${kind}/${hash}.mjs`] : [`${kind}/${hash}`]
+async function findFile(file: NamedFile, sources: readonly FileSource[]): Promise<FoundFile | undefined> {
   for (const source of sources) {
-    for (const path of paths) {
+    for (const path of pathsOf(file)) {
       const bytes = await source(path)
-      if (bytes !== undefined && digestOf('sha256', bytes) === hash) return { path, bytes }
+      if (bytes !== undefined && digestOf('sha256', bytes) === file.hash) return { path, bytes }
     }
   }
   return undefined

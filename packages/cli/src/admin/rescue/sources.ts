@@ -3,10 +3,10 @@ import { hash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { TrailSource } from '@cipherlog/audit'
+import { trailFiles, type TrailSource } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
-import { CipherlogError, decode, equalBytes, errorCode, plainBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, toHex, utf8 } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, group0 } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
 import {
@@ -65,14 +65,37 @@ async function filesOf(trail: string): Promise<TrailSource> {
   return existsSync(join(trail, archiveMarkerPath)) ? withArchive(files, trail) : files
 }
 
+/** A follower commits the checkpoints of all logs together, in its manifest. */
+function asCommitted(files: TrailSource, checkpoint = '', policyChain = ''): TrailSource {
+  const top = new Map([
+    ['checkpoint', utf8(checkpoint)],
+    ['policy-chain', fromBase64(policyChain)],
+  ])
+  const committed = trailFiles(top)
+  return {
+    list: async () => [...(await committed.list()), ...(await files.list()).filter(({ path }) => !top.has(path))],
+    read: (path, start, length) => (top.has(path) ? committed : files).read(path, start, length),
+  }
+}
+
 async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: OpenOptions): Promise<RescueSource> {
-  const { logs = [], rescued } = (await readManifest(folder)) ?? {}
+  const { logs = [], rescued, followed } = (await readManifest(folder)) ?? {}
+  if (followed !== undefined && logs.length === 0) {
+    const message = `\`backup --follow\` has not finished its first copy into ${folder}; let it continue, or use another backup.`
+    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
+  }
   for (const gap of rescued?.gaps ?? []) onGap(gap)
-  const trails = (await trailsIn(folder)).map(async ({ group, path }) => ({
-    group,
-    files: await filesOf(join(folder, path)),
-    rescued: logs.find((log) => log.folder === path)?.rescued,
-  }))
+  const trails = (await trailsIn(folder))
+    .map((trail) => ({ ...trail, log: logs.find((log) => log.folder === trail.path) }))
+    .filter(({ log }) => followed === undefined || log !== undefined)
+    .map(async ({ group, path, log }) => {
+      const files = await filesOf(join(folder, path))
+      return {
+        group,
+        files: followed ? asCommitted(files, log!.checkpoint, followed.policyChain) : files,
+        rescued: log?.rescued,
+      }
+    })
   return {
     name,
     trails: await Promise.all(trails),

@@ -11,6 +11,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import type { BackupContents, ClusterClient } from '@cipherlog/server'
 import { Option } from 'commander'
 import { integer } from '../../arguments/arguments.ts'
+import { parseDuration } from '../../arguments/units.ts'
 import type { Completed } from '../../admin/backup/checked-backup.ts'
 import type { FetchedBackup } from '../../admin/backup/fetch-backup.ts'
 import type { Spared } from '../../admin/backup/kept-backups.ts'
@@ -33,6 +34,9 @@ interface BackupOptions {
   readonly force?: boolean
   readonly published?: boolean
   readonly keep?: number
+  readonly follow?: boolean
+  readonly history?: number
+  readonly once?: boolean
   readonly store?: string
   readonly encryptTo?: readonly string[]
 }
@@ -67,6 +71,13 @@ export function addBackup(program: CliCommand): void {
       'keep the replayed state in this private folder, so that the next run replays only new leaves',
     )
     .option('--encrypt-to <recipient...>', 'encrypt the backup to these age public keys, such as age1…')
+    .option('--follow', 'keep the folder within seconds of the cluster, until the command is stopped')
+    .option(
+      '--history <duration>',
+      'with --follow: how long the folder keeps values and wraps that the cluster has dropped; default: as in the last run, at first 7d',
+      parseDuration,
+    )
+    .option('--once', 'with --follow: end as soon as the folder has caught up')
     .handle((context, folder: string, options: BackupOptions) => backUp(context, resolve(folder), options))
   backup
     .command('test')
@@ -112,6 +123,18 @@ export function addBackup(program: CliCommand): void {
 
 async function backUp(context: Context, folder: string, options: BackupOptions): Promise<void> {
   const { node: chosen = [], keep, encryptTo: recipients = [], older, force, published } = options
+  if (options.follow === true) {
+    if (chosen.length > 1) throw new UsageError('--follow finds all nodes through one of them; give --node once.')
+    const own = chosen[0] === undefined ? undefined : await nodeAt(context, chosen[0])
+    const { follow } = await import('./backup-follow.ts')
+    const { history: historyMs, once = false } = options
+    return follow(context, folder, {
+      cluster: await clusterOf(context, own),
+      configFile: own?.configFile,
+      historyMs,
+      once,
+    })
+  }
   if (keep === undefined) await requireWritable(folder)
   if (recipients.length > 0) {
     const { encrypterTo } = await import('../../admin/backup/age-keys.ts')

@@ -19,6 +19,7 @@ import { CipherlogError } from '@cipherlog/core'
 import type { RequestedChange } from '../../node-api.ts'
 import { endWhenGone } from '../net/keepalive.ts'
 import { connectToPeerPort, unavailable, type ClusterClientOptions } from '../net/peer-port.ts'
+import { peerTlsKey } from '../net/tls.ts'
 
 /** A change waits until a joint configuration is left. */
 const callMsMax = 30_000
@@ -66,6 +67,8 @@ export interface ClusterClient {
    * @param tag - the ETag of the caller's copy. The answer is 304 if the file is unchanged.
    */
   backup(path: string, options?: { readonly method?: 'POST'; readonly tag?: string | undefined }): Promise<BackupAnswer>
+  /** The key with which the replica has authenticated itself. */
+  readonly tlsKey: Uint8Array
   close(): void
 }
 
@@ -112,6 +115,7 @@ export async function connectCluster(options: ClusterClientOptions): Promise<Clu
     }
   }
   return {
+    tlsKey: peerTlsKey(socket)!,
     status: () => call(() => client.status({})),
     changeMembership: ({ changes, transition = 'auto', addresses = [], force = false }) =>
       call(async () => {

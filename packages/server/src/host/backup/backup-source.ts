@@ -11,6 +11,8 @@
  * | `GET /backup/ceremonies/HASH`, `/backup/machines/HASH.mts`, `.mjs` | a file that the log names by its hash |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
  * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
+ * | `GET /backup/follow/…` | see follow-source.ts |
+ * | `POST /backup/follow/lag/MILLISECONDS` | records the lag of a followed backup |
  */
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -21,6 +23,7 @@ import type { TrailReader } from '@cipherlog/storage'
 import type { GroupMember } from '../../pipeline/group-member.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
+import { answerFollower } from './follow-source.ts'
 import { publicationAt, publishedOf, type Publication } from './group-backups.ts'
 import { readNamedFile } from './named-files.ts'
 import { olderTrailName } from '../data/older-trails.ts'
@@ -69,6 +72,7 @@ export interface BackupSourceOptions {
   readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf'>
   /** @param time - when a complete backup was made, in milliseconds. */
   readonly onDone: (time: number) => Promise<void>
+  readonly onLag: (lagMs: number) => Promise<void>
 }
 
 type Answer = Pick<TrailResponse, 'status'> & Partial<TrailResponse>
@@ -90,7 +94,13 @@ export class BackupSource {
       await this.#options.onDone(Number(path))
       return { status: 204 }
     }
+    const [, lagMs] = /^follow\/lag\/(\d{1,15})$/.exec(path ?? '') ?? []
+    if (method === 'POST' && lagMs !== undefined) {
+      await this.#options.onLag(Number(lagMs))
+      return { status: 204 }
+    }
     if (method !== 'GET') return notFound
+    if (path?.startsWith('follow/')) return this.#follow(path.slice('follow/'.length))
     if (path === undefined) return asJson(this.#plan())
     if (path === 'held') return asJson(Promise.resolve(this.#held()))
     if (path === 'barrier') return asJson(this.#options.groups.root.replicator.readBarrier())
@@ -100,6 +110,17 @@ export class BackupSource {
     if (group !== undefined) return this.#envelopes(group, Number(from))
     const [, folder, name] = /^(trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)\/(.*)$/s.exec(path) ?? []
     return folder === undefined || !isTrailPath(name!) ? notFound : this.#file(folder, name!, tag)
+  }
+
+  /** It never answers 404, by which a follower recognises an older version. */
+  async #follow(path: string): Promise<Answer> {
+    const { dataDir, groups } = this.#options
+    try {
+      const bytes = await answerFollower({ dataDir, groups, trailOf: (folder) => this.#trailOf(folder) }, path)
+      return bytes === undefined ? { status: 409 } : { status: 200, body: bodyOf(bytes) }
+    } catch (error) {
+      return asJson(Promise.reject(error as Error))
+    }
   }
 
   #held(): HeldGroups {

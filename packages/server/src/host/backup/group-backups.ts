@@ -196,7 +196,7 @@ export async function isPartial(trail: string): Promise<boolean> {
 }
 
 /** The published policy chain without the cosigner sets that came after the backup point. */
-async function policyChainAt(trail: string, point: Pick<Checkpoint, 'origin' | 'size'>): Promise<Uint8Array> {
+export async function policyChainAt(trail: string, point: Pick<Checkpoint, 'origin' | 'size'>): Promise<Uint8Array> {
   const [signedGenesis, links] = decode(policyChain, new Uint8Array(await readFile(join(trail, 'policy-chain'))))
   const isBefore = ({ origin, leafIndex }: (typeof links)[number]): boolean =>
     origin !== point.origin || leafIndex < point.size

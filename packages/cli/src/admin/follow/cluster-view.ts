@@ -1,0 +1,194 @@
+/** Turns the claims of the nodes into what operators and quorums have signed: the logs of the cluster, and their checkpoints. */
+import { BoundedCache, decode, encode, equalBytes, toBase64, toHex } from '@cipherlog/core'
+import {
+  batchRecord,
+  directoryRootAlgorithm,
+  group0,
+  groupEntry,
+  type CosignerSet,
+  type GroupEntry,
+  type Seen,
+} from '@cipherlog/format'
+import { CompactRange } from '@cipherlog/merkle/tree'
+import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
+import {
+  openPolicyChain,
+  originOfGroup,
+  verifyCheckpointOrEnd,
+  type PolicyView,
+  type VerifiedCheckpoint,
+} from '@cipherlog/registry'
+import { policyOf } from '../backup/rebuild-backup.ts'
+import { faulty, unlessRejected, type Claim, type Nodes } from './nodes.ts'
+
+export interface KnownLog {
+  /** Predecessors have lower numbers. A number stays the same until the cluster is restored. */
+  readonly number: number
+  readonly folder: string
+  readonly origin: string
+  /** In hex. */
+  readonly group: string
+  readonly members: CosignerSet
+  /** Undefined for a root log. */
+  readonly entry: GroupEntry | undefined
+  /** Set if the log gets no further leaf. */
+  readonly end: Seen | undefined
+  /** The logs that have taken over its data. */
+  readonly successors: KnownLog[]
+}
+
+export interface Note extends VerifiedCheckpoint {
+  readonly text: string
+}
+
+export interface ClusterView {
+  readonly policy: PolicyView
+  readonly policyChain: Uint8Array
+  /** By number. */
+  readonly logs: readonly KnownLog[]
+  readonly root: KnownLog
+  /** The checkpoint under which the logs are as listed. */
+  readonly rootNote: Note
+  /** The largest signed size of the root log. Its directory may be unknown. */
+  readonly rootSizeMax: number
+  /** Those of the newest generation. */
+  readonly claims: readonly Claim[]
+}
+
+export class ClusterViewer {
+  readonly #cluster: Uint8Array
+  readonly #nodes: Nodes
+  readonly #policies = new BoundedCache<string, PolicyView>(16)
+  readonly #notes = new BoundedCache<string, Note>(4096)
+  /** By root hash. A node's directory can be ahead of its checkpoint, so an earlier round may have brought the right one. */
+  readonly #directories = new BoundedCache<string, readonly GroupEntry[]>(16)
+
+  constructor(cluster: Uint8Array, nodes: Nodes) {
+    this.#cluster = cluster
+    this.#nodes = nodes
+  }
+
+  /** @returns undefined if no node has given a valid checkpoint together with its directory. */
+  async look(): Promise<ClusterView | undefined> {
+    const opened = (await this.#nodes.claims())
+      .flatMap((claim) => this.#nodes.verify(claim.node, () => this.#open(claim)) ?? [])
+      .sort(
+        (a, b) =>
+          b.policy.generation - a.policy.generation ||
+          b.policy.cosignerSets.length - a.policy.cosignerSets.length ||
+          newestFirst(a.rootNote, b.rootNote),
+      )
+    const current = opened.filter(({ policy }) => policy.origin === opened[0]!.policy.origin)
+    for (const { claim, policy, rootNote, directoryRoot } of current) {
+      const entries = directoryRoot === undefined ? [] : this.#directories.get(directoryRoot)
+      if (entries === undefined) continue
+      const logs = logsOf(policy, entries)
+      return {
+        policy,
+        policyChain: claim.policyChain,
+        logs,
+        root: logs[policy.groupStarts.length]!,
+        rootNote,
+        rootSizeMax: current[0]!.rootNote.size,
+        claims: current.map((each) => each.claim),
+      }
+    }
+    return undefined
+  }
+
+  #open(claim: Claim) {
+    const name = toBase64(claim.policyChain)
+    const policy = this.#policies.get(name) ?? openPolicyChain(claim.policyChain, policyOf(this.#cluster))
+    this.#policies.set(name, policy)
+    const text = claim.trails.find(({ folder }) => folder === 'trail')?.checkpoint ?? ''
+    const rootNote = { ...policy.verifyCheckpoint(text), text }
+    const { origin, size: treeSize, rootHash } = rootNote
+    if (origin !== policy.origin || treeSize < (policy.cosignerSets.at(-1)!.transitionSize ?? 0))
+      throw faulty('Its checkpoint is older than its policy chain')
+    verifyInclusion({
+      leafIndex: treeSize - 1,
+      treeSize,
+      rootHash,
+      leafHash: leafHash(claim.batchRecord),
+      proof: claim.path,
+    })
+    const tree = new CompactRange()
+    for (const entry of claim.directory) tree.append(leafHash(encode(groupEntry, entry)))
+    if (tree.size > 0) this.#directories.set(toHex(tree.root()), claim.directory)
+    const { stateRoot } = decode(batchRecord, claim.batchRecord)
+    const directoryRoot = stateRoot?.[0] === directoryRootAlgorithm ? toHex(stateRoot[1]) : undefined
+    return { claim, policy, rootNote, directoryRoot }
+  }
+
+  /** The valid notes of a log, the best first. Around a move, honest nodes also have notes of other members. */
+  notesOf({ policy, claims, root, rootNote }: ClusterView, log: KnownLog): Note[] {
+    if (log === root) return [rootNote]
+    const { entry, origin, end, members } = log
+    const signers = members.members.map(({ cosignerKey }) => toBase64(cosignerKey)).join()
+    const notes = claims.flatMap((claim) => {
+      const text = headOf(claim, log)?.checkpoint
+      if (text === undefined) return []
+      const verify = () => ({ ...(entry ? verifyCheckpointOrEnd(policy, entry, text) : policy.verifyEnd(text)), text })
+      const note = this.#notes.get(signers + text) ?? unlessRejected(verify)
+      if (note?.origin !== origin) return []
+      this.#notes.set(signers + text, note)
+      return [note]
+    })
+    if (end === undefined) return notes.sort(newestFirst)
+    // A lost group may have gone on after the end that its restore has named.
+    return notes
+      .filter(({ size, rootHash }) => size > end.treeSize || equalBytes(rootHash, end.rootHash))
+      .sort((a, b) => a.size - b.size)
+  }
+}
+
+const newestFirst = (a: Note, b: Note): number => b.size - a.size || b.cosignedAtSeconds - a.cosignedAtSeconds
+
+function logsOf(policy: PolicyView, entries: readonly GroupEntry[]): KnownLog[] {
+  const generations = [0, ...policy.groupStarts.map(({ start }) => start.generation)]
+  const roots = generations.map((generation, number): KnownLog => ({
+    number,
+    folder: generation === policy.generation ? 'trail' : `trail-${generation}`,
+    origin: policy.originOf(generation),
+    group: toHex(group0),
+    members: policy.cosignerSets.at(-1)!.set,
+    entry: undefined,
+    end: policy.endOf(generation)?.start.end,
+    successors: [],
+  }))
+  const groups = entries.slice(1).map((entry, i): KnownLog => ({
+    number: roots.length + i,
+    folder: `groups/${toHex(entry.group)}/trail`,
+    origin: originOfGroup(policy, entry),
+    group: toHex(entry.group),
+    members: entry.members,
+    entry,
+    end: (entry.successors ?? entry.endedAt) === undefined ? undefined : entry.recorded,
+    successors: [],
+  }))
+  const byId = new Map(groups.map((log) => [log.group, log]))
+  const after = ({ successors = [] }: GroupEntry): KnownLog[] => successors.flatMap((id) => byId.get(toHex(id)) ?? [])
+  for (const log of groups) log.successors.push(...after(log.entry!))
+  for (const [i, log] of roots.entries())
+    log.successors.push(...(generations[i] === entries[0]?.generation ? after(entries[0]!) : roots.slice(i + 1, i + 2)))
+  return [...roots, ...groups]
+}
+
+export const headOf = ({ trails }: Claim, { folder }: KnownLog) => trails.find((each) => each.folder === folder)
+
+export const isMember = ({ node }: Claim, { members }: KnownLog): boolean =>
+  members.members.some(({ tlsKey }) => equalBytes(tlsKey, node.tlsKey))
+
+/** The log itself, and all that have inherited from it. */
+export function descendantsOf(log: KnownLog): Set<KnownLog> {
+  const logs = new Set([log])
+  // A set's iterator also visits what is added meanwhile.
+  for (const each of logs) for (const next of each.successors) logs.add(next)
+  return logs
+}
+
+/** The logs that have the data of a log now. */
+export const ownersOf = (log: KnownLog): KnownLog[] =>
+  [...descendantsOf(log)].filter(({ successors }) => successors.length === 0)
+
+export const titleOf = ({ entry, group }: KnownLog): string => (entry ? `group ${group}` : 'the root log')

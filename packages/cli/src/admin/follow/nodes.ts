@@ -1,0 +1,162 @@
+/** The follower's connections. A node that fails, hangs or lies costs time, and then the others are asked. */
+import { CipherlogError, decode, InvariantViolation, plainBytes, toHex, type Codec } from '@cipherlog/core'
+import { followHeads, namedFileBytesMax, type ClusterClient, type FollowHeads } from '@cipherlog/server'
+
+export type FollowedNode = Pick<ClusterClient, 'backup' | 'close' | 'tlsKey'>
+
+export interface Claim extends FollowHeads {
+  readonly node: FollowedNode
+}
+
+/** This is also more than a run of leaves that ends with the largest leaf. */
+const answerBytesMax = namedFileBytesMax
+const answerMsMax = 30_000
+/** A round does not wait longer for the slower nodes. A node that takes longer for any answer is then asked last. */
+const slowMs = 1_500
+const distrustMs = 60_000
+const reconnectMs = { min: 2_000, max: 15_000 }
+
+export class Nodes {
+  readonly #connect: () => Promise<readonly FollowedNode[]>
+  readonly #warn: (sentence: string) => void
+  /** By TLS key, so that a node with several addresses counts once. */
+  readonly #open = new Map<string, FollowedNode>()
+  readonly #askedLastUntil = new Map<string, number>()
+  readonly #waitedFor = new Set<FollowedNode>()
+  readonly #outdated = new WeakSet<FollowedNode>()
+  #connecting: Promise<void> | undefined
+  #connectAt = 0
+  #pauseMs = reconnectMs.min
+  #turn = 0
+  #isClosed = false
+
+  /** @param connect - makes new connections to all nodes that answer. */
+  constructor(connect: () => Promise<readonly FollowedNode[]>, warn: (sentence: string) => void) {
+    this.#connect = connect
+    this.#warn = warn
+  }
+
+  get all(): FollowedNode[] {
+    return [...this.#open.values()]
+  }
+
+  async connect(): Promise<void> {
+    for (const node of await this.#connect()) {
+      if (this.#isClosed || this.#open.has(keyOf(node))) node.close()
+      else this.#open.set(keyOf(node), node)
+    }
+  }
+
+  /** Looks for further nodes in the background. After a restore, even the settings may be unreadable for a while. */
+  reconnect(): void {
+    if (performance.now() < this.#connectAt) return
+    this.#connecting ??= this.connect()
+      .catch((error: Error) => this.#warn(`No further node can be reached: ${error.message}`))
+      .finally(() => {
+        this.#connectAt = performance.now() + this.#pauseMs
+        if (this.#open.size > 0) this.#pauseMs = Math.min(reconnectMs.max, 2 * this.#pauseMs)
+        this.#connecting = undefined
+      })
+  }
+
+  /** The heads of the nodes that answer in time. */
+  async claims(): Promise<Claim[]> {
+    const claims: Claim[] = []
+    const asked = this.all
+      .filter((node) => !this.#waitedFor.has(node))
+      .map(async (node) => {
+        this.#waitedFor.add(node)
+        const heads = await this.ask(node, 'heads', followHeads).finally(() => this.#waitedFor.delete(node))
+        if (heads !== undefined) claims.push({ ...heads, node })
+      })
+    let timer: NodeJS.Timeout | undefined
+    await Promise.race([Promise.all(asked), new Promise((resolve) => (timer = setTimeout(resolve, slowMs)))])
+    clearTimeout(timer)
+    return [...claims]
+  }
+
+  /** Whether all nodes run a version that cannot be followed. */
+  get areOutdated(): boolean {
+    return this.#open.size > 0 && this.all.every((node) => this.#outdated.has(node))
+  }
+
+  /** The order in which to ask. It rotates, so that the nodes share the work. */
+  inTurn(nodes: readonly FollowedNode[]): FollowedNode[] {
+    const first = this.#turn++ % Math.max(1, nodes.length)
+    const rank = (node: FollowedNode): number =>
+      Number((this.#askedLastUntil.get(keyOf(node)) ?? 0) > performance.now())
+    return [...nodes.slice(first), ...nodes.slice(0, first)].sort((a, b) => rank(a) - rank(b))
+  }
+
+  /** @returns undefined if the node has no such answer, or fails. */
+  async ask<T>(node: FollowedNode, path: string, codec: Codec<T>): Promise<T | undefined> {
+    const answer = await this.request(node, `/follow/${path}`)
+    if (answer?.status === 404) {
+      this.#outdated.add(node)
+      this.#warn(`${nameOf(node)} runs a version before 0.3.0, which cannot be followed; upgrade it.`)
+    }
+    return answer?.status === 200 ? this.verify(node, () => decode(codec, answer.bytes, answerBytesMax)) : undefined
+  }
+
+  /** @returns undefined if the connection fails. It is then closed. */
+  async request(node: FollowedNode, path: string, options?: { readonly method: 'POST' }) {
+    if (this.#open.get(keyOf(node)) !== node) return undefined
+    const start = performance.now()
+    const timer = setTimeout(() => node.close(), answerMsMax)
+    try {
+      const { status, body } = await node.backup(path, options)
+      const pieces: Uint8Array[] = []
+      let length = 0
+      for await (const piece of body) {
+        if ((length += piece.length) > answerBytesMax) throw faulty('Its answer is too long')
+        pieces.push(piece)
+      }
+      return { status, bytes: plainBytes(Buffer.concat(pieces)) }
+    } catch (error) {
+      if (!this.#isClosed) this.#warn(`${nameOf(node)} has failed: ${(error as Error).message}`)
+      if (this.#open.get(keyOf(node)) === node) this.#open.delete(keyOf(node))
+      node.close()
+      this.#pauseMs = reconnectMs.min
+      this.#connectAt = Math.min(this.#connectAt, performance.now() + reconnectMs.min)
+      return undefined
+    } finally {
+      clearTimeout(timer)
+      if (performance.now() - start > slowMs) this.#askLast(node)
+    }
+  }
+
+  /** @returns undefined, with a warning, if `check` rejects what the node has sent. */
+  verify<T>(node: FollowedNode, check: () => T): T | undefined {
+    return unlessRejected(check, ({ message }) => {
+      this.#warn(`${nameOf(node)} has sent data that is not valid, which was ignored: ${message}`)
+      this.#askLast(node)
+    })
+  }
+
+  #askLast(node: FollowedNode): void {
+    this.#askedLastUntil.set(keyOf(node), performance.now() + distrustMs)
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    for (const node of this.all) node.close()
+    this.#open.clear()
+    await this.#connecting
+  }
+}
+
+/** Undefined if bytes do not decode or verify. */
+export function unlessRejected<T>(check: () => T, onRejected?: (error: CipherlogError) => void): T | undefined {
+  try {
+    return check()
+  } catch (error) {
+    if (!(error instanceof CipherlogError) || error instanceof InvariantViolation) throw error
+    onRejected?.(error)
+    return undefined
+  }
+}
+
+export const faulty = (what: string): CipherlogError => new CipherlogError('ERR_BACKUP_TRAIL', `${what}.`)
+
+const keyOf = ({ tlsKey }: FollowedNode): string => toHex(tlsKey)
+const nameOf = (node: FollowedNode): string => `The node with the TLS key ${keyOf(node).slice(0, 8)}…`

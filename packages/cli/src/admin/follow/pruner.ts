@@ -1,0 +1,245 @@
+/**
+ * Removes from a followed folder what the cluster has removed: erased content at once, and replaced content after the period of history.
+ *
+ * Invariant: only committed leaves cause a removal, so the folder always shows why something is missing. Files change before the
+ * index is saved, so a kill only makes it repeat work. The index can be rebuilt from the folder.
+ */
+import { rename, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { decode, errorCode, toHex } from '@cipherlog/core'
+import {
+  batchRecord,
+  commandArguments,
+  leafKinds,
+  leafRecord,
+  successorStart,
+  suites,
+  unsignedLeaf,
+  verdicts,
+  type KeyOperation,
+  type ListedErasures,
+} from '@cipherlog/format'
+import { settleLeaf } from '@cipherlog/format/rescue'
+import { eraseOperation } from '@cipherlog/machine'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
+import { companionOf, decodeKeyEvent } from '@cipherlog/registry'
+import { bundleOfLeaf, createLevelStateStore } from '@cipherlog/storage'
+import type { ClusterView, KnownLog } from './cluster-view.ts'
+import { ContentIndex, nameOf } from './content-index.ts'
+import { kindOf } from './copied-log.ts'
+import { indexName, type FollowedFolder } from './followed-folder.ts'
+import { IndexStore, sortable } from './index-store.ts'
+
+/** Limits the memory and the time of one step. */
+const dropsAtOnce = 20_000
+/** A restore to a time can step back by some seconds, so content stays this much longer than announced. */
+const marginMs = 10_000
+
+interface Namespace {
+  readonly isOwn: boolean
+  /** Its retention since each log time, in order. */
+  readonly periods: readonly { readonly from: number; readonly keepMs?: number | undefined }[]
+}
+
+interface Progress {
+  /** By log: the number of indexed leaves, and the subjects that its open batch erases. */
+  readonly logs: { size: number; subjects: string[] }[]
+  /** The namespaces that have, or once had, a retention limit. Replacements are indexed only for them. */
+  readonly limited: string[]
+  /** The time of the newest known leaf before the period of history. An audit measures retention against such times. */
+  horizon: number
+}
+
+interface Erased {
+  readonly names: readonly string[]
+  readonly subjects: readonly string[]
+}
+
+const erasedBy = ({ names, subjects }: ListedErasures): Erased => ({
+  names: names.map((name) => nameOf(...name)),
+  subjects: subjects.map((subject) => toHex(subject)),
+})
+
+export class Pruner {
+  readonly #folder: FollowedFolder
+  #store!: IndexStore
+  #progress!: Progress
+  /** A namespace with earlier values has got its first retention limit. */
+  #mustRebuild = false
+
+  private constructor(folder: FollowedFolder) {
+    this.#folder = folder
+  }
+
+  static async open(folder: FollowedFolder, warn: (sentence: string) => void): Promise<Pruner> {
+    const pruner = new Pruner(folder)
+    try {
+      await pruner.#open([])
+    } catch (error) {
+      if (errorCode(error) === undefined) throw error
+      warn(`The index of the backup cannot be opened, and is built again: ${(error as Error).message}`)
+      await pruner.#rebuild([])
+    }
+    return pruner
+  }
+
+  async #open(limited: string[]): Promise<void> {
+    this.#store = new IndexStore(await createLevelStateStore(join(this.#folder.path, indexName)))
+    this.#progress = this.#store.get<Progress>('progress') ?? { logs: [], limited, horizon: 0 }
+  }
+
+  async #rebuild(limited: string[]): Promise<void> {
+    await this.close()
+    // A database of which a kill has left a part could open, and lack keys.
+    const [index, removed] = [indexName, `${indexName}.removed`].map((name) => join(this.#folder.path, name))
+    await rm(removed!, { recursive: true, force: true })
+    await rename(index!, removed!)
+    await rm(removed!, { recursive: true })
+    await this.#open(limited)
+    this.#mustRebuild = false
+  }
+
+  /** @param mustStop - gets the time at which the call began. @returns false if work is left. */
+  async run(view: ClusterView, mustStop: (since: number) => boolean): Promise<boolean> {
+    const start = performance.now()
+    const folder = this.#folder
+    // The view of a node that lags may lack logs that the index knows.
+    if (view.rootNote.size < (folder.committedOf(view.root)?.size ?? Infinity)) return false
+    const index = new ContentIndex(this.#store, view.logs)
+    for (const log of view.logs) {
+      const progress = (this.#progress.logs[log.number] ??= { size: 0, subjects: [] })
+      for (const size = folder.committedOf(log)?.size ?? 0; progress.size < size;) {
+        if (mustStop(start)) return false
+        const { trail } = await folder.copyOf(log)
+        let time = 0
+        for (const end = Math.min(size, progress.size + tileWidthMax); progress.size < end; progress.size++) {
+          const entry = await trail.readEntry(progress.size)
+          if (kindOf(entry) === leafKinds.batchRecord) {
+            time = decode(batchRecord, entry).logTime
+            for (const subject of progress.subjects.splice(0)) await index.eraseSubject(log.number, subject)
+          } else await this.#see(view, index, log, { entry, signed: await trail.readSigned(progress.size) })
+        }
+        this.#store.mark(`time ${sortable(time)}`)
+        if (this.#mustRebuild)
+          return this.#rebuild(this.#progress.limited).then(() => this.run(view, () => mustStop(start)))
+        await this.#apply(view, index)
+      }
+    }
+    while (await this.#dropOld(view, index)) if (mustStop(start)) return false
+    return true
+  }
+
+  async #see(
+    view: ClusterView,
+    index: ContentIndex,
+    known: KnownLog,
+    { entry, signed }: { entry: Uint8Array; signed: Uint8Array },
+  ): Promise<void> {
+    const { number: log } = known
+    const { size: leaf, subjects } = this.#progress.logs[log]!
+    const { kind, logTime: time, verdicts: decided = [] } = decode(leafRecord, entry)
+    const heads = bundleOfLeaf({ entry, signed })?.heads ?? []
+    if (leaf === 0) await this.#seeStart(view, index, known)
+    if (kind === leafKinds.keyEvent) this.#seeEvent(decodeKeyEvent(signed).event.operation, time, leaf)
+    if (kind === leafKinds.settle) {
+      const settled = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
+      for (const name of settled.names ?? []) await index.eraseName(log, nameOf(...name))
+      for (const [keyset, subject] of settled.subjects ?? []) subjects.push(`${toHex(subject)} ${toHex(keyset)}`)
+    }
+    let [last, isOwn, hasRetention] = ['', false, false]
+    for (const [command, head] of heads.entries()) {
+      const { namespace, op, suite, key, keyset, args } = head
+      if (namespace !== last) {
+        last = namespace
+        isOwn = this.#store.get<Namespace>(`namespace ${namespace}`)?.isOwn === true
+        hasRetention = this.#progress.limited.some((each) => each === namespace || companionOf(each) === namespace)
+      }
+      const verdict = decided[command]!
+      if (op !== eraseOperation || verdict !== verdicts.applied || suite !== suites.hpkeXwing || isOwn)
+        index.see({ head, verdict, time, log, leaf, command, isOwn, hasRetention })
+      else if (key !== undefined) await index.eraseName(log, nameOf(namespace, key))
+      else subjects.push(`${toHex(decode(commandArguments, args!).subject!)} ${toHex(keyset)}`)
+    }
+  }
+
+  /** A restored log begins with the erasures that operators have listed. */
+  async #seeStart({ policy, logs }: ClusterView, index: ContentIndex, log: KnownLog): Promise<void> {
+    const before = logs.filter(({ successors }) => successors.includes(log))
+    if (before.length > 1) await index.seeMerge(log.number)
+    const lists = policy.groupStarts.flatMap(({ start: { groups, generation, erasures } }) => {
+      const begins =
+        groups?.some(({ group }) => toHex(group) === before[0]?.group) ?? policy.originOf(generation) === log.origin
+      return begins && erasures !== undefined ? [erasedBy(erasures)] : []
+    })
+    for await (const [, list] of this.#store.entries<Erased>(`listed ${log.group} `)) lists.push(list!)
+    for (const { names, subjects } of lists) {
+      for (const name of names) await index.eraseName(log.number, name)
+      for (const subject of subjects) await index.eraseSubject(log.number, subject)
+    }
+  }
+
+  #seeEvent(operation: KeyOperation, time: number, leaf: number): void {
+    const store = this.#store
+    if (operation.type === 'listErasures' || operation.type === 'restoreGroup') {
+      const { group } = operation.type === 'listErasures' ? operation : decode(successorStart, operation.start)
+      if (operation.erasures !== undefined) store.set(`listed ${toHex(group)} ${leaf}`, erasedBy(operation.erasures))
+    }
+    if (operation.type !== 'createNamespace' && operation.type !== 'setRetention') return
+    const isNew = operation.type === 'createNamespace'
+    const name = isNew ? operation.name : operation.namespace
+    const { isOwn, periods } = store.get<Namespace>(`namespace ${name}`) ?? {
+      isOwn: isNew && operation.application !== undefined,
+      periods: [],
+    }
+    const keepMs = operation.retention?.keepMs
+    store.set(`namespace ${name}`, { isOwn, periods: [...periods, { from: time, keepMs }] })
+    if (keepMs === undefined || this.#progress.limited.includes(name)) return
+    this.#progress.limited.push(name)
+    this.#mustRebuild ||= !isNew
+  }
+
+  /** Drops what the cluster could already drop when the period of history began. @returns true if more may be due. */
+  async #dropOld(view: ClusterView, index: ContentIndex): Promise<boolean> {
+    const [folder, store, progress] = [this.#folder, this.#store, this.#progress]
+    // The cosigners' time keeps a wrong clock on this host from dropping the history.
+    const since =
+      Math.min(folder.manifest.time, view.rootNote.cosignedAtSeconds * 1000) - folder.manifest.followed.historyMs
+    await folder.removeAside(since)
+    const before = progress.horizon
+    for await (const [key] of store.entries('time ')) {
+      const time = Number(key.slice(5))
+      if (time > since - marginMs) break
+      progress.horizon = Math.max(progress.horizon, time)
+      store.delete(key)
+    }
+    const horizon = Math.min(progress.horizon, since - marginMs)
+    await index.dropReplaced(horizon, dropsAtOnce)
+    for (const name of progress.limited) {
+      const periods = store.get<Namespace>(`namespace ${name}`)?.periods ?? []
+      const first = periods.findLastIndex(({ from }) => from <= horizon)
+      if (first < 0) continue
+      // If the retention was lengthened since, the cluster may still have the value.
+      const keepMs = Math.max(...periods.slice(first).map((period) => period.keepMs ?? Infinity))
+      for (const each of [name, companionOf(name)]) await index.dropEnded(each, horizon - keepMs, dropsAtOnce)
+    }
+    const count = index.removed.bodies.length + index.removed.wraps.length
+    if (count > 0) await folder.keepSince(horizon + marginMs)
+    if (count > 0 || progress.horizon > before) await this.#apply(view, index)
+    return count >= dropsAtOnce
+  }
+
+  async #apply({ logs }: ClusterView, { removed }: ContentIndex): Promise<void> {
+    for (const [log, bodies] of Map.groupBy(removed.bodies.splice(0), (body) => body.log)) {
+      const { trail } = await this.#folder.copyOf(logs[log]!)
+      const byLeaf = [...Map.groupBy(bodies, ({ leaf }) => leaf)]
+      await trail.erase(byLeaf.map(([leaf, ofLeaf]) => ({ leaf, commands: ofLeaf.map(({ command }) => command) })))
+    }
+    await this.#folder.wraps.remove(removed.wraps.splice(0))
+    this.#store.set('progress', this.#progress)
+    await this.#store.save()
+  }
+
+  async close(): Promise<void> {
+    await (this.#store as IndexStore | undefined)?.close()
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * Serves `cipherlog backup --follow`. No request reads more than it returns, so the cost does not grow with the log.
+ *
+ * | `GET /backup/follow/…` | answer (follow-answers.ts) |
+ * | --- | --- |
+ * | `heads` | the newest checkpoint of each trail here |
+ * | `leaves/FOLDER/FROM/SIZE` | leaves from an index on, proven against the tree of that size |
+ * | `wraps/GROUP/ID,ID…` | the wraps of these envelopes in a log that serves data here |
+ */
+import { join } from 'node:path'
+import { emptyBytes, encode, fromHex, toHex } from '@cipherlog/core'
+import { group0, type SnapshotLeaf } from '@cipherlog/format'
+import { storedEnvelopeOf } from '@cipherlog/machine'
+import { consistencyProof, inclusionProof } from '@cipherlog/merkle/tree'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
+import type { TrailReader } from '@cipherlog/storage'
+import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
+import { checkpointIn } from '../../pipeline/publish/notes.ts'
+import { olderTrailName } from '../data/older-trails.ts'
+import { followHeads, followLeaves, followWraps, wrapsAskedMax } from './follow-answers.ts'
+import { policyChainAt } from './group-backups.ts'
+
+/** An answer ends with the leaf that reaches this size. */
+const leavesBytes = 2 * 1024 * 1024
+/** On a busy node each read waits for a turn of the event loop. */
+const readsAtOnce = 16
+
+interface FollowSource {
+  readonly dataDir: string
+  readonly groups: Pick<NodeGroups, 'root' | 'find'>
+  readonly trailOf: (folder: string) => TrailReader | undefined
+}
+
+/** @returns undefined if this node does not have the answer. */
+export async function answerFollower(source: FollowSource, path: string): Promise<Uint8Array | undefined> {
+  if (path === 'heads') return readHeads(source)
+  const [, folder, from, size] =
+    /^leaves\/(trail(?:-\d{1,15})?|groups\/[\da-f]{32}\/trail)\/(\d{1,15})\/(\d{1,15})$/.exec(path) ?? []
+  if (folder !== undefined) return readLeaves(source.trailOf(folder), Number(from), Number(size))
+  const [, group, list] = /^wraps\/([\da-f]{32})\/([\da-f]{64}(?:,[\da-f]{64})*)$/.exec(path) ?? []
+  if (group === undefined) return undefined
+  const member = group === toHex(group0) ? source.groups.root : source.groups.find(group)
+  const ids = list!.split(',')
+  // A log that has handed its data over deletes its envelopes, although they are still needed.
+  if (member?.ledger.range === undefined || ids.length > wrapsAskedMax) return undefined
+  return encode(
+    followWraps,
+    ids.map((id) => storedEnvelopeOf(member.state, fromHex(id))?.wraps ?? emptyBytes),
+  )
+}
+
+async function readHeads({ dataDir, groups: { root }, trailOf }: FollowSource): Promise<Uint8Array | undefined> {
+  const note = root.trail.checkpoint()
+  const published = note === undefined ? undefined : checkpointIn(note)
+  if (published === undefined || published.size > root.trail.size) return undefined
+  const directory = [...(root.ledger.directory?.entries ?? [])]
+  const folders = [
+    'trail',
+    ...[...root.olderTrails.keys()].map((generation) => olderTrailName(generation)),
+    ...directory.slice(1).map(({ group }) => `groups/${toHex(group)}/trail`),
+  ]
+  const trails = folders.flatMap((folder) => {
+    const trail = trailOf(folder)
+    return trail === undefined ? [] : [{ folder, size: trail.size, checkpoint: trail.checkpoint() }]
+  })
+  return encode(followHeads, {
+    policyChain: await policyChainAt(join(dataDir, 'trail'), published),
+    batchRecord: await root.trail.readEntry(published.size - 1),
+    path: await inclusionProof(published.size - 1, published.size, (...tile) => root.trail.readTile(...tile)),
+    directory,
+    trails,
+  })
+}
+
+async function readLeaves(trail: TrailReader | undefined, from: number, size: number): Promise<Uint8Array | undefined> {
+  if (trail === undefined || from < trail.trailFrom || from >= size || size > trail.size) return undefined
+  const end = Math.min(size, from - (from % tileWidthMax) + tileWidthMax)
+  const read = async (index: number): Promise<SnapshotLeaf> => {
+    const [entry, signed, body] = await Promise.all([
+      trail.readEntry(index),
+      trail.readSigned(index),
+      trail.readBody(index),
+    ])
+    return { entry, signed, body }
+  }
+  const leaves: SnapshotLeaf[] = []
+  for (let bytes = 0, next = from; next < end && bytes < leavesBytes; next = from + leaves.length) {
+    // Large leaves are read in smaller runs, so that few are read in vain.
+    const fitting = next === from ? 1 : Math.ceil((leavesBytes - bytes) / (bytes / leaves.length))
+    const length = Math.min(readsAtOnce, end - next, fitting, leaves.length + 1)
+    for (const leaf of await Promise.all(Array.from({ length }, (_, i) => read(next + i)))) {
+      if (bytes >= leavesBytes) break
+      leaves.push(leaf)
+      bytes += leaf.entry.length + leaf.signed.length + leaf.body.length
+    }
+  }
+  const consistency = await consistencyProof(from + leaves.length, size, (...tile) => trail.readTile(...tile))
+  return encode(followLeaves, { leaves, consistency })
+}
