@@ -63,9 +63,11 @@ export function addRulesAliases(program: CliCommand): void {
 }
 
 async function showRules(context: Context): Promise<void> {
-  const { rulesVersionMax } = await import('@cipherlog/registry')
+  const { rescueRules, rulesVersionMax } = await import('@cipherlog/registry')
   const current = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.rulesVersion))
   const rows = features.map(([version, adds]) => [version, adds, Number(version) <= current ? 'active' : ''])
+  if (current === rescueRules)
+    rows.push([String(current), 'logs whose ends operators have signed in a rescue', 'active'])
   context.output.result({ rulesVersion: current, rulesVersionMax }, table(['rules', 'adds', ''], rows))
   if (current < rulesVersionMax)
     context.output.note(`Raise them once every replica is updated: \`cipherlog cluster rules ${rulesVersionMax}\``)
