@@ -19,7 +19,6 @@ import { CipherlogError } from '@cipherlog/core'
 import type { RequestedChange } from '../../node-api.ts'
 import { endWhenGone } from '../net/keepalive.ts'
 import { connectToPeerPort, unavailable, type ClusterClientOptions } from '../net/peer-port.ts'
-import { peerTlsKey } from '../net/tls.ts'
 
 /** A change waits until a joint configuration is left. */
 const callMsMax = 30_000
@@ -115,7 +114,7 @@ export async function connectCluster(options: ClusterClientOptions): Promise<Clu
     }
   }
   return {
-    tlsKey: peerTlsKey(socket)!,
+    tlsKey: socket.acceptedKey,
     status: () => call(() => client.status({})),
     changeMembership: ({ changes, transition = 'auto', addresses = [], force = false }) =>
       call(async () => {

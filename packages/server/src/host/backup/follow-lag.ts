@@ -52,8 +52,7 @@ export class FollowLag {
   }
 
   observe(registry: Registry, now: () => number): void {
-    const help =
-      'Age of the oldest write that the continuous backup may lack; absent if none has reported to this node.'
+    const help = 'Age of the oldest write that the continuous backup may lack; NaN if none has reported to this node.'
     scrapedGauge(registry, 'cipherlog_backup_lag_seconds', help, () => {
       const lagMs = this.lagMs(now())
       return lagMs === undefined ? undefined : lagMs / 1000

@@ -25,7 +25,7 @@ export interface ClusterClientOptions {
 export async function connectToPeerPort(
   { address: { host, port }, keys, accept, tunnel }: ClusterClientOptions,
   protocol: 'h2' | typeof forwardingProtocol,
-): Promise<TLSSocket> {
+): Promise<TLSSocket & { readonly acceptedKey: Uint8Array }> {
   const tunnelled = tunnel && { socket: await tunnel(host, port) }
   const identity = pinnedTlsIdentity(keys.tls, `cipherlog-admin-${toHex(keys.peerId)}`)
   return new Promise((resolve, reject) => {
@@ -51,7 +51,8 @@ export async function connectToPeerPort(
         return
       }
       if (socket.alpnProtocol !== protocol) fail(unavailable('it is not a replica of this version'))
-      else resolve(socket)
+      // Node gives a client the peer's certificate only once.
+      else resolve(Object.assign(socket, { acceptedKey: key }))
     })
   })
 }
