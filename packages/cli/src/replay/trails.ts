@@ -8,6 +8,7 @@ import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { auditInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
+import { requireOrdinary } from '../admin/backup/backup-folder.ts'
 import { UsageError } from '../exit-codes.ts'
 import { unlessMissing } from '../files.ts'
 import { TrailUrls, type Trails } from './trail-urls.ts'
@@ -51,6 +52,7 @@ export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy):
   for (const folder of [...(isUrl ? [] : [given]), ...olderFolders, ...groupFolders]) await requireDirectory(folder)
   const isBackup = !isUrl && ['backup.json', 'trail'].every((name) => existsSync(join(given, name)))
   const trail = isBackup ? join(given, 'trail') : given
+  if (!isUrl) await requireOrdinary(dirname(resolve(trail)), 'Audit it with `cipherlog backup test`.')
   const groups = groupFolders.length === 0 && !isUrl ? await groupsBeside(trail) : groupFolders
   const older = olderFolders.length === 0 && !isUrl ? await olderBeside(trail) : olderFolders
   const urls = new TrailUrls(places.onWait, places.verifyCertificate)

@@ -11,6 +11,7 @@ import { Readable } from 'node:stream'
 import { utf8 } from '@cipherlog/core'
 import { writeFileWithHoles } from '@cipherlog/storage'
 import { encrypterTo } from './age-keys.ts'
+import { UsageError } from '../../exit-codes.ts'
 import { unlessMissing } from '../../files.ts'
 
 /** Beside the files of a backup, never encrypted. */
@@ -56,6 +57,15 @@ export async function readManifest(folder: string): Promise<Manifest | undefined
     if (['ENOENT', 'ENOTDIR'].includes(code) || error instanceof SyntaxError) return undefined
     throw error
   }
+}
+
+/** @throws UsageError if only a restore can make the logs of this backup fit together. */
+export async function requireOrdinary(folder: string, advice: string): Promise<void> {
+  const { followed, rescued } = (await readManifest(folder)) ?? {}
+  if ((followed ?? rescued) === undefined) return
+  throw new UsageError(
+    `${folder} is a ${followed ? 'followed' : 'rescued'} backup, whose logs only a restore of the cluster can finish. ${advice}`,
+  )
 }
 
 type Content = AsyncIterable<Uint8Array> | readonly Uint8Array[]

@@ -51,7 +51,7 @@ import {
 import { policyOf, rebuildBackup } from '../backup/rebuild-backup.ts'
 import { endpointsOn, type Endpoint } from '../cluster/create-cluster.ts'
 import { stopRunning } from '../cluster/processes/pid-file.ts'
-import { readManifest } from '../backup/backup-folder.ts'
+import { readManifest, requireOrdinary } from '../backup/backup-folder.ts'
 import { writeRescued } from '../rescue/write-rescued.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
 import { chooseGeneration, recordGeneration } from './generation.ts'
@@ -309,6 +309,11 @@ export async function writeJoinerData(
   const { cluster, rescue } = start.start
   // The backup may be valid and still be another one. The group start identifies the right one.
   const name = await openedBackupAt(await restoredAmong(options.backup, start.start))
+  if ((await readManifest(name))?.followed !== undefined)
+    await requireOrdinary(
+      name,
+      `Name the folder backup.${start.start.generation}, which the restore has left in its cluster directory.`,
+    )
   const backup = await openBackup(name)
   return withScratchTables(async (tables) => {
     const { state, policyChain, machines } = await rebuildBackup(new ReplayStore(tables), backup, {

@@ -193,7 +193,14 @@ async function requireNoMajority(
 
 async function backupOf({ backup }: RestoreOptions): Promise<string | undefined> {
   const { openedBackupAt } = await import('../../admin/backup/decrypted-backup.ts')
-  return backup === undefined ? undefined : openedBackupAt(resolve(backup))
+  const { requireOrdinary } = await import('../../admin/backup/backup-folder.ts')
+  if (backup === undefined) return undefined
+  const folder = await openedBackupAt(resolve(backup))
+  await requireOrdinary(
+    folder,
+    'Name a single backup, or use `cipherlog restore`. `cipherlog backup test` checks this one.',
+  )
+  return folder
 }
 
 interface Target extends LostGroup {
