@@ -163,3 +163,14 @@ tests:
     promql_expr_test:
       - { expr: *firing, eval_time: 25h, exp_samples: [] }
       - { expr: *firing, eval_time: 27h, exp_samples: [{ labels: '{alertname="CipherlogNoBackup"}', value: 1 }] }
+
+  - name: a continuous backup counts as a backup, until it falls behind on all nodes
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cipherlog",instance="a"}', values: '1x12' }
+      - { series: 'cipherlog_backup_timestamp_seconds{job="cipherlog",instance="a"}', values: '0x12' }
+      - { series: 'cipherlog_backup_lag_seconds{job="cipherlog",instance="a"}', values: '2x6 60+60x5' }
+      - { series: 'cipherlog_backup_lag_seconds{job="cipherlog",instance="b"}', values: '0+60x12' }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 5m, exp_samples: [] }
+      - { expr: *firing, eval_time: 10m, exp_samples: [{ labels: '{alertname="CipherlogBackupBehind"}', value: 1 }] }

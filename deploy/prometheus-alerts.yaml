@@ -151,9 +151,19 @@ groups:
       - alert: CipherlogNoBackup
         # `backup-late` learns the schedule from two backups, so it misses a job that has worked once or never.
         expr: |
-          time() - max by (job) (cipherlog_backup_timestamp_seconds) > 31 * 86400 or max by (job) (cipherlog_backup_timestamp_seconds) == 0
+          (time() - max by (job) (cipherlog_backup_timestamp_seconds) > 31 * 86400 or max by (job) (cipherlog_backup_timestamp_seconds) == 0)
+          unless on (job) cipherlog_backup_lag_seconds < 300
         for: 26h
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has no backup, or none from the last month.'
           action: 'Check that the job that runs `cipherlog backup` starts, and read its log.'
+
+      - alert: CipherlogBackupBehind
+        # A node that the follower cannot reach has an older report. A node without any report has NaN.
+        expr: min by (job) (cipherlog_backup_lag_seconds >= 0) > 30
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The continuous backup of {{ $labels.job }} has fallen behind.'
+          action: 'Check the log of `cipherlog backup --follow`: `journalctl -u cipherlog-follow`.'

@@ -38,11 +38,11 @@ async function json<T>(...args: string[]): Promise<T> {
   return JSON.parse(out) as T
 }
 
-test('systemd finds nothing wrong with the units of the timer', async () => {
+test('systemd finds nothing wrong with the units of the backups', async () => {
   const installed = join(folder, 'cipherlog')
   await writeFile(installed, '#!/bin/sh\n')
   await chmod(installed, 0o755)
-  const files = ['cipherlog-backup.service', 'cipherlog-backup.timer']
+  const files = ['cipherlog-backup.service', 'cipherlog-backup.timer', 'cipherlog-follow.service']
   for (const name of files) {
     const text = await readFile(join(root, 'deploy', name), 'utf8')
     await writeFile(join(folder, name), text.replace('ExecStart=cipherlog', `ExecStart=${installed}`))

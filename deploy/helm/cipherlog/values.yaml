@@ -51,6 +51,20 @@ backup:
   resources:
     requests: { cpu: 100m, memory: 512Mi }
 
+# A continuous backup, on a volume of its own.
+follow:
+  enabled: false
+  # How long it keeps values and wraps that the cluster has dropped.
+  history: 7d
+  size: 100Gi
+  className: ''
+  # A claim to use instead of a new one. It must be mountable on the machine of the first pod.
+  existingClaim: ''
+  # Runs the pod RELEASE-followed, from which you can copy the folder while `enabled` is false.
+  reader: false
+  resources:
+    requests: { cpu: 200m, memory: 512Mi }
+
 # A PodMonitor and a PrometheusRule for the Prometheus Operator.
 monitoring:
   # true, false, or auto: if Kubernetes knows these kinds.
