@@ -35,6 +35,7 @@ export const tour: readonly Step[] = [
   { op: 'underRule', by, call: 'put', name: 'ada', subject: 'bob' },
   { op: 'importUnderRule', name: 'bob' },
   { op: 'merge', by, device: 'phone', add: 'milk' },
+  { op: 'followBackup', history: '0s', killedAfter: 40 },
   { op: 'groupsOn' },
   { op: 'split', group: 0 },
   { op: 'move', group: 0, node: 0 },
@@ -65,6 +66,7 @@ export const tour: readonly Step[] = [
   { op: 'backup' },
   { op: 'delete', ...ada },
   { op: 'eraseSubject', by, subject: 'bob' },
+  { op: 'followBackup' },
   { op: 'restore' },
   { op: 'backup' },
   { op: 'mergeGroups', group: 0 },
@@ -99,6 +101,7 @@ export const tour: readonly Step[] = [
   { op: 'erase', ...ada },
   { op: 'untilErased' },
   disclose,
+  { op: 'followBackup', restores: true },
   { op: 'idle' },
 ]
 

@@ -8,6 +8,7 @@ import { disclosing } from './disclosing.ts'
 import { dishonest } from './dishonest.ts'
 import { erasing } from './erasing.ts'
 import { exporting } from './exporting.ts'
+import { followedBackups } from './followed-backups.ts'
 import { following } from './following.ts'
 import { indexes } from './indexes.ts'
 import { keys } from './keys.ts'
@@ -40,7 +41,7 @@ const ofApplications = [
   agent,
 ]
 const ofOutsiders = [disclosing, exporting, dishonest]
-const ofOperators = [keys, custody, rights, rescues, access, cluster, nodes, trailIndex, backups]
+const ofOperators = [keys, custody, rights, rescues, access, cluster, nodes, trailIndex, backups, followedBackups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
   [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) =>
