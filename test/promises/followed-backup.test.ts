@@ -34,7 +34,7 @@ test('every write older than ten seconds returns, and the total of the accounts 
   const { log, directory } = cluster
   const startFollower = () => {
     const args = ['--dir', directory, 'backup', followed, '--follow', '--node', '1']
-    const child = spawn(process.execPath, [join(root, 'packages/cli/src/main.ts'), ...args], {
+    const child = spawn(process.execPath, [join(root, 'packages/cli/bin/cipherlog.js'), ...args], {
       stdio: ['ignore', 'ignore', 'inherit'],
     })
     const exited = once(child, 'exit')

@@ -101,7 +101,7 @@ async function followUntilRestore(
         )
       const isOlder = found !== undefined && found.policy.generation < (folder.manifest.followed.generation ?? 0)
       if (isOlder) warn('The nodes that answer are from before a restore that the backup has, so they are ignored.')
-      const view = isOlder ? undefined : found
+      const view = isOlder || (found && isStale(folder, found)) ? undefined : found
       if (view === undefined || lacksNode(view, nodes)) nodes.reconnect()
       if (view !== undefined && isRestored(folder, view)) return 'restored'
       const isSettled = view === undefined || (await rounds.run(view, { round, time }))
@@ -153,6 +153,10 @@ const lacksNode = ({ logs }: ClusterView, { all }: Nodes): boolean =>
     ({ end, members }) =>
       !end && members.members.some(({ tlsKey }) => !all.some((node) => equalBytes(node.tlsKey, tlsKey))),
   )
+
+/** The view of a node that lags may lack logs that the folder has. */
+const isStale = ({ manifest: { followed } }: FollowedFolder, { policy, root, rootNote }: ClusterView): boolean =>
+  policy.generation === followed.generation && rootNote.size < (followed.copied[root.folder]?.size ?? 0)
 
 /** Whether operators have restored the cluster, or have ended a group before the end of its copy. */
 function isRestored(folder: FollowedFolder, { policy, logs }: ClusterView): boolean {

@@ -11,7 +11,9 @@ export interface Claim extends FollowHeads {
 /** This is also more than a run of leaves that ends with the largest leaf. */
 const answerBytesMax = namedFileBytesMax
 const answerMsMax = 30_000
-/** A round does not wait longer for the slower nodes. A node that takes longer for any answer is then asked last. */
+/** The limit for leaves and wraps that another node could send. A node that is already asked last gets the full time. */
+const firstTryMsMax = 5_000
+/** A round does not wait longer for a minority. A node that takes longer for any answer is then asked last. */
 const slowMs = 1_500
 const distrustMs = 60_000
 const reconnectMs = { min: 2_000, max: 15_000 }
@@ -62,15 +64,18 @@ export class Nodes {
   /** The heads of the nodes that answer in time. */
   async claims(): Promise<Claim[]> {
     const claims: Claim[] = []
+    const majority = Promise.withResolvers<void>()
     const asked = this.all
       .filter((node) => !this.#waitedFor.has(node))
       .map(async (node) => {
         this.#waitedFor.add(node)
         const heads = await this.ask(node, 'heads', followHeads).finally(() => this.#waitedFor.delete(node))
         if (heads !== undefined) claims.push({ ...heads, node })
+        if (claims.length > this.#open.size / 2) majority.resolve()
       })
     let timer: NodeJS.Timeout | undefined
-    await Promise.race([Promise.all(asked), new Promise((resolve) => (timer = setTimeout(resolve, slowMs)))])
+    const waited = new Promise((resolve) => (timer = setTimeout(resolve, slowMs)))
+    await Promise.race([Promise.all(asked), Promise.all([majority.promise, waited])])
     clearTimeout(timer)
     return [...claims]
   }
@@ -83,8 +88,7 @@ export class Nodes {
   /** The order in which to ask. It rotates, so that the nodes share the work. */
   inTurn(nodes: readonly FollowedNode[]): FollowedNode[] {
     const first = this.#turn++ % Math.max(1, nodes.length)
-    const rank = (node: FollowedNode): number =>
-      Number((this.#askedLastUntil.get(keyOf(node)) ?? 0) > performance.now())
+    const rank = (node: FollowedNode): number => Number(this.#isAskedLast(node))
     return [...nodes.slice(first), ...nodes.slice(0, first)].sort((a, b) => rank(a) - rank(b))
   }
 
@@ -102,7 +106,8 @@ export class Nodes {
   async request(node: FollowedNode, path: string, options?: { readonly method: 'POST' }) {
     if (this.#open.get(keyOf(node)) !== node) return undefined
     const start = performance.now()
-    const timer = setTimeout(() => node.close(), answerMsMax)
+    const isFirstTry = /^\/follow\/(?:leaves|wraps)\//.test(path) && this.#open.size > 1 && !this.#isAskedLast(node)
+    const timer = setTimeout(() => node.close(), isFirstTry ? firstTryMsMax : answerMsMax)
     try {
       const { status, body } = await node.backup(path, options)
       const pieces: Uint8Array[] = []
@@ -131,6 +136,10 @@ export class Nodes {
       this.#warn(`${nameOf(node)} has sent data that is not valid, which was ignored: ${message}`)
       this.#askLast(node)
     })
+  }
+
+  #isAskedLast(node: FollowedNode): boolean {
+    return (this.#askedLastUntil.get(keyOf(node)) ?? 0) > performance.now()
   }
 
   #askLast(node: FollowedNode): void {

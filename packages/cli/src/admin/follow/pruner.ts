@@ -103,8 +103,7 @@ export class Pruner {
   async run(view: ClusterView, mustStop: (since: number) => boolean): Promise<boolean> {
     const start = performance.now()
     const folder = this.#folder
-    // The view of a node that lags may lack logs that the index knows.
-    if (view.rootNote.size < (folder.committedOf(view.root)?.size ?? Infinity)) return false
+    if (folder.committedOf(view.root) === undefined) return false
     const index = new ContentIndex(this.#store, view.logs)
     for (const log of view.logs) {
       const progress = (this.#progress.logs[log.number] ??= { size: 0, subjects: [] })

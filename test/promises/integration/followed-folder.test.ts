@@ -1,0 +1,163 @@
+/** `backup --follow` against nodes in this process, of which one may alter its answers. */
+import { readdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { decode, emptyBytes, encode, plainBytes } from '@cipherlog/core'
+import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
+import { connectCluster, cosignerMemberOf, followLeaves, followWraps, readNodeKeys } from '@cipherlog/server'
+import { bodiesOfLeaf, bundleOfLeaf, openFileTrail, zeroedInLeaf } from '@cipherlog/storage'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { readManifest } from '../../../packages/cli/src/admin/backup/backup-folder.ts'
+import { followCluster, type FollowOptions } from '../../../packages/cli/src/admin/follow/follow-cluster.ts'
+import type { FollowedNode } from '../../../packages/cli/src/admin/follow/nodes.ts'
+import { openTrails } from '../../../packages/cli/src/replay/trails.ts'
+import { createWorld, type World } from '../../support/world.ts'
+
+/** Returns other bytes, or a status. */
+type Lie = (path: string, bytes: Uint8Array) => Uint8Array | number
+const honest: Lie = (_, bytes) => bytes
+
+let world: World
+beforeAll(async () => {
+  world = await createWorld({ nodes: 3 })
+  for (const name of ['ada', 'bob', 'eve']) await world.log.kv('orders').put(name, name, { subject: name })
+})
+afterAll(() => world.close())
+
+const pathOf = (name: string): string => join(world.cluster.directory, name)
+
+async function connectTo(lie: Lie, i: number): Promise<FollowedNode> {
+  const keys = await readNodeKeys(pathOf(`${i + 1}/node.keys`))
+  const address = world.cluster.replicas[i]!.node!.peersAddress
+  const client = await connectCluster({ address, keys, accept: [cosignerMemberOf(keys).tlsKey] })
+  return {
+    ...client,
+    async backup(path, options) {
+      const answer = await client.backup(path, options)
+      if (answer.status !== 200) return answer
+      const told = lie(path, plainBytes(await buffer(answer.body)))
+      return typeof told === 'number'
+        ? { ...answer, status: told, body: Readable.from([]) }
+        : { ...answer, body: Readable.from([told]) }
+    },
+  }
+}
+
+/** @param lies - one for each node that can be reached. */
+function follow(name: string, lies = [honest, honest, honest], options: Partial<FollowOptions> = {}): Promise<void> {
+  return followCluster(pathOf(name), {
+    cluster: world.log.cluster,
+    connect: () => Promise.all(lies.map(connectTo)),
+    once: true,
+    signal: new AbortController().signal,
+    onCurrent() {},
+    warn() {},
+    ...options,
+  })
+}
+
+/** Follows only the first node, for a few rounds. */
+function followAlone(name: string, lie: Lie): Promise<void> {
+  const stop = new AbortController()
+  let rounds = 0
+  const counted: Lie = (path, bytes) => (path.endsWith('heads') && ++rounds > 2 && stop.abort(), lie(path, bytes))
+  return follow(name, [counted], { once: false, signal: stop.signal })
+}
+
+/** For each value in order whether its body is there, and the number of wraps. */
+async function contentOf(name: string) {
+  const { size } = (await readManifest(pathOf(name)))!.logs[0]!
+  const trail = await openFileTrail(pathOf(`${name}/trail`), size)
+  const bodies: boolean[] = []
+  for (let leaf = 0; leaf < size; leaf++) {
+    const bundle = bundleOfLeaf({ entry: await trail.readEntry(leaf), signed: await trail.readSigned(leaf) })
+    if (bundle?.heads.some(({ op }) => op === 'put') !== true) continue
+    const body = await trail.readBody(leaf)
+    const zeroed = zeroedInLeaf(bundle, body)
+    bodiesOfLeaf(bundle, body, undefined, zeroed)
+    bodies.push(zeroed.length === 0)
+  }
+  await trail.close()
+  const files = await Promise.all(
+    (await readdir(pathOf(`${name}/envelopes`))).map((file) => readFile(pathOf(`${name}/envelopes/${file}`))),
+  )
+  return {
+    bodies,
+    wraps: files.flatMap((file) => decode(backedUpEnvelopes, plainBytes(file), backedUpEnvelopesBytesMax)).length,
+  }
+}
+
+const inLeaves =
+  (part: 'entry' | 'signed' | 'body', alter: (bytes: Uint8Array) => Uint8Array): Lie =>
+  (path, bytes) => {
+    if (!path.includes('/leaves/')) return bytes
+    const { leaves, consistency } = decode(followLeaves, bytes, bytes.length)
+    const altered = leaves.map((leaf) => (leaf.body.length === 0 ? leaf : { ...leaf, [part]: alter(leaf[part]) }))
+    return encode(followLeaves, { consistency, leaves: altered })
+  }
+const inWraps =
+  (alter: (bytes: Uint8Array) => Uint8Array): Lie =>
+  (path, bytes) =>
+    path.includes('/wraps/') ? encode(followWraps, decode(followWraps, bytes, bytes.length).map(alter)) : bytes
+const flip = (bytes: Uint8Array): Uint8Array => bytes.with(-1, bytes.at(-1)! ^ 1)
+
+test.concurrent.each<[string, Lie]>([
+  ['alters a verdict', inLeaves('entry', flip)],
+  ['alters a signature', inLeaves('signed', flip)],
+  ['alters a body', inLeaves('body', flip)],
+  ['serves zeros for bodies', inLeaves('body', (bytes) => new Uint8Array(bytes.length))],
+  ['alters wraps', inWraps(flip)],
+  ['denies wraps', inWraps(() => emptyBytes)],
+])('nothing is taken from a node that %s, and the others supply it', async (name, lie) => {
+  await follow(`published before it ${name}`)
+  await followAlone(name, lie)
+  expect((await readManifest(pathOf(name)))!.logs).toEqual([])
+  await follow(name, [lie, honest, honest])
+  expect(await contentOf(name)).toEqual({ bodies: [true, true, true], wraps: 3 })
+})
+
+test('a node that repeats an old checkpoint neither freezes the folder nor makes it look current', async () => {
+  await follow('frozen')
+  let first: Uint8Array | undefined
+  const frozen: Lie = (path, bytes) => (path.endsWith('heads') ? (first ??= bytes) : bytes)
+  const { time } = (await readManifest(pathOf('frozen')))!
+  await followAlone('frozen', frozen)
+  expect((await readManifest(pathOf('frozen')))!.time).toBe(time)
+  await (await world.log.kv('orders').put('ada', 'again', { subject: 'ada' })).receipt()
+  await follow('frozen', [frozen, honest, honest])
+  expect((await contentOf('frozen')).bodies).toHaveLength(4)
+})
+
+test('erasures remove bodies and wraps, also without the index, and a new folder does without them', async () => {
+  await follow('erased')
+  await rm(pathOf('erased/.index'), { recursive: true })
+  await world.log.kv('orders').erase('bob')
+  await world.log.eraseSubject('eve')
+  for (const name of ['erased', 'late']) {
+    await follow(name)
+    expect(await contentOf(name)).toEqual({ bodies: [true, false, false, true], wraps: 2 })
+  }
+})
+
+test('a replaced value stays for the period of history, and then goes', async () => {
+  await follow('history')
+  await world.operator.submit({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
+  await follow('history', undefined, { historyMs: 3_600_000 })
+  expect((await contentOf('history')).bodies).toEqual([true, false, false, true])
+  // A negative period stands for time that has passed.
+  await follow('history', undefined, { historyMs: -3_600_000 })
+  expect((await contentOf('history')).bodies).toEqual([false, false, false, true])
+})
+
+test('it refuses older nodes, a folder with other files, and the folder of another cluster', async () => {
+  await expect(follow('old', [() => 404])).rejects.toThrow('before 0.3.0')
+  await expect(follow('1')).rejects.toThrow('neither empty nor a followed backup')
+  await expect(follow('old', [], { cluster: new Uint8Array(32) })).rejects.toThrow('another cluster')
+})
+
+test('an audit refuses a followed folder, and names the command that checks it', async () => {
+  await follow('audited')
+  for (const trail of [pathOf('audited'), pathOf('audited/trail')])
+    await expect(openTrails({ trail }, world.cluster.trustPolicy)).rejects.toThrow('cipherlog backup test')
+})
