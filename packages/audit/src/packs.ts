@@ -61,12 +61,27 @@ export function tableUpTo(table: Uint8Array, fileBytes: number): Uint8Array {
   return earlier
 }
 
-/** The first `leaves` leaves of tile `index`'s pack; undefined, with a problem, if it is malformed. */
+/** A crash can leave a table that names missing data, or data that no slot names. The slots before that are still whole. */
+function wholePartOf(table: Uint8Array, fileBytes: number): { table: Uint8Array; fileBytes: number } {
+  const whole = tableUpTo(table, fileBytes)
+  let end = packTableBytes
+  for (let at = 0; at < packTableBytes; at += 8) {
+    if (readU32(whole, at) === end) end += readU32(whole, at + 4)
+    else whole.fill(0, at, at + 8)
+  }
+  return { table: whole, fileBytes: end }
+}
+
+/**
+ * The first `leaves` leaves of tile `index`'s pack; undefined, with a problem, if it is malformed.
+ * @param mayBeTorn - leaves that a crash has torn are empty instead. The caller must check their digests.
+ */
 export async function openPack(
   reader: TrailReader,
   kind: 'bundle' | 'body',
   index: number,
   leaves: number,
+  mayBeTorn = false,
 ): Promise<Pack | 'missing' | undefined> {
   const path = kind === 'bundle' ? bundlePath(index) : bodyPath(index)
   const { remarks } = reader
@@ -85,8 +100,11 @@ export async function openPack(
     return undefined
   }
   const table = await reader.range(path, 0, packTableBytes)
-  const parsed =
-    table && remarks.attempt(path, () => parsePackTable(table, { fileBytes, leaves, slotBytesMax: slotBytesMax[kind] }))
+  if (table === undefined) return undefined
+  const part = mayBeTorn ? wholePartOf(table, fileBytes) : { table, fileBytes }
+  const parsed = remarks.attempt(path, () =>
+    parsePackTable(part.table, { fileBytes: part.fileBytes, leaves, slotBytesMax: slotBytesMax[kind] }),
+  )
   if (parsed === undefined) return undefined
   if (parsed.usedBeyond) {
     const message = `The data after the ${leaves} leaves under the checkpoint is not covered yet.`

@@ -18,9 +18,10 @@ export async function* readLeaves(
   reader: TrailReader,
   index: number,
   records: readonly Uint8Array[],
+  mayBeTorn = false,
 ): AsyncGenerator<TrailLeaf[], void> {
-  const bundles = await openPack(reader, 'bundle', index, records.length)
-  const bodies = await openPack(reader, 'body', index, records.length)
+  const bundles = await openPack(reader, 'bundle', index, records.length, mayBeTorn)
+  const bodies = await openPack(reader, 'body', index, records.length, mayBeTorn)
   if (bundles === undefined || bundles === 'missing' || bodies === undefined) return
   const packs = bodies === 'missing' ? [bundles] : [bundles, bodies]
   for (const [from, to] of runsOf(packs, records.length)) {

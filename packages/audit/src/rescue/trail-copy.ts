@@ -75,7 +75,7 @@ export class TrailCopy {
     if (this.#open?.tile !== tile || index < this.#open.next - this.#open.run.length) {
       this.#open = {
         tile,
-        runs: readLeaves(this.#reader, tile, await this.#records(tile)),
+        runs: readLeaves(this.#reader, tile, await this.#records(tile), true),
         run: [],
         next: tile * tileWidthMax,
       }
