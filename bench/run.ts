@@ -38,6 +38,7 @@ import { toJson, toMarkdown, type Report } from './report.ts'
 import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
+import { follow } from './size/follow.ts'
 import { growth } from './size/growth.ts'
 import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
@@ -80,6 +81,7 @@ const benches: readonly Bench[] = [
   failover,
   wal,
   audit,
+  follow,
   memory,
   fhe,
   sums,
