@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
 import { openAdmin } from '@cipherlog/cli/cluster'
 import { Cipherlog } from '@cipherlog/client'
@@ -73,6 +74,7 @@ test('every write older than ten seconds returns, and the total of the accounts 
       repeat(async (n) => {
         await log.kv(bank).put(`put-${n}`, `put-${n}`, { ...calls, subject: `person-${n >> 3}` })
         puts.push({ bank, name: `put-${n}`, at: Date.now() })
+        await sleep(50)
       }),
     ),
     repeat(async () => {

@@ -7,7 +7,7 @@ import { decode, emptyBytes, encode, plainBytes } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
 import { connectCluster, cosignerMemberOf, followLeaves, followWraps, readNodeKeys } from '@cipherlog/server'
 import { bodiesOfLeaf, bundleOfLeaf, openFileTrail, zeroedInLeaf } from '@cipherlog/storage'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { readManifest } from '../../../packages/cli/src/admin/backup/backup-folder.ts'
 import { followCluster, type FollowOptions } from '../../../packages/cli/src/admin/follow/follow-cluster.ts'
 import type { FollowedNode } from '../../../packages/cli/src/admin/follow/nodes.ts'
@@ -140,14 +140,16 @@ test('erasures remove bodies and wraps, also without the index, and a new folder
   }
 })
 
-test('a replaced value stays for the period of history, and then goes', async () => {
+test('replaced values and wraps stay for the period of history, and then go', async () => {
   await follow('history')
+  await world.operator.rotateKey({ keyset: world.keysets.values, readers: [world.keyring], graceMs: 0 })
+  expect(await world.log.rewrap(world.keysets.values)).toMatchObject({ done: 2 })
   await world.operator.submit({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
   await follow('history', undefined, { historyMs: 3_600_000 })
-  expect((await contentOf('history')).bodies).toEqual([true, false, false, true])
+  expect(await contentOf('history')).toEqual({ bodies: [true, false, false, true], wraps: 4 })
   // A negative period stands for time that has passed.
   await follow('history', undefined, { historyMs: -3_600_000 })
-  expect((await contentOf('history')).bodies).toEqual([false, false, false, true])
+  expect(await contentOf('history')).toEqual({ bodies: [false, false, false, true], wraps: 2 })
 })
 
 test('it refuses older nodes, a folder with other files, and the folder of another cluster', async () => {
@@ -160,4 +162,26 @@ test('an audit refuses a followed folder, and names the command that checks it',
   await follow('audited')
   for (const trail of [pathOf('audited'), pathOf('audited/trail')])
     await expect(openTrails({ trail }, world.cluster.trustPolicy)).rejects.toThrow('cipherlog backup test')
+})
+
+test('the other logs are copied while no node serves one group, and the lag shows it', async () => {
+  await world.operator.enableGroups({})
+  await world.log.kv('orders').put('zoe', 1)
+  await follow('down')
+  const manifest = async () => (await readManifest(pathOf('down')))!
+  const sizes = async () =>
+    (await manifest()).logs.toSorted((a, b) => a.folder.length - b.folder.length).map(({ size }) => size)
+  const [{ time }, [ofRoot, ofGroup]] = [await manifest(), await sizes()]
+  await (await world.log.kv('orders').put('zoe', 2)).receipt()
+  await world.operator.rotateKey({ keyset: world.keysets.values, readers: [world.keyring], graceMs: 0 })
+  let isDown = true
+  const lie: Lie = (path, bytes) => (isDown && path.includes('/groups/') ? 409 : bytes)
+  const stop = new AbortController()
+  const following = follow('down', [lie, lie, lie], { once: false, signal: stop.signal })
+  onTestFinished(() => (stop.abort(), following))
+  await expect.poll(async () => (await sizes())[0]).toBeGreaterThan(ofRoot!)
+  expect([(await manifest()).time, (await sizes())[1]]).toEqual([time, ofGroup])
+  isDown = false
+  await expect.poll(async () => (await manifest()).time).toBeGreaterThan(time)
+  expect((await sizes())[1]).toBeGreaterThan(ofGroup!)
 })

@@ -459,7 +459,8 @@ async function* frames(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Arr
   if (bytes > 0) throw new CipherlogError('ERR_UNAVAILABLE', 'The wrapped keys ended too early; try again.')
 }
 
-async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+/** Runs a few items at a time, and ends only when none runs any more. */
+export async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
   let next = 0
   const worker = async (): Promise<void> => {
     try {

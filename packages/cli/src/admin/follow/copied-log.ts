@@ -119,9 +119,10 @@ export class CopiedLog {
 
   /** Makes all leaves durable. */
   async sync(): Promise<CopyProgress> {
-    const { size, peaks } = this.tree
+    // Further leaves may be appended during the flush.
+    const [{ size, peaks }, facts] = [this.tree, { ...this.facts }]
     if (size > this.#syncedSize) await this.trail.flush({ sync: true })
     this.#syncedSize = size
-    return { size, peaks: peaks.map((peak) => toBase64(peak)), facts: { ...this.facts } }
+    return { size, peaks: peaks.map((peak) => toBase64(peak)), facts }
   }
 }

@@ -10,6 +10,8 @@ import { Pruner } from './pruner.ts'
 import { Rounds } from './rounds.ts'
 
 const roundMs = 1_000
+/** Busy groups take turns to publish, up to ten seconds apart. The follower asks all of them in every second round. */
+const publishEveryMs = 1_500
 const retryMs = 100
 /** Pruning continues in the next round after this time, so that it does not hold up new writes. */
 const pruneMsMax = 2_000
@@ -90,6 +92,7 @@ async function followUntilRestore(
   const startedAt = Date.now()
   let state: 'starting' | 'current' | 'behind' = 'starting'
   let waitedMs = 0
+  let publishAt = 0
   try {
     for (let round = 1; !signal.aborted; round++) {
       const [time, start] = [Date.now(), performance.now()]
@@ -104,6 +107,10 @@ async function followUntilRestore(
       const view = isOlder || (found && isStale(folder, found)) ? undefined : found
       if (view === undefined || lacksNode(view, nodes)) nodes.reconnect()
       if (view !== undefined && isRestored(folder, view)) return 'restored'
+      if (view !== undefined && view.logs.at(-1) !== view.root && start >= publishAt) {
+        publishAt = start + publishEveryMs
+        for (const node of nodes.all) void nodes.request(node, '/follow/publish', { method: 'POST' })
+      }
       const isSettled = view === undefined || (await rounds.run(view, { round, time }))
       const lagMs = Math.max(0, Date.now() - (folder.manifest.time || startedAt))
       // A first copy that is restarted again and again must not look like a backup.

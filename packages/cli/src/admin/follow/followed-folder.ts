@@ -10,6 +10,7 @@ import { decode, toBase64, toHex } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { UsageError } from '../../exit-codes.ts'
 import { BackupFolder, manifestName, readManifest, syncDirectory, type Manifest } from '../backup/backup-folder.ts'
+import { inParallel } from '../backup/fetch-backup.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
 import { CopiedLog, type CopyProgress } from './copied-log.ts'
 import { WrapFiles } from './wrap-files.ts'
@@ -95,7 +96,7 @@ export class FollowedFolder {
   /** Makes the copied leaves durable, so that the next run continues after them. */
   async saveProgress({ policy: { generation } }: ClusterView): Promise<void> {
     const copied = { ...this.manifest.followed.copied }
-    for (const [folder, copy] of this.#logs) copied[folder] = await copy.sync()
+    await inParallel([...this.#logs], async ([folder, copy]) => void (copied[folder] = await copy.sync()))
     await this.#write({}, { generation, copied })
   }
 
@@ -105,12 +106,12 @@ export class FollowedFolder {
     if (!existsSync(join(this.path, 'genesis.cbor')))
       await this.add('genesis.cbor', decode(policyChain, view.policyChain)[0])
     const logs = new Map(this.manifest.logs.map((log) => [log.folder, log]))
-    for (const [log, { text: checkpoint, size }] of notes) {
+    await inParallel([...notes], async ([log, { text: checkpoint, size }]) => {
       const { trail } = await this.copyOf(log)
       if (size === trail.size && checkpoint !== trail.checkpoint())
         await trail.publish({ checkpoint, size, policyChain: view.policyChain })
       logs.set(log.folder, { folder: log.folder, origin: log.origin, size: trail.size, checkpoint })
-    }
+    })
     const chain = notes.has(view.root) ? { policyChain: toBase64(view.policyChain) } : {}
     const keptSince = this.manifest.followed.keptSince || Date.now()
     await this.#write({ time, logs: [...logs.values()] }, { ...chain, keptSince, instead: undefined })

@@ -21,7 +21,6 @@ import {
 } from '@cipherlog/format'
 import { settleLeaf } from '@cipherlog/format/rescue'
 import { eraseOperation } from '@cipherlog/machine'
-import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { companionOf, decodeKeyEvent } from '@cipherlog/registry'
 import { bundleOfLeaf, createLevelStateStore } from '@cipherlog/storage'
 import type { ClusterView, KnownLog } from './cluster-view.ts'
@@ -30,8 +29,10 @@ import { kindOf } from './copied-log.ts'
 import { indexName, type FollowedFolder } from './followed-folder.ts'
 import { IndexStore, sortable } from './index-store.ts'
 
-/** Limits the memory and the time of one step. */
+/** These limit the memory and the time of one step. */
 const dropsAtOnce = 20_000
+const readsAtOnce = 32
+const unsavedLeavesMax = 512
 /** A restore to a time can step back by some seconds, so content stays this much longer than announced. */
 const marginMs = 10_000
 
@@ -105,25 +106,34 @@ export class Pruner {
     const folder = this.#folder
     if (folder.committedOf(view.root) === undefined) return false
     const index = new ContentIndex(this.#store, view.logs)
+    let unsaved = 0
     for (const log of view.logs) {
       const progress = (this.#progress.logs[log.number] ??= { size: 0, subjects: [] })
       for (const size = folder.committedOf(log)?.size ?? 0; progress.size < size;) {
-        if (mustStop(start)) return false
+        if (mustStop(start)) return this.#apply(view, index).then(() => false)
         const { trail } = await folder.copyOf(log)
+        const read = async (leaf: number) => ({
+          entry: await trail.readEntry(leaf),
+          signed: await trail.readSigned(leaf),
+        })
+        const length = Math.min(readsAtOnce, size - progress.size)
         let time = 0
-        for (const end = Math.min(size, progress.size + tileWidthMax); progress.size < end; progress.size++) {
-          const entry = await trail.readEntry(progress.size)
-          if (kindOf(entry) === leafKinds.batchRecord) {
-            time = decode(batchRecord, entry).logTime
+        for (const leaf of await Promise.all(Array.from({ length }, (_, i) => read(progress.size + i)))) {
+          if (kindOf(leaf.entry) === leafKinds.batchRecord) {
+            time = decode(batchRecord, leaf.entry).logTime
             for (const subject of progress.subjects.splice(0)) await index.eraseSubject(log.number, subject)
-          } else await this.#see(view, index, log, { entry, signed: await trail.readSigned(progress.size) })
+          } else await this.#see(view, index, log, leaf)
+          progress.size++
         }
-        this.#store.mark(`time ${sortable(time)}`)
+        if (time > 0) this.#store.mark(`time ${sortable(time)}`)
         if (this.#mustRebuild)
           return this.#rebuild(this.#progress.limited).then(() => this.run(view, () => mustStop(start)))
+        if ((unsaved += length) < unsavedLeavesMax) continue
         await this.#apply(view, index)
+        unsaved = 0
       }
     }
+    if (unsaved > 0) await this.#apply(view, index)
     while (await this.#dropOld(view, index)) if (mustStop(start)) return false
     return true
   }

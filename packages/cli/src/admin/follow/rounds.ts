@@ -5,6 +5,7 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { inParallel } from '../backup/fetch-backup.ts'
 import { filesOfCircuit, findFiles, pathsOf } from '../backup/named-files.ts'
 import {
   headOf,
@@ -64,11 +65,11 @@ export class Rounds {
     const notes = new Map<KnownLog, Note>()
     const open = view.logs.filter((log) => log.end === undefined || folder.committedOf(log)?.size !== log.end.treeSize)
     const moved: KnownLog[] = []
-    for (const log of open) {
+    await inParallel(open, async (log) => {
       const { note, isAhead } = await this.#copy(view, log, moment)
       if (note !== undefined) notes.set(log, note)
       if (isAhead) moved.push(log)
-    }
+    })
     await this.#copyFiles(view)
     await this.#keepFitting(view, notes)
     const isFirst = folder.manifest.logs.length === 0
@@ -116,6 +117,8 @@ export class Rounds {
       await folder.wraps.add(log.number, tree.size, run.envelopes)
       await copy.append(log, run.leaves)
       if (performance.now() - this.#savedAt < saveEveryMs) continue
+      // This keeps the copies of other logs from saving at the same time.
+      this.#savedAt = Infinity
       await folder.saveProgress(view)
       this.#savedAt = performance.now()
     }

@@ -12,6 +12,7 @@
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
  * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
  * | `GET /backup/follow/…` | see follow-source.ts |
+ * | `POST /backup/follow/publish` | closes the open batches of the logs that this node leads |
  * | `POST /backup/follow/lag/MILLISECONDS` | records the lag of a followed backup |
  */
 import { stat } from 'node:fs/promises'
@@ -97,6 +98,10 @@ export class BackupSource {
     const [, lagMs] = /^follow\/lag\/(\d{1,15})$/.exec(path ?? '') ?? []
     if (method === 'POST' && lagMs !== undefined) {
       await this.#options.onLag(Number(lagMs))
+      return { status: 204 }
+    }
+    if (method === 'POST' && path === 'follow/publish') {
+      for (const { replica } of this.#options.groups.members) replica.markRequested()
       return { status: 204 }
     }
     if (method !== 'GET') return notFound
