@@ -88,6 +88,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'eraseSubject',
     'restore',
   ],
+  disasters: ['rescue', 'restoreUntil', 'backup', 'split', 'mergeGroups', 'transaction', 'erase', 'eraseSubject'],
   time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 

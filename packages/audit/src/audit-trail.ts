@@ -5,7 +5,7 @@
  * There are two passes. The first reads every file and finds changes in single files. The second does not rely on the
  * first: it computes every leaf record from the signed bytes, and must arrive at the signed root.
  */
-import { CipherlogError, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
+import { CipherlogError, concatBytes, emptyBytes, encode, equalBytes, invariant, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import { policyChain as policyChainCodec, type Seen, type TrustPolicy } from '@cipherlog/format'
@@ -154,7 +154,8 @@ export async function rebuildInto(
   const digests = store.scratch.create()
   for (const table of wrapDigests) {
     for await (const [envelope, digest] of table.iterate(emptyBytes)) {
-      digests.put(envelope, digest)
+      // A faulty writer may have sent each group other wraps. That must not make the whole backup unusable.
+      digests.put(concatBytes(envelope, digest), digest)
       await store.settle()
     }
   }
@@ -162,8 +163,7 @@ export async function rebuildInto(
   for (const each of ledger?.directory === undefined ? [state] : serving.map((group) => group.state)) {
     await fillWraps(options.checksOnly === true ? { ...each, put: () => {} } : each, async (envelope) => {
       const wraps = await options.wrapsOf(envelope)
-      const digest = digests.get(envelope)
-      if (wraps !== undefined && digest !== undefined && equalBytes(sha256(wraps), digest)) return wraps
+      if (wraps !== undefined && digests.get(concatBytes(envelope, sha256(wraps))) !== undefined) return wraps
       throw new CipherlogError(
         'ERR_BACKUP_WRAPS',
         `The wraps of envelope ${toHex(envelope)} are ${wraps === undefined ? 'missing' : 'not those that were signed'}; without them its readers could open nothing. Take another backup.`,

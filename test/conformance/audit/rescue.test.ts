@@ -249,10 +249,10 @@ test('an erased subject leaves a group that lags, and stays in the group where i
   const { cluster, root, group, left, right, alice } = await twoGroups()
   await right.put()
   await left.erase()
-  // The first envelope of a new writer has the id of the erased one.
-  left.writer.envelope()
-  const again = left.writer.envelope({ subject: 'ada' })
-  await left.log.apply(left.writer.bundle([again]))
+  const bob = new Writer(cluster, 'bob', left.log.ledger)
+  const again = bob.envelope({ subject: 'ada' })
+  await left.log.apply(opening(bob, left.log))
+  expect(await left.log.apply(bob.bundle([again]))).toEqual([0])
   const { wraps, files, report } = await rescue(cluster, [await survivor(root, group, left.log, right.log)])
   expect([wraps.has(toHex(alice.envelope)), wraps.has(toHex(again.id)), report.erased]).toEqual([false, true, 1])
   expect(
@@ -280,6 +280,41 @@ test.for([
   }
   const { has, plan } = await rescue(cluster, [await source(root, group, left.log, lags ? before : right.log)])
   expect([[has(left.name), has(right.name)], plan.gaps.length]).toEqual([kept, gaps])
+})
+
+test('a writer that sends two groups other wraps for one envelope blocks neither the rescue nor the restore', async () => {
+  const { cluster, root, group, left, right } = await twoGroups()
+  for (const [i, { log, writer }] of [left, right].entries())
+    await log.apply(writer.bundle([writer.envelope({ count: i + 1 })]))
+  const { plan } = await rescue(cluster, [
+    await backup(root, group, left.log, right.log),
+    await survivor(root, left.log, right.log),
+  ])
+  expect(plan.gaps).toEqual([])
+})
+
+test('damage in the root log hides no later key event, and a damaged policy chain blocks nothing', async () => {
+  const { cluster, root, group } = await transacting()
+  const events = ['yan', 'zoe'].map((name) => cluster.event(cluster.addClient(name, [])))
+  for (const event of events) await root.apply(keyEvent(event))
+  await root.mark()
+  const damaged = { ...(await copyOf(root)), entries: [] }
+  const pack = damaged.files.get('tile/bundle/000')!
+  pack[pack.length - events[1]!.length - 1]! ^= 1
+  damaged.files.get('policy-chain')![40]! ^= 1
+  const { plan } = await rescue(cluster, [await survivor(damaged, group)])
+  expect([plan.gaps.length, plan.laterEvents]).toEqual([1, [events[1]]])
+})
+
+test('a followed backup names a group that it has lacked for more than ten seconds', async () => {
+  const { cluster, root, group, rootBatchAt } = await transacting()
+  const stale = await copyOf(group)
+  const gaps = []
+  for (const ms of [60_000, 10_001]) {
+    await rootBatchAt(root.now + ms)
+    gaps.push((await rescue(cluster, [await backup(root, stale)])).plan.gaps.length)
+  }
+  expect(gaps).toEqual([0, 1])
 })
 
 describe('a backup', () => {

@@ -3,6 +3,8 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { sleep } from '../world/sleep.ts'
 import { backUp, restore, stopAll } from './backups.ts'
+import { erasing } from './erasing.ts'
+import { writes } from './writes.ts'
 import { endWatches } from './following.ts'
 import { killedAfter, oneOf, operation, picked, skipped } from './operation.ts'
 
@@ -36,6 +38,11 @@ export const rescues = {
   /** Goes back to the time of an earlier backup, with a new one. */
   restoreUntil: operation('alone', 3, { older: oneOf(0, 0, 1), killedAfter }, async (scene, step) => {
     const { kept, history } = scene
+    if (kept.backups.at(-1)?.history.restores !== history.restores) {
+      await backUp(scene)
+      await writes.put.run(scene, { by: 'veteran', namespace: 'people', name: 'ada' } as never)
+      await erasing.eraseSubject.run(scene, { by: 'admin', subject: 'bob' })
+    }
     const earlier = picked(
       kept.backups.filter((each) => each.history.restores === history.restores).slice(-2),
       step.older,

@@ -7,22 +7,26 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   group0,
   leafKinds,
+  leafRecord,
   policyChain,
   successorStart,
+  unsignedLeaf,
   verdicts,
   type GroupStart,
   type Seen,
   type SuccessorStart,
 } from '@cipherlog/format'
-import { restoredSuccessor, type Leaf, type State, type Successor } from '@cipherlog/machine'
+import { groupCheckpoints } from '@cipherlog/format/group-leaves'
+import { restoredSuccessor, type Leaf, type Successor } from '@cipherlog/machine'
 import { changesPolicy, originOfGroup, tailOf } from '@cipherlog/registry'
 import { inheritance } from '../groups/group-trails.ts'
 import { kindOf } from '../leaf-check.ts'
 import { attestationIn, type Attestation, type OlderGeneration } from '../replay-leaf.ts'
+import { TableList, TableMap } from '../store/tables.ts'
 import { erasedByList, erasedInBundle, RescuedErasures } from './erasures.ts'
 import { RebuiltLog, type LogContext, type LogName, type TrailSink } from './rebuilt-log.ts'
 import { unusable } from './sources.ts'
-import { bundleIn } from './trail-copy.ts'
+import { bundleIn, checkpointIn } from './trail-copy.ts'
 import { RescuedTransactions } from './transactions.ts'
 
 export interface ReplayOptions extends Omit<LogContext, 'onLeaf'> {
@@ -40,19 +44,22 @@ export class ClusterReplay {
   readonly starts = new Map<RebuiltLog, SuccessorStart>()
   /** The policy chain that each trail gets. */
   readonly chains = new Map<RebuiltLog, Uint8Array>()
-  /** The SHA-256 of each envelope's wraps, by its id. */
-  readonly wrapDigests: State
+  /** The SHA-256 of each envelope's wraps, by its id, in hex. A faulty writer may have sent each group other wraps. */
+  readonly wrapDigests: TableMap<string[]>
   readonly transactions: RescuedTransactions
   readonly erasures = new RescuedErasures()
   /** The root log of the newest generation so far. */
   root!: RebuiltLog
   /** The number of key events that the root log has taken from groups. */
   eventsAdded = 0
+  /** Each checkpoint of a group that the root log has recorded. */
+  readonly #recorded: TableList<{ readonly group: string; readonly size: number; readonly logTime: number }>
   readonly #options: ReplayOptions
 
   constructor(options: ReplayOptions) {
     this.#options = options
-    this.wrapDigests = options.tables.create()
+    this.wrapDigests = new TableMap(options.tables.create())
+    this.#recorded = new TableList(options.tables.create())
     this.transactions = new RescuedTransactions(options.tables)
   }
 
@@ -145,7 +152,7 @@ export class ClusterReplay {
       )
     for (const copy of root.copies) {
       for await (const { record, signed } of copy.leavesFrom(root.held))
-        if (kindOf(record) === leafKinds.keyEvent) events.add(signed)
+        if (kindOf(record) === leafKinds.keyEvent && !decode(leafRecord, record).verdicts?.length) events.add(signed)
     }
   }
 
@@ -183,8 +190,9 @@ export class ClusterReplay {
         signedEnd ?? ((next ?? replacement) && entry?.recorded),
       )
       if (next === undefined) {
-        if (erasures !== undefined) this.erasures.see(log, erasedByList(erasures, registry), start.startedAt)
+        if (erasures !== undefined) this.erasures.see(log, erasedByList(erasures, registry), start.startedAt, true)
         if (entry?.recorded !== undefined) log.checkCosigned(entry.recorded, 'the root log')
+        if (log.proven > log.held) log.provenAt = this.#firstRecordAbove(log)
       }
       waiting.push(...(replacement === undefined ? log.ledger.successors : [replacement]).map(startOf))
     }
@@ -200,17 +208,31 @@ export class ClusterReplay {
     const { kind, signed, verdicts: decided } = leaf
     if (leaf.leafIndex >= log.held) return
     this.#options.onLeaf(log, leaf)
-    if (kind === leafKinds.keyEvent) this.#options.sources.events.add(signed, true)
+    if (kind === leafKinds.keyEvent && decided.length === 0) this.#options.sources.events.add(signed, true)
     const bundle = kind === leafKinds.commandBundle ? bundleIn(signed) : undefined
     for (const [i, { args, wraps }] of bundle?.heads.entries() ?? []) {
       if (args && wraps && decided[i] === verdicts.applied)
-        this.wrapDigests.put(labelledHash(labels.envelopeId, args), wraps.sha256)
+        this.#addDigest(toHex(labelledHash(labels.envelopeId, args)), toHex(wraps.sha256))
     }
     if (log.name.isOlder) return
+    if (kind === leafKinds.checkpoints) {
+      for (const { group, checkpoint } of decode(groupCheckpoints, decode(unsignedLeaf, signed)[0]).checkpoints) {
+        this.#recorded.add({ group: toHex(group), size: checkpointIn(checkpoint)!.size, logTime: log.ledger.logTime })
+      }
+    }
     this.transactions.see(log, leaf, bundle)
     if (bundle !== undefined)
       this.erasures.see(log, erasedInBundle(bundle, decided, log.ledger.registry), log.ledger.logTime)
     if (kind === leafKinds.registry) await this.#catchUp(log, leaf)
+  }
+
+  #firstRecordAbove({ name, held }: RebuiltLog): number | undefined {
+    for (const { group, size, logTime } of this.#recorded) if (group === name.group && size > held) return logTime
+    return undefined
+  }
+
+  #addDigest(envelope: string, digest: string): void {
+    this.wrapDigests.set(envelope, [...new Set(this.wrapDigests.get(envelope)).add(digest)])
   }
 
   /** Appends to the root log the key events that a group has verified under the root log's cosignatures. */

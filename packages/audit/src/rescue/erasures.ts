@@ -30,23 +30,30 @@ const keysetBytes = 16
 
 export class RescuedErasures {
   /** By keyset and subject in hex: the log times of its erasures in each log. */
-  readonly #subjects = new Map<string, { readonly log: RebuiltLog; readonly time: number }[]>()
+  readonly #subjects = new Map<
+    string,
+    { readonly log: RebuiltLog; readonly time: number; readonly isRepeated: boolean }[]
+  >()
   readonly #later: (Erased & { readonly range: KeyRange | undefined })[] = []
 
-  see(log: RebuiltLog, { subjects = [] }: Erased, time: number): void {
+  /** @param isRepeated - the restore of a group has listed it, so it says nothing about other groups. */
+  see(log: RebuiltLog, { subjects = [] }: Erased, time: number, isRepeated = false): void {
     for (const subject of subjects) {
       const name = subject.map(toHex).join('')
-      this.#subjects.set(name, [...(this.#subjects.get(name) ?? []), { log, time }])
+      this.#subjects.set(name, [...(this.#subjects.get(name) ?? []), { log, time, isRepeated }])
     }
   }
 
   /** Collects the erasures in the leaves of a copy that the rescue leaves out. */
-  async seeLeftOut(copy: TrailCopy, first: number, registry: Registry): Promise<void> {
+  async seeLeftOut(copy: TrailCopy, log: RebuiltLog | undefined, registry: Registry): Promise<void> {
     const start = await copy.leaf(0)
     const range = start && unlessInvalid(() => decode(successorStart, decode(unsignedLeaf, start.signed)[0]))
-    for await (const leaf of copy.leavesFrom(first)) {
+    for await (const leaf of copy.leavesFrom(log?.held ?? 0)) {
       const erased = unlessInvalid(() => erasedInLeaf(leaf, registry))
       if (erased?.names?.length || erased?.subjects?.length) this.#later.push({ ...erased, range })
+      if (log && erased?.subjects?.length && kindOf(leaf.record) === leafKinds.commandBundle) {
+        this.see(log, erased, decode(leafRecord, leaf.record).logTime)
+      }
     }
   }
 
@@ -77,8 +84,8 @@ export class RescuedErasures {
   #lacks(log: RebuiltLog, subject: string): boolean {
     const recent = this.#subjects.get(subject)!.filter(({ time }) => time >= log.ledger.logTime - 10 * spreadMsMax)
     const own = recent.filter((each) => precedes(each.log, log))
-    return recent.some(({ log: other, time }) => {
-      if (precedes(other, log) || time < log.ledger.logTime - spreadMsMax) return false
+    return recent.some(({ log: other, time, isRepeated }) => {
+      if (isRepeated || precedes(other, log) || time < log.ledger.logTime - spreadMsMax) return false
       const isMatched = own.some((each) => each.time >= time - sameCallMs)
       return (
         time > log.ledger.logTime + spreadMsMax ||

@@ -27,6 +27,8 @@ export interface RescuePlan {
   readonly covers: { readonly from: number; readonly to: number }
   /** The numbers of key events that the root log took from groups, of finished transactions, and of repeated erasures. */
   readonly added: { readonly keyEvents: number; readonly transactions: number; readonly erasures: number }
+  /** The signed key events that the sources have beyond the root log's end. A restore repeats the revocations among them. */
+  readonly laterEvents: readonly Uint8Array[]
   /** One sentence for each thing that is not whole. */
   readonly gaps: readonly string[]
   /** For the group start. Undefined if all logs end at cosigned checkpoints that fit together, as in an ordinary backup. */
@@ -39,16 +41,16 @@ const followMsMax = 10_000
 /**
  * Names the leaves that the replay has not reached.
  * @param reasons - why a log was cut, by origin.
- * @param isPublished - all sources are backups, which are expected to end a little apart.
+ * @param options.isPublished - all sources are backups, which are expected to end a little apart.
  */
 export async function gapsOfLogs(
   cluster: ClusterReplay,
   { copies, logs: entries }: OpenedSources,
   reasons: ReadonlyMap<string, string>,
-  isPublished: boolean,
+  { isPublished, until }: { readonly isPublished: boolean; readonly until: number | undefined },
 ): Promise<string[]> {
   const gaps: string[] = []
-  const newest = Math.max(...cluster.current.map(({ ledger }) => ledger.logTime))
+  const newest = until ?? Math.max(...cluster.current.map(({ ledger }) => ledger.logTime))
   for (const log of cluster.current) {
     const { title, held, proven, source, ledger, name } = log
     if (log !== cluster.root && log.successors.length > 0) continue
@@ -68,7 +70,7 @@ export async function gapsOfLogs(
       gaps.push(
         `No source has ${title}, so all writes to its range since ${new Date(ledger.logTime).toISOString()} are lost.`,
       )
-    } else if (proven > held && !isPublished) {
+    } else if (proven > held && (!isPublished || (log.provenAt ?? newest) < newest - followMsMax)) {
       gaps.push(`Other logs prove ${proven} leaves of ${title}, and the sources hold only ${held}.`)
     }
   }

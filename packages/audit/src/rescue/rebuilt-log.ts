@@ -80,6 +80,8 @@ export class RebuiltLog {
   published: { readonly note: string; readonly size: number; readonly time: number } | undefined
   /** The largest size that a quorum is known to have signed, also beyond the survivors. */
   proven = 0
+  /** The log time at which the root log first recorded more leaves than `held`. */
+  provenAt: number | undefined
   /** The number of leaves that came from trails. Only committed entries get there. */
   committed = 0
   held = Infinity

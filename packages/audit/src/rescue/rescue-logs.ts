@@ -4,7 +4,7 @@
  *
  * Invariant: no leaf of a survivor is left out without a gap in the plan, unless a quorum's signature shows that it was never committed.
  */
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { RescuedLog } from '@cipherlog/format/rescue'
 import { fillWraps } from '@cipherlog/machine'
@@ -55,7 +55,7 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
   const whole = await replay()
   let cluster = whole
   try {
-    const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, reasons, isPublished))]
+    const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, reasons, { isPublished, until }))]
     const covers = coveredBy(whole, sources, until)
     const sizes = new Map(whole.current.map((log) => [log, Math.max(2, sizesAtTime.get(log) ?? 0)]))
     if (isPublished || until !== undefined) stepBack(whole, sizes, until)
@@ -93,7 +93,16 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
       }
     })
     const rescue = { rules: rescueRules, logs: tails, hasGaps: gaps.length > 0 ? 1 : undefined } as const
-    return { logs, covers, added, gaps: [...new Set(gaps)], rescue: tails.length === 0 ? undefined : rescue }
+    const laterEvents =
+      gaps.length > 0 || isPublished ? sources.events.after(cluster.root.ledger.registry.head.number) : []
+    return {
+      logs,
+      covers,
+      added,
+      laterEvents,
+      gaps: [...new Set(gaps)],
+      rescue: tails.length === 0 ? undefined : rescue,
+    }
   } finally {
     await cluster.close()
   }
@@ -186,7 +195,7 @@ async function finish(
   for (const copy of copies) {
     const log = [...logs.values()].find((each) => each.copies.includes(copy))
     const isLeftOut = log === undefined ? copy.of.isCurrent : log === root || serving.includes(log)
-    if (isLeftOut) await erasures.seeLeftOut(copy, log?.held ?? 0, registry)
+    if (isLeftOut) await erasures.seeLeftOut(copy, log, registry)
   }
   const { finished, dropped } = await cluster.transactions.finish(cluster.groups)
   let erased = 0
@@ -207,7 +216,10 @@ async function writeWraps(
   const written = tables.create()
   for (const { state, title } of serving) {
     await fillWraps({ ...state, put: () => {} }, async (id) => {
-      const wraps = sources.wraps.get(wrapDigests.get(id)!)
+      const wraps = wrapDigests
+        .get(toHex(id))!
+        .map((digest) => sources.wraps.get(fromHex(digest)))
+        .find(Boolean)
       if (wraps === undefined) {
         const message = `No source has the wraps of envelope ${toHex(id)} in ${title}, so its readers could open nothing. A rewrap may have replaced them; use a backup of that time.`
         throw new CipherlogError('ERR_BACKUP_WRAPS', message, { details: { envelope: toHex(id) } })

@@ -1,5 +1,5 @@
 /** The inputs of a rescue: the disks of stopped nodes, and backups. All of it is a claim until a replay has verified it. */
-import { CipherlogError, decode, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, decode, emptyBytes, encode, equalBytes, toHex, utf8ToString } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import {
   entryKinds,
@@ -16,16 +16,18 @@ import type { Proposal, State } from '@cipherlog/machine'
 import { noteBytesMax } from '@cipherlog/merkle/verify'
 import {
   decodeKeyEvent,
+  openGenesis,
   openPolicyChain,
   policyChainBytesMax,
   type OpenedKeyEvent,
   type PolicyView,
 } from '@cipherlog/registry'
+import { LeafReader } from '../leaf-reader.ts'
 import { Remarks } from '../report.ts'
 import type { Tables } from '../store/tables.ts'
 import { TrailReader } from '../trail-reader.ts'
 import type { TrailSource } from '../trail-source.ts'
-import { bundleIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
+import { bundleIn, checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
 
 /** The entries of one log in a write-ahead log, committed or not. */
 export interface HeldEntries {
@@ -103,6 +105,11 @@ export class KnownEvents {
       this.#byDigest.set(toHex(opened.digest), opened)
   }
 
+  /** All events with a higher number. Only their own signatures speak for them. */
+  after(number: number): Uint8Array[] {
+    return [...this.#byDigest.values()].filter(({ event }) => event.number > number).map(({ signed }) => signed)
+  }
+
   /** The events after a number up to a head, in order; undefined if one is missing. */
   upTo(head: { readonly number: number; readonly digest: Uint8Array }, after: number): OpenedKeyEvent[] | undefined {
     const found: OpenedKeyEvent[] = []
@@ -140,9 +147,11 @@ export async function openSources(
     for (const [at, { group, files, rescued }] of source.trails.entries()) {
       const reader = await TrailReader.open(files, new Remarks())
       const bytes = await readTop(reader, 'checkpoint', noteBytesMax)
-      const note = rescued ? rescued.checkpoint : bytes && unlessInvalid(() => utf8ToString(bytes))
+      const own = bytes && unlessInvalid(() => utf8ToString(bytes))
+      const note = rescued ? rescued.checkpoint : own
       const isPublished = source.entries === undefined && rescued === undefined
-      const origin = at === 0 && group === toHex(group0) ? newest.policy.originOf(generation) : undefined
+      const origin =
+        at === 0 && group === toHex(group0) ? newest.policy.originOf(generation) : checkpointIn(own)?.origin
       copies.push(
         new TrailCopy(reader, {
           source: source.name,
@@ -159,6 +168,7 @@ export async function openSources(
     for (const [group, held] of isCurrent ? (source.entries ?? []) : []) {
       logs.push({ ...held, source: source.name, group })
       for (const { index, kind } of held.refs) {
+        if (kind === entryKinds.keyEvent) events.add(proposalOf(kind, await held.payload(index))?.signed ?? emptyBytes)
         if (kind !== entryKinds.commandBundle && kind !== entryKinds.registry) continue
         const proposal = proposalOf(kind, await held.payload(index))
         const found =
@@ -173,19 +183,22 @@ export async function openSources(
   return { ...newest, copies, logs, wraps, events }
 }
 
+/** If the file is damaged, the genesis in leaf 0 stands in for it. The replay then names any link that no source has. */
 async function chainOf({ name, trails: [root] }: RescueSource, trustPolicy: TrustPolicy) {
-  const bytes =
-    root && (await readTop(await TrailReader.open(root.files, new Remarks()), 'policy-chain', policyChainBytesMax))
-  if (bytes === undefined) return undefined
-  try {
-    const [signedGenesis, links] = decode(policyChain, bytes, policyChainBytesMax)
-    return { policy: openPolicyChain(bytes, trustPolicy), signedGenesis, links }
-  } catch (error) {
-    if (!(error instanceof CipherlogError)) throw error
-    if (error.code === 'ERR_POLICY_GENESIS') throw unusable(`${name} belongs to another cluster; leave it out`)
-    // The file is damaged, and another source may have it.
-    return undefined
+  if (root === undefined) return undefined
+  const file = await readTop(await TrailReader.open(root.files, new Remarks()), 'policy-chain', policyChainBytesMax)
+  const first = (await (await LeafReader.open(root.files)).leaf(0, 1))?.signed
+  for (const bytes of [file, first && unlessInvalid(() => openGenesis(first)) && encode(policyChain, [first, []])]) {
+    try {
+      if (!bytes) continue
+      const [signedGenesis, links] = decode(policyChain, bytes, policyChainBytesMax)
+      return { policy: openPolicyChain(bytes, trustPolicy), signedGenesis, links }
+    } catch (error) {
+      if (!(error instanceof CipherlogError)) throw error
+      if (error.code === 'ERR_POLICY_GENESIS') throw unusable(`${name} belongs to another cluster; leave it out`)
+    }
   }
+  return undefined
 }
 
 async function readTop(reader: TrailReader, path: string, bytesMax: number): Promise<Uint8Array | undefined> {

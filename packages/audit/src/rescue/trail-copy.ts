@@ -24,7 +24,7 @@ interface CopyOf {
   readonly source: string
   /** In hex. */
   readonly group: string
-  /** Default: the one in the note. */
+  /** Undefined if the trail has no note. The id of a group is then enough. */
   readonly origin: string | undefined
   readonly note: string | undefined
   /** The copy is from a backup, and ends at its checkpoint. */
@@ -58,7 +58,7 @@ export class TrailCopy {
     const { note, held, isPublished } = of
     this.of = of
     this.#reader = reader
-    this.claimed = note === undefined ? undefined : unlessInvalid(() => parseCheckpoint(parseNote(note).text))
+    this.claimed = checkpointIn(note)
     this.limit = held ?? (isPublished ? (this.claimed?.size ?? 0) : Infinity)
     this.#tiles = [...reader.tiles()]
       .flatMap(([, { tile }]) => (tile.kind === 'entries' ? [tile.index] : []))
@@ -66,7 +66,10 @@ export class TrailCopy {
   }
 
   isOf(origin: string): boolean {
-    return origin.split('/').at(-2) === this.of.group && (this.of.origin ?? this.claimed?.origin ?? origin) === origin
+    return (
+      origin.split('/').at(-2) === this.of.group &&
+      (this.of.origin ?? (/^0+$/.test(this.of.group) ? '' : origin)) === origin
+    )
   }
 
   /** Undefined if the leaf is missing or damaged. Reading in order reads each file once. */
@@ -148,6 +151,9 @@ function countZeroed({ record, signed, body }: TrailLeaf): number | undefined {
   for (const at of zeroed) bodies[at] = keepsProof(heads[at]!, verdicts[at]) ? { proof: bodies[at]!.proof } : {}
   return findWrongBody(heads, bodies) === undefined ? zeroed.length : undefined
 }
+
+export const checkpointIn = (note = ''): Checkpoint | undefined =>
+  unlessInvalid(() => parseCheckpoint(parseNote(note).text))
 
 export const bundleIn = (signed: Uint8Array): CommandBundle =>
   decode(commandBundle, decode(signedCommandBundle, signed)[0])

@@ -96,7 +96,7 @@ export function openReceipt(parts: {
   checkWitnessable(checkpoint, parts.trustPolicy)
   const tail = tailOf(policy, checkpoint.origin)
   const isLost = isLostTree(tail, { treeSize: checkpoint.size, rootHash: checkpoint.rootHash })
-  const endedAt = isLost ? tail!.held : next?.start.end.treeSize
+  const endedAt = isLost ? tail!.cosigned : next?.start.end.treeSize
   const { leafRecord } = receipt
   return openLeaf({ leafRecord, leafIndex, proof, checkpoint, group, bundle: parts.bundle, endedAt })
 }

@@ -14,10 +14,12 @@ import {
   signedCommandBundle,
   signedGroupStart,
   signedKeyEvent,
+  unsignedLeaf,
   verdicts,
   type CommandHead,
   type ListedErasures,
 } from '@cipherlog/format'
+import { settleLeaf } from '@cipherlog/format/rescue'
 import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { Disk, DiskFile } from '../disk/disk.ts'
 import { packTableBytes, readSlot, searchPack } from './pack.ts'
@@ -145,7 +147,7 @@ async function searchTile(
     const listed =
       kind === leafKinds.commandBundle && erasing.has(slot)
         ? erasedBy(await signedOf(slot), decode(leafRecord, record).verdicts ?? [])
-        : kind === leafKinds.groupStart || kind === leafKinds.keyEvent
+        : kind === leafKinds.groupStart || kind === leafKinds.keyEvent || kind === leafKinds.settle
           ? listedIn(kind, await signedOf(slot))
           : undefined
     if (listed !== undefined) found.erasures.push({ leaf, logTime: timeOf(record), ...listed })
@@ -178,6 +180,10 @@ function subjectOf({ key, args }: CommandHead): Uint8Array | undefined {
 
 /** The erasures that an earlier restore has listed, and whose data it left out. */
 function listedIn(kind: number, signed: Uint8Array): ListedErasures | undefined {
+  if (kind === leafKinds.settle) {
+    const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
+    return { names, subjects: subjects.map(([, subject]) => subject) }
+  }
   if (kind === leafKinds.groupStart) {
     // Nobody signs the start of a group, so it has one part only.
     return signed[0] === 0x81 ? undefined : decode(groupStart, decode(signedGroupStart, signed)[0]).erasures

@@ -30,7 +30,7 @@ export interface Manifest {
     readonly rescued?: { readonly held: number; readonly checkpoint?: string | undefined }
   }[]
   /** A rescue has finished the logs. Nobody has signed their ends, so a restore finishes them again. */
-  readonly rescued?: { readonly gaps: readonly string[] }
+  readonly rescued?: { readonly gaps: readonly string[]; readonly laterEvents?: readonly string[] }
   /** `backup --follow` has written the logs, which end a little apart. It has replaced values and wraps from this time on. */
   readonly followed?: { readonly keptSince: number }
   /** How far it was checked: `restore` means fully. Earlier versions did not record it. */

@@ -6,15 +6,16 @@ import { join } from 'node:path'
 import type { TrailSource } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
-import { CipherlogError, decode, equalBytes, errorCode, plainBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, toHex } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax, group0 } from '@cipherlog/format'
-import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
+import { followedEventsIn, storedEnvelopes, type State } from '@cipherlog/machine'
 import {
   archiveMarkerPath,
   copyFolderWithHoles,
   createFileWal,
   createLevelStateStore,
   lockDataDirectory,
+  openFileSnapshots,
   readIdentity,
 } from '@cipherlog/storage'
 import { unlessMissing } from '../../files.ts'
@@ -76,6 +77,7 @@ async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: Ope
   return {
     name,
     trails: await Promise.all(trails),
+    keyEvents: () => (rescued?.laterEvents ?? []).map((event) => fromBase64(event)),
     async *wraps() {
       for (const file of (await unlessMissing(readdir(join(folder, 'envelopes')))) ?? []) {
         if (!/^\d+$/.test(file)) continue
@@ -123,25 +125,41 @@ async function openNode(
     ),
     entries: entries ?? new Map(),
     async *wraps() {
-      const copy = join(work, 'state')
-      for (const path of new Set(found.map((trail) => join(folder, trail.path, '../state')))) {
-        if (!existsSync(path)) continue
-        try {
-          await copyFolderWithHoles(path, copy)
-          const state = await createLevelStateStore(copy)
+      for (const log of new Set(found.map((trail) => join(folder, trail.path, '..')))) {
+        // A node that has found damage may have begun an empty state. Its snapshot and its log then have everything.
+        for (const store of ['state', 'snapshots'] as const) {
+          const [path, copy] = [join(log, store), join(work, store)]
+          if (!existsSync(path)) continue
           try {
-            for await (const { wraps } of storedEnvelopes(state)) yield wraps
-            for await (const signed of followedEventsIn(state)) events.set(hash('sha256', signed), signed)
-          } finally {
-            await state.close()
+            await copyFolderWithHoles(path, copy)
+            const state = await (store === 'state' ? createLevelStateStore(copy) : newestSnapshot(copy))
+            try {
+              for await (const { wraps } of storedEnvelopes(state)) yield wraps
+              for await (const signed of followedEventsIn(state)) events.set(hash('sha256', signed), signed)
+            } finally {
+              await state.close()
+            }
+          } catch (error) {
+            warn(`${path} cannot be read, so its wrapped keys must come from elsewhere: ${damageIn(error)}`)
           }
-        } catch (error) {
-          warn(`${path} cannot be read, so its wrapped keys must come from elsewhere: ${damageIn(error)}`)
+          await rm(copy, { recursive: true, force: true })
         }
-        await rm(copy, { recursive: true, force: true })
       }
     },
     keyEvents: () => events.values(),
+  }
+}
+
+async function newestSnapshot(folder: string): Promise<Pick<State, 'iterate'> & { close(): Promise<void> }> {
+  const store = await openFileSnapshots(folder)
+  const digest = store.latest()?.digest
+  return {
+    async *iterate(prefix) {
+      for await (const [key, value] of digest === undefined ? [] : store.pairs(digest)) {
+        if (equalBytes(key.subarray(0, prefix.length), prefix)) yield [key.slice(), value.slice()]
+      }
+    },
+    close: () => store.close(),
   }
 }
 

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { rescueLogs, type LogName, type RescuePlan } from '@cipherlog/audit/rescue'
-import { encode, toHex } from '@cipherlog/core'
+import { encode, toBase64, toHex } from '@cipherlog/core'
 import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
 import { createWorkerVerifier } from '@cipherlog/proof/worker'
 import { clusterOfSigned } from '@cipherlog/registry'
@@ -105,7 +105,7 @@ async function rootTrailsIn(folder: string, signedGenesis: Uint8Array) {
   return { signedGenesis, trail: join(folder, 'trail'), olderTrails }
 }
 
-function manifestOf({ logs, gaps, rescue }: RescuePlan): Manifest {
+function manifestOf({ logs, gaps, laterEvents, rescue }: RescuePlan): Manifest {
   return {
     version: 1,
     time: Date.now(),
@@ -114,6 +114,6 @@ function manifestOf({ logs, gaps, rescue }: RescuePlan): Manifest {
       const { origin, size, held, checkpoint } = log
       return { folder: folderOf(log), origin, size, ...(rescue && { rescued: { held, checkpoint } }) }
     }),
-    ...(rescue && { rescued: { gaps } }),
+    ...(rescue && { rescued: { gaps, laterEvents: laterEvents.map(toBase64) } }),
   }
 }

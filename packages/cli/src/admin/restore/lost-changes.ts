@@ -3,7 +3,7 @@ import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../../exit-codes.ts'
 import { changesInSource, changesOnNodes, type EndOf } from './changes-since.ts'
-import { generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { formatErasures, generationOf, joinChanges, type Changes } from './erasure-list.ts'
 import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { withoutApplied } from './repeated-erasures.ts'
 
@@ -51,12 +51,16 @@ export async function changesInNamed(sources: readonly string[], endOf: EndOf, o
   return found
 }
 
-/** @param endOf - where the backup ends each log. */
+/**
+ * @param endOf - where the backup ends each log.
+ * @param rescued - the folder of the backup, if a rescue has added erasures to it. Nodes of an earlier attempt have them too.
+ */
 export async function lostChanges(
   directory: string,
   endOf: EndOf,
   { registry, logTime, origin }: Ledger,
   { erasures: named = [], newerBackups = [], onUnknownErasures }: SearchOptions,
+  rescued?: string,
 ): Promise<LostChanges> {
   const found = await changesInNamed(named, endOf, origin)
   for (const backup of newerBackups) {
@@ -73,7 +77,13 @@ export async function lostChanges(
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
   const canErase = registry.rulesVersion >= erasuresSince
   const due = canErase ? await withoutApplied(directory, erasures, rootPrefix, endOf) : []
-  const { listed, partlyErased } = withinScope(due, registry, logTime)
+  const settled = rescued === undefined ? undefined : await changesInSource(rescued, endOf)
+  const lines = new Set(settled?.erasures.map((each) => formatErasures([each])))
+  const { listed, partlyErased } = withinScope(
+    due.filter((each) => !lines.has(formatErasures([each]))),
+    registry,
+    logTime,
+  )
   return {
     erasures: listed,
     partlyErased,

@@ -166,7 +166,7 @@ async function restoreWith(
     ...[...(options.erasures ?? []), ...(options.newerBackups ?? [])],
     ...(await listNodes(profile.directory)).map((node) => node.dataDirectory),
   ]
-  const { folder: finished, rescue } = await finishLogs(profile, options, scratch)
+  const { folder: finished, rescue, laterEvents = [] } = await finishLogs(profile, options, scratch)
   const { state, report, policyChain, backup, groups, machines } = await rebuildCompleted(await openBackup(finished), {
     rescue,
     name: options.backup,
@@ -181,7 +181,13 @@ async function restoreWith(
   if (old === undefined) throw new CipherlogError('ERR_AUDIT_INVALID', 'The backup holds no log.')
   const { registry } = old
   const signers = operatorsOfBackup(registry.operators, keyring.operators(registry.cluster))
-  const lost = await lostChanges(profile.directory, await endsOf(backup, old, groups, rescue), old, options)
+  const lost = await lostChanges(
+    profile.directory,
+    await endsOf(backup, old, groups, rescue),
+    old,
+    options,
+    rescue && finished,
+  )
   const { first, rest } = fitting(
     lost.erasures,
     roomBeside(policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0),
@@ -242,7 +248,8 @@ async function restoreWith(
     await writeFiles(staged[i]!.dataDirectory, ceremonies)
     await giveModules(staged[i]!.directory, modules)
   }
-  const outcome = await repeatEvents(lostEvents(registry, lost.events), staged, {
+  const leftOut = laterEvents.map((signed) => ({ signed, position: { origin: old.origin, leaf: old.treeSize } }))
+  const outcome = await repeatEvents(lostEvents(registry, [...lost.events, ...leftOut]), staged, {
     registry,
     keyring,
     skipsRevocations: options.skipRevocations === true,
@@ -332,7 +339,7 @@ async function finishLogs(
   { directory }: Profile,
   { backup, until, onProgress, onPlan, warn = () => {} }: RestoreOptions,
   scratch: string,
-): Promise<{ readonly folder: string; readonly rescue?: Rescue | undefined }> {
+): Promise<{ readonly folder: string } & Partial<RescuePlan>> {
   const { rescued, followed, logs = [] } = (await readManifest(backup)) ?? {}
   const isHeld = (origin: string, held: number) =>
     logs.some((log) => log.origin === origin && log.rescued?.held === held)
@@ -349,7 +356,7 @@ async function finishLogs(
   const { plan } = await writeRescued(folder, { sources, signedGenesis, until, onProgress, warn })
   // An operator who has accepted gaps is not asked again, although they may now be described in other words.
   onPlan?.(plan, rescued?.gaps.length && plan.logs.every(({ origin, held }) => isHeld(origin, held)) ? plan.gaps : [])
-  return { folder, rescue: plan.rescue }
+  return { folder, ...plan }
 }
 
 /** Logs that have ended before the backup have nothing newer. An earlier restore has listed what was lost at their ends. */
