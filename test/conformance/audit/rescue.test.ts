@@ -70,7 +70,8 @@ async function copyOf(driver: LedgerDriver) {
   const files = await storeTrail(driver.leaves.slice(0, size).map(plainLeaf), [
     { checkpoint: noteOf(driver), size, policyChain },
   ])
-  const wraps = (await Array.fromAsync(storedEnvelopes(driver.state))).map((each) => each.wraps)
+  const wraps = []
+  for await (const each of storedEnvelopes(driver.state)) wraps.push(each.wraps)
   return { group: toHex(driver.ledger.group), files, entries: [...driver.entries], wraps }
 }
 type Copy = Awaited<ReturnType<typeof copyOf>>
@@ -82,7 +83,9 @@ async function survivor(...logs: (Copy | LedgerDriver)[]): Promise<RescueSource>
     refs: entries.map(({ kind, logTime }, i) => ({ index: i + 1, term: 1, kind, time: logTime })),
     async payload(index: number) {
       const { proposal } = entries[index - 1]!
-      return proposal ? encode(logEntry, [proposal.signed, proposal.body]) : encode(mark, { reason: markReasons.idle })
+      return proposal
+        ? encode(logEntry, [proposal.signed, proposal.body])
+        : encode(mark, { reason: markReasons.interval })
     },
   })
   return {

@@ -152,7 +152,7 @@ async function openNode(
 
 async function newestSnapshot(folder: string): Promise<Pick<State, 'iterate'> & { close(): Promise<void> }> {
   const store = await openFileSnapshots(folder)
-  const digest = store.latest()?.digest
+  const digest = store.list()[0]?.digest
   return {
     async *iterate(prefix) {
       for await (const [key, value] of digest === undefined ? [] : store.pairs(digest)) {
