@@ -85,6 +85,11 @@ test('a group is restored in the folder of a node, without a cluster directory, 
 
   await cipherlog('admin', 'down', '--node', '2')
   await rm(file('admin/nodes/2'), { recursive: true })
+  // The first request is given up.
+  await cipherlog('nowhere', ...onHost)
+  await cipherlog('admin', 'up', '--detach')
+  await cipherlog('admin', 'down', '--node', '1')
+  await rm(file('request'))
   const { group: next } = await cipherlog<{ group: string }>('nowhere', ...onHost)
   await cipherlog('admin', 'up', '--detach')
   await cipherlog('admin', 'operators', 'sign', file('request'), '--yes')
@@ -92,4 +97,5 @@ test('a group is restored in the folder of a node, without a cluster directory, 
   expect(await cipherlog('admin', 'get', 'orders', 'kept')).toMatchObject({ value: 1 })
   await groups('move', next, '--to', '3')
   await cipherlog('admin', 'put', 'orders', 'new', '2')
+  await cipherlog('admin', 'backup', file('backup'), '--node', '1')
 }, 600_000)

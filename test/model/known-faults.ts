@@ -212,6 +212,13 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
     nodes: 3,
     steps: [put('admin', 'people', ofAda), { op: 'restoreGroup', group: 0, from: 'node', erases: 'ada' }],
   },
+  'a group cannot be restored on the host of its node': {
+    nodes: 3,
+    steps: [
+      put('admin', 'people', ofAda),
+      { op: 'restoreGroup', group: 0, from: 'node', erases: 'ada', hasList: true },
+    ],
+  },
   'a group cannot be restored while another one is lost too': {
     nodes: 3,
     steps: [

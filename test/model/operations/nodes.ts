@@ -6,6 +6,7 @@ import assert from 'node:assert/strict'
 import { globSync, rmSync } from 'node:fs'
 import { peerIdOf, readProfile, type NodeFiles } from '@cipherlog/cli/cluster'
 import { join } from 'node:path'
+import { whileStopped } from '../../../packages/cli/src/commands/cluster/backup.ts'
 import type { Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { eventually } from '../world/sleep.ts'
@@ -126,7 +127,9 @@ export const nodes = {
           const { leaderId } = (await serving(scene)).find(({ group }) => group === each.group)!
           assert.equal(leaderId, undefined, 'the leader of a group without a majority')
         })
-        output += (await cluster.run({}, 'cluster', 'groups', 'restore', each.group, ...source, '--yes')).text
+        if (survivor !== undefined && step.hasList && affected.length === 1)
+          output += await restoreOnHost(scene, group, survivor, list)
+        else output += (await cluster.run({}, 'cluster', 'groups', 'restore', each.group, ...source, '--yes')).text
       }
       scene.history.restores++
       forgetGeneration(scene)
@@ -142,6 +145,19 @@ export const nodes = {
       await checkValues(scene, await scene.handle('fresh'))
     },
   ),
+}
+
+/** The steps for a node on its own host, which has no cluster directory. @returns the output of the first. */
+async function restoreOnHost(scene: Scene, group: string, node: NodeFiles, list: string): Promise<string> {
+  const { cluster, folder } = scene
+  const request = join(folder, `request-${scene.next()}`)
+  const options = ['--from', node.directory, '--erasures', list, '--request', request, '--yes']
+  const { text } = await whileStopped(node, () =>
+    cluster.run({}, '--dir', node.directory, 'cluster', 'groups', 'restore', group, ...options),
+  )
+  await cluster.command('operators', 'sign', request, '--yes')
+  await cluster.command('operators', 'submit', request)
+  return text
 }
 
 const backupOption = ({ kept }: Scene): string[] =>
