@@ -125,7 +125,7 @@ export function contextOf(command: Command, io: Io): Context & { readonly finish
     passphrase(confirm = false) {
       output.progress(undefined)
       return (passphrase ??= readPassphrase(
-        { ...io, file: passphraseFile, option: '--passphrase-file', variable: 'CIPHERLOG_PASSPHRASE' },
+        { ...io, output, file: passphraseFile, option: '--passphrase-file', variable: 'CIPHERLOG_PASSPHRASE' },
         { confirm, question: confirm ? 'New passphrase for the keyring: ' : 'Passphrase of the keyring: ' },
       ))
     },

@@ -393,6 +393,7 @@ export class Cipherlog {
    * Erases a subject: everything that was written with `{ subject }`, in every namespace with sealed values, and the
    * keys that open it. Like {@link Kv.erase}, it does not reach copies outside the cluster. Requires the `erase` right
    * in all of these namespaces.
+   * @param subject - its text. The `subjectId` of a read is refused with a RangeError.
    * @returns one result for each log and keyset, once the erasure has taken effect in every log. Later writes under the
    *   subject are kept. Under rules 3, the call waits for a published checkpoint.
    * @throws PolicyError `ERR_POLICY_GRANT`, `ERR_POLICY_RULES`; RejectedError; CommandOutcomeUnknownError.

@@ -18,3 +18,14 @@ export function namedLike<T>(items: readonly T[], name: string, nameOf: (item: T
     ? exact
     : items.filter((item) => visibleName(nameOf(item) ?? '') === visible)
 }
+
+/** Labels with the same result name one client: letter case, Unicode form, spacing and invisible characters do not count. */
+export const foldLabel = (label: string): string =>
+  label
+    .replace(/\p{Default_Ignorable_Code_Point}/gu, '')
+    .normalize('NFKC')
+    .toLowerCase()
+    .replaceAll('ς', 'σ')
+    .normalize()
+    .replace(/\s+/g, ' ')
+    .trim()

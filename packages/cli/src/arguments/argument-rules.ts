@@ -74,7 +74,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     },
   ],
   'ceremony begin': [{ refuse: ['--trust-powers'], without: ['--powers-of-tau'] }],
-  'audit verify': [{ warn: ['--store', '--machines-dir'], with: ['--files-only'] }],
+  'audit verify': [{ warn: ['--machines-dir'], with: ['--files-only'] }],
   'audit watch': [{ warn: ['--every'], with: ['--once'] }],
 }
 

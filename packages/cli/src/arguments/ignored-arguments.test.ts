@@ -43,6 +43,7 @@ interface Row {
 
 const [peer, key] = ['ab'.repeat(16), 'cd'.repeat(32)]
 const request = '--request ~request'
+const joinLine = (text: string): string => `cipherlog-request:${text}1cipherlog-request:${text}2`
 
 /** The commands that erase, drop, revoke or restore. */
 const rows: Readonly<Record<string, Row>> = {
@@ -154,7 +155,7 @@ test.each([
   ['resume ~write --look-up --receipt ~r', '--receipt has no effect'],
   ['namespaces create events --machine log --circuit stock', 'Only --machine kv'],
   ['clients add eve --label bob --out ~eve', 'a name or --label'],
-  ['clients add eve cipherlog-request:AA cipherlog-request:BB', 'Give one request'],
+  [`clients add eve ${joinLine('A')} ${joinLine('B')}`, 'Give one request'],
   ['clients add --secret --grant staff --new-passphrase-file ~p', 'not encrypted'],
   [`ceremony begin ~c --name eve --trust-powers ${key}${key}`, 'without --powers-of-tau'],
   ['log --since 2031-03-04 --until 2031-03-04', 'holds no time'],
@@ -192,6 +193,7 @@ test.each([
   'log --since 2031-03-04 --until 2031-03-05',
   'log --since 1h --until 3.0',
   'backup test --node 1',
+  `clients add eve ${joinLine('A')}`,
 ])('%s is accepted', async (line) => {
   expect(await attempt(line)).toMatchObject({ outcome: 'used' })
 })

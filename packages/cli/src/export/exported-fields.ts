@@ -3,9 +3,10 @@
  * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
  */
 import type { Value } from '@cipherlog/client'
+import { nearest } from '@cipherlog/core'
 import { parseExactJson } from '../arguments/exact-json.ts'
 import { UsageError } from '../exit-codes.ts'
-import { isFields } from '../import/fields.ts'
+import { isFields, nameAmong } from '../import/fields.ts'
 
 export type ExportedFields = { readonly [name: string]: Value }
 
@@ -19,6 +20,9 @@ const tagsField = `${own}tags`
 const expiryField = `${own}expiresAt`
 const subjectField = `${own}subjectId`
 export const valueField = `${own}value`
+/** These count in every file, whether an export has written it or not. */
+const attributeFields = [partitionField, tagsField, expiryField, subjectField]
+const reservedFields = [...attributeFields, positionField, nameField, timeField, valueField]
 
 /** The attributes of a record besides its value. An import restores them. */
 export interface Attributes {
@@ -62,20 +66,61 @@ export function exportedFields(
   }
 }
 
-/** The record as it was before its export. Other records are returned unchanged. */
+export const hasAttributes = (value: Value): value is ExportedFields =>
+  isFields(value) && attributeFields.some((field) => Object.hasOwn(value, field))
+
+/**
+ * @param named - the fields that the command line uses.
+ * @throws UsageError if an import would drop a field, or store a misspelt attribute as data.
+ */
+export function checkReservedFields(value: Value, named: readonly string[], where: string): void {
+  if (!isFields(value)) return
+  const fields = Object.keys(value)
+  const isUnused = (field: string): boolean =>
+    !reservedFields.includes(field) && !named.some((each) => nameAmong(fields, each) === field)
+  for (const field of fields.filter((each) => /^cipherlog\./i.test(each) && isUnused(each))) {
+    const meant = nearest(
+      field.slice(own.length).toLowerCase(),
+      attributeFields.map((each) => each.slice(own.length)),
+    )
+    // An export writes such a field of a record as it is, unless its prefix is exactly the reserved one.
+    if (isExported(value) ? !isAdded(field) : meant === undefined) continue
+    const advice =
+      meant === 'subjectId'
+        ? 'Name it with --subject-field'
+        : meant === undefined
+          ? 'Rename it'
+          : `Call it ${own}${meant}`
+    throw new UsageError(
+      `${where}: an import does not know the field ${JSON.stringify(field)}. ${advice}, or remove it.`,
+    )
+  }
+  if (!isExported(value) || !Object.hasOwn(value, valueField)) return
+  const dropped = fields.find((field) => isUnused(field) && (value[field] ?? '') !== '')
+  if (dropped === undefined) return
+  throw new UsageError(
+    `${where}: ${valueField} is the whole record, so the field ${JSON.stringify(dropped)} would be lost. Remove one of the two.`,
+  )
+}
+
+/** The record as it was before its export. Other records lose only their attributes. */
 export function importedValue(value: Value): Value {
-  if (!isExported(value)) return value
+  if (!isExported(value)) {
+    if (!hasAttributes(value)) return value
+    const rest = Object.entries(value).filter(([field]) => !attributeFields.includes(field))
+    return rest.length === 1 && rest[0]![0] === valueField ? rest[0]![1] : Object.fromEntries(rest)
+  }
   if (Object.hasOwn(value, valueField)) return value[valueField]!
   return Object.fromEntries(Object.entries(value).filter(([field]) => !isAdded(field)))
 }
 
 /**
- * The attributes of an exported record. Other records have none.
+ * The attributes in the reserved fields of a record.
  * @param where - begins the error, such as `people.csv, line 7`.
  * @throws UsageError if one is not as an export writes it.
  */
 export function importedAttributes(value: Value, where: string): Attributes {
-  if (!isExported(value)) return {}
+  if (!hasAttributes(value)) return {}
   const textOf = (field: string, isValid: (text: string) => boolean, form: string): string | undefined => {
     const text = value[field] ?? undefined
     // A spreadsheet may have saved an empty cell in quotes.

@@ -143,3 +143,39 @@ test('an export that another program has saved again keeps its attributes', asyn
     { partition: 'p', expiresAt: Date.UTC(2031, 0, 2) },
   ])
 })
+
+test('reserved columns count without cipherlog.position, and are not stored as data', async () => {
+  const text = 'id,cipherlog.expiresAt,size,cipherlog.partition\na,2031-01-02T00:00:00Z,7,east\nb,,8,\n'
+  const records = await planned(text, { nameField: 'id', partition: 'rest' })
+  expect(records.map(({ value, partition, expiresAt }) => [value, partition, expiresAt])).toEqual([
+    [{ size: '7' }, 'east', Date.UTC(2031, 0, 2)],
+    [{ size: '8' }, 'rest', undefined],
+  ])
+  const line = '{"cipherlog.tags":{"by":"eve"},"cipherlog.subjectId":"ab.cd","cipherlog.value":5}'
+  expect(await planned(line, {}, 'a.jsonl')).toMatchObject([
+    { value: 5, tags: { by: 'eve' }, about: { subjectId: 'ab.cd' } },
+  ])
+})
+
+test.each<[object, ImportPlan, string]>([
+  [{ 'Cipherlog.Partiton': 'east' }, {}, 'Call it cipherlog.partition'],
+  [{ 'cipherlog.subject': 'eve' }, {}, '--subject-field'],
+  [{ 'cipherlog.position': 'o#1.0', 'cipherlog.colour': 'red' }, {}, 'Rename it'],
+  [{ 'cipherlog.position': 'o#1.0', 'cipherlog.value': 1, note: 'x' }, {}, '"note" would be lost'],
+  [{ 'cipherlog.expiresAt': '2031-01-02T00:00:00Z' }, {}, 'no effect in a log'],
+  [{ id: 1, 'cipherlog.tags': { by: 'eve' } }, { nameField: 'id' }, 'no effect in a kv'],
+  [{ n: 1, 'cipherlog.partition': 'east' }, { amountField: 'n' }, 'no effect in a counter'],
+])('the record %j is refused with the plan %j', async (record, plan, says) => {
+  await expect(planned(JSON.stringify(record), plan, 'a.jsonl')).rejects.toThrow(says)
+})
+
+test.each<[object, ImportPlan, string[]]>([
+  [{ 'cipherlog.position': 'o#1.0', 'cipherlog.name': 'a', 'cipherlog.partition': 'east' }, {}, ['in a log']],
+  [{ 'cipherlog.partition': 'east' }, { partition: 'west' }, ['--partition has no effect']],
+  [{ n: 1, 'cipherlog.partition': 'east' }, { amountField: 'n', cellField: 'cipherlog.partition' }, []],
+  [{ 'cipherlog.subject': 'eve', 'cipherlog.colour': 'red' }, { subjectField: 'cipherlog.subject' }, []],
+])('the record %j is taken with the plan %j and the warnings %j', async (record, plan, warnings) => {
+  expect(await notesOf(JSON.stringify(record), plan, 'a.jsonl')).toEqual(
+    warnings.map((each) => expect.stringContaining(each) as string),
+  )
+})

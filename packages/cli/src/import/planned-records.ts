@@ -3,6 +3,7 @@ import type { SubjectOptions, Value } from '@cipherlog/client'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
 import {
+  checkReservedFields,
   importedAttributes,
   importedValue,
   isExported,
@@ -67,6 +68,7 @@ export const decimalsMax = 18
 
 /**
  * @param onNote - receives notes about records that the import skips or replaces.
+ * @param onWarning - is told of columns and options that have no effect, possibly many times.
  * @throws UsageError, with the line, on the first record that does not fit the plan; else as sourceValues().
  */
 export async function* plannedRecords(
@@ -74,6 +76,7 @@ export async function* plannedRecords(
   name: string,
   plan: ImportPlan,
   onNote: (note: string) => void = () => {},
+  onWarning = onNote,
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
   const exactDecimals = round === true ? decimalsMax : decimals
@@ -88,15 +91,26 @@ export async function* plannedRecords(
   chain = chainWithSubjects(chain, plan)
   if (plan.tag !== undefined) chain = nextChain(chain, JSON.stringify(plan.tag))
   let number = 0
+  let overridden = 0
   const names = new RepeatedNames(name, onNote)
   const sums = new Map<string, bigint>()
   for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote })) {
     const records = values.map(({ value, text, location }): PlannedRecord => {
       const where = `${name}, ${location}`
       chain = nextChain(chain, text)
-      const { partition, tags, expiresAt, subjectId } = importedAttributes(value, where)
+      checkReservedFields(value, columns, where)
+      const attributes = importedAttributes(value, where)
+      const { partition, tags, expiresAt, subjectId } = attributes
       // In a log, an exported value of a kv loses its partition together with its name.
       const keepsPartition = nameField !== undefined || !isExportedName(value)
+      for (const field of lostFields(attributes, plan, keepsPartition).filter((each) => !columns.includes(each))) {
+        const problem = `The field ${field} has no effect in a ${machineOf(plan)}.`
+        // An export has its attributes unasked, and may be imported into another type of namespace.
+        if (!isExported(value)) throw new UsageError(`${where}: ${problem} Remove it, or choose another namespace.`)
+        onWarning(problem)
+      }
+      if (keepsPartition && plan.partition !== undefined && (partition ?? plan.partition) !== plan.partition)
+        overridden++
       return {
         number: ++number,
         size: text.length,
@@ -119,7 +133,22 @@ export async function* plannedRecords(
     else for (const { cell, amount } of records) sums.set(cell, (sums.get(cell) ?? 0n) + amount)
   }
   names.end()
+  if (overridden > 0 && overridden === number)
+    onWarning('--partition has no effect, because every record names another one in its field cipherlog.partition.')
   if (isSummed === true) yield partsOf(sums, 10n ** BigInt(exactDecimals - decimals), chain)
+}
+
+export const machineOf = ({ nameField, amountField }: ImportPlan): 'kv' | 'counter' | 'log' =>
+  nameField !== undefined ? 'kv' : amountField !== undefined ? 'counter' : 'log'
+
+/** The reserved fields of a record that its namespace cannot keep. */
+function lostFields(attributes: Attributes, plan: ImportPlan, keepsPartition: boolean): string[] {
+  const lost = {
+    kv: ['tags'],
+    log: keepsPartition ? (['expiresAt'] as const) : (['expiresAt', 'partition'] as const),
+    counter: ['partition', 'tags', 'expiresAt', 'subjectId'],
+  } as const
+  return lost[machineOf(plan)].filter((name) => attributes[name] !== undefined).map((name) => `cipherlog.${name}`)
 }
 
 /** Amounts that a counter takes, from the sums of all records. @param unit - what 1 of the counter stands for. */

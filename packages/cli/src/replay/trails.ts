@@ -23,6 +23,7 @@ export interface TrailPlaces {
   readonly verifyCertificate?: boolean | undefined
   /** Is told when a server does not answer. */
   readonly onWait?: (text: string) => void
+  readonly warn?: (text: string) => void
 }
 
 interface OpenTrails extends Trails {
@@ -47,6 +48,9 @@ export async function openTrails(places: TrailPlaces, trustPolicy: TrustPolicy):
     throw new UsageError(
       '--verify-certificate is for a URL that begins with https://; name one, or leave the option out.',
     )
+  }
+  if (places.archived === true && isUrl && olderFolders.length + groupFolders.length === 0) {
+    places.warn?.('--archived has no effect, because it is for a folder.')
   }
   for (const folder of [...(isUrl ? [] : [given]), ...olderFolders, ...groupFolders]) await requireDirectory(folder)
   const isBackup = !isUrl && ['backup.json', 'trail'].every((name) => existsSync(join(given, name)))

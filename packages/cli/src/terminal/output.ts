@@ -71,6 +71,15 @@ export function createOutput(json: boolean, { stdout, stderr, env }: Omit<Stream
   }
 }
 
+/** For warnings that every record of a file could cause. */
+export function warnOnce(output: Output): (text: string) => void {
+  const given = new Set<string>()
+  return (text) => {
+    if (!given.has(text)) output.warn(text)
+    given.add(text)
+  }
+}
+
 /** Hints name commands as this person can type them: npx looks into the packages of a folder, a shell does not. */
 function asTyped(text: string, env: Streams['env']): string {
   return env?.['npm_lifecycle_event'] === 'npx' ? text.replaceAll(/`(?=cipherlog\b)/g, '`npx ') : text

@@ -1,9 +1,10 @@
 /** Gets a keyring's passphrase from a file, the environment, or the person at the terminal. */
 import { createInterface } from 'node:readline'
-import { Writable } from 'node:stream'
+import { Writable, type Readable } from 'node:stream'
+import { StringDecoder } from 'node:string_decoder'
 import { CipherlogError } from '@cipherlog/core'
-import { readText } from '../files.ts'
-import type { Streams } from './output.ts'
+import { readBytes } from '../files.ts'
+import type { Output, Streams } from './output.ts'
 
 export interface PassphraseSource extends Pick<Streams, 'stdin' | 'stderr'> {
   /** The first line of this file is the passphrase. `-` is standard input. */
@@ -13,22 +14,50 @@ export interface PassphraseSource extends Pick<Streams, 'stdin' | 'stderr'> {
   readonly variable: string
   /** The name of the file that needs the passphrase; default: `The keyring`. */
   readonly what?: string
+  readonly output: Pick<Output, 'warn'>
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
+interface Question {
+  readonly confirm: boolean
+  readonly question: string
+}
+
 /**
- * @param options.confirm - ask twice, because a new keyring with a mistyped passphrase is lost.
- * @throws CipherlogError `ERR_PASSPHRASE` if there is none, if nobody can be asked, or if the two differ
+ * @param options.confirm - the passphrase is new. A person is asked twice, because a keyring with a mistyped one is lost.
+ * @returns a new passphrase; otherwise the text of the source, whose readings `openWithSecretText` tries.
+ * @throws CipherlogError `ERR_PASSPHRASE` if there is none, if nobody can be asked, if the two differ, or if a new one is not
+ *   text; `ERR_FILE`
  */
-export async function readPassphrase(
-  source: PassphraseSource,
-  options: { readonly confirm: boolean; readonly question: string },
-): Promise<string> {
+export async function readPassphrase(source: PassphraseSource, options: Question): Promise<string> {
+  const { passphraseIn } = await import('@cipherlog/client/cluster-folder')
+  const text = await readSource(source, options)
+  const lines = text.split(/[\r\n]/).filter((line) => passphraseIn(line) !== '')
+  notEmpty(lines.join(''))
+  // Node puts U+FFFD in the place of bytes that are not UTF-8, and UTF-16 without its mark is full of zeros.
+  const hasLostBytes = (part: string): boolean => part.includes('\ufffd')
+  if (!options.confirm) {
+    if (hasLostBytes(lines[0]!))
+      source.output.warn(
+        'The passphrase is not UTF-8, so other words of its length fit too. Change it, or make a new kit.',
+      )
+    return text
+  }
+  // The first line of a longer secret, such as a PEM block, may be public.
+  const keepsAllLines = source.file === undefined && lines.length > 1
+  const passphrase = keepsAllLines ? text : notEmpty(passphraseIn(text))
+  if (hasLostBytes(passphrase) || passphrase.includes('\0')) throw notText()
+  if (keepsAllLines)
+    source.output.warn(`All lines of ${source.variable} are the passphrase, so no prompt or pipe can supply it.`)
+  else if (lines.length > 1) source.output.warn(`Only the first line of ${source.file} is the passphrase.`)
+  return passphrase
+}
+
+async function readSource(source: PassphraseSource, options: Question): Promise<string> {
   const { file, env, stdin } = source
-  if (file === '-') return notEmpty(await firstLineOf(stdin))
-  if (file !== undefined) return notEmpty((await readText(file)).split(/\r?\n/)[0]!)
+  if (file !== undefined) return readFileOrPipe(file, stdin as Readable, options.confirm)
   const fromEnvironment = env[source.variable]
-  if (fromEnvironment !== undefined) return notEmpty(fromEnvironment)
+  if (fromEnvironment !== undefined) return fromEnvironment
   if (stdin.isTTY !== true) {
     throw refused(
       `${source.what ?? 'The keyring'} needs a passphrase: set ${source.variable} or give ${source.option}.`,
@@ -37,18 +66,47 @@ export async function readPassphrase(
   const questions = options.confirm ? [options.question, 'Enter the passphrase again: '] : [options.question]
   const [passphrase, again] = await ask(source, questions)
   if (options.confirm && again !== passphrase) throw refused('The two passphrases differ. Run the command again.')
-  return notEmpty(passphrase!)
+  return passphrase!
 }
 
-async function firstLineOf(input: Streams['stdin']): Promise<string> {
-  const lines = createInterface({ input, terminal: false })
+async function readFileOrPipe(path: string, stdin: Readable, isNew: boolean): Promise<string> {
+  const { decodeSecretText } = await import('@cipherlog/client/cluster-folder')
+  const bytes = path === '-' ? await takeLine(stdin) : await readBytes(path)
   try {
-    for await (const line of lines) return line
-    return ''
-  } finally {
-    lines.close()
+    return decodeSecretText(bytes)
+  } catch (cause) {
+    // Earlier releases have sealed files under this reading.
+    if (path === '-' && !isNew) return new StringDecoder().write(bytes)
+    if (path === '-') throw notText()
+    throw new CipherlogError('ERR_FILE', `${path} ${(cause as Error).message}`, { cause, details: { path } })
   }
 }
+
+/** Leaves the rest in the stream, where a second passphrase or the records of an import may follow. */
+function takeLine(input: Readable): Promise<Buffer> {
+  let bytes = Buffer.alloc(0)
+  if (input.readableEnded) return Promise.resolve(bytes)
+  return new Promise((resolve, reject) => {
+    const finish = (length = bytes.length): void => {
+      input.pause().off('data', take).off('end', finish).off('error', reject)
+      if (length < bytes.length) input.unshift(bytes.subarray(length))
+      // A stream that is paused within its event reads ahead, and an open pipe would keep the process alive. A later pause ends that.
+      setImmediate(() => {
+        input.resume().pause()
+        resolve(bytes.subarray(0, length))
+      })
+    }
+    const take = (chunk: Buffer | string): void => {
+      bytes = Buffer.concat([bytes, Buffer.from(chunk)])
+      const [line] = firstLine.exec(bytes.toString('latin1')) ?? []
+      if (line !== undefined) finish(line.length)
+    }
+    input.on('data', take).on('end', finish).on('error', reject).resume()
+  })
+}
+
+/** The bytes up to a line feed, in UTF-16 of either byte order, or else in single bytes. */
+const firstLine = /^\xff\xfe(?:..)*?\n\0|^\xfe\xff(?:..)*?\0\n|^(?!\xff\xfe|\xfe\xff).*?\n/s
 
 /** Shows the questions but not the answers. @returns one answer for each */
 async function ask({ stdin, stderr }: PassphraseSource, questions: readonly string[]): Promise<string[]> {
@@ -76,6 +134,8 @@ function notEmpty(passphrase: string): string {
   if (passphrase === '') throw refused('The passphrase is empty; choose one.')
   return passphrase
 }
+
+const notText = () => refused('The passphrase is not text in UTF-8; convert it, or choose another.')
 
 function refused(message: string): CipherlogError {
   return new CipherlogError('ERR_PASSPHRASE', message)

@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, DecodeError, decodeFileText, plainBytes, toHex } from '@cipherlog/core'
+import { CipherlogError, DecodeError, plainBytes, toHex } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import { decodeTrustPolicy } from '@cipherlog/registry'
 import type { ClientMemory } from '../verify/trusted-state.ts'
@@ -13,10 +13,12 @@ import type { Keyring } from '../keys/keyring.ts'
 import { fileMemory } from './file-memory.ts'
 import type { TlsTrust } from './http2-session.ts'
 import { openKeyringFile } from './keyring-file.ts'
+import { decodeSecretText } from './passphrase.ts'
 import { readProfile, tlsOf, type Profile } from './profile.ts'
 
 export { clusterAt } from './cluster-at.ts'
 export { replaceFile } from './file-memory.ts'
+export { decodeSecretText, openWithSecretText, passphraseIn } from './passphrase.ts'
 
 /**
  * The file with the trusted state of applications, several of which may run at a time. The command line has a file of
@@ -61,7 +63,7 @@ export async function openFolder(
 ): Promise<Credentials & { readonly memory: ClientMemory }> {
   const profile = await readProfile(folder)
   const passphrase =
-    given ?? (passphraseFile === undefined ? process.env['CIPHERLOG_PASSPHRASE'] : await firstLineOf(passphraseFile))
+    given ?? (passphraseFile === undefined ? process.env['CIPHERLOG_PASSPHRASE'] : await readSecretText(passphraseFile))
   if (passphrase === undefined || passphrase === '') {
     const message = `${profile.keyringFile} needs a passphrase: set CIPHERLOG_PASSPHRASE, or give the option passphrase.`
     throw new CipherlogError('ERR_PASSPHRASE', message)
@@ -69,11 +71,11 @@ export async function openFolder(
   return { ...(await openProfile(profile, passphrase)), memory: memoryOf(profile) }
 }
 
-async function firstLineOf(path: string): Promise<string> {
+async function readSecretText(path: string): Promise<string> {
   const bytes = await readFile(path).catch((cause: unknown) => {
     throw new CipherlogError('ERR_FILE', `The passphrase file ${path} cannot be read; check the path.`, { cause })
   })
-  return decodeFileText(bytes).text.split(/\r?\n/)[0]!
+  return decodeSecretText(bytes)
 }
 
 /** The memory of applications, which starts from the state that the command line has verified. */

@@ -3,11 +3,12 @@ import { readFile, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { threadId } from 'node:worker_threads'
 import { CipherlogError, systemRandom, type Random } from '@cipherlog/core'
-import { openWithPassphrase, passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
+import { passphraseCostOf, sealWithPassphrase } from '@cipherlog/crypto/seal'
 import type { Token } from '@cipherlog/crypto/signature/token'
 import { Keyring, type LoadKeyring, type SaveKeyring } from '../keys/keyring.ts'
 import { replaceFile } from './file-memory.ts'
 import { withLock } from './lock.ts'
+import { openWithSecretText } from './passphrase.ts'
 
 /** The largest keyring, and the bytes that sealing adds. */
 const fileBytesMax = 64 * 1024 * 1024
@@ -90,6 +91,8 @@ class KeyringFile {
   readonly #token: Token | undefined
   /** Size and time of the file when it was last read or written here. */
   #known = ''
+  /** The reading of the given passphrase under which the file is sealed. */
+  #passphrase: string
   /**
    * The file's scrypt cost. Saving with the default instead would weaken a keyring that was created with a higher cost.
    */
@@ -99,6 +102,7 @@ class KeyringFile {
   constructor(path: string, options: KeyringFileOptions, token: Token | undefined) {
     this.#path = path
     this.#options = options
+    this.#passphrase = options.passphrase
     this.#token = token
   }
 
@@ -113,7 +117,8 @@ class KeyringFile {
       throw new CipherlogError('ERR_KEYRING_FILE', message, { cause })
     }
     sealed = await this.#withoutToken(sealed)
-    const content = await openWithPassphrase({ passphrase: this.#options.passphrase, sealed })
+    const { content, passphrase } = await openWithSecretText(this.#options.passphrase, sealed)
+    this.#passphrase = passphrase
     // Only now, because a file that cannot be opened, as after a change of its passphrase, must never be overwritten.
     this.#known = known
     this.#logN = passphraseCostOf(sealed)
@@ -142,7 +147,7 @@ class KeyringFile {
   readonly lock = <T>(purpose: string, work: () => Promise<T>): Promise<T> =>
     withLock(`${resolve(this.#path)}.${purpose}.lock`, work)
 
-  readonly save: SaveKeyring = (content) => this.saveUnder(this.#options.passphrase, content)
+  readonly save: SaveKeyring = (content) => this.saveUnder(this.#passphrase, content)
 
   saveUnder(passphrase: string, content: Uint8Array): Promise<void> {
     const { random = systemRandom, logN = this.#logN } = this.#options

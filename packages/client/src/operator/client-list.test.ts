@@ -64,3 +64,14 @@ test('a fault in the last entry is reported before the first is sent', async () 
   for (const [message, last] of Object.entries(faults)) await expect(outcomes([good, last])).rejects.toThrow(message)
   expect(await labels()).not.toContain('good')
 })
+
+test('another spelling of a label gets no second client, and another letter does', async () => {
+  const first = listed('Zoë Sik')
+  await outcomes([first])
+  for (const label of ['ZOË SIK', 'Zoe\u0308 Sik', 'Zo\u00adë\u200e Sik', ' Zoë\u00a0 Sik', 'Ｚoë Sik']) {
+    await expect(outcomes([listed(label)])).rejects.toThrow('another key')
+    await expect(outcomes([first, listed(label)])).rejects.toThrow('same label')
+    expect(await outcomes([{ ...first, label }])).toEqual(['present'])
+  }
+  expect(await outcomes([listed('Zoe Sik'), listed('Zoë Sık')])).toEqual(['added', 'added'])
+})

@@ -4,7 +4,7 @@
  * Invariant: the caller brings each client's id and key, and the registry alone says what is left to do. So a call that is
  * repeated adds no client twice, and gives back no right that was taken away.
  */
-import { CipherlogError, encode, equalBytes, errorCode, sleep, toHex, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, equalBytes, errorCode, foldLabel, sleep, toHex, utf8 } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { grant, roles, type Grant } from '@cipherlog/format'
 import { possessionOf, type Registry } from '@cipherlog/registry'
@@ -19,7 +19,7 @@ import { inTurn } from './event-turns.ts'
 
 /** A client for {@link Operator.addClients}: the line of its join request, or an id and key that the caller has stored. */
 export type ListedClient = ({ readonly request: string } | Identity) & {
-  /** A public label of at most 64 bytes, which no other active client has. */
+  /** A public label of at most 64 bytes, which no other active client has. Case, Unicode form and invisible characters do not count. */
   readonly label?: string | undefined
 }
 
@@ -142,7 +142,11 @@ function candidateOf(listed: ListedClient, index: number, { cluster }: Cipherlog
 function checkDistinct(candidates: readonly Candidate[]): void {
   const first = new Map<string, number>()
   for (const [index, { client, publicKey, label }] of candidates.entries()) {
-    for (const [what, value] of Object.entries({ label, id: toHex(client), key: toHex(publicKey) })) {
+    for (const [what, value] of Object.entries({
+      label: label && foldLabel(label),
+      id: toHex(client),
+      key: toHex(publicKey),
+    })) {
       if (value === undefined) continue
       const other = first.get(`${what} ${value}`)
       if (other !== undefined) throw refusal(index, label, `has the same ${what} as client ${other + 1}; remove one.`)
@@ -154,19 +158,24 @@ function checkDistinct(candidates: readonly Candidate[]): void {
 /** The clients that the registry lacks. @throws if it has one of them in another form. */
 function findMissing(registry: Registry, candidates: readonly Candidate[], grants: readonly Grant[]): Candidate[] {
   const entries = entriesOf(registry)
-  const activeLabels = new Set(registry.clients().flatMap(({ label, revoked }) => (revoked ? [] : (label ?? []))))
+  const activeLabels = new Set(
+    registry
+      .clients()
+      .flatMap(({ label, revoked }) => (revoked ? [] : (label ?? [])))
+      .map(foldLabel),
+  )
   const wanted = grants.map(nameOfGrant)
   return candidates.filter(({ client, label }, index) => {
     const entry = entries.get(toHex(client))
     if (entry === undefined) {
-      if (label === undefined || !activeLabels.has(label)) return true
+      if (label === undefined || !activeLabels.has(foldLabel(label))) return true
       throw refusal(
         index,
         label,
         'is registered with another key. Use the keys of the first run, or revoke that client.',
       )
     }
-    if (entry.label !== label)
+    if (foldLabel(entry.label ?? '') !== foldLabel(label ?? ''))
       throw refusal(index, label, 'is registered under another label; remove it from the list.')
     const given = entry.grants.map(nameOfGrant)
     if (entry.revoked !== undefined || wanted.every((each) => given.includes(each))) return false

@@ -18,7 +18,7 @@ import type { OptionKinds } from '../model/arguments.ts'
 import { checkedName } from '../model/content.ts'
 import { withDeadline, type Deadline, type CallOptions } from '../model/deadline.ts'
 import { keyMissing } from '../model/errors.ts'
-import { parseSubjectId } from '../model/subject-id.ts'
+import { isSubjectId, parseSubjectId } from '../model/subject-id.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
@@ -72,6 +72,11 @@ export function subjectOfWrite(
 
 function blindedUnder({ key, version, cluster }: Entry<'nameKey'>, subject: string): Uint8Array {
   const name = checkedName(subject, 'a subject')
+  // It would be hashed as the text of another subject. Nor can an erasure follow it, because it holds for one name key only.
+  if (isSubjectId(cluster, subject))
+    throw new RangeError(
+      'this subject is the subjectId of a value; give the text of the subject, as it was first written',
+    )
   return blindName({ nameKey: key, nameKeyVersion: version, cluster, namespace: '', name })
 }
 

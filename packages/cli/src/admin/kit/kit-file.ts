@@ -2,10 +2,11 @@
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { createKeyringFile, Keyring } from '@cipherlog/client'
+import { openWithSecretText, passphraseIn } from '@cipherlog/client/cluster-folder'
 import { formatProfile } from '@cipherlog/client/profile'
 import { copyOperatorKeys } from '@cipherlog/client/recovery-kit'
 import { CipherlogError, decode, DecodeError, encode, equalBytes, errorCode, systemRandom } from '@cipherlog/core'
-import { openWithPassphrase, sealWithPassphrase } from '@cipherlog/crypto/seal'
+import { sealWithPassphrase } from '@cipherlog/crypto/seal'
 import { recoveryKit, type RecoveryKit } from '@cipherlog/format/recovery-kit'
 import { encodeTrustPolicy, Registry } from '@cipherlog/registry'
 import { requireEmpty } from '../cluster/create-cluster.ts'
@@ -20,9 +21,19 @@ export const identityFile = 'me.identity'
 
 /** @throws CipherlogError `ERR_FILE`, `ERR_PASSPHRASE` */
 export async function readKit(path: string, passphrase: string): Promise<RecoveryKit> {
+  return (await openKit(path, passphrase)).kit
+}
+
+/** As {@link readKit}. @returns also the reading of the text under which the kit is sealed, and a warning if nobody can type it. */
+export async function openKit(path: string, text: string) {
   const sealed = await readBytes(path, fileBytesMax)
   try {
-    return decode(recoveryKit, await openWithPassphrase({ passphrase, sealed }), fileBytesMax)
+    const { content, passphrase } = await openWithSecretText(text, sealed)
+    const canBeTyped = passphrase === passphraseIn(text)
+    const warning = canBeTyped
+      ? undefined
+      : `The passphrase of ${path} includes a line end or a byte order mark, so nobody can type it. Make a new kit.`
+    return { kit: decode(recoveryKit, content, fileBytesMax), passphrase, warning }
   } catch (cause) {
     if (errorCode(cause) === 'ERR_PASSPHRASE') {
       const message = `${path} does not open with this passphrase, or is damaged or no recovery kit. A kit has a passphrase of its own.`

@@ -65,7 +65,15 @@ export function addAuditExport(audit: CliCommand): void {
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       const verified = await auditExportAt(
         file,
-        { trail, older, group, archived, verifyCertificate, onWait: (text) => output.progress(text) },
+        {
+          trail,
+          older,
+          group,
+          archived,
+          verifyCertificate,
+          onWait: (text) => output.progress(text),
+          warn: (text) => output.warn(text),
+        },
         {
           partitionId,
           namespace,

@@ -91,7 +91,8 @@ export function addAudit(program: CliCommand): void {
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       const { older, group, archived, verifyCertificate, maxAge } = options
       const onWait = (text: string): void => output.progress(text)
-      const trails = await openTrails({ trail, older, group, archived, verifyCertificate, onWait }, trustPolicy)
+      const warn = (text: string): void => output.warn(text)
+      const trails = await openTrails({ trail, older, group, archived, verifyCertificate, onWait, warn }, trustPolicy)
       // Programs get a report for any folder. For a person it would list every file as unknown.
       if (!output.json && existsSync(trail)) requireTrail(trail, directory)
       const auditOptions = {
@@ -101,7 +102,6 @@ export function addAudit(program: CliCommand): void {
         replay: options.filesOnly !== true,
         onProgress: showSteps(output),
       }
-      const warn = (text: string): void => output.warn(text)
       const kept =
         options.store === undefined ? undefined : { folder: resolve(options.store), cluster: trustPolicy.cluster, warn }
       const report = withAgeMax(

@@ -6,7 +6,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
-import { toHex, visibleName } from '@cipherlog/core'
+import { foldLabel, toHex, visibleName } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import { hexBytes } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
@@ -101,7 +101,8 @@ export function addAddClient(clients: CliCommand): void {
       const words = [...(name === undefined ? [] : [name]), ...rest]
       const at = words.findIndex((word) => word.includes(requestPrefix))
       const request = at === -1 ? undefined : words.slice(at).join('')
-      if (request !== undefined && request.split(requestPrefix).length > 2) {
+      // A request has the prefix twice: before its keys, and before its signatures.
+      if (new Set(request?.split(requestPrefix).slice(1)).size > 2) {
         throw new UsageError('Give one request. `cipherlog clients import` adds a list of clients.')
       }
       const named = visibleName(words.slice(0, at === -1 ? words.length : at).join(' '))
@@ -204,9 +205,11 @@ async function invite(
       `The label ${label} has no effect, because the request is of the existing client ${known.label ?? toHex(known.id)}.`,
     )
   }
-  const namesakes = registry.clients().filter((client) => client.label === label && client.revoked === undefined)
+  const namesakes = registry
+    .clients()
+    .filter((client) => foldLabel(client.label ?? '') === foldLabel(label ?? '') && client.revoked === undefined)
   if (label !== undefined && namesakes.length > 1)
-    output.note(
+    output.warn(
       `${namesakes.length} active clients now have the label ${label}. If they are one person, revoke all but one.`,
     )
   if (registration.reads && !readersChange) {

@@ -1,6 +1,7 @@
 /** `cipherlog clients import`: registers the clients of a list, such as the voters of a poll. */
 import { resolve } from 'node:path'
 import type { Readable } from 'node:stream'
+import { foldLabel } from '@cipherlog/core'
 import type { Grant } from '@cipherlog/format'
 import {
   checkGrants,
@@ -68,7 +69,10 @@ async function importClients(context: Context, source: string, options: ImportOp
   const add = requestField === undefined ? addWithSecrets : addByRequests
   const results = await changeAccess(context, async (operator, log) => {
     await warnOfUnknownNamespaces(context, grants, log)
-    return add({ operator, log, directory: context.directory, out }, list, { grants, onProgress: showSteps(output) })
+    return add({ operator, log, directory: context.directory, out, output }, list, {
+      grants,
+      onProgress: showSteps(output),
+    })
   })
   await warnOfResets(context, grants)
   const counts = { added: 0, present: 0, revoked: 0 }
@@ -106,10 +110,12 @@ async function readList({ stdin, output }: Context, source: string, options: Imp
           `${name}, ${location} has ${bytes.length} bytes ${where}, and a ${what} has at most ${bytesMax}. Shorten it, or name another field.`,
         )
       })
+      if (foldLabel(label) === '')
+        throw new UsageError(`${name}, ${location} has only invisible characters as its label; correct it.`)
       // One person must not get two votes by two spellings.
-      const other = locations.get(label.toLowerCase())
+      const other = locations.get(foldLabel(label))
       if (other !== undefined) throw new UsageError(`${name}, ${location} repeats the label of ${other}; remove one.`)
-      locations.set(label.toLowerCase(), location)
+      locations.set(foldLabel(label), location)
       if (list.push({ label, request }) > listLengthMax) {
         throw new UsageError(`${name} has more than ${listLengthMax} records, and each would be a client for good.`)
       }

@@ -35,7 +35,10 @@ export function addErase(program: CliCommand): void {
     .description('erase all values that a name ever had (kv), or all data of a subject, from every replica')
     .argument('[namespace]', 'the namespace of the name')
     .argument('[name]', 'the name to erase')
-    .option('--subject <subject>', 'erase everything that was written with this subject, in all namespaces')
+    .option(
+      '--subject <subject>',
+      'erase everything that was written with this subject, in all namespaces and partitions',
+    )
     .option('--list <file>', 'erase everything on a list that --export wrote')
     .option(
       '--export <file>',
@@ -67,7 +70,10 @@ export function addErase(program: CliCommand): void {
       const { blindedOf, parseErasures } = await import('../../admin/restore/erasure-list.ts')
       const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
       context.output.note(outOfReach)
-      const one = subject === undefined ? `${name} in ${namespace}` : `everything about ${subject}`
+      const one =
+        subject === undefined
+          ? `${name} in ${namespace}`
+          : `everything about ${subject}, in all namespaces and partitions`
       const what = listed === undefined ? one : `everything listed in ${list}`
       const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
       if (!yes && !(await confirm(context, `Erase ${what}?`)))

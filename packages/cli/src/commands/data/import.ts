@@ -6,10 +6,16 @@ import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { runImport } from '../../import/import-run.ts'
-import { decimalsMax, plannedRecords, type ImportPlan, type PlannedRecord } from '../../import/planned-records.ts'
+import {
+  decimalsMax,
+  machineOf,
+  plannedRecords,
+  type ImportPlan,
+  type PlannedRecord,
+} from '../../import/planned-records.ts'
 import { checkSubjectPlan } from '../../import/record-subject.ts'
 import { formatOption, separatorOption } from '../../import/source-options.ts'
-import type { Output } from '../../terminal/output.ts'
+import { warnOnce, type Output } from '../../terminal/output.ts'
 import { withPartitionAndTags } from './partition.ts'
 
 interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
@@ -58,6 +64,7 @@ export function addImport(program: CliCommand): void {
         if (!notes.has(note)) output.note(note)
         notes.add(note)
       }
+      const onWarning = warnOnce(output)
       const subjectClusters = new Set<string>()
       const { written, duplicates, last } = await runImport<PlannedRecord>(context, {
         namespace,
@@ -66,7 +73,7 @@ export function addImport(program: CliCommand): void {
         first: options.fromRecord,
         id: options.idempotencyKey,
         async *read(chunks, name) {
-          for await (const records of plannedRecords(chunks, name, plan, onNote)) {
+          for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
             yield records
           }
@@ -144,9 +151,6 @@ function planOf(options: ImportOptions): ImportPlan {
     isSummed: sumBy !== undefined,
   }
 }
-
-const machineOf = ({ nameField, amountField }: ImportPlan): 'kv' | 'counter' | 'log' =>
-  nameField !== undefined ? 'kv' : amountField !== undefined ? 'counter' : 'log'
 
 const needs = {
   log: 'takes each record as it is; leave out --name-field and --amount-field',

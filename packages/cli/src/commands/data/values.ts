@@ -8,6 +8,8 @@ import { toExactJson } from '../../arguments/exact-json.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { requireWritable, writeNew } from '../../files.ts'
 import { formatValue } from '../../terminal/format-value.ts'
+import { warnOnce } from '../../terminal/output.ts'
+import { hasAttributes } from '../../export/exported-fields.ts'
 import { withLog } from '../../session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
 import { addLists } from './list.ts'
@@ -245,12 +247,19 @@ async function appendLines(context: Context, namespace: string, source: string, 
   const { output } = context
   checkSubjectPlan(options)
   let isJson = false
+  const warn = warnOnce(output)
   const { written, duplicates, last } = await runImport(context, {
     namespace,
     source,
     unit: 'line',
     first: options.fromLine,
-    read: (chunks, name) => readRecords(chunks, name, options),
+    async *read(chunks, name) {
+      for await (const records of readRecords(chunks, name, options)) {
+        if (records.some(({ value }) => hasAttributes(value)))
+          warn('--lines stores fields such as cipherlog.partition as data. `cipherlog import` applies them.')
+        yield records
+      }
+    },
     write: (log, record, keyed) => {
       isJson = record.isJson
       return log

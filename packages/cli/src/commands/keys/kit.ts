@@ -67,15 +67,16 @@ function kitPassphrase(context: Context, kit: string, file: string | undefined, 
 async function create(context: Context, file: string, options: KitOptions): Promise<void> {
   const { identity, kitPassphraseFile, force = false } = options
   const profile = await readProfile(context.directory)
-  const { readKit, requireCluster, writeKit } = await import('../../admin/kit/kit-file.ts')
+  const { openKit, requireCluster, writeKit } = await import('../../admin/kit/kit-file.ts')
   const { Keyring } = await import('@cipherlog/client')
   const { isExternalKey } = await import('@cipherlog/crypto/signature')
   const isNew = !(await exists(file))
   if (isNew) await requireWritable(file)
   const given = identity === undefined ? [] : await identitiesIn(identity)
   await context.passphrase()
-  const passphrase = await kitPassphrase(context, file, kitPassphraseFile, isNew)
-  const earlier = isNew ? undefined : await readKit(file, passphrase)
+  const text = await kitPassphrase(context, file, kitPassphraseFile, isNew)
+  const { kit: earlier, passphrase = text, warning } = isNew ? {} : await openKit(file, text)
+  if (warning !== undefined) context.output.warn(warning)
   const identities = [...new Set([...(earlier?.identities ?? []), ...given])]
   const { client, gaps, threshold } = await changeAccess(context, async (operator, log) => {
     const { cluster, trustPolicy, view } = log
@@ -130,11 +131,12 @@ async function identitiesIn(file: string): Promise<string[]> {
 
 async function check(context: Context, file: string, { kitPassphraseFile }: KitOptions): Promise<void> {
   const trustPolicy = await readTrustPolicy((await readProfile(context.directory)).trustPolicyFile)
-  const { readKit, requireCluster } = await import('../../admin/kit/kit-file.ts')
+  const { openKit, requireCluster } = await import('../../admin/kit/kit-file.ts')
   const { Keyring } = await import('@cipherlog/client')
   const { checkRecoveryKit } = await import('@cipherlog/client/recovery-kit')
   const { encodeTrustPolicy } = await import('@cipherlog/registry')
-  const kit = await readKit(file, await kitPassphrase(context, file, kitPassphraseFile))
+  const { kit, warning } = await openKit(file, await kitPassphrase(context, file, kitPassphraseFile))
+  if (warning !== undefined) context.output.warn(warning)
   requireCluster(kit, file, trustPolicy.cluster)
   if (kit.token !== undefined) (await import('@cipherlog/crypto/signature/token')).openToken(kit.token)
   const keys = Keyring.fromBytes(kit.keyring)
