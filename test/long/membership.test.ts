@@ -4,7 +4,7 @@
  * audits valid, and what the cluster must refuse is refused with its reason.
  */
 import { spawn } from 'node:child_process'
-import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { Readable, Writable } from 'node:stream'
@@ -117,10 +117,8 @@ test('replicas join, are replaced after losing their disk, and leave, while the 
   for (const path of await readdir(state, { recursive: true })) {
     if (basename(path).startsWith('MANIFEST')) await writeFile(join(state, path), 'nothing')
   }
-  expect((await cipherlog('up', '--detach')).code).toBe(69)
   const check = await cipherlog('node', 'fsck', '1')
-  expect([check.code, check.err]).toEqual([1, expect.stringContaining('Move `data/state` away')])
-  await rename(state, join(nodeDirectory(1), 'damaged'))
+  expect([check.code, check.err]).toEqual([1, expect.stringContaining('Start the node')])
   await json('up', '--detach')
   const audited = () => json('audit', 'verify', join(nodeDirectory(1), 'data', 'trail'))
   await expect.poll(audited).toMatchObject({ valid: true })

@@ -135,6 +135,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'faultyReplica', lie: 'flips a bit of wraps', name: 'ada' },
   { op: 'traffic' },
   { op: 'breakIndex', how: 'records', at: 0 },
+  { op: 'breakState', node: 0, at: 20 },
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },

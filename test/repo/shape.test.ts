@@ -153,6 +153,14 @@ test(`no folder has more than ${sourcesPerFolderMax} sources`, () => {
   expect(crowdedFolders(files(sourcesPerFolderMax + 1))).toHaveLength(1)
 })
 
+test('only one source opens LevelDB, so that no store forgets to verify its files', () => {
+  // The search for planted plaintext must not depend on the code that it tests.
+  const opening = sources.filter(
+    ({ fileName, text }) => !fileName.includes('/testkit/') && text.includes('new ClassicLevel'),
+  )
+  expect(opening.map(({ fileName }) => fileName)).toEqual(['packages/storage/src/level/open-level.ts'])
+})
+
 test('there are no import cycles', () => {
   expect(importCycles(sources)).toEqual([])
   const cyclesWith = (line: string) => importCycles([parse('a.ts', `import { b } from './b.ts'`), parse('b.ts', line)])

@@ -14,11 +14,11 @@
  * (docs/reference/protocol.md "Members"). So both are refused.
  */
 import path from 'node:path'
-import { ClassicLevel } from 'classic-level'
 import { CipherlogError, equalBytes, fromHex, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import { removeFolder, replaceFile } from './disk/disk.ts'
 import { createDirectory, createFileDisk } from './disk/file-disk.ts'
 import { opening } from './errors.ts'
+import { type Level, openLevel } from './level/open-level.ts'
 
 const identityPath = 'identity.json'
 const formatNumber = 1
@@ -118,19 +118,22 @@ export async function readIdentity(directory: string): Promise<DataIdentity> {
 }
 
 /** LevelDB takes a lock of the kernel, which is freed however the process ends. A file with a process id would stay. */
-async function takeLock(directory: string): Promise<ClassicLevel> {
-  const lock = new ClassicLevel(path.join(directory, 'lock'))
+async function takeLock(directory: string, isRetry = false): Promise<Level> {
   try {
-    await lock.open()
+    return await openLevel(path.join(directory, 'lock'), 'nothing')
   } catch (cause) {
-    if (((cause as Error).cause as { code?: string } | undefined)?.code !== 'LEVEL_LOCKED') throw cause
+    if (((cause as Error).cause as { code?: string } | undefined)?.code !== 'LEVEL_LOCKED') {
+      if (isRetry) throw cause
+      // The database is empty, so a damaged one can begin again. The file that the kernel locks stays.
+      await createFileDisk(directory).remove('lock/CURRENT')
+      return takeLock(directory, true)
+    }
     throw new CipherlogError(
       'ERR_DATA_DIR_LOCKED',
       `A process has ${directory} open already; stop it first, or give this replica a directory of its own.`,
       { cause, details: { directory } },
     )
   }
-  return lock
 }
 
 /** Returns true if the directory is new; it has an owner afterwards. */

@@ -157,6 +157,21 @@ export class TrailDamagedError extends CipherlogError {
   }
 }
 
+/** A file of a state store is damaged or missing (`ERR_STATE_DAMAGED`). Nothing in that store can be trusted. */
+export class StateDamagedError extends CipherlogError {
+  override readonly name = 'StateDamagedError'
+  declare readonly details: { readonly file: string; readonly reason: string }
+  constructor({ file, reason }: StateDamagedError['details']) {
+    super(
+      'ERR_STATE_DAMAGED',
+      `${file} is damaged (${reason}); check the disk and start this node: it rebuilds its state.`,
+      {
+        details: { file, reason },
+      },
+    )
+  }
+}
+
 /** There is no whole snapshot of this digest (`ERR_SNAPSHOT_UNKNOWN`). It never existed here, or it was pruned. */
 export class SnapshotUnknownError extends CipherlogError {
   override readonly name = 'SnapshotUnknownError'

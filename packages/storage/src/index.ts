@@ -27,6 +27,7 @@ export type {
   WalScrub,
   WalRecoveryEnd,
 } from './wal/wal.ts'
+export { contradictsCheckpoint } from './fsck/check-trail.ts'
 export { fsck } from './fsck/fsck.ts'
 export type { FsckGroup, FsckOptions, FsckProblem, FsckReport, FsckStore } from './fsck/report.ts'
 export { createLevelStateStore, joinLevelStates, stateDatabase } from './state-store/level-state-store.ts'
@@ -82,6 +83,7 @@ export { replaceFile, type DirectoryEntry, type Disk, type DiskFile } from './di
 export {
   SnapshotDamagedError,
   SnapshotUnknownError,
+  StateDamagedError,
   StorageClosedError,
   StorageFailedError,
   opening,

@@ -20,6 +20,7 @@ import { reads } from './reads.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
 import { tenants } from './tenants.ts'
+import { stateDamage } from './state-damage.ts'
 import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { writes } from './writes.ts'
@@ -39,7 +40,7 @@ const ofApplications = [
   agent,
 ]
 const ofOutsiders = [disclosing, exporting, dishonest]
-const ofOperators = [keys, custody, rights, access, cluster, nodes, trailIndex, backups]
+const ofOperators = [keys, custody, rights, access, cluster, nodes, trailIndex, stateDamage, backups]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
   [...ofApplications, ...ofOutsiders, ...ofOperators].flatMap((each) =>

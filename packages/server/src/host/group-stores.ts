@@ -11,17 +11,23 @@ import {
   joinLevelStates,
   openFileSnapshots,
   openFileTrail,
+  StateDamagedError,
   StorageFailedError,
+  type SnapshotStore,
 } from '@cipherlog/storage'
 import { group0 } from '@cipherlog/format'
 import { valueKeys } from '@cipherlog/machine'
 import { JoiningMember } from '../pipeline/groups/joining-member.ts'
 import { beginGroup, isUnused } from '../pipeline/groups/begin-log.ts'
-import type { GroupStores, KeptTrailFiles, LeftGroup } from '../pipeline/groups/group-stores.ts'
+import type { GroupStores, GroupToJoin, KeptTrailFiles, LeftGroup } from '../pipeline/groups/group-stores.ts'
 import { emptyLog, skipRecovery, noLaterOrder } from '../pipeline/groups/left-log.ts'
 import type { GroupMember } from '../pipeline/group-member.ts'
 import type { OpenMember } from '../pipeline/node.ts'
 import type { OlderTrails } from '../pipeline/repair/older-trails.ts'
+import { newestGood, snapshotLost } from '../pipeline/snapshots/installation.ts'
+import { groupDamageOf } from './data/group-damage.ts'
+import { damagedStateName, removeDamagedState } from './data/open-state.ts'
+import { beginRecovery, canRecover } from './data/set-back.ts'
 import type { NodeContext } from './node-context.ts'
 import { notify } from './telemetry/listeners.ts'
 import { groupLeadershipObserver, metricsOfGroup } from './telemetry/observers.ts'
@@ -33,7 +39,7 @@ import { readIfThere, removeFile, replaceFile } from './data/replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
 
 /** The files that a replica deletes when it has left its group. The signed head and the trail stay. */
-const ownFiles = ['state', 'snapshots', 'join-notes', 'apply-note', 'tidy']
+const ownFiles = ['state', damagedStateName, 'snapshots', 'join-notes', 'apply-note', 'tidy']
 
 /** @param opened - receives the files that must be closed after the members have stopped. */
 export function fileGroupStores(
@@ -49,16 +55,30 @@ export function fileGroupStores(
   const leftMarkerOf = (group: Uint8Array): string => join(folderOf(group), 'left')
   const cleanupMarkerOf = (group: Uint8Array): string => join(folderOf(group), 'tidy')
   const logOf = (group: Uint8Array) => disk.contents.group(group)
-  const dataOf = (group: Uint8Array, olderTrails?: OlderTrails): Promise<NodeData> =>
-    openFolder(context, disk, opened, { folder: folderOf(group), group, olderTrails, isNew: () => false })
+  const halted = new Set<string>()
+  const justBegun = new Set<string>()
+  const dataOf = (group: Uint8Array, olderTrails?: OlderTrails): Promise<NodeData> => {
+    const isFreshCopy = justBegun.delete(toHex(group))
+    return openFolder(context, disk, opened, {
+      folder: folderOf(group),
+      group,
+      olderTrails,
+      isFreshCopy,
+      isNew: () => false,
+    })
+  }
 
-  async function isWhole(group: Uint8Array): Promise<boolean> {
+  /** @param snapshots - if they are given, their contents are verified too. */
+  async function isWhole(group: Uint8Array, snapshots?: SnapshotStore): Promise<boolean> {
     const folder = folderOf(group)
     // A state store that holds a state was replaced at least once. Otherwise the replica is still waiting for its
     // state.
     if ((await readIfThere(join(folder, 'state', 'generation'))) !== undefined) return true
-    // If an operator has removed a damaged state, it is rebuilt from a snapshot.
-    return logOf(group).baseIndex > 0 && (await hasSnapshot(join(folder, 'snapshots')))
+    // A state that was damaged or removed is rebuilt from a snapshot.
+    const { baseIndex } = logOf(group)
+    if (baseIndex === 0) return false
+    if (snapshots === undefined) return hasSnapshot(join(folder, 'snapshots'))
+    return (await newestGood(snapshots, (index) => index >= baseIndex)) !== undefined
   }
 
   async function clear(group: Uint8Array): Promise<void> {
@@ -108,7 +128,7 @@ export function fileGroupStores(
         if (right !== undefined) {
           await joinLevelStates(statePath, valueKeys(right.state, from!.state), (target) => rename(rightPath, target))
         }
-        const state = await createLevelStateStore(statePath)
+        const state = await createLevelStateStore(statePath, { isFreshCopy: true })
         const trail = await openFileTrail(join(folder, 'trail'), 0)
         try {
           await openSignedHead(join(folder, 'signed-head'), { isNew: isUnused(contents) })
@@ -119,6 +139,7 @@ export function fileGroupStores(
           await state.close()
         }
       })
+      justBegun.add(toHex(group))
       context.logger.info({ group: toHex(group), after: from!.ledger.origin }, 'a group begins')
     },
     async join(toJoin) {
@@ -134,16 +155,29 @@ export function fileGroupStores(
       }
       await removeFile(leftMarkerOf(group))
       context.logger.info({ group: name }, 'this replica joins a group and fetches its data from the members')
-      const data = await dataOf(group)
+      const files = await dataOf(group)
+      const data = { ...files, stores: { ...files.stores, contents: await logToJoinWith(disk, toJoin, self) } }
       const raft = groupRaftSettings(context.config.tuning)
       return JoiningMember.open(memberOptions(context, source, { data, raft, member: neverAsked }), toJoin)
     },
-    async open(group, olderTrails) {
+    async open(group, olderTrails, onDamage) {
       const metrics = metricsOfGroup(context.metrics, toHex(group))
+      if (halted.delete(toHex(group))) await awaitAppends(disk, group)
       const data = await dataOf(group, olderTrails)
+      if (!(await isWhole(group, data.stores.snapshots))) {
+        await data.stores.state.close()
+        throw comesFromOthers(group)
+      }
+      const onFatal = (error: unknown): void => {
+        const damage = error instanceof StateDamagedError ? error : groupDamageOf(error, folderOf(group))
+        if (damage === undefined) return source.onFatal(error)
+        halted.add(toHex(group))
+        onDamage(damage)
+      }
       const raft = groupRaftSettings(context.config.tuning)
-      const options = memberOptions(context, source, { data, raft, metrics, member: () => member })
+      const options = memberOptions(context, { ...source, onFatal }, { data, raft, metrics, member: () => member })
       const member: GroupMember = await openMember(options)
+      await removeDamagedState(folderOf(group))
       member.replicator.onLeadershipChange(groupLeadershipObserver(metrics, context.logger, toHex(group)))
       member.replicator.onLeadershipChange((now) =>
         notify(context.listeners?.onLeadership, () => ({ ...now, group: toHex(group) })),
@@ -153,7 +187,38 @@ export function fileGroupStores(
     leave: (group, order) => replaceFile(leftMarkerOf(group), utf8(`${order}\n`)),
     clear,
   }
-  return stores
+  return namingDamage(stores, folderOf)
+}
+
+function namingDamage(stores: GroupStores, folderOf: (group: Uint8Array) => string): GroupStores {
+  const named = (group: Uint8Array) => (error: unknown) =>
+    Promise.reject(groupDamageOf(error, folderOf(group), true) ?? error)
+  return {
+    ...stores,
+    begin: (successor, before) => stores.begin(successor, before).catch(named(successor.group)),
+    join: (toJoin) => stores.join(toJoin).catch(named(toJoin.group)),
+    open: (group, olderTrails, onDamage) => stores.open(group, olderTrails, onDamage).catch(named(group)),
+  }
+}
+
+/**
+ * A leader sends no snapshot to a replica that has lost its state but kept its log. A recovering replica asks for one.
+ * @throws CipherlogError `ERR_SNAPSHOT_LOST` if there is nobody to ask.
+ */
+async function logToJoinWith(disk: NodeDisk, { group, root }: GroupToJoin, self: Uint8Array) {
+  const log = disk.contents.group(group)
+  if (isUnused(log) || log.baseIndex === 0) return log
+  const entry = root.directory?.entries.find((each) => equalBytes(each.group, group))
+  if (entry === undefined || !canRecover(entry, self)) throw snapshotLost(log)
+  await beginRecovery(disk, group)
+  return disk.contents.group(group)
+}
+
+/** A new member takes its whole log for durable, so the last appends of the member before it must have ended. */
+async function awaitAppends({ wal, contents }: NodeDisk, group: Uint8Array): Promise<void> {
+  const { hardState, recovery } = contents.group(group)
+  if (contents.readOnly || recovery !== undefined || hardState === undefined) return
+  await wal.append({ group, hardState, entries: [], fencingTerm: hardState.term })
 }
 
 /** @param folderOf - the folder of a group. */

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { findTracing } from '@cipherlog/api/tracing'
-import { timed, toHex, type Clock } from '@cipherlog/core'
+import { CipherlogError, timed, toHex, type Clock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
@@ -47,6 +47,9 @@ import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
 import { changedSettings, commonSettings, reloaded, type SettingsChange } from './config/reload.ts'
 import { mirroringOf } from './data/mirroring.ts'
 import { scrubbingOf } from './data/scrubbing.ts'
+import { removeDamagedState } from './data/open-state.ts'
+import { recordSetBack } from './data/set-back.ts'
+import { StateScrubber } from './data/state-scrubber.ts'
 import { History } from './statistics/history.ts'
 import { NamespaceCounts } from './statistics/namespace-counts.ts'
 import { trailsOfNode } from './statistics/trails-of-node.ts'
@@ -145,10 +148,16 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       version: nodeVersion,
       trailIndex: indexer.index,
       valueCache: new ValueCache({ index: indexer.index }),
-      onFatal,
+      onFatal(error) {
+        if (!(error instanceof CipherlogError) || error.code !== 'ERR_WAL_SET_BACK') return onFatal(error)
+        groups.halt()
+        // The record comes first, because `onFatal` may end the process.
+        void recordSetBack(error, disk, member, context.keys.peerId).then(() => onFatal(error), onFatal)
+      },
     }
     const pipeline = (running = await openPipeline(context, source, { disk, data }, opened))
     const { root: member, groups } = pipeline
+    await removeDamagedState(config.dataDir)
     const expiries = monitorHealth(context, groups)
     if (options.processMetrics === true) monitorHost(context)
     const peers = await connectPeers(context, pipeline, network, opened)
@@ -367,6 +376,8 @@ function startTicks(
   const { config, metrics, findings, diskSpace, history } = context
   const { root: member } = groups
   const scrubbing = readOnly ? undefined : scrubbingOf(wal, context)
+  const bytesPerSecond = config.storage.scrubBytesPerSecond
+  const states = new StateScrubber({ members: () => groups.members, bytesPerSecond, clock: context.clock })
   const ticks = setInterval(() => {
     groups.tick()
     peers.tick()
@@ -374,12 +385,16 @@ function startTicks(
     findings.tick()
     history.tick()
     for (const task of tasks) task.tick()
+    states.tick()
     scrubbing?.tick().catch((error: unknown) => member.fail(error))
     metrics.damagedEntries.set(wal.holes(group0).length)
     metrics.commitIndex.set(member.replicator.status().commitIndex)
     metrics.appliedIndex.set(member.ledger.appliedIndex)
   }, config.tuning.tickMs)
-  return () => Promise.resolve(clearInterval(ticks))
+  return () => {
+    clearInterval(ticks)
+    return states.close()
+  }
 }
 
 async function reload(

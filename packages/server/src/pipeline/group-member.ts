@@ -402,7 +402,7 @@ export class GroupMember implements GroupEndpoint {
   }
 
   /** A read-only view of the state. */
-  get state(): Pick<StateStore, 'get' | 'iterate'> {
+  get state(): Pick<StateStore, 'get' | 'iterate' | 'scrub'> {
     return this.#applied.state
   }
 
@@ -428,6 +428,11 @@ export class GroupMember implements GroupEndpoint {
       clock: this.#options.clock,
       stopped: () => this.#isStopped || this.#installer.isReplacing || state !== this.#applied.state,
     })
+  }
+
+  /** Whether it has lost its state or trail, and has yet to apply entries again that it has published before. */
+  get isRebuilding(): boolean {
+    return this.#replica.status().publishedSize > this.trail.size
   }
 
   /** Whether it still copies the values of a group with which it was merged. */

@@ -285,7 +285,7 @@ export class Replica implements ReplicaCalls {
       invariant(
         equalBytes(await rootOf(signed.size), signed.rootHash),
         'The trail does not have the root that this replica signed or stored. Keep its disk as evidence.',
-        { size: signed.size, expected: toHex(signed.rootHash) },
+        { size: signed.size, expected: toHex(signed.rootHash), isDamage: true },
       )
     }
     this.#publisher.resume({ treeSize, checkpoint: this.#publication.resumedAt })
@@ -490,7 +490,7 @@ export class Replica implements ReplicaCalls {
     } catch (thrown) {
       const error =
         thrown instanceof DecodeError
-          ? new InvariantViolation(`This replica holds a damaged record: ${thrown.message}`)
+          ? new InvariantViolation(`This replica holds a damaged record: ${thrown.message}`, { isDamage: true })
           : thrown
       if (errorCode(error) === 'ERR_STORAGE_CLOSED') {
         throw new CipherlogError(

@@ -81,6 +81,13 @@ export async function checkTrail(
   return { trailFrom, treeSize, publishedSize }
 }
 
+/** Whether the tiles of a trail have another root than its checkpoint. It reads one tile of each level. */
+export async function contradictsCheckpoint(disk: Pick<Disk, 'list' | 'readFile'>): Promise<boolean> {
+  let isWrong = false
+  await checkPublished(disk, Infinity, await findTiles(disk), () => (isWrong = true))
+  return isWrong
+}
+
 /** Checks the packs of 256 leaves: the data must be contiguous and have the digests in the leaf records. */
 async function checkPacks(
   disk: Pick<Disk, 'readFile'>,

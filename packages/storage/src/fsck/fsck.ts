@@ -1,13 +1,16 @@
 /**
  * Checks a data directory while no node runs on it, and changes nothing in it. It reads the log with its refs files and
- * every payload, and for each group the whole state store and the trail's files.
+ * every payload, and for each group the whole state store, the trail's files, the snapshots and the signed head.
  */
-import { cp, mkdtemp, rm, stat } from 'node:fs/promises'
+import { hash } from 'node:crypto'
+import { cp, mkdtemp, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { groupFolders, lockDataDirectory, readIdentity } from '../data-directory.ts'
 import { createFileDisk } from '../disk/file-disk.ts'
+import { StateDamagedError } from '../errors.ts'
+import { checkSnapshots } from '../snapshots/file-snapshots.ts'
 import { createLevelStateStore } from '../state-store/level-state-store.ts'
 import { readLog } from '../wal/recover.ts'
 import { recoveryOf } from '../wal/group-log.ts'
@@ -46,6 +49,11 @@ export async function fsck(directory: string, options: FsckOptions = {}): Promis
       const found = await checkFolder(folders.groupFolder(group), options, (problem) => report({ ...problem, group }))
       groups.push({ group, ...found })
     }
+    for (const log of wal?.groups ?? []) {
+      const { group } = log
+      if (/^0+$/.test(group)) await checkAgainstLog(directory, log, report)
+      else await checkAgainstLog(folders.groupFolder(group), log, (problem) => report({ ...problem, group }))
+    }
     return { identity, problems, wal, ...ofRoot, groups }
   } finally {
     await lock.close()
@@ -60,6 +68,31 @@ async function checkFolder(directory: string, options: FsckOptions, report: Repo
     state: (await exists(state)) ? await checkState(state, options, report) : undefined,
     trail: (await exists(trail)) ? await checkTrailFiles(trail, options, report) : undefined,
   }
+}
+
+/** Checks the files that a replica with this log must have, even if their folder is gone. */
+async function checkAgainstLog(folder: string, { firstIndex, lastIndex }: FsckGroup, report: Report): Promise<void> {
+  // A crash can leave the first entry of a group without its folder.
+  if (lastIndex <= 1) return
+  const problem = await signedHeadProblem(folder)
+  if (problem !== undefined) report({ store: 'signed-head', path: '', offset: undefined, problem, remedy: 'replace' })
+  const snapshots = await checkSnapshots(createFileDisk(path.join(folder, 'snapshots')))
+  // Only a compacted log needs a snapshot to start.
+  const isNeeded = firstIndex > 2 && ![...snapshots.values()].some((index = 0) => index >= firstIndex - 1)
+  const remedy = isNeeded ? 'replace' : 'none'
+  for (const [name, index] of snapshots) {
+    if (index === undefined)
+      report({ store: 'snapshots', path: name, offset: undefined, problem: 'has a wrong hash', remedy })
+  }
+}
+
+/** The file ends with the SHA-256 of its other bytes. */
+async function signedHeadProblem(folder: string): Promise<string | undefined> {
+  const bytes = await ifThere(readFile(path.join(folder, 'signed-head')))
+  if (bytes === undefined) return 'is missing, although this replica has taken part in the log'
+  return hash('sha256', bytes.subarray(0, -32), 'buffer').equals(bytes.subarray(-32))
+    ? undefined
+    : 'has a wrong checksum'
 }
 
 async function checkWal(
@@ -122,6 +155,11 @@ async function checkState(
     onProgress?.({ store: 'state', done: pairs, of: pairs })
     return { pairs }
   } catch (error) {
+    if (error instanceof StateDamagedError) {
+      const { file, reason: problem } = error.details
+      report({ store: 'state', path: path.relative(copy, file), offset: undefined, problem, remedy: 'start' })
+      return undefined
+    }
     const cause = error instanceof CipherlogError && error.cause instanceof Error ? error.cause : error
     const problem = `cannot be opened and read: ${cause instanceof Error ? cause.message : String(cause)}`
     report({ store: 'state', path: '', offset: undefined, problem, remedy: 'remake' })

@@ -1,7 +1,7 @@
 /** The report of an offline check of a data directory. */
 import type { WalRecovery, WalIdentity } from '../wal/wal.ts'
 
-export type FsckStore = 'wal' | 'state' | 'trail'
+export type FsckStore = 'wal' | 'state' | 'trail' | 'snapshots' | 'signed-head'
 
 export interface FsckProblem {
   readonly store: FsckStore
@@ -52,7 +52,7 @@ export interface FsckReport extends FsckFolder {
 }
 
 export interface FsckOptions {
-  /** `done` of `of` units of the store are checked: segments, files or leaves. Called at least once for each store. */
+  /** `done` of `of` units of the store are checked: segments, files or leaves. Called at least once for log, state and trail. */
   readonly onProgress?: (progress: { readonly store: FsckStore; readonly done: number; readonly of: number }) => void
   /**
    * The state store is copied to this folder and the copy removed again; default: the system's folder for temporary

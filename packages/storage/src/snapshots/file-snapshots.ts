@@ -91,6 +91,25 @@ async function openSnapshots(disk: Disk): Promise<SnapshotStore> {
   return new FileSnapshots(disk, whole, damaged)
 }
 
+/** Reads all snapshots, and changes nothing. Returns the index of each by its folder, or undefined if it is damaged. */
+export async function checkSnapshots(disk: Disk): Promise<Map<string, number | undefined>> {
+  const indexes = new Map<string, number | undefined>()
+  for (const { name } of await disk.list('')) {
+    if (!wholeName.test(name)) continue
+    indexes.set(name, undefined)
+    const found = await readManifest(disk, name)
+    const hasStream = (await disk.list(name)).some((file) => file.name === 'stream')
+    if (found === undefined || toHex(found.digest) !== name || !hasStream) continue
+    try {
+      for await (const _ of batchesOf(new FileSnapshots(disk, new Map([[name, found]]), []).pairs(found.digest)));
+      indexes.set(name, found.manifest.index)
+    } catch (error) {
+      if (!(error instanceof SnapshotDamagedError)) throw error
+    }
+  }
+  return indexes
+}
+
 /** A snapshot if its manifest is intact and its stream has the right length. */
 async function readWhole(disk: Disk, name: string): Promise<StoredSnapshot | undefined> {
   const found = await readManifest(disk, name)

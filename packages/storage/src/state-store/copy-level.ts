@@ -9,7 +9,7 @@
  */
 import { link, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { ClassicLevel } from 'classic-level'
+import { type Level, LevelDamage, tablesInUse } from '../level/open-level.ts'
 
 /** LevelDB may merge tables during a copy, which then begins again. Without writes it soon has none left to merge. */
 const attemptsMax = 100
@@ -23,7 +23,7 @@ const linkRefusals = new Set(['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EXDEV
  * @param check - opens and closes the copy. LevelDB then looks for each table that the manifest lists.
  */
 export async function copyLevel(
-  level: Pick<ClassicLevel<Uint8Array, Uint8Array>, 'location' | 'getProperty'>,
+  level: Pick<Level, 'location' | 'getProperty'>,
   target: string,
   check: () => Promise<void>,
 ): Promise<void> {
@@ -42,21 +42,18 @@ export async function copyLevel(
 
 /** Whether LevelDB removed a file before it was copied, or its manifest lists a table that was finished later. */
 function isOutdated(error: unknown): boolean {
-  return codeOf(error) === 'ENOENT' || codeOf((error as Error).cause) === 'LEVEL_CORRUPTION'
+  return codeOf(error) === 'ENOENT' || error instanceof LevelDamage
 }
 
 /**
  * The order matters. The manifest is read last, so it knows all these tables. The logs are read before it, because
  * LevelDB removes a log once the manifest lists a table with its changes.
  */
-async function copyFiles(
-  level: Pick<ClassicLevel<Uint8Array, Uint8Array>, 'location' | 'getProperty'>,
-  target: string,
-): Promise<void> {
+async function copyFiles(level: Pick<Level, 'location' | 'getProperty'>, target: string): Promise<void> {
   const { location } = level
   const copy = async (name: string): Promise<void> =>
     writeFile(path.join(target, name), await readFile(path.join(location, name)), { flush: true, mode: 0o600 })
-  const tables = tablesInUse(level.getProperty('leveldb.sstables'))
+  const tables = tablesInUse(level)
   const names = await readdir(location)
   for (const name of names.filter((each) => /^\d+\.(ldb|sst)$/.test(each) && tables.has(Number.parseInt(each, 10)))) {
     try {
@@ -69,11 +66,6 @@ async function copyFiles(
   for (const name of names.filter((each) => each.endsWith('.log'))) await copy(name)
   await copy((await readFile(path.join(location, 'CURRENT'), 'utf8')).trim())
   await copy('CURRENT')
-}
-
-/** Numbers of tables in LevelDB's list, with lines such as ` 17:123['a' .. 'd']`. Keys have no line feeds there. */
-function tablesInUse(list: string): Set<number> {
-  return new Set([...list.matchAll(/^ (\d+):\d+\[/gm)].map(([, number]) => Number(number)))
 }
 
 function codeOf(error: unknown): string | undefined {

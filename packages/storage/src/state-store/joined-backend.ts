@@ -95,6 +95,10 @@ export class JoinedBackend implements StateBackend {
     return changed === undefined ? this.#other.get(key) : changedValue(changed)
   }
 
+  async *scrub(): AsyncGenerator<number> {
+    for (const backend of [this.#own, this.#other]) yield* backend.scrub?.() ?? []
+  }
+
   iterate(prefix: Uint8Array, after: Uint8Array = emptyBytes): Pairs {
     const ranges = this.#ranges
     const [text, start] = [keyOfBytes(prefix), keyOfBytes(after)]

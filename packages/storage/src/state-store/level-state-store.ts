@@ -14,12 +14,12 @@
  * Compression is off. With Snappy a test could not find planted plaintext in the files of a server.
  */
 import path from 'node:path'
-import { ClassicLevel } from 'classic-level'
-import { compareBytes, concatBytes, plainBytes, systemClock, utf8, utf8ToString } from '@cipherlog/core'
+import { compareBytes, concatBytes, plainBytes, systemClock, utf8 } from '@cipherlog/core'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { type Disk, removeFolder, replaceFile } from '../disk/disk.ts'
 import { copyLevel } from './copy-level.ts'
-import { StorageFailedError } from '../errors.ts'
+import { StateDamagedError, StorageFailedError } from '../errors.ts'
+import { type Level, type LevelCheck, LevelDamage, openLevel, scrubLevel } from '../level/open-level.ts'
 import { JoinedBackend, joinedKey, takenAtOnce, wholeRanges } from './joined-backend.ts'
 import { keyOfBytes } from './keys.ts'
 import { batchBytesMax, OpenIterators } from './open-iterators.ts'
@@ -29,14 +29,19 @@ import { type KeyRange, type StateStore, stateKeyBytesMax } from './state-store.
 const generationPath = 'generation'
 const joinedPath = 'joined'
 
-/** Opens or creates the store in `directory`. @throws `ERR_STORAGE_FAILED`, also if another process has it open. */
-export async function createLevelStateStore(directory: string): Promise<StateStore> {
+/**
+ * Verifies the checksums of the store in `directory` and opens it, or creates it.
+ * @param options.isFreshCopy - skips the tables, which it shares with an open store. Writers wait for such a copy in a split.
+ * @throws `ERR_STATE_DAMAGED`; `ERR_STORAGE_FAILED`, also if another process has it open.
+ */
+export async function createLevelStateStore(directory: string, { isFreshCopy = false } = {}): Promise<StateStore> {
+  const check = isFreshCopy ? 'logs' : 'all'
   try {
     await createDirectory(directory)
     const disk = createFileDisk(directory)
-    const generation = await readGeneration(disk)
+    const generation = await readGeneration(directory)
     // The kernel's lock on this database keeps other processes from removing the databases beside it.
-    const level = await openLevel(directory, generation)
+    const level = await openDatabase(directory, generation, check, generation === 0)
     for (const { name } of await disk.list('')) {
       if (/^\d+$/.test(name) && name !== String(generation)) await removeFolder(disk, name)
     }
@@ -44,14 +49,23 @@ export async function createLevelStateStore(directory: string): Promise<StateSto
     const isJoined = own.get(joinedKey) !== undefined
     if (!isJoined) await removeFolder(disk, joinedPath)
     await disk.syncDirectory('')
-    return new OverlayStateStore(isJoined ? await joinedBackend(own, disk, directory) : own)
+    return new OverlayStateStore(isJoined ? await joinedBackend(own, disk, directory, check) : own)
   } catch (cause) {
+    if (cause instanceof LevelDamage) throw new StateDamagedError(cause)
     throw new StorageFailedError(`the state store in ${directory}`, cause)
   }
 }
 
-async function joinedBackend(own: StateBackend, disk: Disk, directory: string): Promise<StateBackend> {
-  const other = await openBackend(path.join(directory, joinedPath))
+async function joinedBackend(
+  own: StateBackend,
+  disk: Disk,
+  directory: string,
+  check: LevelCheck,
+): Promise<StateBackend> {
+  const other = await openBackend(path.join(directory, joinedPath), check).catch(async (error: unknown) => {
+    await own.close()
+    throw error
+  })
   return new JoinedBackend(own, other, {
     remove: () => removeFolder(disk, joinedPath),
     async copyTo(location) {
@@ -66,11 +80,11 @@ async function joinedBackend(own: StateBackend, disk: Disk, directory: string): 
 }
 
 /** Opens a state that is not open. It may itself be joined with another one. */
-async function openBackend(directory: string): Promise<StateBackend> {
+async function openBackend(directory: string, check: LevelCheck): Promise<StateBackend> {
   const disk = createFileDisk(directory)
-  const generation = await readGeneration(disk)
-  const own = levelBackend({ directory, disk, generation, level: await openLevel(directory, generation) })
-  return own.get(joinedKey) === undefined ? own : joinedBackend(own, disk, directory)
+  const generation = await readGeneration(directory)
+  const own = levelBackend({ directory, disk, generation, level: await openDatabase(directory, generation, check) })
+  return own.get(joinedKey) === undefined ? own : joinedBackend(own, disk, directory, check)
 }
 
 /**
@@ -87,13 +101,13 @@ export async function joinLevelStates(
     const disk = createFileDisk(directory)
     // A state can be joined with only one other, so an earlier join is finished first.
     if ((await disk.list('')).some(({ name }) => name === joinedPath)) {
-      const joined = await openBackend(directory)
+      const joined = await openBackend(directory, 'logs')
       while ((await joined.takeOver?.(takenAtOnce)) === true);
       await joined.close()
       await removeFolder(disk, joinedPath)
     }
     await write(path.join(directory, joinedPath))
-    const own = await openBackend(directory)
+    const own = await openBackend(directory, 'logs')
     await own.write([[keyOfBytes(joinedKey), wholeRanges(ranges)]])
     await own.close()
   } catch (cause) {
@@ -103,32 +117,33 @@ export async function joinLevelStates(
 
 /** The folder of the active LevelDB database. */
 export async function stateDatabase(directory: string): Promise<string> {
-  return path.join(directory, String(await readGeneration(createFileDisk(directory))))
+  return path.join(directory, String(await readGeneration(directory)))
 }
 
-async function readGeneration(disk: Disk): Promise<number> {
-  const bytes = await disk.readFile(generationPath)
+async function readGeneration(directory: string): Promise<number> {
+  const bytes = await createFileDisk(directory).readFile(generationPath)
   if (bytes === undefined) return 0
-  const text = utf8ToString(bytes)
-  if (!/^(0|[1-9]\d{0,14})\n$/.test(text)) throw new Error(`${generationPath} is damaged; restore this replica`)
+  const text = keyOfBytes(bytes)
+  // The file is first written for generation 1.
+  if (!/^[1-9]\d{0,14}\n$/.test(text))
+    throw new LevelDamage(path.join(directory, generationPath), 'it names no database')
   return Number(text)
 }
 
-async function openLevel(directory: string, generation: number): Promise<ClassicLevel<Uint8Array, Uint8Array>> {
-  const level = new ClassicLevel<Uint8Array, Uint8Array>(path.join(directory, String(generation)), {
-    keyEncoding: 'view',
-    valueEncoding: 'view',
-    compression: false,
-  })
-  await level.open()
-  return level
+function openDatabase(
+  directory: string,
+  generation: number,
+  check: LevelCheck,
+  createIfMissing = false,
+): Promise<Level> {
+  return openLevel(path.join(directory, String(generation)), check, { compression: false, createIfMissing })
 }
 
 interface LevelDatabase {
   readonly directory: string
   readonly disk: Disk
   readonly generation: number
-  readonly level: ClassicLevel<Uint8Array, Uint8Array>
+  readonly level: Level
 }
 
 function levelBackend({ directory, disk, generation, level }: LevelDatabase): StateBackend {
@@ -143,6 +158,15 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       // An iterator reads the state at the time when it was made. So it is made here and not at the first step.
       const iterator = level.iterator({ ...start, ...upperBound(prefix), highWaterMarkBytes: batchBytesMax })
       return iterators.read(iterator, expected)
+    },
+    async *scrub() {
+      try {
+        yield* scrubLevel(level)
+      } catch (cause) {
+        throw cause instanceof LevelDamage
+          ? new StateDamagedError(cause)
+          : new StorageFailedError(`the state store in ${directory}`, cause)
+      }
     },
     async purge(prefix) {
       if (!(await iterators.haveEnded())) return false
@@ -164,7 +188,12 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
     async prepare() {
       const next = generation + 1
       await removeFolder(disk, String(next))
-      const database = { directory, disk, generation: next, level: await openLevel(directory, next) }
+      const database = {
+        directory,
+        disk,
+        generation: next,
+        level: await openDatabase(directory, next, 'nothing', true),
+      }
       return {
         ...levelBackend(database),
         async commit() {
@@ -180,9 +209,9 @@ function levelBackend({ directory, disk, generation, level }: LevelDatabase): St
       await createDirectory(location)
       const target = createFileDisk(location)
       // Like a replacement: after a crash the old contents are active, or none, and the next start removes the rest.
-      const next = (await readGeneration(target)) + 1
+      const next = (await readGeneration(location)) + 1
       await copyLevel(level, path.join(location, String(next)), async () => {
-        await (await openLevel(location, next)).close()
+        await (await openDatabase(location, next, 'logs')).close()
       })
       await target.syncDirectory(String(next))
       await replaceFile(target, generationPath, utf8(`${next}\n`))

@@ -37,6 +37,8 @@ export interface StateBackend {
    */
   takeOver?(pairsMax: number): Promise<boolean>
   readonly isTakingOver?: boolean
+  /** As {@link StateStore.scrub}. */
+  scrub?(): AsyncIterable<number>
   close(): Promise<void>
 }
 
@@ -217,6 +219,10 @@ export class OverlayStateStore implements StateStore {
     this.#checkOpen()
     this.#purging = guarded(() => this.#backend.purge(prefix))
     return this.#purging
+  }
+
+  scrub(): AsyncIterable<number> | undefined {
+    return this.#backend.scrub?.()
   }
 
   async close(): Promise<void> {

@@ -383,7 +383,7 @@ describe('createLevelStateStore()', () => {
     expect([await dump(store), await names()]).toEqual([['b=new'], ['1', 'generation']])
     await store.close()
     await writeFile(path.join(at, 'generation'), '1')
-    expect(await codeOf(createLevelStateStore(at))).toBe('ERR_STORAGE_FAILED')
+    expect(await codeOf(createLevelStateStore(at))).toBe('ERR_STATE_DAMAGED')
     await rm(directory, { recursive: true })
   })
 

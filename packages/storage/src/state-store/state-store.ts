@@ -101,6 +101,12 @@ export interface StateStore {
    * @throws `ERR_STORAGE_FAILED`.
    */
   purge(prefix: Uint8Array): Promise<boolean>
+  /**
+   * Verifies the checksums on the disk, one file in each step, and yields its bytes. It ends early if the store is closed.
+   * A store in memory has nothing to verify.
+   * @throws `ERR_STATE_DAMAGED`, which the next opening repeats; `ERR_STORAGE_FAILED`.
+   */
+  scrub?(): AsyncIterable<number> | undefined
   /** Waits for a write under way. Batches that were not persisted are lost. */
   close(): Promise<void>
 }

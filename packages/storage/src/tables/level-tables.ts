@@ -4,8 +4,8 @@
  *
  * Nothing is synced, because everything here can be computed again. One task at a time may use the tables.
  */
-import { ClassicLevel } from 'classic-level'
 import { Batched, invariant, plainBytes } from '@cipherlog/core'
+import { type Level, openLevel } from '../level/open-level.ts'
 import { bytesOfKey, keyOfBytes } from '../state-store/keys.ts'
 import type { StateStore } from '../state-store/state-store.ts'
 
@@ -23,11 +23,13 @@ const pairsAtOnce = 1000
 /** The keys of a table begin with its id in this many decimal digits. */
 const idDigits = 8
 const nextIdKey = 'next id'
+/** LevelDB maps each open file into memory (https://github.com/google/leveldb/issues/122). These are its lowest limits. */
+const levelSettings = { maxOpenFiles: 74, maxFileSize: 1024 * 1024 }
 
 export class LevelTables {
   readonly #createFolder: () => Promise<string>
   readonly #pendingBytesMax: number
-  #level: ClassicLevel<Uint8Array, Uint8Array> | undefined
+  #level: Level | undefined
   /** Keys and values in their string form, which holds no reference to a larger buffer. Null deletes. */
   readonly #pending = new Map<string, string | null>()
   #pendingBytes = 0
@@ -71,7 +73,8 @@ export class LevelTables {
   /** Opens the database if necessary, and writes all changes. */
   async flush(): Promise<void> {
     this.#isWriting = true
-    this.#level ??= await openLevel(await this.#createFolder())
+    // The folder is new, or its owner has compared the hash of each file.
+    this.#level ??= await openLevel(await this.#createFolder(), 'nothing', levelSettings)
     const batch = this.#level.batch()
     for (const [key, value] of this.#pending) {
       if (value === null) batch.del(Buffer.from(key, 'latin1'))
@@ -133,15 +136,3 @@ export class LevelTables {
 }
 
 const prefixOf = (id: number): string => String(id).padStart(idDigits, '0')
-
-async function openLevel(folder: string): Promise<ClassicLevel<Uint8Array, Uint8Array>> {
-  const level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
-    keyEncoding: 'view',
-    valueEncoding: 'view',
-    // LevelDB maps each open file into memory (https://github.com/google/leveldb/issues/122). These are its lowest limits.
-    maxOpenFiles: 74,
-    maxFileSize: 1024 * 1024,
-  })
-  await level.open()
-  return level
-}

@@ -8,10 +8,9 @@
  */
 import { rm } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
-import { ClassicLevel } from 'classic-level'
 import { plainBytes, readU32, writeU32 } from '@cipherlog/core'
 import { createDirectory } from '../disk/file-disk.ts'
-import { verifyLevelTables } from './level-tables.ts'
+import { openLevel } from '../level/open-level.ts'
 
 export type IndexRecord = readonly [key: string, value: Uint8Array]
 
@@ -35,14 +34,9 @@ export async function openIndexRecords(
 ): Promise<IndexRecords> {
   if (discard) await rm(directory, { recursive: true, force: true })
   await createDirectory(directory)
-  await verifyLevelTables(directory, signal)
   // Hashes do not compress. LevelDB maps each open table into memory, so few stay open.
-  const level = new ClassicLevel<string, Uint8Array>(directory, {
-    valueEncoding: 'view',
-    compression: false,
-    maxOpenFiles: 100,
-  })
-  await level.open()
+  const settings = { keyEncoding: 'utf8', compression: false, maxOpenFiles: 100 }
+  const level = await openLevel<string>(directory, 'all', settings, signal)
   return {
     read: async (keys) => (await level.getMany(keys)).map((stored, at) => stored && verified(keys[at]!, stored)),
     write: (records) =>

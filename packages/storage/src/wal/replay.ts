@@ -298,10 +298,12 @@ function resume(group: ReplayedGroup, { index, term, time }: WalRecordHeader, is
   // Nothing is lost here, so the writer itself distrusted the entries that follow.
   const from = lostLog > 0 || lostTerm ? certain + 1 : index + 1
   const recovery = log.recovery ?? newRecovery(lostTerm ? 'tailUnproven' : 'headersLost', from)
+  // A writer that drops no entry distrusts the end of its log, after which it may also have voted.
+  const isSetBack = log.recovery === undefined && lostLog === 0 && index === log.lastIndex
   const matches = log.matches(index, term)
   if (matches) log.truncate(index + 1)
   else if (isNew) log.startAfter({ index, term, time })
-  const termUnknown = recovery.termUnknown || lostTerm || isNew
+  const termUnknown = recovery.termUnknown || lostTerm || isNew || isSetBack
   log.recovery = { ...recovery, known: [], resumed: matches || isNew, entered: true, termUnknown }
   group.lostTerm = false
   group.lostLog = 0

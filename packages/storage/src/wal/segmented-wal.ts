@@ -262,8 +262,9 @@ class SegmentedWal implements Wal {
     const group = this.#groups.get(groupId)
     const { log } = group
     invariant(log.recovery === undefined, 'Only a log that is certain can be distrusted')
+    const termUnknown = from > log.lastIndex
     log.truncate(from)
-    log.recovery = { reason: 'headersLost', fromIndex: from, termUnknown: false, known: [], resumed: false }
+    log.recovery = { reason: 'headersLost', fromIndex: from, termUnknown, known: [], resumed: false }
     await appender.append({ group, drafts: resume(log), payloadBytes: 0, fencingTerm: log.fencingTerm })
     return contentsOf(log)
   }

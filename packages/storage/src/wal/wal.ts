@@ -226,7 +226,8 @@ export interface Wal {
   repairAll(group: Uint8Array, payloads: readonly WalRepair[]): Promise<void>
   /**
    * Drops the damaged entry `from`, which no peer can send, and all later ones. The group is then recovering, as if the
-   * disk had lost them. Resolves with the group's log once that is durable.
+   * disk had lost them. If `from` follows the last entry, later votes count as lost too.
+   * Resolves with the group's log once that is durable.
    * @throws {@link InvariantViolation} if the group is recovering already.
    */
   distrust(group: Uint8Array, from: number): Promise<WalGroupContents>

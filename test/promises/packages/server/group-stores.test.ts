@@ -88,7 +88,9 @@ it('stores a group in its own folder, and shares table files with the predecesso
   await until(() => again.groups.members.at(-1)!.ledger.registry.head.number >= 3, 'its groups follow the root log')
   await cluster.halt(place)
   await rename(folder, join(place.folder, 'lost'))
-  await expect(cluster.start(place)).rejects.toMatchObject({ code: 'ERR_SIGNED_HEAD' })
+  const { groups } = await cluster.start(place)
+  expect(groups.members.map(({ ledger }) => toHex(ledger.group))).not.toContain(id)
+  expect(groups.ready().reasons).toContainEqual(expect.stringContaining(`${id}: the files`))
 })
 
 it('paces the snapshots of its groups', async () => {

@@ -12,6 +12,7 @@ import { openFileTrail } from '../../../../packages/storage/src/trail/open-trail
 import { codeOf, entries, identity, peer } from '../../../../packages/storage/src/wal/compliance.fixture.ts'
 import { createFileWal } from '../../../../packages/storage/src/wal/segmented-wal.ts'
 import { segmentNames } from '../../../../packages/storage/src/wal/segment.ts'
+import { openSignedHead } from '../../../../packages/server/src/host/data/signed-head.ts'
 import { fsck } from '../../../../packages/storage/src/fsck/fsck.ts'
 import type { FsckReport } from '../../../../packages/storage/src/fsck/report.ts'
 
@@ -33,6 +34,7 @@ beforeAll(async () => {
     await log.append({ ...entries(2, index, index), hardState: { term: 2, votedFor: peer, commit: index - 1 } })
   }
   await log.close()
+  await openSignedHead(path.join(good, 'signed-head'), { isNew: true })
   const state = await createLevelStateStore(directory.state)
   for (let number = 0; number < 500; number++) state.put(utf8(`key ${number}`), new Uint8Array(1000).fill(number))
   await state.persist(state.checkpoint())
@@ -157,7 +159,7 @@ describe('fsck()', () => {
       }
     })
     expect(state).toBeUndefined()
-    expect(problems).toMatchObject([{ store: 'state', remedy: 'remake' }])
+    expect(problems).toMatchObject([{ store: 'state', remedy: 'start' }])
   })
 
   it.each([

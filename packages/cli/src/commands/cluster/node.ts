@@ -103,6 +103,6 @@ function advice({ problems }: FsckReport): string {
     remedy === 'remake' ? [`\`${join('data', ...(group === undefined ? [] : ['groups', group]), store)}\``] : [],
   )
   return folders.length === 0
-    ? 'Start the node: it repairs itself from the other replicas.'
+    ? 'Start the node: it repairs itself from its own files or the other replicas.'
     : `Move ${[...new Set(folders)].join(' and ')} away, then start the node: it rebuilds that data from the other replicas.`
 }

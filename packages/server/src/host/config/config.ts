@@ -298,7 +298,12 @@ export const configKeys: readonly ConfigKey[] = [
   key('storage.log_entries_max', 'integer', '<n>', 'entries of the log kept for replicas that lag'),
   key('storage.log_bytes_max', 'integer', '<bytes>', 'target size of the write-ahead log'),
   key('storage.snapshot_bytes_per_second', 'integer', '<bytes>', 'how fast a snapshot is fetched, at most'),
-  key('storage.scrub_bytes_per_second', 'integer', '<bytes>', 'how fast the log is reread to find damage; 0: never'),
+  key(
+    'storage.scrub_bytes_per_second',
+    'integer',
+    '<bytes>',
+    'how fast log and state are reread to find damage; 0: never',
+  ),
   key('archive.place', 'text', '<place>', 'deprecated name of archive.location'),
   key('archive.location', 'text', '<folder|url>', 'folder or bucket to which old files of the trail move'),
   key('archive.keep_leaves', 'integer', '<n>', 'newest leaves of each log whose files stay'),

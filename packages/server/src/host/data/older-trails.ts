@@ -4,7 +4,14 @@
  */
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fetchFileTrail, openFileTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
+import {
+  contradictsCheckpoint,
+  createFileDisk,
+  fetchFileTrail,
+  openFileTrail,
+  type TrailSource,
+  type TrailStore,
+} from '@cipherlog/storage'
 import { errorCode, utf8ToString } from '@cipherlog/core'
 import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
 import { readIfThere } from './replace-file.ts'
@@ -49,7 +56,9 @@ export async function openOlderTrails(dataDir: string): Promise<OlderTrailFiles>
 export async function openOlderTrail(directory: string): Promise<TrailStore | undefined> {
   try {
     const size = await publishedSizeOf(directory)
-    return size === undefined ? undefined : await openFileTrail(directory, size)
+    // Opening deletes the leaves after that size, so it must not be a damaged one.
+    if (size === undefined || (await contradictsCheckpoint(createFileDisk(directory)))) return undefined
+    return await openFileTrail(directory, size)
   } catch (error) {
     const code = errorCode(error) ?? ''
     if (!['ERR_TRAIL_SHORT', 'ERR_TRAIL_DAMAGED'].includes(code) && !code.startsWith('ERR_DECODE_')) throw error

@@ -5,7 +5,6 @@ import { group0 } from '@cipherlog/format'
 import { Ledger } from '@cipherlog/machine'
 import {
   createFileWal,
-  createLevelStateStore,
   installFileTrail,
   openDataDirectory,
   openFileSnapshots,
@@ -21,6 +20,7 @@ import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
 import { openApplyMarker, openErasureMarker, openJoinNotes } from './marker-files.ts'
 import type { NodeContext } from '../node-context.ts'
 import { openOlderTrails } from './older-trails.ts'
+import { openState } from './open-state.ts'
 import type { Disposables } from '../disposables.ts'
 import { openSignedHead } from './signed-head.ts'
 import type { KeysUsedMarker } from './keys-used-marker.ts'
@@ -97,22 +97,24 @@ export async function openData(
 
 /** Opens the stores in the folder of a group. Their names are the same for every group. */
 export async function openFolder(
-  { logger, diskTimes }: NodeContext,
+  { logger, diskTimes, diskDamage }: NodeContext,
   { wal, contents }: NodeDisk,
   opened: Disposables,
   parts: {
     readonly folder: string
     readonly group: Uint8Array
     readonly olderTrails?: OlderTrails | undefined
+    /** The state was just copied from one that is open. */
+    readonly isFreshCopy?: boolean
     /** Whether the replica has never signed anything for this group. */
     readonly isNew: (state: StateStore) => boolean
   },
 ): Promise<NodeData> {
-  const { folder, group, olderTrails, isNew } = parts
+  const { folder, group, olderTrails, isFreshCopy, isNew } = parts
   const at = (name: string): string => join(folder, name)
   const snapshots = opened.add(await openFileSnapshots(at('snapshots')))
   for (const digest of snapshots.damaged) logger.warn({ digest }, 'removed a damaged snapshot')
-  const state = opened.add(await createLevelStateStore(at('state')))
+  const state = opened.add(await openState({ logger, diskDamage }, folder, isFreshCopy))
   state.persist = diskTimes.timed('state', state.persist.bind(state))
   return {
     stores: {

@@ -1,5 +1,5 @@
 /**
- * Remembers that the log was damaged. The node repairs it within seconds, but a disk that has lost data once may do so
+ * Remembers that the log or a state was damaged. The node repairs it within seconds, but a disk that has lost data once may do so
  * again, so operators must be told.
  */
 import type { Clock } from '@cipherlog/core'
@@ -32,7 +32,7 @@ export class DiskDamage {
   problems(): readonly Problem[] {
     if (this.#isOver) return []
     const places = this.#count === 1 ? 'a damaged record' : `${this.#count} damaged records`
-    const says = `the log of this replica had ${places} within a day; the node repairs the log by itself`
+    const says = `the disk of this replica had ${places} within a day; the node repairs its files by itself`
     const action = 'replace the disk if it happens again'
     return [{ code: 'disk-decays', severity: 'warning', subject: `replica ${this.#selfId}`, says, action }]
   }

@@ -2,6 +2,7 @@
  * The interface through which the pipeline keeps the data of groups. The host, the simulator and the tests each
  * implement it.
  */
+import type { CipherlogError } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import type { Ledger, Successor } from '@cipherlog/machine'
 import type { ReplicaAddress } from '../../replicator.ts'
@@ -35,7 +36,7 @@ export interface GroupToJoin extends Pick<GroupEntry, 'group' | 'members'> {
   readonly root: Ledger
 }
 
-/** The data of groups on this node. */
+/** The data of groups on this node. `begin`, `join` and `open` throw `ERR_GROUP_DAMAGED` if only that group cannot run here. */
 export interface GroupStores {
   /**
    * Set if the node's log is damaged and may not be written. Existing groups are opened, but none is begun, joined or
@@ -58,8 +59,11 @@ export interface GroupStores {
   /**
    * Opens the replica of a group.
    * @param olderTrails - the trails of its predecessors. More may be added later.
+   * @param onDamage - called instead of `onFatal` if the replica halts with `ERR_GROUP_DAMAGED`, or with `ERR_STATE_DAMAGED`,
+   *   which the next opening repairs.
+   * @throws CipherlogError `ERR_GROUP_STATE` if the state is lost, and must be fetched from the members.
    */
-  open(group: Uint8Array, olderTrails: OlderTrails): Promise<GroupMember>
+  open(group: Uint8Array, olderTrails: OlderTrails, onDamage: (error: CipherlogError) => void): Promise<GroupMember>
   /** Records permanently that this node leaves a group. @param order - the newest order that the node knows. */
   leave(group: Uint8Array, order: number): Promise<void>
   /**

@@ -109,11 +109,21 @@ export class NodeGroups {
       void problems.push({ code, severity: 'warning', subject, says, action: advice })
     if (root.trail.trailFrom > 0)
       warn('history-missing', `replica ${selfId}`, 'this replica lacks a part of the history')
+    const { damaged } = this.#running
+    for (const group of damaged) {
+      const says = `group ${group}: the files of this replica are damaged or missing, so it cannot vote`
+      warn(
+        'state-missing',
+        `replica ${selfId} group ${group}`,
+        says,
+        'stop the node and run `cipherlog node fsck`, or replace it',
+      )
+    }
     for (const entry of root.ledger.directory?.entries ?? []) {
       if (entry.successors !== undefined) continue
       const group = toHex(entry.group)
       const members = entry.members.members.map(({ peerId }) => toHex(peerId))
-      if (!members.includes(selfId)) continue
+      if (!members.includes(selfId) || damaged.has(group)) continue
       const member = this.find(group)
       const subject = `replica ${selfId} group ${group}`
       if (member === undefined) {

@@ -134,7 +134,10 @@ export class NodeTrails {
       return log === undefined ? root!.olderTrails.get(generation) : this.#trail(log)
     }
     return {
-      areWhole: () => [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
+      // A root log that is being rebuilt may not know the predecessors yet.
+      areWhole: () =>
+        !this.#options.running()[0]!.isRebuilding &&
+        [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
       copyCount: () => this.#countCopies(),
       forget: (erasures) => this.earlier.forget(erasures),
       get: trailOf,
@@ -177,7 +180,8 @@ export class NodeTrails {
     const member = this.#options.find(group)
     if (member === undefined) return this.find(group)?.trail
     let view = this.#views.get(member)
-    if (view === undefined) this.#views.set(member, (view = trailBefore(member)))
+    // Readers and erasures would take a part of the trail for all of it.
+    if (view === undefined && !member.isRebuilding) this.#views.set(member, (view = trailBefore(member)))
     return view
   }
 

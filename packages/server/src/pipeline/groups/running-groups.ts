@@ -3,7 +3,17 @@
  * member. The node begins the successors of ended logs from a copy of their state, and joins other groups
  * (group-steps.ts). It leaves the groups that have replaced it or have ended (ended-group.ts).
  */
-import { emptyBytes, equalBytes, errorCode, fromHex, Semaphore, toHex, type Clock, type Logger } from '@cipherlog/core'
+import {
+  emptyBytes,
+  equalBytes,
+  errorCode,
+  fromHex,
+  Semaphore,
+  toHex,
+  type CipherlogError,
+  type Clock,
+  type Logger,
+} from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import type { Successor } from '@cipherlog/machine'
 import type { JoiningMember } from './joining-member.ts'
@@ -14,6 +24,7 @@ import type { GroupStores } from './group-stores.ts'
 import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-questions.ts'
 import type { GroupRouter } from './group-router.ts'
 import { electsWithout, isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
+import { noLaterOrder } from './left-log.ts'
 import { NodeTrails } from './node-trails.ts'
 import type { TrailReader, Wal } from '@cipherlog/storage'
 import type { TrailPiece, TrailRequest } from '../repair/trail-exchange.ts'
@@ -52,6 +63,10 @@ export class RunningGroups {
   readonly #joined = new Set<Uint8Array>()
   readonly #left = new Map<string, number>()
   readonly #lacking = new Set<string>()
+  /** The members that have halted because their files are damaged, and are not closed yet. */
+  readonly #halted = new Map<string, CipherlogError>()
+  /** The groups that do not run here because their files are damaged. */
+  readonly #damaged = new Set<string>()
   /** For each member, the function that removes it from the router. */
   readonly #routes = new Map<string, () => void>()
   readonly #questions: GroupQuestions
@@ -83,7 +98,7 @@ export class RunningGroups {
       find: (group) => this.#members.get(group),
       entries: () => this.#view.entries,
       nodes: () => this.#nodes(),
-      canPurge: () => this.#isKnown && stores.readOnly !== true,
+      canPurge: () => this.#reachesAllFiles && stores.readOnly !== true,
     })
     this.#add(options.root)
   }
@@ -133,6 +148,16 @@ export class RunningGroups {
   /** Whether this node waits for the state of a group from its members. @param group - its id in hex. */
   isJoining(group: string): boolean {
     return this.#joining.has(group)
+  }
+
+  /** The groups that damage keeps from running here, by their ids in hex. */
+  get damaged(): ReadonlySet<string> {
+    return this.#damaged
+  }
+
+  /** Otherwise files that hold erased data could look as if they were missing. */
+  get #reachesAllFiles(): boolean {
+    return this.#isKnown && this.#damaged.size === 0 && this.#halted.size === 0 && !this.#options.root.isRebuilding
   }
 
   /** Advances the timers of all members, and begins, joins and leaves groups. */
@@ -197,8 +222,11 @@ export class RunningGroups {
 
   async #openAll(): Promise<void> {
     if (!this.#isKnown) await this.#openKnown()
+    for (const [name, damage] of this.#halted) await this.#closeHalted(name, damage)
     if (this.#options.stores.readOnly === true) return
     for (const group of this.#joined) await this.#open(group)
+    // Its directory is older than one on which this node has acted.
+    if (this.#options.root.isRebuilding) return
     await this.#leaveMoved()
     while (!this.#stopped) {
       const beginning = this.#beginAll()
@@ -238,8 +266,14 @@ export class RunningGroups {
 
   async #open(group: Uint8Array): Promise<void> {
     const { stores, connected } = this.#options
-    const member = await stores.open(group, this.#trails.before(group))
-    this.#joined.delete(group)
+    let member: GroupMember
+    try {
+      member = await stores.open(group, this.#trails.before(group), (damage) => this.#halted.set(toHex(group), damage))
+    } catch (error) {
+      return await this.#doWithout(group, error)
+    } finally {
+      this.#joined.delete(group)
+    }
     this.#lacking.delete(toHex(group))
     this.#add(member)
     if (this.#stopped) return
@@ -252,11 +286,36 @@ export class RunningGroups {
     try {
       await this.#options.stores.begin(successor, before)
     } catch (error) {
-      if (errorCode(error) !== 'ERR_GROUP_STATE') throw error
-      this.#lacking.add(toHex(successor.group))
-      return
+      return this.#doWithout(successor.group, error)
     }
     await this.#open(successor.group)
+  }
+
+  /** Continues with the other groups if only this one lacks its state or is damaged. @throws any other error. */
+  async #doWithout(group: Uint8Array, error: unknown): Promise<void> {
+    const name = toHex(group)
+    if (errorCode(error) === 'ERR_GROUP_STATE') return void this.#lacking.add(name)
+    if (errorCode(error) !== 'ERR_GROUP_DAMAGED') throw error
+    this.#options.logger.error({ err: error, group: name }, 'a group is damaged: the node continues without it')
+    this.#damaged.add(name)
+    // Only in memory: the next start tries again.
+    this.#left.set(name, noLaterOrder)
+    // Successors read their older values from this trail.
+    const entry = this.#view.entries.find((each) => equalBytes(each.group, group))
+    if (entry?.successors !== undefined && this.#trails.find(name) === undefined) await this.#trails.keep(group)
+  }
+
+  /** Closes a member that has met damage, and opens it again if that repairs the damage. */
+  async #closeHalted(name: string, damage: CipherlogError): Promise<void> {
+    const member = this.#members.get(name)
+    if (member !== undefined) {
+      this.#routes.get(name)?.()
+      this.#members = new Map([...this.#members].filter(([other]) => other !== name))
+      await member.stop()
+      if (damage.code === 'ERR_STATE_DAMAGED') await this.#open(fromHex(name))
+      else await this.#doWithout(fromHex(name), damage)
+    }
+    if (this.#halted.get(name) === damage) this.#halted.delete(name)
   }
 
   /** Fetches the state of a group from its members. */
@@ -264,7 +323,12 @@ export class RunningGroups {
     const { stores, router, root, onFatal } = this.#options
     const name = toHex(group)
     await this.#trails.release(group)
-    const joining = await stores.join({ group, members, addresses: [...root.addresses.values()], root: root.ledger })
+    let joining: JoiningMember
+    try {
+      joining = await stores.join({ group, members, addresses: [...root.addresses.values()], root: root.ledger })
+    } catch (error) {
+      return this.#doWithout(group, error)
+    }
     this.#left.delete(name)
     this.#lacking.add(name)
     const leave = router.add(group, joining)
@@ -360,8 +424,7 @@ export class RunningGroups {
   }
 
   receiveErasure(from: string, frame: ErasureFrame): void {
-    // Until all groups are open, a trail could look as if it were missing.
-    if (this.#isKnown) this.#trails.earlier.receive(from, frame)
+    if (this.#reachesAllFiles) this.#trails.earlier.receive(from, frame)
   }
 
   receive(from: string, frame: GroupQuestion | GroupAnswer): void {

@@ -80,7 +80,7 @@ export function coreStart({ snapshots }: MemberStores, contents: WalGroupContent
 /** The index after which a log begins. For a group it is 1, so that a replica without its state is sent a snapshot. */
 const firstIndexOf = ({ group }: Pick<Ledger, 'group'>): number => (equalBytes(group, group0) ? 0 : 1)
 
-function snapshotLost({ baseIndex }: WalGroupContents): CipherlogError {
+export function snapshotLost({ baseIndex }: WalGroupContents): CipherlogError {
   return new CipherlogError(
     'ERR_SNAPSHOT_LOST',
     'The log continues from a state that is not on this disk any more; replace this replica by one with new keys.',
@@ -244,7 +244,7 @@ async function openTrail(
  * The newest snapshot with which a trail can begin. Damaged snapshots are removed.
  * @param oldest - look for the oldest instead.
  */
-async function newestGood(
+export async function newestGood(
   snapshots: SnapshotStore,
   isWanted: (index: number) => boolean,
   oldest = false,

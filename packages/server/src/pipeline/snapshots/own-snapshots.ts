@@ -210,6 +210,9 @@ export class OwnSnapshots {
     // still have to sign it. Until it is published, the previous snapshot and the log after it are kept instead.
     if (!(await transitionPublished(taken.treeSize, transitionMsMax))) return release(taken.pairs)
     const start = clock.monotonic()
+    // A damaged state is rebuilt from a snapshot, so the damage must not enter one.
+    const files = this.#options.applied().state.scrub?.()
+    if (files !== undefined) for await (const _ of files);
     const { pairs, ...head } = taken
     const confState = sortedConfState(toStoredConfState(configuration))
     const turn = Math.max(0, configuration.voters.toSorted().indexOf(this.#options.self))
