@@ -11,6 +11,7 @@ import { Readable } from 'node:stream'
 import { utf8 } from '@cipherlog/core'
 import { writeFileWithHoles } from '@cipherlog/storage'
 import { encrypterTo } from './age-keys.ts'
+import { UsageError } from '../../exit-codes.ts'
 import { unlessMissing } from '../../files.ts'
 
 /** Beside the files of a backup, never encrypted. */
@@ -18,7 +19,7 @@ export const manifestName = 'backup.json'
 
 export interface Manifest {
   readonly version: 1
-  /** When it was begun, in milliseconds. */
+  /** When it was begun, in milliseconds. A followed backup has every write up to this time. */
   readonly time: number
   /** Recipients of age; none: the files are not encrypted. */
   readonly encryptedTo: readonly string[]
@@ -26,13 +27,22 @@ export interface Manifest {
     readonly folder: string
     readonly origin: string
     readonly size: number
+    /** In a followed backup, this note counts. The file in the trail can be from a round that was not finished. */
+    readonly checkpoint?: string
     /** After a rescue: the number of leaves that survivors held, and the newest cosigned note. */
     readonly rescued?: { readonly held: number; readonly checkpoint?: string | undefined }
   }[]
   /** A rescue has finished the logs. Nobody has signed their ends, so a restore finishes them again. */
   readonly rescued?: { readonly gaps: readonly string[]; readonly laterEvents?: readonly string[] }
-  /** `backup --follow` has written the logs, which end a little apart. It has replaced values and wraps from this time on. */
-  readonly followed?: { readonly keptSince: number }
+  /** `backup --follow` has written the logs, which end a little apart. */
+  readonly followed?: {
+    /** It has replaced values and wraps from this time on. */
+    readonly keptSince: number
+    /** In base64: the chain that belongs to the root log's note. */
+    readonly policyChain?: string
+    /** The subfolder that holds the backup while a restored cluster is copied. */
+    readonly instead?: string | undefined
+  }
   /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
   readonly checked?: string
 }
@@ -47,6 +57,15 @@ export async function readManifest(folder: string): Promise<Manifest | undefined
     if (['ENOENT', 'ENOTDIR'].includes(code) || error instanceof SyntaxError) return undefined
     throw error
   }
+}
+
+/** @throws UsageError if only a restore can make the logs of this backup fit together. */
+export async function requireOrdinary(folder: string, advice: string): Promise<void> {
+  const { followed, rescued } = (await readManifest(folder)) ?? {}
+  if ((followed ?? rescued) === undefined) return
+  throw new UsageError(
+    `${folder} is a ${followed ? 'followed' : 'rescued'} backup, whose logs only a restore of the cluster can finish. ${advice}`,
+  )
 }
 
 type Content = AsyncIterable<Uint8Array> | readonly Uint8Array[]

@@ -66,6 +66,8 @@ export interface ClusterClient {
    * @param tag - the ETag of the caller's copy. The answer is 304 if the file is unchanged.
    */
   backup(path: string, options?: { readonly method?: 'POST'; readonly tag?: string | undefined }): Promise<BackupAnswer>
+  /** The key with which the replica has authenticated itself. */
+  readonly tlsKey: Uint8Array
   close(): void
 }
 
@@ -112,6 +114,7 @@ export async function connectCluster(options: ClusterClientOptions): Promise<Clu
     }
   }
   return {
+    tlsKey: socket.acceptedKey,
     status: () => call(() => client.status({})),
     changeMembership: ({ changes, transition = 'auto', addresses = [], force = false }) =>
       call(async () => {
