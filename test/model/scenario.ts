@@ -88,7 +88,17 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'eraseSubject',
     'restore',
   ],
-  disasters: ['rescue', 'restoreUntil', 'backup', 'split', 'mergeGroups', 'transaction', 'erase', 'eraseSubject'],
+  disasters: [
+    'followBackup',
+    'rescue',
+    'restoreUntil',
+    'backup',
+    'split',
+    'mergeGroups',
+    'transaction',
+    'erase',
+    'eraseSubject',
+  ],
   time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 
