@@ -56,6 +56,13 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--idempotency-key'], with: ['--key-field'], advice: 'The fields alone identify each record.' },
   ],
   resume: [{ refuse: ['--receipt'], with: ['--look-up'], advice: 'Give one of the two.' }],
+  restore: [
+    {
+      refuse: ['--base-port'],
+      without: ['--hosts', '--host'],
+      advice: 'Leave it out, because local nodes keep the ports that clients know.',
+    },
+  ],
   'cluster add': ofNewReplica,
   'cluster replace': ofNewReplica,
   'cluster rules': [{ warn: ['--yes', '--request'], without: ['VERSION'] }],
