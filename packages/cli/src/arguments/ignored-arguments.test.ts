@@ -43,6 +43,7 @@ interface Row {
 
 const [peer, key] = ['ab'.repeat(16), 'cd'.repeat(32)]
 const request = '--request ~request'
+const joinLine = (text: string): string => `cipherlog-request:${text}1cipherlog-request:${text}2`
 
 /** The commands that erase, drop, revoke or restore. */
 const rows: Readonly<Record<string, Row>> = {
@@ -110,6 +111,30 @@ const rows: Readonly<Record<string, Row>> = {
   'cluster nodes retire': { always: peer, parts: ['--yes', request] },
   'cluster groups move': { always: `ab --from ${peer}`, parts: ['--to 2', '--force', request], refused: [/--request/] },
   'kubernetes shrink': { always: '3', parts: ['--yes', request], refused: [/--request/] },
+  restore: {
+    always: '~backup',
+    parts: [
+      '--hosts 127.0.0.1',
+      '--host 127.0.0.1',
+      '--base-port 7000',
+      '--nodes 1',
+      '--identity ~id',
+      '--erasures ~list',
+      '--skip-revocations',
+      '--generation 5',
+      '--allow-running',
+      request,
+    ],
+    refused: [/--hosts .*--host /, /^--base-port/, /--request/],
+  },
+  'cluster groups restore': {
+    always: 'ab',
+    parts: ['--from 1', '--backup ~backup', '--to 2', '--erasures ~list', '--yes', request],
+    forms: ['--from', '--backup', '--to'],
+    defaultForm: '--from 1',
+    refused: [/--from .*--(backup|to)/, /^--backup(?!.*--to)/, /^--to/],
+  },
+  'kit recover': { always: '~kit', parts: ['--kit-passphrase-file ~p', request], refused: [/--request/] },
   'backup test': {
     always: '~backup',
     parts: ['--identity ~id', '--scratch ~scratch', '--node 1', '--keep 2', '--store ~s', '--encrypt-to age1', request],
@@ -154,7 +179,7 @@ test.each([
   ['resume ~write --look-up --receipt ~r', '--receipt has no effect'],
   ['namespaces create events --machine log --circuit stock', 'Only --machine kv'],
   ['clients add eve --label bob --out ~eve', 'a name or --label'],
-  ['clients add eve cipherlog-request:AA cipherlog-request:BB', 'Give one request'],
+  [`clients add eve ${joinLine('A')} ${joinLine('B')}`, 'Give one request'],
   ['clients add --secret --grant staff --new-passphrase-file ~p', 'not encrypted'],
   [`ceremony begin ~c --name eve --trust-powers ${key}${key}`, 'without --powers-of-tau'],
   ['log --since 2031-03-04 --until 2031-03-04', 'holds no time'],
@@ -192,6 +217,7 @@ test.each([
   'log --since 2031-03-04 --until 2031-03-05',
   'log --since 1h --until 3.0',
   'backup test --node 1',
+  `clients add eve ${joinLine('A')}`,
 ])('%s is accepted', async (line) => {
   expect(await attempt(line)).toMatchObject({ outcome: 'used' })
 })
