@@ -137,8 +137,22 @@ const rows: Readonly<Record<string, Row>> = {
   'kit recover': { always: '~kit', parts: ['--kit-passphrase-file ~p', request], refused: [/--request/] },
   'backup test': {
     always: '~backup',
-    parts: ['--identity ~id', '--scratch ~scratch', '--node 1', '--keep 2', '--store ~s', '--encrypt-to age1', request],
-    refused: [/--(node|keep|store|encrypt-to|request)/],
+    parts: [
+      '--identity ~id',
+      '--scratch ~scratch',
+      '--node 1',
+      '--keep 2',
+      '--store ~s',
+      '--encrypt-to age1',
+      '--older ~o',
+      '--force',
+      '--published',
+      '--follow',
+      '--history 1d',
+      '--once',
+      request,
+    ],
+    refused: [/--(node|keep|store|encrypt-to|older|force|published|follow|history|once|request)/],
   },
 }
 
@@ -174,6 +188,8 @@ test.each([
   [`operators submit ~signed ${request}`, 'does not work with --request'],
   [`cluster nodes demote 2 ${request}`, 'does not work with --request'],
   [`backup ~backup ${request}`, 'does not work with --request'],
+  ['backup ~backup --history 1d', '--history has no effect without --follow'],
+  ['backup ~backup --follow --encrypt-to age1', '--encrypt-to has no effect'],
   ['backup open ~backup ~plain --identity ~id --encrypt-to age1', '--encrypt-to has no effect'],
   ['cluster add --api https://127.0.0.1:2', '--api has no effect without --member'],
   ['resume ~write --look-up --receipt ~r', '--receipt has no effect'],
