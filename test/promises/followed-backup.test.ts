@@ -7,12 +7,14 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
 import { openAdmin } from '@cipherlog/cli/cluster'
-import { Cipherlog } from '@cipherlog/client'
+import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
+import { connectCluster, cosignerMemberOf, readNodeKeys } from '@cipherlog/server'
 import { routingKeyOf } from '@cipherlog/registry'
 import { expect, onTestFinished, test } from 'vitest'
 import { readManifest } from '../../packages/cli/src/admin/backup/backup-folder.ts'
+import { followCluster } from '../../packages/cli/src/admin/follow/follow-cluster.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { root } from '../../scripts/pack/entries.ts'
 import { createKv, passphrase, startProcesses } from '../integration/processes.ts'
@@ -115,3 +117,42 @@ test('every write older than ten seconds returns, and the total of the accounts 
   expect([east! + north! + west!, north]).toEqual([3000, west])
   expect(west! - 1000).toBeGreaterThanOrEqual(transfers.filter((at) => at < promised).length)
 }, 900_000)
+
+test('the folder advances although every round finds erased content, and its restore repeats those erasures', async () => {
+  const cluster = await startProcesses({ nodes: 1 })
+  const { log, directory } = cluster
+  onTestFinished(() => cipherlog(directory, 'down').then(() => cluster.close()))
+  await createKv(cluster, 'jobs')
+  const followed = join(directory, '..', 'followed')
+  const keys = await readNodeKeys(join(cluster.nodes[0]!.directory, 'node.keys'))
+  const { peers } = (await loadConfig(cluster.nodes[0]!.configFile)).listen
+  const client = await connectCluster({ address: peers, keys, accept: [cosignerMemberOf(keys).tlsKey] })
+  const stop = new AbortController()
+  let round = 0
+  // Each job is erased after the follower has chosen a checkpoint that covers it, and before it is copied.
+  const backup: typeof client.backup = async (path, options) => {
+    if (path.endsWith('heads')) {
+      if (++round > 6) stop.abort()
+      await log.kv('jobs').put(`kept ${round}`, round)
+      await (await log.kv('jobs').put(`job ${round}`, round, { subject: `person ${round}` })).receipt()
+    } else if (path.includes('/leaves/')) await log.eraseSubject(`person ${round}`)
+    return client.backup(path, options)
+  }
+  const connect = async () => [{ ...client, backup }]
+  await followCluster(followed, {
+    cluster: log.cluster,
+    connect,
+    once: false,
+    signal: stop.signal,
+    onCurrent() {},
+    warn() {},
+  })
+  await cluster.stop(1)
+
+  await cipherlog(directory, 'restore', followed, '--nodes', '1')
+  await cipherlog(directory, 'up', '--detach')
+  const after = await Cipherlog.open(directory, { passphrase, memory: inMemory() })
+  onTestFinished(() => after.close())
+  expect((await after.kv('jobs').get('kept 5'))?.value).toBe(5)
+  for (const n of [1, 5, 6]) expect(await after.kv('jobs').get(`job ${n}`)).toBeUndefined()
+})

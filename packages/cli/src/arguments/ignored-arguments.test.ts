@@ -123,6 +123,8 @@ const rows: Readonly<Record<string, Row>> = {
       '--skip-revocations',
       '--generation 5',
       '--allow-running',
+      '--until 2h',
+      '--force',
       request,
     ],
     refused: [/--hosts .*--host /, /^--base-port/, /--request/],

@@ -22,10 +22,8 @@ interface FetchedLeaf extends SnapshotLeaf {
 }
 
 export interface Run {
-  readonly leaves: readonly SnapshotLeaf[]
+  readonly leaves: readonly FetchedLeaf[]
   readonly envelopes: readonly BackedUpEnvelope[]
-  /** The cluster has removed a body or wrap of these leaves. Only later leaves show why. */
-  readonly lacksContent: boolean
 }
 
 export interface RunRequest {
@@ -55,7 +53,7 @@ export async function fetchRun(request: RunRequest): Promise<Run | undefined> {
   for (let at = 0; at < all.length; at += wrapsAskedMax)
     if (!(await fetchWraps(request, all.slice(at, at + wrapsAskedMax)))) return undefined
   const envelopes = all.flatMap(({ id, wraps }) => (wraps === undefined ? [] : [{ id, wraps }]))
-  return { leaves, envelopes, lacksContent: envelopes.length < all.length || leaves.some(lacksBody) }
+  return { leaves, envelopes }
 }
 
 const lacksBody = ({ zeroed }: FetchedLeaf): boolean => zeroed.length > 0

@@ -100,7 +100,7 @@ export class FollowedFolder {
     await this.#write({}, { generation, copied })
   }
 
-  /** @param notes - for the logs whose leaves all count from now on. @param time - the folder has every write up to then. */
+  /** @param notes - for the logs that get a new checkpoint. @param time - the folder has every write up to then. */
   async commit(view: ClusterView, notes: ReadonlyMap<KnownLog, Note>, time: number): Promise<void> {
     await this.saveProgress(view)
     if (!existsSync(join(this.path, 'genesis.cbor')))
@@ -110,7 +110,7 @@ export class FollowedFolder {
       const { trail } = await this.copyOf(log)
       if (size === trail.size && checkpoint !== trail.checkpoint())
         await trail.publish({ checkpoint, size, policyChain: view.policyChain })
-      logs.set(log.folder, { folder: log.folder, origin: log.origin, size: trail.size, checkpoint })
+      logs.set(log.folder, { folder: log.folder, origin: log.origin, size: Math.min(size, trail.size), checkpoint })
     })
     const chain = notes.has(view.root) ? { policyChain: toBase64(view.policyChain) } : {}
     const keptSince = this.manifest.followed.keptSince || Date.now()

@@ -5,6 +5,7 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { equalBytes } from '@cipherlog/core'
 import { inParallel } from '../backup/fetch-backup.ts'
 import { filesOfCircuit, findFiles, pathsOf } from '../backup/named-files.ts'
 import {
@@ -19,6 +20,7 @@ import {
 import { fetchRun } from './fetch-run.ts'
 import type { FollowedFolder } from './followed-folder.ts'
 import type { Nodes } from './nodes.ts'
+import { Omissions } from './omissions.ts'
 
 /** The logs wait this long for one that cannot be committed. A restore can even out five seconds between them. */
 const waitMsMax = 3_000
@@ -44,8 +46,9 @@ export class Rounds {
   readonly #options: RoundsOptions
   /** By log: sizes that cover every write which was acknowledged before a moment. */
   readonly #observed = new Map<number, (Moment & { readonly size: number })[]>()
-  /** By log: the last round that has left out content in leaves which are not committed yet. */
-  readonly #lacking = new Map<number, number>()
+  readonly #omissions = new Map<number, Omissions>()
+  /** By log: its oldest note that waits for the leaves which explain an omission. */
+  readonly #waiting = new Map<number, { note: Note; round: number; policyChain: Uint8Array }>()
   #waitingSince: number | undefined
   #savedAt = performance.now()
   #filesAt = 0
@@ -67,7 +70,7 @@ export class Rounds {
     const moved: KnownLog[] = []
     await inParallel(open, async (log) => {
       const { note, isAhead } = await this.#copy(view, log, moment)
-      if (note !== undefined) notes.set(log, note)
+      if (note !== undefined) notes.set(log, this.#explainedNote(view, log, note, moment))
       if (isAhead) moved.push(log)
     })
     await this.#copyFiles(view)
@@ -87,7 +90,7 @@ export class Rounds {
       .map((log) => ({ log, at: this.#reached(log, this.#sizeOf(log, notes)) }))
       .sort((a, b) => (a.at?.round ?? -1) - (b.at?.round ?? -1))[0]!
     await folder.commit(view, notes, reached.at?.time ?? folder.manifest.time)
-    for (const log of notes.keys()) this.#lacking.delete(log.number)
+    for (const log of notes.keys()) this.#omissions.get(log.number)!.committed(this.#sizeOf(log, notes))
     this.#savedAt = performance.now()
     this.complete = reached.at ?? this.complete
     this.slowest = reached.log
@@ -104,14 +107,14 @@ export class Rounds {
     const copy = await folder.copyOf(log)
     const { tree } = copy
     const committed = folder.committedOf(log)?.size ?? 0
-    // An earlier run may have left out content.
-    if (!this.#observed.has(log.number) && tree.size > committed) this.#lacking.set(log.number, 0)
+    const omissions = this.#omissions.get(log.number) ?? new Omissions(tree.size > committed ? committed : undefined)
+    this.#omissions.set(log.number, omissions)
     const notes = viewer.notesOf(view, log)
     const target = log.end ?? (notes[0] && { treeSize: notes[0].size, rootHash: notes[0].rootHash })
     while (target !== undefined && tree.size < target.treeSize) {
       const run = await fetchRun({ nodes, claims: view.claims, log, tree, target })
       if (run === undefined) break
-      if (run.lacksContent) this.#lacking.set(log.number, moment.round)
+      omissions.see(run, tree.size, moment.round)
       // This checks the lock again, because the answer may have taken long.
       await folder.copyOf(log)
       await folder.wraps.add(log.number, tree.size, run.envelopes)
@@ -139,6 +142,20 @@ export class Rounds {
       (log.end ? isReached : copy.endsAt({ treeSize: note.size, rootHash: note.rootHash })) &&
       (isKnown(note) || copy.accepts(view, log, note))
     return { note: notes.find(fits), isAhead: Math.max(tree.size, target?.treeSize ?? 0) > committed }
+  }
+
+  /** Takes an earlier note if only the newest one has unexplained omissions. A restore finds the erasures in the leaves beyond it. */
+  #explainedNote({ policyChain }: ClusterView, log: KnownLog, note: Note, { round }: Moment): Note {
+    const reached = ({ size }: Note): number => this.#reached(log, size)?.round ?? -1
+    const isExplained = (each: Note): boolean =>
+      reached(each) > (this.#omissions.get(log.number)!.roundBelow(each.size) ?? -Infinity)
+    const waiting = this.#waiting.get(log.number)
+    this.#waiting.delete(log.number)
+    if (log.successors.length > 0 || isExplained(note)) return note
+    const isUsable = waiting !== undefined && equalBytes(waiting.policyChain, policyChain) && isExplained(waiting.note)
+    const staysWaiting = waiting !== undefined && !isUsable && reached(note) <= waiting.round
+    this.#waiting.set(log.number, staysWaiting ? waiting : { note, round, policyChain })
+    return isUsable ? waiting.note : note
   }
 
   /** A quorum must answer, and the largest size among them counts, so one node cannot make an old checkpoint look current. */
@@ -174,7 +191,7 @@ export class Rounds {
     const { folder } = this.#options
     const isWhole = (log: KnownLog): boolean => this.#sizeOf(log, notes) >= (log.end?.treeSize ?? rootNote.size)
     const fits = async (log: KnownLog): Promise<boolean> => {
-      const lackingIn = this.#lacking.get(log.number)
+      const lackingIn = this.#omissions.get(log.number)!.roundBelow(this.#sizeOf(log, notes))
       const explains = (owner: KnownLog): boolean =>
         (this.#reached(owner, this.#sizeOf(owner, notes))?.round ?? -1) > lackingIn!
       if (lackingIn !== undefined && !ownersOf(log).every(explains)) return false

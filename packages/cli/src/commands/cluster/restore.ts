@@ -51,11 +51,6 @@ export function addRestore(program: CliCommand): void {
     )
     .option('--allow-running', 'restore although the old cluster still answers on other hosts, as in a rehearsal')
     .handle(async (context, backup: string, options: RestoreArguments, command: CliCommand) => {
-      if (context.requestFile !== undefined) {
-        throw new UsageError(
-          'A restore cannot be signed later; leave out --request. To bring the keys of several operators together, use `cipherlog kit recover`.',
-        )
-      }
       const profile = await readProfile(context.directory)
       const { host, hosts = host, basePort } = options
       const nodes = hosts?.length ?? options.nodes
@@ -63,8 +58,6 @@ export function addRestore(program: CliCommand): void {
       if (hosts !== undefined) {
         const named = hosts.map((name) => ({ name }))
         await requireHosts(named, nodesGiven ? options.nodes : undefined)
-      } else if (basePort !== undefined) {
-        throw new UsageError('--base-port requires --hosts, because local nodes keep the ports that clients know.')
       }
       await requireStopped(context.directory)
       await requireSilent(context, profile, options.allowRunning === true)

@@ -173,7 +173,7 @@ async function recover(
   { kitPassphraseFile: passphraseFiles }: { readonly kitPassphraseFile: readonly string[] },
 ): Promise<void> {
   const { directory, output } = context
-  if (context.requestFile !== undefined) throw new UsageError('`kit recover` signs nothing; leave out --request.')
+
   if (passphraseFiles.length > 1 && passphraseFiles.length !== files.length) {
     throw new UsageError('Give --kit-passphrase-file once, or once for each kit.')
   }
