@@ -11,6 +11,7 @@ import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { Prng } from '../../packages/testkit/src/prng.ts'
 
@@ -106,6 +107,24 @@ describe.each([
     const known = [...repairable, ...others, '**/LOG{,.old}']
     expect(files.filter((file) => !known.some((kind) => matchesGlob(file, kind)))).toEqual([])
   })
+
+  if (nodes > 1) {
+    test('a backup finds the one replica whose trail is intact', { timeout: 180_000 }, async () => {
+      await cipherlog('up', '--detach')
+      await write('ada')
+      // A backup asks the leader last.
+      const replicas = await Promise.all([1, 2, 3].map((n) => replicaOf(at(`cluster/nodes/${n}/node.toml`))))
+      for (const [i, replica] of replicas.entries()) {
+        const { peerId, leaderId } = await replica!.status().finally(() => replica!.close())
+        if (peerId === leaderId) continue
+        const file = at(`cluster/nodes/${i + 1}/data/trail/tile/bundle/000`)
+        const bytes = fs.readFileSync(file)
+        bytes[bytes.lastIndexOf('seats')]! ^= 1
+        fs.writeFileSync(file, bytes, { flag: 'r+' })
+      }
+      await cipherlog('backup', at('cluster/backup'))
+    })
+  }
 
   test.each(kinds)('a flipped bit in %s causes no wrong answer', { timeout: 180_000 }, async (kind) => {
     const random = new Prng(seed + kinds.indexOf(kind))

@@ -10,10 +10,10 @@ import { openAdmin } from '@cipherlog/cli/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
-import { connectCluster, cosignerMemberOf, readNodeKeys } from '@cipherlog/server'
 import { routingKeyOf } from '@cipherlog/registry'
 import { expect, onTestFinished, test } from 'vitest'
 import { readManifest } from '../../packages/cli/src/admin/backup/backup-folder.ts'
+import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
 import { followCluster } from '../../packages/cli/src/admin/follow/follow-cluster.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { root } from '../../scripts/pack/entries.ts'
@@ -124,9 +124,7 @@ test('the folder advances although every round finds erased content, and its res
   onTestFinished(() => cipherlog(directory, 'down').then(() => cluster.close()))
   await createKv(cluster, 'jobs')
   const followed = join(directory, '..', 'followed')
-  const keys = await readNodeKeys(join(cluster.nodes[0]!.directory, 'node.keys'))
-  const { peers } = (await loadConfig(cluster.nodes[0]!.configFile)).listen
-  const client = await connectCluster({ address: peers, keys, accept: [cosignerMemberOf(keys).tlsKey] })
+  const client = (await replicaOf(cluster.nodes[0]!.configFile))!
   const stop = new AbortController()
   let round = 0
   // Each job is erased after the follower has chosen a checkpoint that covers it, and before it is copied.

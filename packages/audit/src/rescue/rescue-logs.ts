@@ -24,6 +24,8 @@ export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'> {
   readonly gaps?: readonly string[]
   /** Leaves with a later log time are left out, apart from their erasures. In milliseconds. */
   readonly until?: number | undefined
+  /** The sources have every write up to this time, which an idle log does not show. */
+  readonly completeUntil?: number | undefined
   /** Makes an empty trail. It can be called again for the same log, and for logs that the plan then lacks. */
   readonly createTrail: ReplayOptions['createTrail']
   /** Gets the wraps of each envelope that the restored cluster needs, once. */
@@ -56,7 +58,7 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
   let cluster = whole
   try {
     const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, reasons, { isPublished, until }))]
-    const covers = coveredBy(whole, sources, until)
+    const covers = coveredBy(whole, sources, options)
     const sizes = new Map(whole.current.map((log) => [log, Math.max(2, sizesAtTime.get(log) ?? 0)]))
     if (isPublished || until !== undefined) stepBack(whole, sizes, until)
     if ([...sizes].some(([log, size]) => size < log.held)) {
@@ -140,10 +142,10 @@ const timeOf = ({ ledger, published, held }: RebuiltLog): number =>
 function coveredBy(
   { current }: ClusterReplay,
   { policy }: OpenedSources,
-  until: number | undefined,
+  { until, completeUntil = 0 }: RescueOptions,
 ): RescuePlan['covers'] {
   const from = policy.groupStarts.at(-1)?.start.startedAt ?? policy.genesis.createdAt
-  const to = Math.max(...current.map(timeOf))
+  const to = Math.max(completeUntil, ...current.map(timeOf))
   if (until === undefined || (until >= from && until <= to)) return { from, to }
   const advice = until < from ? 'use a backup from before that' : 'choose an earlier time, or restore all of it'
   const range = [from, to].map((time) => new Date(time).toISOString()).join(' to ')

@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { CipherlogError, errorCode } from '@cipherlog/core'
-import { openBackup, readNamedFile, type BackupContents } from '@cipherlog/server'
+import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { withReplayStore, type StoreOptions } from '../../replay/kept-store.ts'
 import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
 import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
@@ -73,6 +73,28 @@ export async function checkedBackup(options: CheckedOptions): Promise<FetchedBac
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+/** Tries one replica after the other, so that a damaged trail on one of them does not end all backups. */
+export async function fromIntactReplica<Replica extends Pick<ClusterClient, 'status'>, T>(
+  [first, ...others]: readonly Replica[],
+  to: string,
+  make: (replica: Replica) => Promise<T>,
+  warn: (sentence: string) => void,
+): Promise<T> {
+  try {
+    return await make(first!)
+  } catch (error) {
+    const isDamage = /^ERR_(?:AUDIT_INVALID$|BACKUP_(?:TRAIL|WRAPS)$|DECODE|TRAIL)/.test(errorCode(error) ?? '')
+    if (others.length === 0 || !isDamage) throw error
+    const { peerId } = await first!.status()
+    warn(
+      `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog node fsck\`. ${(error as Error).message}`,
+    )
+    await rm(to, { recursive: true, force: true })
+    await mkdir(to, { mode: 0o700 })
+    return fromIntactReplica(others, to, make, warn)
   }
 }
 

@@ -19,6 +19,7 @@ export interface WriteOptions {
   /** The genesis, from a file that the user trusts. */
   readonly signedGenesis: Uint8Array
   readonly until?: number | undefined
+  readonly completeUntil?: number | undefined
   readonly onProgress: (progress: AuditProgress) => void
   readonly warn: (sentence: string) => void
 }
@@ -68,6 +69,7 @@ export async function writeRescued(to: string, options: WriteOptions): Promise<W
       sources,
       gaps,
       until,
+      completeUntil: options.completeUntil,
       trustPolicy: policyOf(cluster),
       tools: { machines, verifier },
       async createTrail(log: LogName) {

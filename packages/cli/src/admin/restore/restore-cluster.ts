@@ -345,7 +345,7 @@ async function finishLogs(
   { backup, until, onProgress, onPlan, warn = () => {} }: RestoreOptions,
   scratch: string,
 ): Promise<{ readonly folder: string } & Partial<RescuePlan>> {
-  const { rescued, followed, logs = [] } = (await readManifest(backup)) ?? {}
+  const { rescued, followed, logs = [], time } = (await readManifest(backup)) ?? {}
   const isHeld = (origin: string, held: number) =>
     logs.some((log) => log.origin === origin && log.rescued?.held === held)
   if ((until ?? rescued ?? followed) === undefined) return { folder: backup }
@@ -358,7 +358,11 @@ async function finishLogs(
   const folder = join(scratch, 'finished')
   const signedGenesis = plainBytes(await readFile(join(directory, clusterFiles.genesis)))
   const sources = [{ name: 'the backup', folder: backup, isNode: false }]
-  const { plan } = await writeRescued(folder, { sources, signedGenesis, until, onProgress, warn })
+  // The backup point of many logs, and the end of a survivor, can be older than the copy.
+  const isCurrent =
+    followed !== undefined || (rescued === undefined && logs.every((log) => !log.folder.startsWith('groups/')))
+  const completeUntil = isCurrent ? time : undefined
+  const { plan } = await writeRescued(folder, { sources, signedGenesis, until, completeUntil, onProgress, warn })
   // An operator who has accepted gaps is not asked again, although they may now be described in other words.
   onPlan?.(plan, rescued?.gaps.length && plan.logs.every(({ origin, held }) => isHeld(origin, held)) ? plan.gaps : [])
   return { folder, ...plan }

@@ -163,31 +163,41 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   }
   const { fetchBackup, replicaSource } = await import('../../admin/backup/fetch-backup.ts')
   const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../admin/backup/kept-backups.ts')
-  const { checkedBackup, requireAllGroups } = await import('../../admin/backup/checked-backup.ts')
-  const fetch = (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
-    const start = performance.now()
-    return fetchBackup(replicas.first, {
-      to,
-      earlier,
-      others: () => replicas.others(),
-      mark: () => replicas.mark(),
-      onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
-    })
-  }
+  const { checkedBackup, fromIntactReplica, requireAllGroups } = await import('../../admin/backup/checked-backup.ts')
+  const fetchFrom =
+    (first: ClusterClient) =>
+    (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
+      const start = performance.now()
+      return fetchBackup(first, {
+        to,
+        earlier,
+        others: async () => [...(await replicas.others()), replicas.first].filter((each) => each !== first),
+        mark: () => replicas.mark(),
+        onProgress: (done, total) => context.output.progress(progressBar(done, total, performance.now() - start)),
+      })
+    }
   const files = [replicaSource(() => Promise.resolve([replicas.first])), replicaSource(() => replicas.others())]
   const onProgress = showSteps(context.output)
-  const make = async (to: string, earlier: readonly string[]) =>
+  const makeFrom = async (first: ClusterClient, to: string, earlier: readonly string[]) =>
     checkedBackup({
       target: folder,
       to,
       earlier,
       recipients,
-      fetch,
+      fetch: fetchFrom(first),
       cluster: await clusterOf(context, node),
       files,
       store: store && { ...store, replaysAll: keep !== undefined && (await isFullCheckDue(folder, keep)) },
       onProgress,
     })
+  const sources = [replicas.first, ...(node === undefined ? await replicas.others() : [])]
+  const make = (to: string, earlier: readonly string[]) =>
+    fromIntactReplica(
+      sources,
+      to,
+      (first) => makeFrom(first, to, earlier),
+      (text) => context.output.warn(text),
+    )
   try {
     if (keep === undefined) {
       const made = await makeBackup(folder, make)
