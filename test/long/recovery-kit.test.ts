@@ -164,7 +164,7 @@ test('a kit can restore a backup that was made before the kit', async () => {
   await as('early', 'kit', 'recover', file('olga.kit'), '--kit-passphrase-file', file('olga.txt'))
   await mkdir(join(file('early'), 'restoring-killed'))
   expect((await asked('early', 'up', '--detach')).err).toMatch(/restore .* has not finished/)
-  await as('early', 'restore', file('first'), '-n', '1')
+  await as('early', 'restore', file('first'), '-n', '1', '--allow-running')
   await as('early', 'up', '--detach')
   expect(await as('early', 'get', 'notes', 'a')).toBe('1')
 })

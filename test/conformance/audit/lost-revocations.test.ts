@@ -138,7 +138,7 @@ test('an event list with a damaged event is refused with its line number', () =>
 test('every type of key event has a fate, and the manual states the same one', () => {
   const { shape } = keyOperation
   expect(Object.keys(eventFates).sort()).toEqual(shape.kind === 'choice' && shape.cases.map(({ name }) => name).sort())
-  const manual = readFileSync(new URL('../../../docs/operating/restore.md', import.meta.url), 'utf8')
+  const manual = readFileSync(new URL('../../../docs/reference/lost-events.md', import.meta.url), 'utf8')
   const stated = [...manual.matchAll(/\| (`[^|]+`) \| (repeated|named|harmless) \|/g)].flatMap(([, types, fate]) =>
     types!.match(/\w+/g)!.map((type) => [type, fate]),
   )

@@ -1,4 +1,4 @@
-/** What a restore does with each type of key event that came after its backup. docs/operating/restore.md has the same table. */
+/** What a restore does with each type of key event that came after its backup. docs/reference/lost-events.md has the same table. */
 import type { KeyOperation } from '@cipherlog/format'
 
 /**

@@ -5,9 +5,9 @@
 import { leafKinds, type Seen } from '@cipherlog/format'
 import { leafHash, nodeHash, parseTlogProof } from '@cipherlog/merkle/verify'
 import { BehindError } from '../transport/replicas.ts'
-import type { OpenLog } from '../verify/logs.ts'
-import type { ProvenView } from '../verify/registry-view.ts'
-import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
+import type { OpenLog } from './logs.ts'
+import type { ProvenView } from './registry-view.ts'
+import { logTimeOf, proofIn, proveLeaf } from './stored-command.ts'
 
 const hourMs = 3_600_000
 
