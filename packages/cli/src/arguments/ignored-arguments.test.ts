@@ -234,6 +234,7 @@ test.each([
   'import staff ~file --key-field a,b --key-field c',
   'log --since 2031-03-04 --until 2031-03-05',
   'log --since 1h --until 3.0',
+  'log --since 2031-03-04T10:00 --until 2031-03-04T10:00',
   'backup test --node 1',
   `clients add eve ${joinLine('A')}`,
 ])('%s is accepted', async (line) => {

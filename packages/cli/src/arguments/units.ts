@@ -65,6 +65,8 @@ export function formatSize(bytes: number): string {
 export function parsePeriod(start: string | undefined, end: string | undefined, now: number) {
   const [since, until] = [start, end].map((text) => (text === undefined ? undefined : parseMoment(text, now)))
   if (since === undefined || until === undefined || since < until) return { since, until }
+  // A program that polls can ask twice within one second.
+  if (since === until && end!.includes(':')) return { since, until }
   throw new UsageError(
     `The range since ${start} until ${end} holds no time. Give a later end: a range until a date ends before that day, and a duration counts back from now.`,
   )

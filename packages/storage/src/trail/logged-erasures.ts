@@ -179,10 +179,12 @@ function subjectOf({ key, args }: CommandHead): Uint8Array | undefined {
 }
 
 /** The erasures that an earlier restore has listed, and whose data it left out. */
-function listedIn(kind: number, signed: Uint8Array): ListedErasures | undefined {
+function listedIn(kind: number, signed: Uint8Array): ScopedErasures | undefined {
   if (kind === leafKinds.settle) {
     const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
-    return { names, subjects: subjects.map(([, subject]) => subject) }
+    // The leaf keeps only the keyset of each command. No namespace and no client have these names.
+    const scopes = subjects.map(([keyset]) => ({ namespace: '*', keyset, client: new Uint8Array(16) }))
+    return { names, subjects: subjects.map(([, subject]) => subject), scopes }
   }
   if (kind === leafKinds.groupStart) {
     // Nobody signs the start of a group, so it has one part only.

@@ -2,7 +2,7 @@
 import { cpSync, existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorCode, toHex, utf8 } from '@cipherlog/core'
-import { fsck } from '@cipherlog/storage'
+import { fsck, loggedChanges } from '@cipherlog/storage'
 import { afterEach, expect, test } from 'vitest'
 import { NodeCluster, type NodePlace } from '../../../../packages/server/src/host/cluster.fixture.ts'
 import type { RunningNode } from '../../../../packages/server/src/host/node.ts'
@@ -89,6 +89,25 @@ test.each(['in the background', 'before a snapshot'])(
     expect([node.member.ledger.registry.head.number, existsSync(dataOf(place, 'state.damaged'))]).toEqual([4, false])
   },
 )
+
+test('a node whose state and log are both damaged keeps its trail for a rescue', async () => {
+  cluster = await NodeCluster.create(1, {}, 3)
+  const place = cluster.places[0]!
+  await startPublishing()
+  await cluster.addLeaves(3)
+  await cluster.halt(place)
+  const pack = () => readFileSync(dataOf(place, 'trail/tile/bundle/000'))
+  const before = pack()
+  const signature = (await loggedChanges(dataOf(place, 'trail'), 0))!.keyEvents[0]!.signed.subarray(-32)
+  for (const file of globSync(dataOf(place, 'wal/*'))) {
+    const bytes = readFileSync(file)
+    for (let at; (at = bytes.indexOf(signature)) >= 0;) bytes[at]! ^= 1
+    writeFileSync(file, bytes, { flag: 'r+' })
+  }
+  flip(dataOf(place, 'state/*/MANIFEST-*'))
+  for (const _ of [1, 2]) await expect(cluster.start(place)).rejects.toThrow('backup --node')
+  expect(pack().equals(before)).toBe(true)
+})
 
 test('a group rebuilds its state from its snapshot or its peers, and worse damage leaves the other group serving', async () => {
   const { place, groups } = await withGroups()

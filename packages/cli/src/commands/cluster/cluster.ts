@@ -59,7 +59,11 @@ export function addCluster(program: CliCommand): void {
         const backup = backupFor(context, log, options.backup)
         const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
-        return addLocal(context.directory, log, admin, progress, { ...options, backup })
+        return addLocal(context.directory, log, admin, progress, {
+          backup,
+          forGroups: options.forGroups,
+          force: options.force,
+        })
       })
       showAdded(context, added)
     })

@@ -114,7 +114,7 @@ export async function openFolder(
   const at = (name: string): string => join(folder, name)
   const snapshots = opened.add(await openFileSnapshots(at('snapshots')))
   for (const digest of snapshots.damaged) logger.warn({ digest }, 'removed a damaged snapshot')
-  const state = opened.add(await openState({ logger, diskDamage }, folder, isFreshCopy))
+  const state = opened.add(await openState({ logger, diskDamage }, folder, contents.group(group), isFreshCopy))
   state.persist = diskTimes.timed('state', state.persist.bind(state))
   return {
     stores: {

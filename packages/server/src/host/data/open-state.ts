@@ -5,8 +5,14 @@
  */
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCode } from '@cipherlog/core'
-import { createFileDisk, createLevelStateStore, opening, type StateStore } from '@cipherlog/storage'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import {
+  createFileDisk,
+  createLevelStateStore,
+  opening,
+  type StateStore,
+  type WalGroupContents,
+} from '@cipherlog/storage'
 import type { NodeContext } from '../node-context.ts'
 
 export const damagedStateName = 'state.damaged'
@@ -15,6 +21,7 @@ export const damagedStateName = 'state.damaged'
 export async function openState(
   { logger, diskDamage }: Pick<NodeContext, 'logger' | 'diskDamage'>,
   folder: string,
+  { holes, recovery }: WalGroupContents,
   isFreshCopy = false,
 ): Promise<StateStore> {
   const path = join(folder, 'state')
@@ -22,6 +29,11 @@ export async function openState(
     return await createLevelStateStore(path, { isFreshCopy })
   } catch (error) {
     if (errorCode(error) !== 'ERR_STATE_DAMAGED') throw error
+    // A rebuild cuts the trail back, and the trail may now be the only copy of what the log has lost.
+    if (holes.length > 0 || recovery !== undefined) {
+      const message = `Both ${path} and the write-ahead log are damaged. If the other replicas have a quorum, run \`cipherlog cluster replace\`; otherwise rescue this disk with \`cipherlog backup --node\`.`
+      throw new CipherlogError('ERR_STATE_DAMAGED', message, { cause: error, details: { isDamage: true } })
+    }
     logger.warn({ err: error }, 'the state is damaged: it is being rebuilt')
     diskDamage.found(1)
   }
