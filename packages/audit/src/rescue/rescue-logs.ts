@@ -69,7 +69,12 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
         log.cosigned = Math.min(log.held, whole.logs.get(log.name.origin)?.cosigned ?? 0)
     }
     gaps.push(...tornTransactions(cluster))
-    const times = new Map(whole.current.map((log) => [log.name.origin, Math.min(until ?? Infinity, timeOf(log))]))
+    const times = new Map(
+      whole.current.map((log) => [
+        log.name.origin,
+        Math.min(until ?? Infinity, Math.max(options.completeUntil ?? 0, timeOf(log))),
+      ]),
+    )
     const { dropped, ...added } = await finish(cluster, sources)
     if (dropped.length > 0 && !isPublished && until === undefined) {
       gaps.push(
@@ -147,7 +152,10 @@ function coveredBy(
   const from = policy.groupStarts.at(-1)?.start.startedAt ?? policy.genesis.createdAt
   const to = Math.max(completeUntil, ...current.map(timeOf))
   if (until === undefined || (until >= from && until <= to)) return { from, to }
-  const advice = until < from ? 'use a backup from before that' : 'choose an earlier time, or restore all of it'
+  const advice =
+    until < from
+      ? 'use an older backup, such as before-restore-* in a followed folder'
+      : 'choose an earlier time, or restore all of it'
   const range = [from, to].map((time) => new Date(time).toISOString()).join(' to ')
   throw new CipherlogError('ERR_BACKUP_TIME', `The backup covers the time from ${range}; ${advice}.`, {
     details: { from, to },

@@ -5,7 +5,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { addBackupTo, backupAt, backupsIn, makeBackup } from './kept-backups.ts'
+import { addBackupTo, backupAt, backupsIn, makeBackup, newerThan } from './kept-backups.ts'
 
 let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-kept '))))
@@ -95,4 +95,11 @@ test('the backup from which the current generation was restored is kept', async 
     removed: [restored.path],
     spared: [{ path: later.path }],
   })
+})
+
+test('a followed folder, and what it has set aside later, are newer than what it has set aside', async () => {
+  const followed = join(folder, 'followed')
+  const aside = [1, 2, 3].map((time) => join(followed, `before-restore-${time}`))
+  for (const each of [followed, ...aside]) await mkdir(join(each, 'trail'), { recursive: true })
+  expect(await newerThan(aside[1]!)).toEqual([followed, aside[2]])
 })

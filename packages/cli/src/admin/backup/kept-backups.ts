@@ -14,6 +14,8 @@ import { requireAbsent } from '../../files.ts'
 import { manifestName, readManifest, syncDirectory } from './backup-folder.ts'
 
 const namePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
+/** What a followed folder held before a restore. */
+export const asidePattern = /^before-restore-(\d{1,15})$/
 const unfinished = '.unfinished-'
 const removed = '.removed-'
 
@@ -46,6 +48,17 @@ export async function restoredAmong(path: string, { generation, end }: GroupStar
 
 /** The newer backups beside this one, the newest first. */
 export async function newerThan(backup: string): Promise<string[]> {
+  const [parent, name] = [dirname(backup), basename(backup)]
+  if (asidePattern.test(name)) {
+    const later = (await readdir(parent)).filter((other) => asidePattern.test(other) && other > name)
+    return [
+      parent,
+      ...later
+        .sort()
+        .reverse()
+        .map((other) => join(parent, other)),
+    ].filter((each) => existsSync(join(each, 'trail')))
+  }
   const beside = namePattern.test(basename(backup)) ? await backupsIn(dirname(backup)) : []
   return beside.filter((other) => other > backup)
 }

@@ -11,13 +11,13 @@ import { policyChain } from '@cipherlog/format'
 import { UsageError } from '../../exit-codes.ts'
 import { BackupFolder, manifestName, readManifest, syncDirectory, type Manifest } from '../backup/backup-folder.ts'
 import { inParallel } from '../backup/fetch-backup.ts'
+import { asidePattern } from '../backup/kept-backups.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
 import { CopiedLog, type CopyProgress } from './copied-log.ts'
 import { WrapFiles } from './wrap-files.ts'
 
 export const lockName = '.lock'
 export const indexName = '.index'
-const asidePattern = /^before-restore-(\d{1,15})$/
 const dataPattern = /^(?:genesis\.cbor|trail(?:-\d+)?|groups|envelopes|ceremonies|machines)$/
 
 interface FollowedManifest extends Manifest {

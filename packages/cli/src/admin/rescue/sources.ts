@@ -163,7 +163,11 @@ async function openNode(
               await state.close()
             }
           } catch (error) {
-            warn(`${path} cannot be read, so its wrapped keys must come from elsewhere: ${damageIn(error)}`)
+            // The advice in that error is for a node that will start again.
+            const cause = damageIn(error).replaceAll(copy, path).split(';')[0]!
+            warn(
+              `${path} cannot be read. The rescue looks for its wrapped keys elsewhere, and fails if one is missing: ${cause}`,
+            )
           }
           await rm(copy, { recursive: true, force: true })
         }

@@ -132,7 +132,7 @@ async function readNewest(log: Cipherlog, namespace: string): Promise<Counts> {
   const { entries } = await log.read({ namespace, limit: valuesMax, backwards: true })
   return {
     read: entries.filter(({ value }) => value !== undefined).length,
-    unreadable: entries.filter(({ problem }) => problem !== undefined).length,
+    unreadable: entries.filter(({ problem }) => problem !== undefined && problem !== 'ERR_ERASED').length,
   }
 }
 
