@@ -35,3 +35,38 @@ test(
 )
 
 test('the first 6 seeds pass', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)
+
+test(
+  'a restored group finishes the erasures that its predecessors have begun',
+  () => {
+    // With this timing the group starts before the root log on its node knows of it.
+    const steps: Step[] = [
+      { op: 'put', by: 'veteran', namespace: 'sorted', name: 'ada', subject: 'bob', hours: 72, key: 'job-1' },
+      { op: 'put', by: 'fresh', namespace: 'sorted', name: 'ada', subject: 'ada', hours: 72 },
+      { op: 'put', by: 'veteran', namespace: 'prices', name: 'ada', subject: 'ada', hours: 1 },
+      {
+        op: 'put',
+        by: 'veteran',
+        namespace: 'people',
+        name: 'ada',
+        subject: 'ada',
+        condition: 'current',
+        key: 'job-1',
+      },
+      { op: 'put', by: 'veteran', namespace: 'people', name: 'ada', subject: 'bob', hours: 1, key: 'job-2' },
+      { op: 'provenExport', by: 'fresh', namespace: 'events', partition: 'zenith' },
+      { op: 'removeNode', node: 1, fails: 2 },
+      { op: 'move', group: 5, node: 1, killedAfter: 142 },
+      { op: 'addNode', fails: 5 },
+      { op: 'eraseSubject', by: 'admin', subject: 'bob' },
+      { op: 'groupsOn' },
+      { op: 'eraseSubject', by: 'fresh', subject: 'ada' },
+      { op: 'groupsOn' },
+      { op: 'restoreGroup', group: 8, from: 'backup', hasList: false },
+      { op: 'put', by: 'fresh', namespace: 'sorted', name: 's\u00f8ren', subject: 'ada', hours: 1, key: 'job-2' },
+      { op: 'eraseSubject', by: 'admin', subject: 'ada' },
+    ]
+    return expectAllHold([{ nodes: 3, rules: 4, steps }])
+  },
+  runMsMax,
+)

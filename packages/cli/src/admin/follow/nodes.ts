@@ -116,7 +116,8 @@ export class Nodes {
         if ((length += piece.length) > answerBytesMax) throw faulty('Its answer is too long')
         pieces.push(piece)
       }
-      return { status, bytes: plainBytes(Buffer.concat(pieces)) }
+      // Closing the connection cuts an answer short without an error.
+      return this.#isClosed ? undefined : { status, bytes: plainBytes(Buffer.concat(pieces)) }
     } catch (error) {
       if (!this.#isClosed) this.#warn(`${nameOf(node)} has failed: ${(error as Error).message}`)
       if (this.#open.get(keyOf(node)) === node) this.#open.delete(keyOf(node))

@@ -157,7 +157,7 @@ export class Eraser {
     this.#step = 'checkpoint'
     if (publishedSize() <= newest.leaf) return
     this.#step = 'trail'
-    if (applied().trail.trailFrom > 0 || olderTrails().areWhole?.() === false) {
+    if (applied().trail.trailFrom > 0 || olderTrails().areWhole?.() === false || olderTrails().areKnown?.() === false) {
       // Packs that are fetched again may have bodies that an interrupted pass had overwritten.
       this.#pass = undefined
       return

@@ -138,6 +138,7 @@ export class NodeTrails {
       areWhole: () =>
         !this.#options.running()[0]!.isRebuilding &&
         [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
+      areKnown: () => this.#lineageOf(group).size > 0 || this.#lineages.has(toHex(group)),
       copyCount: () => this.#countCopies(),
       forget: (erasures) => this.earlier.forget(erasures),
       get: trailOf,

@@ -24,6 +24,8 @@ export interface OlderTrails extends Pick<ReadonlyMap<number, ErasableTrail>, 'g
   bring(tree: OlderTree, source: TrailSource): Promise<void>
   /** For a group: whether the trails of all its predecessors are complete here. */
   readonly areWhole?: () => boolean
+  /** False for a restored group until the root log on this node has named its predecessor. */
+  readonly areKnown?: () => boolean
   /** For a group: grows whenever a node joins the cluster with its own copy of an earlier trail. */
   readonly copyCount?: () => number
   /** For a group: as {@link EarlierLogs.forget}. */
