@@ -12,7 +12,8 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { checkMayWrite, LiveIdentity } from '../keys/identity.ts'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, keyMissing } from '../model/errors.ts'
-import { Operator, type AppliedEvent } from './operator.ts'
+import type { AppliedEvent } from './operator.ts'
+import { EventSender } from './event-sender.ts'
 import { inTurn } from './event-turns.ts'
 
 /**
@@ -45,13 +46,15 @@ export async function nextClientKey(log: Cipherlog): Promise<KeyOperation | unde
 /** As `Cipherlog.changeKey`. */
 export function changeClientKey(log: Cipherlog, options: CallOptions): Promise<AppliedEvent | undefined> {
   return withDeadline(log.clock, options, async (deadline) => {
-    const operator = new Operator(log, { signers: [] })
+    // An `Operator` would bring all its code into every browser's bundle.
+    const events = new EventSender(log, [])
     const event = await inTurn(log, async () => {
       deadline?.signal.throwIfAborted()
       const operation = await nextClientKey(log)
       if (operation === undefined) return undefined
       const { secretKey } = log.identity!
-      return operator.propose(signAsClient(await operator.build(operation), secretKey))
+      await log.view.refresh()
+      return events.propose(signAsClient(await events.build(operation), secretKey), {})
     })
     await checkMayWrite(log.identity!, log.view)
     await log.keyring.save()
