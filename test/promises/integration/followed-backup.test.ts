@@ -12,12 +12,12 @@ import { listGroups } from '@cipherlog/client/operator'
 import { fromHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { expect, onTestFinished, test } from 'vitest'
-import { readManifest } from '../../packages/cli/src/admin/backup/backup-folder.ts'
-import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
-import { followCluster } from '../../packages/cli/src/admin/follow/follow-cluster.ts'
-import { testIo } from '../../packages/cli/src/streams.fixture.ts'
-import { root } from '../../scripts/pack/entries.ts'
-import { createKv, passphrase, startProcesses } from '../integration/processes.ts'
+import { readManifest } from '../../../packages/cli/src/admin/backup/backup-folder.ts'
+import { replicaOf } from '../../../packages/cli/src/admin/backup/replicas.ts'
+import { followCluster } from '../../../packages/cli/src/admin/follow/follow-cluster.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { root } from '../../../scripts/pack/entries.ts'
+import { createKv, passphrase, startProcesses } from '../../integration/processes.ts'
 
 const banks = ['east', 'north', 'west']
 const env = { CIPHERLOG_PASSPHRASE: passphrase, CIPHERLOG_KIT_PASSPHRASE: 'in the safe' }

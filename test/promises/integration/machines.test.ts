@@ -10,11 +10,11 @@ import { Cipherlog, inMemory, Keyring } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { loadMachine, type AppliedNotice, type LeadershipNotice } from '@cipherlog/server'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
-import type Queue from '../../examples/machines/queue.ts'
-import { Writer } from '../../packages/client/src/write/writer.ts'
-import { findNondeterminism, startTestCluster } from '../../packages/testkit/src/cluster.ts'
-import { root } from '../../scripts/pack/entries.ts'
-import { passphrase } from '../integration/processes.ts'
+import type Queue from '../../../examples/machines/queue.ts'
+import { Writer } from '../../../packages/client/src/write/writer.ts'
+import { findNondeterminism, startTestCluster } from '../../../packages/testkit/src/cluster.ts'
+import { root } from '../../../scripts/pack/entries.ts'
+import { passphrase } from '../../integration/processes.ts'
 
 const folder = await mkdtemp(join(tmpdir(), 'cipherlog-machines-'))
 afterAll(() => rm(folder, { recursive: true, force: true }))
