@@ -14,11 +14,16 @@ test(
     const runs = [
       { nodes: 3, rules: 3, smallCaches: true, steps: tour },
       { nodes: 3, steps: operatorsTour },
+      { nodes: 1, steps: [{ op: 'keep', namespace: 'events', hours: 1, signsApart: true }] },
     ]
     const results: Result[] = []
-    for await (const result of runJob({ runs })) results.push(result)
+    await Promise.all(
+      runs.map(async (run, lane) => {
+        for await (const result of runJob({ runs: [run], lane: [lane, runs.length] })) results.push(result)
+      }),
+    )
     for (const result of results) expect(result.failures, report(result)).toEqual([])
-    const { called, commands } = results.at(-1)!
+    const [called, commands] = [results.flatMap((each) => each.called), results.flatMap((each) => each.commands)]
     expect(publicMethods.filter((method) => !called.includes(method)).toSorted()).toEqual(excused.toSorted())
     const all = allCommands()
     const run = commands.map((line) => commandOf(line, all))

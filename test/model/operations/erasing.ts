@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { Operator } from '@cipherlog/client/operator'
+import { signKeyEvent } from '@cipherlog/registry'
 import type { Done } from '@cipherlog/client'
 import { targetOf, type Target } from '../model.ts'
 import type { Scene } from '../scene.ts'
@@ -49,7 +50,12 @@ export const erasing = {
   }),
 
   keep: operation('alone', 1, { namespace: oneOf('people', 'events'), hours: oneOf(1, 72) }, async (scene, step) => {
-    await new Operator(await scene.handle('admin')).setRetention(step.namespace, step.hours * hourMs)
+    const log = await scene.handle('admin')
+    const [operator, { namespace }, keepMs] = [new Operator(log), step, step.hours * hourMs]
+    if ('signsApart' in step) {
+      const event = await operator.build({ type: 'setRetention', namespace, retention: { keepMs } })
+      await operator.propose(signKeyEvent(event, log.keyring.operators(log.cluster)))
+    } else await operator.setRetention(namespace, keepMs)
     scene.model.setRetention(step.namespace, step.hours)
   }),
 }
