@@ -59,7 +59,7 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   await expect.poll(async () => (await fetch(`${mirror}/logs.json`)).status).toBe(200)
   await untilAudited(([root]) => root! > 300)
   const watch = () => command('audit', 'watch', mirror, '--once')
-  expect(await watch()).toMatchObject({ code: 0, out: expect.stringMatching(/  \d{3,} leaves/) })
+  expect(await watch()).toMatchObject({ code: 0, out: expect.stringMatching(/ {2}\d{3,} leaves/) })
 
   await cluster.operator.enableGroups()
   await cluster.operator.setPlacement({ paused: true })
