@@ -70,6 +70,7 @@ export const kinds: readonly string[] = [
   'read of nothing',
   'sum read',
   'receipt verified',
+  'interim checkpoint signed',
   'bundle sent again',
   'repeated under a key',
   'write without an answer finished',

@@ -22,7 +22,7 @@ import {
 } from '@cipherlog/registry'
 import type { Remarks } from './report.ts'
 import type { TrailReader } from './trail-reader.ts'
-import type { KnownRoot } from './tree-check.ts'
+import { reportLost, type KnownRoot } from './tree-check.ts'
 
 /** The facts that the notes of a trail prove. */
 export interface TrustedTree {
@@ -146,8 +146,9 @@ export function keptRoots(earlier: readonly Seen[], tail: RescuedLog | undefined
   return earlier.flatMap((seen) => {
     const root = rootOf(seen, 'A checkpoint verified before')
     if (!isLostTree(tail, seen)) return root
-    const message = `${root.source} has ${root.size} leaves, and the rescue of this log has not kept all of them.`
-    remarks.problem('ERR_AUDIT_ROLLED_BACK', root.where, message)
+    // The rescue lists no interim checkpoints, so only the leaves show whether it has kept this one.
+    if (seen.treeSize <= tail!.held) return { ...root, mayBeLost: true }
+    reportLost(root, remarks)
     return []
   })
 }

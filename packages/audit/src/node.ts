@@ -4,6 +4,7 @@ import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
 import { packTableBytes, tableUpTo } from './packs.ts'
+import { awaitPendingLeaves } from './pending-leaves.ts'
 import { sourceError, type TrailFile, type TrailSource } from './trail-source.ts'
 
 /** Largest number of files that are listed. A trail of 100 million leaves has fewer. */
@@ -35,7 +36,7 @@ const nextPageMs = 100
 
 /**
  * A trail in `directory`. A node may go on writing to it: the files that it replaces are read with the listing, and a pack that
- * grows is shown as it was listed.
+ * grows is shown as it was listed. The listing waits up to five seconds for leaves that the node has signed and not yet published.
  */
 export function trailDirectory(directory: string): TrailSource {
   const folder = filesIn(directory)
@@ -43,6 +44,7 @@ export function trailDirectory(directory: string): TrailSource {
   const packBytes = new Map<string, number>()
   return {
     async list() {
+      await awaitPendingLeaves(directory)
       for (let listings = 1; ; listings++) {
         held = new Map()
         let room = heldBytesMax

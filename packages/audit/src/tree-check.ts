@@ -19,6 +19,8 @@ export interface KnownRoot {
   /** The source, as the beginning of a sentence: "The checkpoint that …". */
   readonly source: string
   readonly where: string
+  /** A rescue may have put other leaves there, which is a loss and no fork. */
+  readonly mayBeLost?: boolean
 }
 
 /** The message of both passes for a wrong root. */
@@ -168,8 +170,9 @@ export class TreeCheck {
     for (const known of this.#known.get(tree.size) ?? []) this.#compareRoot(known, tree.root())
   }
 
-  #compareRoot({ rootHash, source, where, size }: KnownRoot, root: Uint8Array): void {
+  #compareRoot({ rootHash, source, where, size, mayBeLost }: KnownRoot, root: Uint8Array): void {
     if (equalBytes(root, rootHash) || this.#damaged) return
+    if (mayBeLost) return reportLost({ source, where, size }, this.#remarks)
     this.#remarks.problem(
       'ERR_AUDIT_FORK',
       where,
@@ -208,4 +211,9 @@ export class TreeCheck {
     this.#damaged = true
     this.#remarks.problem(code, where, message)
   }
+}
+
+export function reportLost({ source, where, size }: Omit<KnownRoot, 'rootHash'>, remarks: Remarks): void {
+  const message = `${source} has ${size} leaves, and the rescue of this log has not kept all of them.`
+  remarks.problem('ERR_AUDIT_ROLLED_BACK', where, message)
 }

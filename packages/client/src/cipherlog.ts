@@ -190,9 +190,9 @@ export class Cipherlog {
       view,
       replicas,
       proposeMsMax,
-      receiptOf: (outcome: CommandOutcome, generation?: number) =>
+      receiptOf: (outcome: CommandOutcome, generation?: number, published?: boolean) =>
         this.#whileOpen((log) =>
-          fetchReceipt({ replicas: log.replicas, view: log.view, trustPolicy }, outcome, generation),
+          fetchReceipt({ replicas: log.replicas, view: log.view, trustPolicy }, outcome, generation, published),
         ),
     }
     const prove = (outcome: CommandOutcome) => provenReceipt(this.#writer.done, outcome, replicas.closed)

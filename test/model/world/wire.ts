@@ -12,6 +12,7 @@ export const failingCalls = [
   'history',
   'envelope',
   'receipt',
+  'newestReceipt',
   'checkpoint',
   'groups',
   'leaf',

@@ -94,7 +94,7 @@ async function prepare({ profile, passphrase }: StageOptions, trailDirectory: st
     await log.kv(namespace).put('first', 'one')
     const done = await log.kv(namespace).put('second', 'two')
     // Closes the batch. The attacked node publishes it later.
-    await done.receipt()
+    await done.receipt({ published: true })
     await published(trailDirectory, done.leaf)
   } finally {
     await log.close()

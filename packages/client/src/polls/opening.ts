@@ -81,7 +81,8 @@ async function confirm(
   checkOnlyTally(writer.keyring, writer.cluster, namespace.name, tally)
   const encodedArgs = encode(pollOpening, { tally })
   const done = await writer.write({ place: openingOf(namespace.name), encodedArgs }, { deadline })
-  const { leafRecord } = await done.receipt({ signal: deadline?.signal })
+  // Shares cannot be taken back, so the close must be in the files that backups copy.
+  const { leafRecord } = await done.receipt({ signal: deadline?.signal, published: true })
   if (tally.ballots < ballotsMin || leafRecord.logTime < closesAt) {
     throw new VerificationError(
       'ERR_VERIFY_POLL',

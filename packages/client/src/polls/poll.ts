@@ -150,7 +150,7 @@ export class Poll {
       const info = pollInfoOf(context.view.current.registry, namespace)
       if (counts === undefined)
         throw notOpened(info, tally.ballots, info.threshold - openedBy.length, context.clock.now())
-      const { position, checkpoint } = await [...openings.values()].at(-1)!.receipt({ signal })
+      const { position, checkpoint } = await [...openings.values()].at(-1)!.receipt({ signal, published: true })
       return {
         counts: counts.map((votes, i) => ({ option: info.options[i]!, votes })),
         ballots: tally.ballots,

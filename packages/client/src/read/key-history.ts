@@ -223,7 +223,7 @@ export async function upTo(
   if (isEarlier !== undefined) return isEarlier
   const end = await context.reader.at(of.namespace, of.key, async ({ context: { view } }) => {
     const located = await locate(view.lineage, until)
-    const isUnseen = located.generation === view.generation && located.leaf >= view.trusted.head!.treeSize
+    const isUnseen = located.generation === view.generation && located.leaf >= view.trusted.size
     // Proving the time of a leaf also proves that it exists.
     if (isUnseen) await logTimeAt(context, until)
     return located
@@ -281,7 +281,7 @@ async function readPage(
   const { namespace, key } = query
   const end = until === undefined ? undefined : await locate(view.lineage, until)
   const before = query.before ?? (end && positionAfter(end))
-  const seenSize = Math.max(view.trusted.head!.treeSize, end?.generation === view.generation ? end.leaf + 1 : 0)
+  const seenSize = Math.max(view.trusted.size, end?.generation === view.generation ? end.leaf + 1 : 0)
   return replicas.read(async (connection) => {
     if (connection.history === undefined) throw notKnown('search for older values')
     const answer: KeyHistory = await reader.verifier.ask(namespace, (knownLeaves) =>

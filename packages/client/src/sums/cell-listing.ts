@@ -146,7 +146,7 @@ interface Page {
 async function readPage(context: CellListContext, query: CellsQuery): Promise<Page> {
   const { namespace } = query
   const { log, last: lastOfLog } = await context.view.logs.behind(namespace, query.after)
-  const seenSize = log.view.trusted.head!.treeSize
+  const seenSize = log.view.trusted.size
   const ask = async (connection: Connection): Promise<KeyedPage<GivenNames>> => {
     if (connection.cells === undefined) throw notKnown('list sums')
     const { cells, more, appliedLeafCount } = await connection.cells(query)

@@ -125,6 +125,7 @@ async function readCellOf(log: OpenLog, wanted: WantedCell, asked: 'one' | 'quor
   const { namespace, key } = wanted
   const known = view.trusted.position(namespace, key)
   const ask = async (connection: Connection): Promise<CellState | undefined> => {
+    const seenSize = view.trusted.size
     const proven = await connection.cell({ namespace, key })
     if (proven === undefined) {
       if (known !== undefined) throw olderState(namespace)
@@ -134,7 +135,7 @@ async function readCellOf(log: OpenLog, wanted: WantedCell, asked: 'one' | 'quor
     const { index } = parseTlogProof(proven.tlogProof)
     const { batchRecord, tlogProof } = proven
     const checkpoint = await proveLeaf(view, connection, { index, record: batchRecord, tlogProof })
-    if (known !== undefined && index < known.leaf) throw olderState(namespace)
+    if (checkpoint.size < seenSize || (known !== undefined && index < known.leaf)) throw olderState(namespace)
     return { cell, log: view, batchLeaf: index, batchRecord: record, treeSize: checkpoint.size }
   }
   const states =

@@ -121,7 +121,7 @@ export function rekey(context: CellsContext, keyset: Uint8Array, options: RekeyO
         options.onProgress?.({ moved: Math.min(moved + sent, total), total })
       }
       // The cells are then read as of a later batch record of their log.
-      for (const done of last.values()) await done.receipt()
+      for (const done of last.values()) await done.receipt({ published: true })
       const left = await oldSlices(context, [...new Set(old.map(({ cell }) => cell))], keyEpoch)
       const there = new Set(left.map(nameOf))
       moved += old.filter((each) => !there.has(nameOf(each))).length

@@ -46,7 +46,7 @@ function fetchLeaf({ view, replicas }: OpenLog, index: number): Promise<Included
 }
 
 /** The root of the tree that ends with a leaf. The left siblings in its inclusion proof (RFC 9162 §2.1.3) cover all earlier leaves. */
-function rootUpTo(index: number, { record, proof, treeSize }: IncludedLeaf): Uint8Array {
+export function rootUpTo(index: number, { record, proof, treeSize }: IncludedLeaf): Uint8Array {
   let root = leafHash(record)
   let used = 0
   for (

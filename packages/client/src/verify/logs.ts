@@ -22,6 +22,7 @@ import { keyBefore } from '../model/key-before.ts'
 import type { Connection, Dial } from '../transport/connection.ts'
 import { BehindError, Replicas } from '../transport/replicas.ts'
 import { Directory, hasDirectory } from './directory.ts'
+import { followRescue } from './interim/rescued-tip.ts'
 import { GroupView } from './group-view.ts'
 import { GroupLineage, RootLineage, type Lineage } from './lineage.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
@@ -291,7 +292,9 @@ export class Logs {
       .then(async (directory) => {
         // A handle belongs to one generation, so its first directory shows every restore of the cluster.
         if (this.#directory === undefined) {
-          await checkGroupsKept(view.current.policy, directory.entries, (entry) => this.#trustedStateOf(entry))
+          await checkGroupsKept(view.current.policy, directory.entries, (entry) =>
+            this.#trustedAfterRescue(directory, entry),
+          )
         }
         this.#directory = directory
         this.#ended = undefined
@@ -300,6 +303,25 @@ export class Logs {
       })
       .finally(() => (this.#renewing = undefined))
     return this.#renewing
+  }
+
+  /** The group is not open yet, so its successor's members are asked one after the other. */
+  async #trustedAfterRescue(directory: Directory, entry: GroupEntry): Promise<TrustedState> {
+    const { view, replicas } = this.#options
+    const trusted = await this.#trustedStateOf(entry)
+    await followRescue(trusted, view.current.policy, async (prove) => {
+      const successor = directory.successorOf(entry)
+      let failure: unknown
+      for (const address of new Set([...replicas.addresses, ...addressesOf(directory, successor, replicas)])) {
+        try {
+          return await prove(replicas.connection(address).inGroup!(successor.group))
+        } catch (error) {
+          failure = error
+        }
+      }
+      throw failure
+    })
+    return trusted
   }
 
   #learnAddresses(): void {

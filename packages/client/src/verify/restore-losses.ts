@@ -12,7 +12,7 @@ import type { TrustedState } from './trusted-state.ts'
  * @throws PolicyError `ERR_POLICY_RESTORED`, VerificationError `ERR_VERIFY_SPLIT_VIEW`, each with the evidence.
  */
 export function checkNothingLost(
-  { head, origin }: TrustedState,
+  { newest: head, origin }: TrustedState,
   { start, signed }: OpenedGroupStart,
   groupEnd?: Seen,
 ): void {

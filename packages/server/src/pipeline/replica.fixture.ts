@@ -31,12 +31,18 @@ export interface ReplicaDisk {
   readonly trail: MemoryDisk
   readonly state: StateMemory
   readonly signedHead: MemorySignedHead
+  readonly interimHead: MemorySignedHead
   /** Carries out the writes of the state store, so that a test can fail them; see `createMemoryStateStore`. */
   writeState?: (apply: () => void) => void | Promise<void>
 }
 
 export function createReplicaDisk(): ReplicaDisk {
-  return { trail: createMemoryDisk(), state: new Map(), signedHead: new MemorySignedHead() }
+  return {
+    trail: createMemoryDisk(),
+    state: new Map(),
+    signedHead: new MemorySignedHead(),
+    interimHead: new MemorySignedHead(),
+  }
 }
 
 export interface ReplicaBench<R extends Replicator> {
@@ -121,6 +127,7 @@ export async function startReplica<R extends Replicator & { stop(): void }>(opti
         published: ignore,
       },
       signedHead: disk.signedHead,
+      interimHead: disk.interimHead,
       crossCheck: crossCheckTree,
       broadcast: (message) => {
         for (const to of network.names) {

@@ -2,12 +2,12 @@
  * Checks a data directory while no node runs on it, and changes nothing in it. It reads the log with its refs files and
  * every payload, and for each group the whole state store, the trail's files, the snapshots and the signed head.
  */
-import { hash } from 'node:crypto'
 import { cp, mkdtemp, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { groupFolders, lockDataDirectory, readIdentity } from '../data-directory.ts'
+import { decodeInterimHead, decodeSignedHead, interimHeadFile } from '@cipherlog/format/signed-head'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { StateDamagedError } from '../errors.ts'
 import { checkSnapshots } from '../snapshots/file-snapshots.ts'
@@ -86,13 +86,14 @@ async function checkAgainstLog(folder: string, { firstIndex, lastIndex }: FsckGr
   }
 }
 
-/** The file ends with the SHA-256 of its other bytes. */
 async function signedHeadProblem(folder: string): Promise<string | undefined> {
   const bytes = await ifThere(readFile(path.join(folder, 'signed-head')))
   if (bytes === undefined) return 'is missing, although this replica has taken part in the log'
-  return hash('sha256', bytes.subarray(0, -32), 'buffer').equals(bytes.subarray(-32))
+  if (decodeSignedHead(bytes) === undefined) return 'has a wrong checksum'
+  const interim = await ifThere(readFile(path.join(folder, interimHeadFile.name)))
+  return interim === undefined || decodeInterimHead(interim)
     ? undefined
-    : 'has a wrong checksum'
+    : `has no whole record in ${interimHeadFile.name}`
 }
 
 async function checkWal(

@@ -66,7 +66,8 @@ export async function keepReceipt(done: Done, { receipt: file }: WriteOptions, o
   }
   output.progress('Waiting for the receipt …')
   try {
-    await saveReceipt(file, await done.receipt())
+    // The next command of a script may copy the trail.
+    await saveReceipt(file, await done.receipt({ published: true }))
   } catch (cause) {
     // The command was applied. If it looked refused, a user would write it again.
     const message = `The command was applied at ${shortPosition(position)}, but its receipt could not be saved: ${(cause as Error).message}`

@@ -22,6 +22,7 @@ import type { NodeContext } from '../node-context.ts'
 import { openOlderTrails } from './older-trails.ts'
 import { openState } from './open-state.ts'
 import type { Disposables } from '../disposables.ts'
+import { openInterimHead } from './interim-head.ts'
 import { openSignedHead } from './signed-head.ts'
 import type { KeysUsedMarker } from './keys-used-marker.ts'
 
@@ -132,6 +133,7 @@ export async function openFolder(
         install: (manifest, pairs) => installFileTrail(at('trail'), manifest, pairs),
       },
       signedHead: await openSignedHead(at('signed-head'), { isNew: isNew(state) }),
+      interimHead: await openInterimHead(folder),
       ...(olderTrails === undefined ? {} : { olderTrails }),
       joinNotes: await openJoinNotes(at('join-notes')),
       erasureMarker: await openErasureMarker(at('erasure-note'), logger),

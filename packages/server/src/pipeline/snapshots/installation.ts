@@ -24,6 +24,7 @@ import {
 import { confStateOf, type ConfState, type SnapshotMeta } from '@cipherlog/raft'
 import type { ErasureMarker } from '../erase/eraser.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
+import type { InterimHead } from '../interim/interim-signer.ts'
 import type { SignedHead } from '../publish/publisher.ts'
 import type { RaftState } from '../consensus/raft-state.ts'
 
@@ -43,6 +44,7 @@ export interface MemberStores {
   }
   readonly olderTrails?: OlderTrails
   readonly signedHead: SignedHead
+  readonly interimHead: InterimHead
   /** Notes of transition sizes that were published before this replica joined. Durable when `write` resolves. */
   readonly joinNotes: { read(): readonly string[]; write(notes: readonly string[]): Promise<void> }
   /** Default: in memory only. */

@@ -307,6 +307,7 @@ export class SimulatedReplica {
     const rulesOf = (peerId: string): number | undefined =>
       peerId === this.id ? software.rulesVersionMax : claimedRules.get(peerId)
     const snapshots = await openMemorySnapshots(folder.files(process, 'snapshots'))
+    const interimHead = folder.signedHead(process, 'interimHead')
     const trailDisk = folder.files(process, 'trail')
     return {
       keys,
@@ -322,6 +323,7 @@ export class SimulatedReplica {
           install: (manifest, pairs) => installMemoryTrail(trailDisk, manifest, pairs),
         },
         signedHead: folder.signedHead(process),
+        interimHead,
         joinNotes: folder.joinNotes(process),
         olderTrails,
       },
@@ -342,6 +344,14 @@ export class SimulatedReplica {
       send: (to, header, bodies) => {
         const message = toRaftMessage(header, this.id, to)
         if (message !== undefined) checkers.raft.sent(message)
+        if (header.type === 'interimSignature') {
+          const publishedSize = this.#running?.groups.find(toHex(group))?.replica.publishedSize ?? Infinity
+          checkers.ledger.signedInterim(this.name, header, {
+            durableSize: interimHead.read()?.size ?? 0,
+            publishedSize,
+          })
+          counts.add('interim checkpoint signed')
+        }
         if (header.type !== 'cosignatures') return this.#sendFrame(to, header, bodies)
         if (!this.signsWrongRoots || group !== group0) {
           checkers.ledger.signed(this.name, header.size, header.rootHash)
