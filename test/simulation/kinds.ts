@@ -70,6 +70,7 @@ export const kinds: readonly string[] = [
   'read of nothing',
   'sum read',
   'receipt verified',
+  'signed trees found in a trail',
   'interim checkpoint signed',
   'bundle sent again',
   'repeated under a key',

@@ -19,7 +19,7 @@ import { simulatedDial } from './world/client-link.ts'
 import { Counts } from './world/counts.ts'
 import { Expectations, messageOf } from './checkers/expectations.ts'
 import { drawFaults, FaultInjector } from './actors/faults.ts'
-import { auditDisk, checkTrails, searchDisk, stateOf } from './checkers/final-checks.ts'
+import { auditDisk, checkNothingWithdrawn, checkTrails, searchDisk, stateOf } from './checkers/final-checks.ts'
 import { Fleet } from './world/fleet.ts'
 import { FormerMember } from './actors/former-member.ts'
 import { Laptop } from './actors/laptop.ts'
@@ -538,7 +538,7 @@ class SimulationWorld {
         this.#workload.history.checkCopy(has)
         this.counts.add('transaction in a backup', history.checkCopy(transacted, has))
       })
-    }
+    } else await checkNothingWithdrawn(this.#fleet.living, this.#checkers, this.counts)
     this.#workload.history.check(entries)
     for (const { group, ledger } of this.#checkers.logs) {
       const states = await Promise.all(this.#fleet.living.map((replica) => stateOf(replica, group)))

@@ -70,6 +70,20 @@ function groupsBeside(
   })
 }
 
+/** In a cluster with one log: the final trail extends every tree that any replica has signed. */
+export async function checkNothingWithdrawn(
+  living: readonly SimulatedReplica[],
+  { root }: Checkers,
+  counts: Counts,
+): Promise<void> {
+  const whole = living.find(({ damaged, running }) => !damaged && running!.member.trail.trailFrom === 0)
+  if (whole === undefined) return
+  const size = whole.running!.member.replica.publishedSize
+  const files = await openMemoryTrail(size, whole.disk.stores.trail)
+  root.ledger.kept(await Promise.all(Array.from({ length: size }, (_, leaf) => files.readEntry(leaf))))
+  counts.add('signed trees found in a trail')
+}
+
 /**
  * Checks the trails of all logs on all disks that were never damaged.
  * @param logs - every log that any replica has begun.
