@@ -51,7 +51,7 @@ async function write({ log, pids }: SealedCluster, from: number, to: number): Pr
     return newest.leaf
   })
   // The work that nodes do after they have answered counts too.
-  await newest!.receipt()
+  await newest!.receipt({ published: true })
   const micros = (((await cpuSecondsOf(pids)) - cpu) * 1e6) / answers.length
   const memory = await Promise.all(pids.map(residentMegabytes))
   return [callsPerSecond, answers.length / new Set(answers).size, micros, ...memory].map((each) => measured([each]))

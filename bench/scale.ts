@@ -180,7 +180,7 @@ async function measure(step: Step, prefix: string, ms: number): Promise<Window> 
     newest = await writers[n % writers.length]!.put(`${prefix}-${n}`, value)
   })
   // The work that nodes do after they have answered counts too.
-  await newest!.receipt()
+  await newest!.receipt({ published: true })
   const nodeMicros = (((await cpuSecondsOf(cluster.pids)) - before) * 1e6) / calls
   return { callsPerSecond, p50Ms, p99Ms, nodeMicros }
 }

@@ -4,12 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import {
-  connectAs,
-  createCluster,
-  listNodes,
   readTrustPolicy,
-  registerOwnClient,
-  startNodes,
   stopNodes,
   type NodeFiles,
   type NodeProcess,
@@ -20,17 +15,20 @@ import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { suites, type TrustPolicy } from '@cipherlog/format'
 import type { BenchContext } from './bench.ts'
+import { checkout, type Software } from './size/software.ts'
 
 export const namespace = 'bench/values'
 
 export interface SealedOptions extends Pick<NodeProcessOptions, 'startWith'> {
   /** Default: three, one in a quick run. */
   readonly replicas?: number
+  /** Default: the sources of the checkout. */
+  readonly software?: Software
 }
 
 /** Creates a kv namespace under a new keyset, which the client of `log` can read. */
-export async function createKv(log: Cipherlog, name: string): Promise<void> {
-  const operator = new Operator(log)
+export async function createKv(log: Cipherlog, name: string, software = checkout): Promise<void> {
+  const operator = new software.operator.Operator(log)
   const { keyset } = await operator.createKeyset({ suite: suites.hpkeXwing, readers: [log.keyring] })
   await operator.createNamespace({ name, machine: 'kv', suite: suites.hpkeXwing, keyset })
 }
@@ -73,7 +71,8 @@ export class SealedCluster {
     options: SealedOptions = {},
   ): Promise<SealedCluster> {
     const passphrase = randomUUID()
-    const { replicas = quick ? 1 : 3 } = options
+    const { replicas = quick ? 1 : 3, software = checkout } = options
+    const { createCluster, listNodes, registerOwnClient } = software.cluster
     const profile = await createCluster(directory, { name: 'bench.example', nodes: replicas, passphrase })
     const nodes = await listNodes(directory)
     const trustPolicy = await readTrustPolicy(profile.trustPolicyFile)
@@ -81,10 +80,14 @@ export class SealedCluster {
     scope.defer(() => cluster.stop())
     const log = await cluster.start()
     await registerOwnClient(log)
-    await createKv(log, namespace)
+    await createKv(log, namespace, software)
     // Opens the session and puts the content key's envelope on the log.
     await (await log.kv(namespace).put('first', null)).receipt()
     return cluster
+  }
+
+  get software(): Software {
+    return this.#options.software ?? checkout
   }
 
   get log(): Cipherlog {
@@ -102,7 +105,7 @@ export class SealedCluster {
   }
 
   async start(): Promise<Cipherlog> {
-    this.#nodes = startNodes(this.nodes, this.#options)
+    this.#nodes = this.software.cluster.startNodes(this.nodes, this.#options)
     this.#pids = (await this.#nodes).map(({ pid }) => pid)
     this.#log = await this.connect()
     return this.#log
@@ -110,7 +113,7 @@ export class SealedCluster {
 
   /** One more connection of the same client, with sessions of its own. The caller closes it. */
   connect(): Promise<Cipherlog> {
-    return connectAs(this.profile, this.passphrase, { memory: inMemory() })
+    return this.software.cluster.connectAs(this.profile, this.passphrase, { memory: inMemory() })
   }
 
   /** Ends one node as a crash would. Nodes are numbered from 0. */
@@ -126,7 +129,9 @@ export class SealedCluster {
   /** Starts a node again that was killed or stopped. */
   async restart(node: number): Promise<void> {
     const others = await this.#running()
-    this.#nodes = startNodes([this.nodes[node]!], this.#options).then(([again]) => others.with(node, again!))
+    this.#nodes = this.software.cluster
+      .startNodes([this.nodes[node]!], this.#options)
+      .then(([again]) => others.with(node, again!))
     this.#pids = (await this.#nodes).map(({ pid }) => pid)
   }
 

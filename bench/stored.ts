@@ -138,7 +138,7 @@ export async function writeBundles(
     body += bundle.body.length
   }
   // Waits for publication, so that all commands are in the trail.
-  await (await log.kv(namespace).put('last', null)).receipt()
+  await (await log.kv(namespace).put('last', null)).receipt({ published: true })
   return { signed: signed / commands, body: body / commands }
 }
 

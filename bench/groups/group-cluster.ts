@@ -1,7 +1,6 @@
 /** A sealed cluster that has many logs, each with an equal part of the names. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { openAdmin } from '@cipherlog/cli/cluster'
-import { listGroups, Operator, type GroupInfo } from '@cipherlog/client/operator'
+import type { GroupInfo } from '@cipherlog/client/operator'
 import { compareBytes, equalBytes, fromHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { namespace, type SealedCluster } from '../sealed.ts'
@@ -11,8 +10,8 @@ const changeMsMax = 300_000
 const pollMs = 50
 
 /** The groups that serve data now. */
-export async function servingGroups({ log }: SealedCluster): Promise<GroupInfo[]> {
-  return (await listGroups(log)).filter(({ successors }) => successors.length === 0)
+export async function servingGroups({ log, software }: SealedCluster): Promise<GroupInfo[]> {
+  return (await software.operator.listGroups(log)).filter(({ successors }) => successors.length === 0)
 }
 
 /**
@@ -22,7 +21,7 @@ export async function servingGroups({ log }: SealedCluster): Promise<GroupInfo[]
 export async function haveGroups(cluster: SealedCluster, count: number): Promise<void> {
   const { log } = cluster
   if ((await servingGroups(cluster)).length === 0) {
-    await new Operator(log).enableGroups()
+    await new cluster.software.operator.Operator(log).enableGroups()
     await (await log.kv(namespace).put('first', null)).receipt()
   }
   for (let half = 128; ; half /= 2) {
@@ -40,7 +39,7 @@ export function placeAt({ log }: SealedCluster, byte: number): Uint8Array {
 /** Resolves once the directory has all halves. A routing key at which a group already begins is skipped. */
 export async function splitAt(cluster: SealedCluster, places: readonly Uint8Array[]): Promise<void> {
   const groups = await servingGroups(cluster)
-  const admin = await openAdmin(cluster.profile.directory, cluster.log)
+  const admin = await cluster.software.cluster.openAdmin(cluster.profile.directory, cluster.log)
   try {
     for (const place of places) {
       if (groups.some(({ from }) => equalBytes(from, place))) continue
@@ -56,7 +55,7 @@ export async function splitAt(cluster: SealedCluster, places: readonly Uint8Arra
 /** Merges the cluster's only two groups. Resolves once the new one has a leader. */
 export async function mergeAll(cluster: SealedCluster): Promise<void> {
   const [left, right] = await servingGroups(cluster)
-  const admin = await openAdmin(cluster.profile.directory, cluster.log)
+  const admin = await cluster.software.cluster.openAdmin(cluster.profile.directory, cluster.log)
   try {
     await admin.mergeGroups(fromHex(left!.group), fromHex(right!.group))
   } finally {

@@ -110,7 +110,7 @@ async function fill(context: BenchContext, folder: string, size: number): Promis
     }
   }
   await Promise.all(Array.from({ length: 512 }, write))
-  await (await records.put('last', value)).receipt()
+  await (await records.put('last', value)).receipt({ published: true })
   await writeFile(join(folder, 'node-status'), await status())
 }
 
@@ -156,7 +156,7 @@ async function measure(context: BenchContext, original: string): Promise<Figures
     const backup = ['backup', backups, '--keep', '3', '--store', store]
     await command('first backup', ...backup)
     megabytes.set('backup', await diskOf(backups)).set('kept store', await diskOf(store))
-    await (await log.kv('records').put('one more', 1)).receipt()
+    await (await log.kv('records').put('one more', 1)).receipt({ published: true })
     await command('backup after one put, with the kept store', ...backup)
   })
   await command('audit', 'audit', 'verify', join(backups, 'latest/trail'))

@@ -1,67 +1,115 @@
-/** The time to get a value that another client has just written, from the leader and from followers. */
+/** The time until a new value is proven: by a get of another client from each replica, and by the writer's receipt. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { alone, type Bench, type BenchContext } from '../bench.ts'
+import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { cpuSecondsOf } from '../cpu.ts'
 import { haveGroups } from '../groups/group-cluster.ts'
 import { measured, median, ratio, type Cell } from '../report.ts'
 import { namespace, SealedCluster } from '../sealed.ts'
+import { loadSoftware, type Software } from './software.ts'
+
+/** The calls of each kind in one round. */
+const calls = 10
+const idleMs = 20_000
+const kinds = ['get from the leader', 'get from the slower follower', 'put with receipt']
 
 export const newValues: Bench = {
   name: 'new-values',
-  about: 'gets of a value that was just written, from the leader and from followers',
-  takes: [],
-  rounds: 15,
+  about: 'gets of a value that was just written, from the leader and from followers, and puts with receipts',
+  takes: ['release'],
+  rounds: 3,
   async run(context) {
+    const versions = await loadSoftware(context)
     const rows: Cell[][] = []
-    for (const groups of [0, 4]) rows.push(...(await alone(context, (own) => measure(own, groups))))
-    const columns = ['cluster', 'get', 'leader, ms', 'slower follower, ms', 'ratio']
-    return [{ title: 'A get of a new value', columns, rows, notes: ['Busy groups share about 100 puts a second.'] }]
+    for (const groups of [0, 4]) rows.push(...(await alone(context, (own) => compare(own, versions, groups))))
+    const columns = ['cluster', 'call', ...versions.flatMap(({ name }, i) => (i === 0 ? [name] : [name, `to ${name}`]))]
+    const notes = [`A round is the median of ${calls} calls. Busy groups share about 100 puts a second.`]
+    return [{ title: 'Milliseconds until a new value is proven', columns, rows, notes }]
   },
 }
 
-async function measure(context: BenchContext, groups: number): Promise<Cell[][]> {
+async function compare(context: BenchContext, versions: readonly Software[], groups: number): Promise<Cell[][]> {
   const title = groups === 0 ? 'one log' : `${groups} busy groups`
   context.say(title)
-  const cluster = await SealedCluster.create(join(context.folder, String(groups)), context, { replicas: 3 })
-  if (groups > 0) await haveGroups(cluster, groups)
-  const ended = new AbortController()
-  const keepBusy = async (): Promise<void> => {
-    if (groups === 0) return
-    for (let i = 0; !ended.signal.aborted; i++)
-      await Promise.all([cluster.log.kv(namespace).put(`other-${i}`, i), sleep(10)])
+  const clusters: SealedCluster[] = []
+  for (const software of versions) {
+    const folder = join(context.folder, `${software.name}-${groups}`)
+    clusters.push(await SealedCluster.create(folder, context, { replicas: 3, software }))
+    if (groups > 0) await haveGroups(clusters.at(-1)!, groups)
   }
-  const measureRows = async (): Promise<Cell[][]> => {
-    const rows: Cell[][] = []
-    for (const early of [false, 'quorum'] as const) {
-      const nodes = []
-      for (const endpoint of cluster.endpoints) nodes.push(await timeGets(cluster, endpoint, early, context.rounds))
-      const [leader, follower] = nodes.toSorted(
-        (a, b) => Number(b.leads) - Number(a.leads) || median(b.ms) - median(a.ms),
-      )
-      rows.push([title, early ? 'early' : 'default', leader!.ms, follower!.ms, ratio(follower!.ms, leader!.ms)])
-    }
-    return rows
+  const times = clusters.map((): number[][] => [])
+  for (let round = context.quick ? 1 : 0; round <= context.rounds; round++) {
+    const turns = clusters.map((cluster, i) => async () => {
+      const own = await measureRound(cluster, groups > 0)
+      if (round > 0) times[i]!.push(own)
+    })
+    await inTurns(round, turns)
   }
-  return (await Promise.all([measureRows().finally(() => ended.abort()), keepBusy()]))[0]
+  const rowOf = (kind: string, sides: number[][]): Cell[] => {
+    const [own, ...others] = sides.map((each) => measured(each))
+    return [title, kind, own!, ...others.flatMap((other) => [other, ratio(own!, other)])]
+  }
+  const rows = kinds.map((kind, k) =>
+    rowOf(
+      kind,
+      times.map((rounds) => rounds.map((each) => each[k]!)),
+    ),
+  )
+  if (groups > 0 || context.quick) return rows
+  return [...rows, rowOf('none: CPU of the idle nodes in a second', await Promise.all(clusters.map(idleCpuMs)))]
 }
 
-async function timeGets(cluster: SealedCluster, endpoint: string, early: 'quorum' | false, rounds: number) {
+async function idleCpuMs({ pids }: SealedCluster): Promise<number[]> {
+  // The nodes first publish, and collect their garbage.
+  await sleep(idleMs / 2)
+  const before = await cpuSecondsOf(pids)
+  await sleep(idleMs)
+  return [(((await cpuSecondsOf(pids)) - before) * 1e6) / idleMs]
+}
+
+/** @returns a time for each of {@link kinds}. */
+async function measureRound(cluster: SealedCluster, isBusy: boolean): Promise<number[]> {
+  const kv = cluster.log.kv(namespace)
+  const ended = new AbortController()
+  const keepBusy = async (): Promise<void> => {
+    for (let i = 0; !ended.signal.aborted; i++) await Promise.all([kv.put(`other-${i}`, i), sleep(10)])
+  }
+  const measure = async (): Promise<number[]> => {
+    const nodes = []
+    for (const endpoint of cluster.endpoints) nodes.push(await timeGets(cluster, endpoint))
+    const [leader, follower] = nodes.toSorted((a, b) => Number(b.leads) - Number(a.leads) || b.ms - a.ms)
+    return [leader!.ms, follower!.ms, await medianMs(async (i) => (await kv.put('new', i)).receipt())]
+  }
+  return (await Promise.all([measure().finally(() => ended.abort()), isBusy ? keepBusy() : undefined]))[0]
+}
+
+async function timeGets(cluster: SealedCluster, endpoint: string) {
   const reader = await cluster.connect()
   try {
     const [origin] = (await cluster.log.kv(namespace).put('new', null)).position.split('#')
     await reader.kv(namespace).get('new')
     const { replicas } = await reader.view.logs.of(reader.view.logs.named(origin!)!)
     while (replicas.preferred !== endpoint) replicas.next(replicas.preferred)
-    const times: number[] = []
-    for (let i = 0; i < rounds; i++) {
-      await cluster.log.kv(namespace).put('new', i)
-      const start = performance.now()
-      assert.equal((await reader.kv(namespace).get('new', { early }))?.value, i)
-      times.push(performance.now() - start)
-    }
-    return { leads: (await replicas.connection(endpoint).status()).role === 'leader', ms: measured(times) }
+    const ms = await medianMs(
+      async (i) => assert.equal((await reader.kv(namespace).get('new'))?.value, i),
+      (i) => cluster.log.kv(namespace).put('new', i),
+    )
+    return { leads: (await replicas.connection(endpoint).status()).role === 'leader', ms }
   } finally {
     await reader.close()
   }
+}
+
+type Step = (i: number) => Promise<unknown>
+
+async function medianMs(call: Step, before?: Step): Promise<number> {
+  const times: number[] = []
+  for (let i = 0; i < calls; i++) {
+    await before?.(i)
+    const start = performance.now()
+    await call(i)
+    times.push(performance.now() - start)
+  }
+  return median(measured(times))
 }

@@ -23,10 +23,11 @@ export interface Software {
   readonly command: string
 }
 
+const command = join(import.meta.dirname, '../../packages/cli/bin/cipherlog.js')
+export const checkout: Software = { name: 'checkout', client, operator, cluster, command }
+
 /** The checkout, and then the release that `--release` names. */
 export async function loadSoftware({ choices, folder, quick }: BenchContext): Promise<Software[]> {
-  const command = join(import.meta.dirname, '../../packages/cli/bin/cipherlog.js')
-  const checkout = { name: 'checkout', client, operator, cluster, command }
   if (choices.release === undefined) return [checkout]
   // The first release has no lists.
   const usable = releases.slice(1)

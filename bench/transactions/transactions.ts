@@ -7,6 +7,7 @@ import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
 import { haveGroups, splitAt } from '../groups/group-cluster.ts'
 import { measured, ratio, type Measured, type Table } from '../report.ts'
 import { createKv, SealedCluster } from '../sealed.ts'
+import { loadSoftware, type Software } from '../size/software.ts'
 import { Accounts, creditNamespace } from './accounts.ts'
 
 const levels = [1, 64]
@@ -23,14 +24,14 @@ interface Figures {
 export const transactions: Bench = {
   name: 'transactions',
   about: 'transfers between two keys, in one log and across two groups, against plain writes and the Txn of etcd',
+  takes: ['release'],
   async run(context) {
     const { folder, quick, scope } = context
     const loadProgram = await buildEtcdLoad(folder)
     const options = { members: quick ? 1 : 3, tls: false, loadProgram, scope }
     const [etcd] = await EtcdServers.createEach(join(folder, 'etcd'), [], options)
-    const cluster = await SealedCluster.create(join(folder, 'sealed'), context)
-    await createKv(cluster.log, creditNamespace)
-    const accounts = await Accounts.open(cluster.log, quick ? 128 : 4096)
+    const [own, release] = await loadSoftware(context)
+    const { accounts, split } = await openBank(context, own!)
 
     const [warmUpMs, windowMs] = quick ? [0, 200] : [500, 2_500]
     const load = { ms: warmUpMs + windowMs, warmUpMs, callsMax: Infinity }
@@ -58,13 +59,30 @@ export const transactions: Bench = {
     const oneLog = await inOneLog(context, sides)
     await accounts.checkAll()
     await etcd!.stop()
-    await haveGroups(cluster, 1)
-    await splitAt(cluster, [routingKeyOf(creditNamespace)])
-    await accounts.expectGroups()
-    const tables = [oneLog.table, await acrossGroups(context, sides, oneLog.etcd), await bystanders(context, sides)]
+    await split()
+    const released = release && (await openBank(context, release))
+    await released?.split()
+    const ofRelease = released && sideOf((caller, callers) => released.accounts.transfer(caller, callers))
+    const tables = [
+      oneLog.table,
+      await acrossGroups(context, sides, oneLog.etcd, ofRelease),
+      await bystanders(context, sides),
+    ]
     await accounts.checkAll()
     return tables
   },
+}
+
+async function openBank(context: BenchContext, software: Software) {
+  const cluster = await SealedCluster.create(join(context.folder, software.name), context, { software })
+  await createKv(cluster.log, creditNamespace, software)
+  const accounts = await Accounts.open(cluster.log, context.quick ? 128 : 4096)
+  const split = async (): Promise<void> => {
+    await haveGroups(cluster, 1)
+    await splitAt(cluster, [routingKeyOf(creditNamespace)])
+    await accounts.expectGroups()
+  }
+  return { accounts, split }
 }
 
 type Sides = Record<'transfers' | 'plain' | 'receipts' | 'puts' | 'etcd', Side>
@@ -120,15 +138,28 @@ async function inOneLog(context: BenchContext, sides: Sides): Promise<{ table: T
 const etcdColumns = ['etcd, per second', 'etcd, median, ms', 'rate over that of etcd']
 const beside = (own: Figures, etcd: Figures): Measured[] => [etcd.rate, etcd.latency, ratio(own.rate, etcd.rate)]
 
-async function acrossGroups(context: BenchContext, sides: Sides, etcd: readonly Figures[]): Promise<Table> {
+async function acrossGroups(
+  context: BenchContext,
+  sides: Sides,
+  etcd: readonly Figures[],
+  ofRelease?: Side,
+): Promise<Table> {
   const rows: Table['rows'][number][] = []
   for (const [level, callers] of levels.entries()) {
-    const [own, put] = (await compare(context, 'two groups', callers, [sides.transfers, sides.receipts])) as [
-      Figures,
-      Figures,
-    ]
+    const compared = await compare(context, 'two groups', callers, [
+      sides.transfers,
+      sides.receipts,
+      ...(ofRelease ? [ofRelease] : []),
+    ])
+    const [own, put, ...released] = compared as [Figures, Figures, ...Figures[]]
     const latencies = [own.latency, put.latency, ratio(own.latency, put.latency)]
-    rows.push([String(callers), own.rate, ...latencies, ...beside(own, etcd[level]!)])
+    rows.push([
+      String(callers),
+      own.rate,
+      ...latencies,
+      ...beside(own, etcd[level]!),
+      ...released.flatMap(({ rate }) => [rate, ratio(own.rate, rate)]),
+    ])
   }
   return {
     title: 'Transfers across two groups',
@@ -139,6 +170,7 @@ async function acrossGroups(context: BenchContext, sides: Sides, etcd: readonly 
       'put with receipt, median, ms',
       'latency',
       ...etcdColumns,
+      ...(ofRelease ? ['release, per second', 'rate over that of the release'] : []),
     ],
     rows,
     notes: [

@@ -297,7 +297,7 @@ async function codeOf(run: () => Promise<unknown>): Promise<string> {
 }
 
 async function tamper({ log, nodes, profile, passphrase }: Scene, { doing, fact }: Step): Promise<void> {
-  await (await log.kv(events).put('before-tampering', 1)).receipt()
+  await (await log.kv(events).put('before-tampering', 1)).receipt({ published: true })
   const [host] = nodes
   const codes = new Set<string>()
   const demo = runTamperDemo({

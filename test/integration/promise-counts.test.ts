@@ -61,7 +61,7 @@ test('a put and a get create no more promises than their limits allow', async ({
   }
 
   const put = await count((n) => notes.put(`name ${n}`, n))
-  await (await notes.put('last', 0)).receipt()
+  await (await notes.put('last', 0)).receipt({ published: true })
   // The first read of a value also proves its bundle.
   for (let n = 0; n < calls; n++) expect((await notes.get(`name ${n}`))?.value).toBe(n)
   const get = await count((n) => notes.get(`name ${n}`))

@@ -58,7 +58,7 @@ test('encrypted backups of a running cluster are tested and rotated, and the new
   await createKv(cluster, 'customers')
   const customers = cluster.log.kv('customers')
   for (const name of ['ada', 'bob', 'eve']) await customers.put(name, `about ${name}`)
-  await (await customers.put('ada', 'again')).receipt()
+  await (await customers.put('ada', 'again')).receipt({ published: true })
   const identity = await generateIdentity()
   const keyFile = join(folder, 'key.txt')
   await writeFile(keyFile, `# created: today\n${identity}\n`)
@@ -86,7 +86,7 @@ test('encrypted backups of a running cluster are tested and rotated, and the new
   )
   expect(metrics.every((time) => time > Date.now() / 1000 - 600)).toBe(true)
   await customers.erase('bob')
-  await (await customers.put('eve', 'newest')).receipt()
+  await (await customers.put('eve', 'newest')).receipt({ published: true })
   const third = await json<{ folder: string; removed: string[] }>(...backUp)
   expect(third.removed).toEqual([first.folder])
   expect((await readdir(to)).sort()).toEqual(

@@ -70,7 +70,7 @@ test(`20 SIGKILLs of random replicas during one import lose no acknowledged comm
   expect(new Set(lines).size, 'a line stands in the log twice').toBe(lines.length)
   for (const line of appended) expect(lines).toContain(line)
 
-  await (await orders.put('the last', 1)).receipt()
+  await (await orders.put('the last', 1)).receipt({ published: true })
   const roots = await waitForOneRoot()
   expect(new Set(roots).size, `roots at the newest size: ${roots.join(', ')}`).toBe(1)
 

@@ -60,7 +60,7 @@ test('a node that is killed at each step of persisting its state neither loses n
   await Promise.all([write(), kill()])
   await caughtUp(cluster, 1)
   for (const [name, value] of lasting) expect((await orders.get(name))?.value, name).toBe(value)
-  await (await orders.put('the last', 1)).receipt()
+  await (await orders.put('the last', 1)).receipt({ published: true })
   const seen = new Set<number>()
   for await (const { leaf, name } of cluster.log.watch({ from: 0, namespace: 'orders' })) {
     if (name === 'the last') break

@@ -63,7 +63,7 @@ describe.each([
   }
   async function write(...written: string[]): Promise<void> {
     const log = await open()
-    for (const name of written) await (await log.kv('seats').put(name, `of ${name}`)).receipt()
+    for (const name of written) await (await log.kv('seats').put(name, `of ${name}`)).receipt({ published: true })
     await log.close()
   }
 

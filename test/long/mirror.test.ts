@@ -71,7 +71,7 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   await store.stop()
   const findings = async () => (await command('doctor', '--json')).out
   await expect.poll(findings).toContain('mirror-fails')
-  await (await orders.put('during the outage', 1)).receipt()
+  await (await orders.put('during the outage', 1)).receipt({ published: true })
   expect(await command('audit', 'verify', mirror)).toMatchObject({ code: 69, out: '' })
   await cluster.kill(1)
   await cluster.start(1)

@@ -45,7 +45,7 @@ test('exactly the data that was erased after the backup stays erased after a res
   await kv.put('ada', 'lives in London')
   await kv.put('bob', 'stays')
   const visit = await kv.put('visit 1', 'was here', { subject: 'ada' })
-  await visit.receipt()
+  await visit.receipt({ published: true })
   const backup = join(cluster.directory, 'backup')
   expect(await cipherlog('backup', backup, '--node', '1')).toMatchObject({ code: 0 })
   const erased = [await kv.erase('ada'), ...(await cluster.log.eraseSubject('ada'))]

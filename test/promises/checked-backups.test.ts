@@ -46,7 +46,7 @@ describe('a new backup', () => {
     const keys = await readNodeKeys(join(world.cluster.directory, '1', 'node.keys'))
     const address = world.cluster.replicas[0]!.node!.peersAddress
     replica = await connectCluster({ address, keys, accept: [cosignerMemberOf(keys).tlsKey] })
-    await (await world.log.kv('orders').put('last', 0)).receipt()
+    await (await world.log.kv('orders').put('last', 0)).receipt({ published: true })
   })
   afterAll(async () => {
     replica?.close()
@@ -58,7 +58,7 @@ describe('a new backup', () => {
     const orders = world.log.kv('orders')
     let done = await orders.put('busy', 0)
     while (done.leaf < 256) done = await orders.put('busy', done.leaf)
-    await done.receipt()
+    await done.receipt({ published: true })
   }
 
   /** As `backup --keep 1`. @param backup - stands between the command and the replica. */
@@ -120,7 +120,7 @@ describe('a new backup', () => {
     const { path: victim } = await backUp('victim')
     const escape = `../../victim/${basename(victim)}/trail`
     const before = await readFile(join(victim, 'trail/checkpoint'), 'utf8')
-    await (await world.log.kv('orders').put('newer', 0)).receipt()
+    await (await world.log.kv('orders').put('newer', 0)).receipt({ published: true })
     const escaping: ClusterClient['backup'] = async (path, options) => {
       const answer = await replica.backup(path.replace(escape, 'trail'), options)
       if (path !== '') return answer

@@ -65,7 +65,7 @@ test("no byte of an erased value or key remains in any replica's files, and the 
   )
   const [kept, keptKey] = ofOther!
   const erased = [ofFirst![0]!, ofSecond![0]!, ...ofVisit!]
-  await visit.receipt()
+  await visit.receipt({ published: true })
   // The control: all of it was there.
   const names = erased.map(({ name }) => name).sort()
   expect(await held(erased)).toEqual([names, names, names])

@@ -11,6 +11,21 @@ const segment = 'packages/storage/src/wal/segment.ts'
 
 export const systemMutants: readonly Mutant[] = [
   {
+    name: 'interim-signed-before-sync',
+    about: 'a replica sends its signature for an interim checkpoint while the head is still being written',
+    source: 'docs/internals/checkpoints.md "Invariants": after a crash it could sign another root for that size',
+    patches: [
+      {
+        file: pipeline('interim/interim-signer'),
+        find: 'await (head.read()?.size',
+        replace: 'await void (head.read()?.size',
+      },
+    ],
+    caughtBy: 'system',
+    seeds: 3,
+    says: /before its head was durable/,
+  },
+  {
     name: 'condition-ignored',
     about: 'a write with a condition is applied, whatever the newest value is',
     source: 'docs/reference/protocol.md "Outcomes": of two writers that have read the same value one is rejected',

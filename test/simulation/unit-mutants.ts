@@ -1,5 +1,5 @@
 /**
- * Known bugs of transactions and of trust: each takes one rule out. They show only with a dishonest party, at a limit or at an exact
+ * Known bugs of transactions, trust and checkpoints: each takes one rule out. They show only with a dishonest party, at a limit or at an exact
  * moment, so a unit test or a scenario of the model test catches them.
  */
 import type { Patch } from './mutants.ts'
@@ -202,4 +202,57 @@ const trustMutants: readonly UnitMutant[] = [
   ),
 ]
 
-export const unitMutants: readonly UnitMutant[] = [...sdkMutants, ...nodeMutants, ...trustMutants]
+const interims = 'pipeline/interim/interims'
+const signer = 'pipeline/interim/interim-signer'
+
+/** In the order of the invariants in docs/internals/checkpoints.md. The simulator catches the first too. */
+const interimMutants: readonly UnitMutant[] = [
+  server(
+    'interim-head-is-not-awaited',
+    [signer, 'await (head.read()?.size', 'await void (head.read()?.size'],
+    interims,
+    'before its head is durable',
+  ),
+  server(
+    'replay-passes-the-interim-head',
+    [signer, 'if (head?.size !== size) return', 'return'],
+    interims,
+    'finds another root',
+  ),
+  server(
+    'batch-is-signed-during-the-replay',
+    ['pipeline/publish/publisher', 'awaitsReplay?.() === true', 'false'],
+    interims,
+    'signs no new batch',
+  ),
+  server(
+    'signed-leaf-is-denied',
+    ['pipeline/read/reads', 'leaf < interims.signedSize', 'false'],
+    interims,
+    'does not deny',
+  ),
+  server(
+    'interim-passes-a-key-event',
+    [interims, 'publisher.publishedSize < this.#plainFrom', 'false'],
+    interims,
+    'nothing interim is signed',
+  ),
+  server(
+    'interim-counts-as-published',
+    [
+      'pipeline/replica',
+      'note: () => trail.checkpoint()',
+      'note: () => this.#interims.checkpoint?.note ?? trail.checkpoint()',
+    ],
+    interims,
+    'only to a client that asks',
+  ),
+  sdk(
+    'tip-is-not-compared',
+    ['verify/interim/tip', 'this.#tree.treeSize > head.treeSize', 'false'],
+    'verify/interim/tip',
+    'contradicts the tip',
+  ),
+]
+
+export const unitMutants: readonly UnitMutant[] = [...sdkMutants, ...nodeMutants, ...trustMutants, ...interimMutants]

@@ -93,7 +93,7 @@ export const reads = {
   receipt: operation('read', 2, { write: pick }, async (scene, { write }) => {
     const done = scene.kept.writes.get(picked(scene.model.stored.commands, write)?.position ?? '')
     if (done === undefined) return skipped
-    const { bytes, bundle, position } = await done.receipt()
+    const { bytes, bundle, position } = await done.receipt({ published: write % 2 === 1 })
     const { trustPolicy } = await scene.handle('admin')
     verifyReceipt({ receipt: bytes, bundle, command: done.command, trustPolicy })
     assert.equal(position, done.position, 'the position of a receipt')

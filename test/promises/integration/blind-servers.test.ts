@@ -132,7 +132,7 @@ test('a whole run leaves no plaintext and no key in any server byte', async () =
   })
   await log.vector('latency').add([1, 2, 3, 4], { cell: planted.cell })
   await operator.rotateKey({ keyset: lines, readers, graceMs: 0 })
-  await (await log.log('lines').append(planted.logged)).receipt()
+  await (await log.log('lines').append(planted.logged)).receipt({ published: true })
   await writeFile(join(folder, 'metrics.txt'), await fetchText('/metrics'))
 
   const secrets = log.keyring.entries.flatMap(secretsOf)
@@ -213,7 +213,7 @@ test('a writer that leaks on purpose is caught in WAL, trail, database and frame
   const answer = await lowLevel.proposeBundle(await lowLevel.sealBundle(commands))
   expect(answer.verdictNames.at(-1)).toBe('applied')
   const receiptOf = await cluster.log.kv('orders').put('after', 1)
-  await receiptOf.receipt()
+  await receiptOf.receipt({ published: true })
   await new Promise((resolve) => setTimeout(resolve, 1_500))
   await cluster.stopNodes()
   const { sightings } = await searchServers([textCanary('leak', leak.slice(0, 22))])

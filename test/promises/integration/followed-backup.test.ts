@@ -74,9 +74,9 @@ test('every write older than ten seconds returns, and the total of the accounts 
   const load = Promise.all([
     ...banks.map((bank) =>
       repeat(async (n) => {
-        await log.kv(bank).put(`put-${n}`, `put-${n}`, { ...calls, subject: `person-${n >> 3}` })
+        const done = await log.kv(bank).put(`put-${n}`, `put-${n}`, { ...calls, subject: `person-${n >> 3}` })
         puts.push({ bank, name: `put-${n}`, at: Date.now() })
-        await sleep(50)
+        await Promise.all([done.receipt(calls), sleep(50)])
       }),
     ),
     repeat(async () => {
@@ -132,7 +132,9 @@ test('the folder advances although every round finds erased content, and its res
     if (path.endsWith('heads')) {
       if (++round > 6) stop.abort()
       await log.kv('jobs').put(`kept ${round}`, round)
-      await (await log.kv('jobs').put(`job ${round}`, round, { subject: `person ${round}` })).receipt()
+      await (
+        await log.kv('jobs').put(`job ${round}`, round, { subject: `person ${round}` })
+      ).receipt({ published: true })
     } else if (path.includes('/leaves/')) await log.eraseSubject(`person ${round}`)
     return client.backup(path, options)
   }

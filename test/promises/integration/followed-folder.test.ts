@@ -124,7 +124,7 @@ test('a node that repeats an old checkpoint neither freezes the folder nor makes
   const { time } = (await readManifest(pathOf('frozen')))!
   await followAlone('frozen', frozen)
   expect((await readManifest(pathOf('frozen')))!.time).toBe(time)
-  await (await world.log.kv('orders').put('ada', 'again', { subject: 'ada' })).receipt()
+  await (await world.log.kv('orders').put('ada', 'again', { subject: 'ada' })).receipt({ published: true })
   await follow('frozen', [frozen, honest, honest])
   expect((await contentOf('frozen')).bodies).toHaveLength(4)
 })
@@ -172,7 +172,7 @@ test('the other logs are copied while no node serves one group, and the lag show
   const sizes = async () =>
     (await manifest()).logs.toSorted((a, b) => a.folder.length - b.folder.length).map(({ size }) => size)
   const [{ time }, [ofRoot, ofGroup]] = [await manifest(), await sizes()]
-  await (await world.log.kv('orders').put('zoe', 2)).receipt()
+  await (await world.log.kv('orders').put('zoe', 2)).receipt({ published: true })
   await world.operator.rotateKey({ keyset: world.keysets.values, readers: [world.keyring], graceMs: 0 })
   let isDown = true
   const lie: Lie = (path, bytes) => (isDown && path.includes('/groups/') ? 409 : bytes)

@@ -19,8 +19,10 @@ const namespaces = ['east', 'north', 'west']
 let cluster: ProcessCluster
 const at = (...path: string[]): string => join(cluster.directory, '..', ...path)
 const acknowledged: [namespace: string, name: string][] = []
+/** The last receipt of a namespace. */
+const receipts = new Map<string, Uint8Array>()
 let transfers = 0
-/** What a client had verified well before the disaster. */
+/** What a client has verified, up to the interim checkpoints of the last moment. */
 const memory = inMemory()
 let cursor: string
 
@@ -72,7 +74,7 @@ test('a single survivor brings back every write, erasure and revocation, and who
   await ok('erase', '--subject', 'ada', '--yes')
   // From here on no write is acknowledged without the survivor.
   await cluster.kill(3)
-  const log = await open()
+  const log = await open(memory)
   let isKilled = false
   const repeat = async (work: (i: number) => Promise<unknown>) => {
     try {
@@ -84,9 +86,10 @@ test('a single survivor brings back every write, erasure and revocation, and who
   const load = Promise.all([
     ...namespaces.map((name) =>
       repeat(async (i) => {
-        const { position } = await log.kv(name).put(`put ${i}`, i)
+        const done = await log.kv(name).put(`put ${i}`, i)
         acknowledged.push([name, `put ${i}`])
-        if (name === 'west' && i === 0) cursor = position
+        if (name === 'west' && i === 0) cursor = done.position
+        if (name !== 'north') receipts.set(name, (await done.receipt()).bytes)
       }),
     ),
     repeat(async (i) => {
@@ -134,7 +137,8 @@ test('disclosures, the audit and the monitor accept the tails, and say who has s
   expect(signed.map(({ checkpoint }) => checkpoint.rescued)).toContain(true)
   await ok('audit', 'watch', '--once')
   await ok('backup', at('next'))
-  const report = await audit(at('next'))
+  for (const [name, bytes] of receipts) await writeFile(at(name), bytes)
+  const report = await audit(at('next'), '--earlier', at('east'), '--earlier', at('west'))
   expect(report).toMatchObject({ valid: true, complete: true })
   expect(report.findings.map(({ code }) => code)).toContain('rescued')
 })
