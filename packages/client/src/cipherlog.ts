@@ -680,7 +680,7 @@ export class Cipherlog {
     checkOptions('status', options, callOptionKinds)
     const { timeoutMs = answerMsMax, signal } = options
     const { checkpoint, batchRecord, registry } = this.view.current
-    const { treeSize, rootHash } = this.view.trusted.head!
+    const { treeSize, rootHash } = this.view.trusted.newest!
     const statusOf = async (endpoint: string): Promise<ReplicaStatus | undefined> => {
       try {
         return await withDeadline(this.clock, { timeoutMs, signal }, () => this.replicas.connection(endpoint).status())

@@ -77,9 +77,14 @@ test('a clean stop of all nodes publishes a receipt, and a client notices if the
   await everyNode((number) => cluster.start(number))
 
   const { position } = await interimReceipt(log)
+  const { number: survivor } = signerFor(log)
   await everyNode((number) => cluster.kill(number))
   await log.close()
   const saved = await memory.load(log.origin)
+  // An operator can still connect while there is no quorum.
+  await cluster.start(survivor)
+  await (await open(memory)).close()
+  await cluster.kill(survivor)
   await everyNode((number) => cluster.start(number))
   const again = await open(memory)
   expect(await again.kv('deeds').get('plot')).toMatchObject({ position })

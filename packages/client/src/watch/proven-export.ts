@@ -12,7 +12,8 @@ import type { NameScope } from '../keys/names.ts'
 import { disclosableOperation, notDisclosable } from '../verify/disclosure.ts'
 import { headerLine, recordLine, Trailer, unreadableLine } from '../verify/export-lines.ts'
 import { findNamespace } from '../verify/namespaces.ts'
-import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
+import type { Connection } from '../transport/connection.ts'
+import { awaitPublished, logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
 import { ClientSession, type SessionOptions } from '../write/session.ts'
 import { mayRead } from './disclose.ts'
 import { contextsFor, type LogContext, type StoredEntry } from './log-entry.ts'
@@ -147,6 +148,15 @@ async function present(log: LogContext, whole: ExportContext): Promise<number> {
 /** Returns once a log has published a leaf with the log time `until` or a later one. */
 async function cover(log: LogContext, whole: ExportContext, until: number): Promise<void> {
   if (!(await leafAt(log, log.view.generation, until)).isAhead) return
+  if (whole.session === undefined) {
+    // This client can add no leaf, but another one may hold the receipt of a later leaf that is not published yet.
+    const publish = async (connection: Connection) => {
+      const { proof } = await awaitPublished(connection, (await connection.status()).treeSize - 1)
+      await log.view.accept(connection, proof.checkpoint)
+    }
+    await log.replicas.read(publish)
+    if (!(await leafAt(log, log.view.generation, until)).isAhead) return
+  }
   for (let stamps = 1; ; stamps++) {
     const now = await stamp(log, whole)
     if (now >= until) return

@@ -119,7 +119,8 @@ export async function writtenOf(done: Done, { receipt, timeoutMs }: WriteQuery):
   const { position, duplicate, command } = done
   if (receipt !== true) return { position, duplicate }
   try {
-    const { bytes, bundle } = await done.receipt({ timeoutMs })
+    // As with `--receipt`, the caller may copy the trail next.
+    const { bytes, bundle } = await done.receipt({ timeoutMs, published: true })
     return { position, duplicate, receipt: { bytes: toBase64(bytes), bundle: toBase64(bundle), command } }
   } catch (error) {
     return { position, duplicate, problem: problemAfterWrite(error) }

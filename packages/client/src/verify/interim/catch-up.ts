@@ -6,13 +6,11 @@ import type { Connection } from '../../transport/connection.ts'
 import { BehindError } from '../../transport/replicas.ts'
 import type { TrustedState } from '../trusted-state.ts'
 
-const publishMsMax = 1_000
+const publishMsMax = 500
 
 /**
  * Waits until a replica has published the newest tree that this client has verified. Verifies nothing.
- * @returns the replica's checkpoint. That is still `offered` if it cannot publish now, because operators must be able to
- *   connect to a log that has paused or lost its quorum.
- * @throws BehindError with both notes if the replica does not have that tree.
+ * @throws BehindError with both notes if the replica does not have that tree; `ERR_NOT_PUBLISHED` if it cannot publish now.
  */
 export async function publishedUpTo(
   connection: Connection,
@@ -30,7 +28,6 @@ export async function publishedUpTo(
     const next = await connection.checkpoint()
     if (!isBehind(next)) return next
   } catch (error) {
-    if (errorCode(error) === 'ERR_NOT_PUBLISHED') return offered
     if (errorCode(error) !== 'ERR_NOT_FOUND') throw error
   }
   throw new BehindError(`The replica lacks the tree of ${newest.treeSize} leaves that this client has verified.`, {

@@ -85,7 +85,7 @@ test('a replica without the tip is behind, and one that cannot publish it yet is
   }
   const evidence = { details: { note: log.at(10).checkpoint, knownNote: log.at(20).checkpoint } }
   expect(await ask(undefined, 21)).toEqual(log.at(21))
-  expect(await ask('ERR_NOT_PUBLISHED', 10)).toEqual(log.at(10))
+  await expect(ask('ERR_NOT_PUBLISHED', 10)).rejects.toMatchObject({ code: 'ERR_NOT_PUBLISHED' })
   await expect(ask('ERR_NOT_FOUND', 10)).rejects.toMatchObject(evidence)
   await expect(ask(undefined, 10)).rejects.toMatchObject(evidence)
 })
