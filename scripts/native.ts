@@ -1,5 +1,5 @@
 /**
- * Builds the C sources, on Linux: `npm run native`. The addons that seal, hash and verify need gcc, and the programs for
+ * Builds the C sources, on Linux: `npm run native`. The addons that seal, hash, verify and read need gcc, and the programs for
  * WebAssembly need clang and lld; `--addons` builds only the former. A change to the sources needs this, because the
  * binaries are part of the repository and of the package. The same compilers, gcc 12.2 and clang 14, give the same bytes.
  *
@@ -19,7 +19,7 @@ if (options.addons && options.check) throw new Error('--check compares everythin
 
 const root = join(import.meta.dirname, '..')
 /** Every file that this script can build. */
-const products = ['packages/crypto/native/*.node', 'packages/crypto/src/*/*-program.ts', 'packages/api/src/gen/**/*.ts']
+const products = ['packages/*/native/*.node', 'packages/crypto/src/*/*-program.ts', 'packages/api/src/gen/**/*.ts']
 const clang = spawnSync('clang-14', ['--version']).error === undefined ? 'clang-14' : 'clang'
 const folder = join(root, 'packages/crypto/native')
 // Node's own headers, which the package `node` brings along.
@@ -37,9 +37,9 @@ function target(path: string): string {
 }
 
 /** Builds an addon for Node from a C file and the headers that it includes. */
-function buildAddon(prefix: string, names: readonly [string, ...string[]], optimization: string): void {
-  const sources = names.map((name) => join(folder, name))
-  const binary = target(`packages/crypto/native/${prefix}${process.platform}-${process.arch}.node`)
+function buildAddon(prefix: string, names: readonly [string, ...string[]], optimization: string, of = 'crypto'): void {
+  const sources = names.map((name) => join(root, 'packages', of, 'native', name))
+  const binary = target(`packages/${of}/native/${prefix}${process.platform}-${process.arch}.node`)
   execFileSync(
     'gcc',
     [
@@ -146,6 +146,7 @@ const built = mkdtempSync(join(tmpdir(), 'cipherlog-native-'))
 try {
   buildAddon('', ['seal-values.c'], '-O2')
   buildAddon('sha256-', ['sha256.c'], '-O2')
+  buildAddon('read-cached-', ['read-cached.c'], '-O2', 'storage')
   // The loops over limbs must be unrolled.
   buildAddon('verify-', ['verify-tables.c', 'ed25519-tables.h', 'ed25519-field.h'], '-O3')
   if (!options.addons) {

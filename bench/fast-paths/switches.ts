@@ -29,6 +29,7 @@ export const fastPathList: readonly FastPath[] = [
       '../../packages/crypto/src/signature/tables/answer-tables-unsupported.ts',
     ],
   },
+  { name: 'cached-reads', inNodes: ['storage/src/disk/cached-reads.ts', './twins/cached-reads.ts'] },
   { name: 'compiled-records', ...inBoth('core/src/compiled-record.ts', './twins/compiled-records.ts') },
   {
     name: 'head-templates',

@@ -97,7 +97,7 @@ test('the installed SDK and node use their binaries on Linux for x64, and work w
     const { dlopen } = process
     process.dlopen = (module, ...rest) => {
       dlopen(module, ...rest)
-      for (const name of ['sealValues', 'fillKeyTable', 'digestInPlace']) {
+      for (const name of ['sealValues', 'fillKeyTable', 'digestInPlace', 'readCached']) {
         const native = module.exports[name]
         if (native === undefined) continue
         module.exports[name] = (...given) => {
@@ -134,7 +134,7 @@ test('the installed SDK and node use their binaries on Linux for x64, and work w
     return [...new Set(calls.split('\n').slice(0, -1))].toSorted()
   }
   const there = process.platform === 'linux' && process.arch === 'x64'
-  const ofNode = ['digestInPlace', 'fillKeyTable'].map((name) => `cipherlog-node.js ${name}`)
+  const ofNode = ['digestInPlace', 'fillKeyTable', 'readCached'].map((name) => `cipherlog-node.js ${name}`)
   const ofSdk = ['digestInPlace', 'fillKeyTable', 'sealValues'].map((name) => `native.mjs ${name}`)
   expect(await callsWith('on')).toEqual(there ? [...ofNode, ...ofSdk] : [])
   expect(await callsWith('off')).toEqual([])

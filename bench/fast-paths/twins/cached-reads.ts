@@ -1,0 +1,2 @@
+/** Every read takes a thread. */
+export const readCached = (): number => 0
