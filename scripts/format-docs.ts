@@ -24,6 +24,11 @@ const handWritten: readonly (IndexEntry & { readonly files: readonly string[] })
     files: ['wal-record', 'hard-state'],
     summary: "The write-ahead log: segments, records and Raft's HardState.",
   },
+  {
+    page: 'excerpt',
+    files: ['command-tree'],
+    summary: 'Excerpts: some heads of a bundle, proven under the root of all.',
+  },
   { page: 'peer-frame', files: ['peer-frame'], summary: 'Frames between replicas.' },
 ]
 /** Names of pages that this script leaves alone. */

@@ -27,6 +27,8 @@ export interface Result extends Played {
   readonly called: readonly string[]
   /** Likewise, the first words of command lines. */
   readonly commands: readonly string[]
+  /** Likewise, the number of excerpts that clients have accepted. */
+  readonly excerpts: number
   readonly scenario: Scenario
 }
 
@@ -41,6 +43,7 @@ const { play } = await import('./play.ts')
 const { scenarioOf, shrink } = await import('./scenario.ts')
 
 const called = (await import('./public-methods.ts')).recordCalls()
+const excerpts = (await import('./world/count-excerpts.ts')).countExcerpts()
 const host = time === undefined ? await realHost() : virtualHost(time, job.verbose)
 // Virtual time stands still during a sync, so a disk in memory only makes the runs shorter.
 const scratch = mkdtempSync(join(!job.real && existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'cipherlog-model-'))
@@ -61,7 +64,15 @@ for (const run of job.runs) {
     })
   }
   const seed = typeof run === 'number' ? run : undefined
-  const result: Result = { seed, scenario, failures, taken, called: [...called], commands: [...commandLines] }
+  const result: Result = {
+    seed,
+    scenario,
+    failures,
+    taken,
+    called: [...called],
+    commands: [...commandLines],
+    excerpts: excerpts(),
+  }
   console.log(`result ${JSON.stringify(result)}`)
 }
 process.exit(0)

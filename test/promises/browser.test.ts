@@ -213,6 +213,39 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
       expect(written).toEqual(expect.arrayContaining(expected))
     })
 
+    test('receive excerpts instead of bundles once the cache is full', async () => {
+      const names = Array.from({ length: 50 }, (_, i) => `many-${i}`)
+      await owner.transaction((tx) => names.forEach((name) => tx.put(owner.kv('notes'), name, name)))
+      const { leaf } = (await owner.kv('notes').get(names[0]!))!
+      for (const { node } of cluster.replicas)
+        await expect.poll(() => node!.replica.status().publishedSize).toBeGreaterThan(leaf)
+      const { values, bytes } = await tabs[0]!.evaluate(
+        async ({ endpoints, some }) => {
+          const { trustPolicy, keyring } = log
+          const small = await (log.constructor as typeof Cipherlog).connect({
+            endpoints,
+            trustPolicy,
+            keyring,
+            bundleCacheBytesMax: 2000,
+          })
+          const [values, bytes, { fetch }] = [[] as unknown[], [] as number[], globalThis]
+          globalThis.fetch = async (...request) => {
+            const response = await fetch(...request)
+            if (response.url.includes('/GetValues')) bytes.push((await response.clone().arrayBuffer()).byteLength)
+            return response
+          }
+          for (const name of some) values.push((await small.kv('notes').get(name))?.value)
+          globalThis.fetch = fetch
+          await small.close()
+          return { values, bytes }
+        },
+        { endpoints: cluster.endpoints, some: names.slice(0, 8) },
+      )
+      expect(values).toEqual(names.slice(0, 8))
+      expect(Math.max(...bytes)).toBeGreaterThan(8000)
+      expect(bytes.at(-1)).toBeLessThan(800)
+    })
+
     test('keep the keys that two tabs save at the same time, and the trusted state', async () => {
       const add = (tab: Page, version: number) =>
         tab.evaluate(async (version) => {

@@ -23,6 +23,7 @@ test(
       }),
     )
     for (const result of results) expect(result.failures, report(result)).toEqual([])
+    expect(Math.max(...results.map(({ excerpts }) => excerpts))).toBeGreaterThan(0)
     const [called, commands] = [results.flatMap((each) => each.called), results.flatMap((each) => each.commands)]
     expect(publicMethods.filter((method) => !called.includes(method)).toSorted()).toEqual(excused.toSorted())
     const all = allCommands()

@@ -25,6 +25,8 @@ test('requests of GetValuesStream read and write as the generated code does', ()
       fc.record({
         namespace: text,
         keys: fc.array(bytes),
+        excerpts: optional(fc.boolean()),
+        wholeLeaves: optional(fc.array(uint32)),
         linearizable: fc.boolean(),
         knownLeaves: fc.array(uint32),
         knownEarlierLeaves: fc.array(uint32),
@@ -35,6 +37,9 @@ test('requests of GetValuesStream read and write as the generated code does', ()
         namespace: text,
         prefix: bytes,
         after: bytes,
+        end: optional(bytes),
+        excerpts: optional(fc.boolean()),
+        wholeLeaves: optional(fc.array(uint32)),
         max: uint32,
         linearizable: fc.boolean(),
         knownLeaves: fc.array(uint32),
@@ -67,7 +72,15 @@ test('requests of GetValuesStream read and write as the generated code does', ()
 })
 
 test('responses of GetValuesStream read and write as the generated code does', () => {
-  const leaf = { generation: uint64, leaf: uint64, record: bytes, signed: bytes, checkpoint: uint32, proof: bytes }
+  const leaf = {
+    generation: uint64,
+    leaf: uint64,
+    record: bytes,
+    signed: bytes,
+    checkpoint: uint32,
+    proof: bytes,
+    excerpt: bytes,
+  }
   const found = fc.record({
     checkpoints: fc.array(text, { maxLength: 2 }),
     leaves: fc.array(fc.record(leaf), { maxLength: 4 }),

@@ -43,8 +43,8 @@ export interface ConnectOptions {
   /** How long a read is retried on one replica after another, in milliseconds. Default: 15,000. */
   readonly readMsMax?: number | undefined
   /**
-   * The memory for verified bundles of each log, in bytes. A value whose bundle is not cached comes with that whole bundle.
-   * Default: 32 MiB, which holds the bundles of about 180,000 values.
+   * The memory for verified bundles of each log, in bytes. Once it is full, the roots of further bundles take at most as much
+   * again. Default: 32 MiB, which holds the bundles of about 180,000 values, and 32,768 roots.
    */
   readonly bundleCacheBytesMax?: number | undefined
   /** Keeps all verified bundles, for a handle that lists more values than its cache holds. Each read takes one more request. */

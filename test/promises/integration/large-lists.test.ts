@@ -73,3 +73,7 @@ test('with a store, a list by name across two groups receives each bundle once',
     1,
   )
 })
+
+test('with a cache of a tenth of the heads, a list receives no bundle of a predecessor more than twice', async () => {
+  expect(await transfersOfList(1024, { bundleCacheBytesMax: 300_000 })).toBe(2)
+})

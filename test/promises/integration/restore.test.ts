@@ -6,11 +6,12 @@ import { mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import type { FoundValues } from '@cipherlog/api'
 import { auditTrail, rebuildState } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { Cipherlog, type WatchEntry, type WatchOptions } from '@cipherlog/client'
 import { fromHex } from '@cipherlog/core'
-import { roles } from '@cipherlog/format'
+import { roles, suites } from '@cipherlog/format'
 import { Ledger, type LedgerOptions } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
 import { buildGroupStart, possessionOf, signGroupStart } from '@cipherlog/registry'
@@ -26,12 +27,15 @@ import {
   writeRestoredData,
   type RunningNode,
 } from '@cipherlog/server'
+import { interceptedDial } from '../../support/intercept.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 const options: LedgerOptions = {
   evaluator: { add: () => Promise.reject(new Error('there are no vectors here')) },
   rootOfBatch,
 }
+
+const together = ['a', 'b', 'c', 'd', 'e']
 
 describe('a cluster that is restored from a backup', () => {
   let world: World
@@ -81,6 +85,14 @@ describe('a cluster that is restored from a backup', () => {
     world = await createWorld({ nodes: 1 })
     // The restored log has to carry this out again, before it has an entry of its own.
     await world.log.kv('orders').erase('forgotten')
+    await world.operator.createNamespace({
+      name: 'parts',
+      machine: 'kv',
+      suite: suites.hpkeXwing,
+      keyset: world.keysets.values,
+    })
+    await world.log.view.refresh()
+    await world.log.transaction((tx) => together.forEach((name) => tx.put(world.log.kv('parts'), name, name)))
     await (await world.log.kv('orders').put('kept', { total: 1 })).receipt()
     const [replica] = world.cluster.replicas
     await replica!.stop()
@@ -130,6 +142,18 @@ describe('a cluster that is restored from a backup', () => {
     expect((await readdir(at('backup'))).sort()).toEqual(['envelopes', 'genesis.cbor', 'trail'])
     const files = await readdir(at('backup/trail'), { recursive: true })
     expect(files.filter((name) => /key|signed|wal|lock/.test(name))).toEqual([])
+  })
+
+  test('serves excerpts of older bundles to a client whose cache is full', async () => {
+    let last: unknown
+    const dial = interceptedDial(({ method }, send) => (method === 'values' ? (last = send()) : send()))
+    const log = await world.connect({ endpoints: [node.apiUrl], dial, bundleCacheBytesMax: 1 })
+    for (const name of together) expect((await log.kv('parts').get(name))?.value).toBe(name)
+    expect(((await last) as FoundValues).values[0]!.leaf).toMatchObject({
+      generation: 0,
+      excerpt: expect.any(Uint8Array),
+    })
+    await log.close()
   })
 
   test('serves older values with proofs from the old tree, accepts new commands, and passes a full audit', async () => {

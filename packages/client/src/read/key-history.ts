@@ -284,8 +284,8 @@ async function readPage(
   const seenSize = Math.max(view.trusted.head!.treeSize, end?.generation === view.generation ? end.leaf + 1 : 0)
   return replicas.read(async (connection) => {
     if (connection.history === undefined) throw notKnown('search for older values')
-    const answer: KeyHistory = await reader.verifier.ask(namespace, (knownLeaves) =>
-      connection.history!({ ...query, before, knownLeaves }),
+    const answer: KeyHistory = await reader.verifier.ask(namespace, (knownLeaves, _earlier, excerpts) =>
+      connection.history!({ ...query, before, knownLeaves, ...excerpts }),
     )
     if (answer.appliedLeafCount < seenSize) throw olderState(namespace)
     const found: FoundCommand[] = []

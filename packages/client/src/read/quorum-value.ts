@@ -64,7 +64,9 @@ async function removalOf(
   const query = { namespace, key, max: 1, linearizable: false, withErased: true }
   if (connection.history === undefined) return undefined
   try {
-    const answer = await reader.verifier.ask(namespace, (knownLeaves) => connection.history!({ ...query, knownLeaves }))
+    const answer = await reader.verifier.ask(namespace, (knownLeaves, _earlier, excerpts) =>
+      connection.history!({ ...query, knownLeaves, ...excerpts }),
+    )
     const [command] = answer.values
     // An erasure cannot be proven here, so it counts only as a claim, against which any value wins.
     if (command === undefined || command.ciphertext.length === 0) return undefined

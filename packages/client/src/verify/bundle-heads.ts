@@ -2,11 +2,9 @@
  * The heads of a verified bundle, decoded one at a time. A client keeps many bundles to open the values in them, and
  * decoded heads take several times as much memory as their bytes.
  */
-import { CborReader, decode, majorType } from '@cipherlog/core'
+import { decode } from '@cipherlog/core'
 import { commandHead, type CommandHead } from '@cipherlog/format'
-
-/** The CBOR key of the heads, which are the last field of a command bundle. */
-const headsField = 11
+import { headOffsets } from '@cipherlog/format/command-tree'
 
 export class BundleHeads {
   readonly #bytes: Uint8Array
@@ -15,19 +13,9 @@ export class BundleHeads {
 
   /** @param bundle - the encoding of a command bundle that was decoded before. It is copied. */
   constructor(bundle: Uint8Array) {
-    const reader = new CborReader(bundle)
-    for (let fields = reader.head(majorType.map); fields > 0; fields--) {
-      if (reader.uint(headsField) === headsField) break
-      reader.skip()
-    }
-    const count = reader.head(majorType.array)
-    const start = reader.at
-    this.#offsets = new Uint32Array(count + 1)
-    for (let command = 1; command <= count; command++) {
-      reader.skip()
-      this.#offsets[command] = reader.at - start
-    }
-    this.#bytes = bundle.slice(start, reader.at)
+    const offsets = headOffsets(bundle)
+    this.#offsets = offsets.map((offset) => offset - offsets[0]!)
+    this.#bytes = bundle.slice(offsets[0], offsets.at(-1))
   }
 
   get bytes(): number {

@@ -155,6 +155,9 @@ describe('API server', () => {
       codeOf(client.getValues({ namespace: 'n', keys: [new Uint8Array(1), new Uint8Array(513)] })),
       codeOf(client.listValues({ namespace: '' })),
       codeOf(client.listValues({ namespace: 'n', knownLeaves: new Array<number>(16_385).fill(1) })),
+      codeOf(client.listValues({ namespace: 'n', wholeLeaves: new Array<number>(2 * 16_385).fill(1) })),
+      codeOf(client.listValues({ namespace: 'n', wholeLeaves: [1] })),
+      codeOf(client.listValues({ namespace: 'n', end: new Uint8Array(513) })),
       codeOf(client.getHistory({ namespace: 'n' })),
       ...[
         { nonce: new Uint8Array(15) },

@@ -14,6 +14,11 @@ export function checkKnownLeaves(leaves: readonly number[], earlier: readonly nu
     throw badRequest('known_leaves', `must have at most ${knownLeavesMax} leaves`)
 }
 
+export function checkWholeLeaves(pairs: readonly number[]): void {
+  if (pairs.length % 2 !== 0 || pairs.length / 2 > knownLeavesMax)
+    throw badRequest('whole_leaves', `must have at most ${knownLeavesMax} pairs of generation and leaf`)
+}
+
 export function checkSelection({ partition, tags }: AppendSelection): void {
   if (partition.length > 0) checkBytes('selection.partition', partition, partitionIdBytes, partitionIdBytes)
   if (tags.length > tagsMax) throw badRequest('selection.tags', `must have at most ${tagsMax} tags`)

@@ -20,7 +20,14 @@ import type { HistoryRequest } from '../../node-api.ts'
 import type { EndedLogs } from './ended-logs.ts'
 import type { ReadPermission } from './read-permission.ts'
 import type { ValueCache, ValueLeaf } from './value-cache.ts'
-import { knownLeaf, type ValueLeaves } from './value-leaves.ts'
+import {
+  excerptedLeaf,
+  isExcerpted,
+  knownLeaf,
+  type ExcerptRequest,
+  type ProvingTree,
+  type ValueLeaves,
+} from './value-leaves.ts'
 import { keyTerm } from '../trail-index/terms.ts'
 import type { TrailIndex } from '../trail-index/trail-index.ts'
 import type { LockWaits } from '../transactions/lock-waits.ts'
@@ -46,7 +53,15 @@ export class HistoryReads {
     this.#options = options
   }
 
-  async history({ reader, bytesMax, knownLeaves, withErased = false, ...query }: HistoryRequest): Promise<KeyHistory> {
+  async history({
+    reader,
+    bytesMax,
+    knownLeaves,
+    excerpts,
+    wholeLeaves,
+    withErased = false,
+    ...query
+  }: HistoryRequest): Promise<KeyHistory> {
     const { ledger, clock, permission, locks } = this.#options
     const { before, ...asked } = query
     await permission.admit(reader, { call: readCalls.history, ...asked, ...before })
@@ -55,12 +70,13 @@ export class HistoryReads {
     const deadline = clock.monotonic() + searchMsMax
     const found: ProvenCommand[] = []
     let bytesLeft = bytesMax
-    const search = this.#search(query, new Set(knownLeaves), withErased)
+    const search = this.#search(query, new Set(knownLeaves), { excerpts, wholeLeaves }, withErased)
     for await (const { command, next } of search) {
       if (command !== undefined) {
-        const { record, signed } = command.leaf
+        const { record, signed, excerpt = emptyBytes } = command.leaf
         const bytes =
-          (found.at(-1)?.leaf === command.leaf ? 0 : record.length + signed.length) + command.ciphertext.length
+          (found.at(-1)?.leaf === command.leaf ? 0 : record.length + signed.length + excerpt.length) +
+          command.ciphertext.length
         if (bytes > bytesLeft && found.length > 0) {
           const { generation, leaf } = command.leaf
           return { appliedLeafCount, values: found, next: { generation, leaf, command: command.command + 1 } }
@@ -80,6 +96,7 @@ export class HistoryReads {
   async *#search(
     { namespace, key, before }: Pick<HistoryRequest, 'namespace' | 'key' | 'before'>,
     known: ReadonlySet<number>,
+    allowed: ExcerptRequest,
     withErased: boolean,
   ): AsyncGenerator<{ readonly command?: ProvenCommand; readonly next: CommandPosition }> {
     const { ledger, leaves, cache, semaphore } = this.#options
@@ -101,14 +118,14 @@ export class HistoryReads {
         let proven: ProvenLeaf | undefined
         const bundle = decode(commandBundle, decode(signedCommandBundle, await cache.readSigned(leaf))[0])
         const erased = ledger.erasures.of(index, bundle)
-        for (const command of commandsOf(leaf, bundle, namespace, key)) {
-          if (command >= end) continue
+        const commands = commandsOf(leaf, bundle, namespace, key).filter((command) => command < end)
+        for (const command of commands) {
           const ciphertext = erased.includes(command) ? undefined : await this.#valueOf(leaf, bundle, command)
           if (ciphertext === undefined && !withErased) continue
           proven ??=
             generation === ledger.generation && known.has(index)
               ? knownLeaf(generation, index)
-              : await leaves.prove(tree, leaf)
+              : await this.#prove(allowed, tree, leaf, commands.toReversed())
           next = { generation, leaf: index, command }
           yield { command: { leaf: proven, command, ciphertext: ciphertext ?? emptyBytes }, next }
         }
@@ -116,6 +133,17 @@ export class HistoryReads {
       next = { generation, leaf: index + 1 - Math.max(1, gap), command: 0 }
       yield { next }
     }
+  }
+
+  /** @param commands - ascending. */
+  async #prove(allowed: ExcerptRequest, tree: ProvingTree, leaf: ValueLeaf, commands: number[]): Promise<ProvenLeaf> {
+    const { leaves, cache } = this.#options
+    if (isExcerpted(allowed, tree, leaf, commands[0]!)) {
+      await cache.addHeads(leaf)
+      const excerpt = cache.cachedExcerpt(leaf, commands) ?? (await cache.readExcerpt(leaf, commands))
+      if (excerpt !== undefined) return excerptedLeaf(tree.generation, leaf.index, excerpt)
+    }
+    return leaves.prove(tree, leaf)
   }
 
   /** Undefined if retention has dropped the value. */

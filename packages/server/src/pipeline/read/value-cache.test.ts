@@ -1,6 +1,9 @@
+import { decode, encode } from '@cipherlog/core'
+import { commandBundle, commandHead, signedCommandBundle } from '@cipherlog/format'
+import { commandTree, readExcerpt } from '@cipherlog/format/command-tree'
 import { openMemoryTrail } from '@cipherlog/storage'
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { countingDisk, fill, MemoryRecords } from '../trail-index/trail.fixture.ts'
 import { ValueCache } from './value-cache.ts'
 
@@ -21,7 +24,7 @@ async function scene(bytesMax: number) {
     return disk.bytesRead
   }
   for (const leaf of [...leaves.keys(), ...leaves.keys()]) await costOf(leaf, 0)
-  return { trail, cache, costOf }
+  return { disk, trail, cache, costOf }
 }
 
 test('while the cache has room, the first read of a leaf caches all its values', async () => {
@@ -56,4 +59,42 @@ test('values at the same position in two trails are cached separately', async ()
   const { cache } = await scene(10_000_000)
   const other = await fill(await openMemoryTrail(0), leaves.slice(5, 6))
   expect(await cache.readValue(await cache.readLeaf(other, 0), 0)).toEqual(valueOf(5, 0))
+})
+
+test.each([4, 5, 6, 7, 9, 255, 256])(
+  'an excerpt from a bundle of %i commands has their heads and the root of all',
+  async (count) => {
+    const all = [...Array(count).keys()]
+    const trail = await fill(await openMemoryTrail(0), [
+      all.map((i) => ({ namespace: 'a', key: `${i}`, value: valueOf(0, i) })),
+    ])
+    const bundle = decode(commandBundle, decode(signedCommandBundle, await trail.readSigned(0))[0])
+    const heads = bundle.heads.map((head) => encode(commandHead, head))
+    const root = commandTree(heads).at(-1)![0]
+    const cache = new ValueCache()
+    const leaf = await cache.readLeaf(trail, 0)
+    await cache.addHeads(leaf)
+    for (const commands of [[0], [count - 1], [1, count - 2], all.filter((i) => i % 3 === 0)]) {
+      const excerpt = (await cache.readExcerpt(leaf, commands))!
+      expect(readExcerpt(excerpt)).toEqual({ count, commands, heads: commands.map((i) => heads[i]), root })
+      expect(cache.cachedExcerpt(leaf, commands)).toEqual(excerpt)
+    }
+  },
+)
+
+test('without room for all trees, an excerpt reads only four heads, and is not made of damaged bytes', async () => {
+  const { disk, trail, cache } = await scene(30_000)
+  const excerptOf = async (index: number) => {
+    const leaf = await cache.readLeaf(trail, index)
+    await cache.addHeads(leaf)
+    return cache.readExcerpt(leaf, [50])
+  }
+  const first = []
+  for (const index of leaves.keys()) first.push(await excerptOf(index))
+  disk.bytesRead = 0
+  expect(await excerptOf(3)).toEqual(first[3])
+  expect(disk.bytesRead).toBe(tableBytes + 4 * readExcerpt(first[3]!).heads[0]!.length)
+  const readRange = trail.readRange.bind(trail)
+  vi.spyOn(trail, 'readRange').mockImplementation(async (...range) => (await readRange(...range)).with(0, 0))
+  expect(await excerptOf(3)).toBeUndefined()
 })
