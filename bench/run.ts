@@ -42,6 +42,7 @@ import { follow } from './size/follow.ts'
 import { growth } from './size/growth.ts'
 import { indexes } from './size/indexes.ts'
 import { newValues } from './size/new-values.ts'
+import { million } from './size/million.ts'
 import { tenants } from './size/tenants.ts'
 import { ycsb } from './size/ycsb.ts'
 import { snapshot } from './snapshot.ts'
@@ -69,6 +70,7 @@ const benches: readonly Bench[] = [
   etcd,
   versions,
   ycsb,
+  million,
   growth,
   indexes,
   tenants,

@@ -125,6 +125,13 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     for (const name of drawn) expect(await readFile(join(out, name), 'utf8')).toMatch(/^<svg .*<circle .*<\/svg>\n$/s)
   })
 
+  test('of million prints the rates of gets and pages, or says what is missing', async ({ skip }) => {
+    const { stdout, stderr } = await run(['million', '--quick', '--json', '--release', 'e01aaf8d'])
+    const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
+    if (missing !== undefined) skip(missing)
+    expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 4])
+  })
+
   test('of ycsb prints ratios that follow from its rates, or says what is missing', async ({ skip }) => {
     const { stdout, stderr } = await run(['ycsb', '--quick', '--json', '--rounds', '3', '--release', '46edb00b'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []

@@ -1,4 +1,4 @@
-// The load of ../ycsb-load.ts on etcd, through etcd's own client. It prints the figures of one window as JSON.
+// The loads of ../ycsb-load.ts and ../million.ts on etcd, through etcd's own client. It prints the figures of one window as JSON.
 package main
 
 import (
@@ -20,7 +20,6 @@ import (
 
 const (
 	connections   = 8
-	valueBytes    = 1000
 	putsPerTxnMax = 128
 	writingStride = 1000003
 	rankStride    = 7368787
@@ -34,6 +33,8 @@ var (
 	writes   = flag.Float64("writes", 0, "share of calls that write")
 	keys     = flag.String("keys", "uniform", "uniform, zipfian or cached")
 	scans    = flag.Bool("scans", false, "reads are scans, and writes insert")
+	page     = flag.Int("page", 0, "records of each scan; 0 means 1 to 100")
+	bytes    = flag.Int("bytes", 1000, "length of a value")
 	callers  = flag.Int("callers", 1, "concurrent calls")
 	ms       = flag.Int64("ms", 0, "length of the window")
 
@@ -107,6 +108,8 @@ func call(client *clientv3.Client, random *rand.Rand) {
 		put(client, fmt.Sprintf("%s+%x", nameOf(random.Intn(*records)), random.Int63()))
 	case isWrite:
 		put(client, nameOf(choose(random)))
+	case *scans && *page > 0:
+		scan(client, random.Intn(*records-*page+1), *page)
 	case *scans:
 		scan(client, choose(random), 1+random.Intn(100))
 	default:
@@ -166,7 +169,7 @@ func scan(client *clientv3.Client, first int, limit int) {
 
 func nameOf(i int) string { return fmt.Sprintf("%s/user%08d", *prefix, i) }
 
-func valueOf(name string) string { return strings.Repeat(name, valueBytes/len(name)+1)[:valueBytes] }
+func valueOf(name string) string { return strings.Repeat(name, *bytes/len(name)+1)[:*bytes] }
 
 func must(err error) {
 	if err != nil {

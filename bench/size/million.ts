@@ -1,0 +1,151 @@
+/** Reads of more records than a client can cache the bundles of: the checkout, a release and etcd, in short alternating slices. */
+import { join } from 'node:path'
+import type { Kv } from '@cipherlog/client'
+import { inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { closedLoop, type CallFigures } from '../closed-loop.ts'
+import { settled } from '../cpu.ts'
+import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
+import { measured, ratio, type Cell, type Measured } from '../report.ts'
+import { figures, Meter, type Costs } from './meter.ts'
+import { below, checkValue, nameOf, repeat, valueOf } from './records.ts'
+import { Deployment, loadSoftware, type Software } from './software.ts'
+
+const [namespace, valueBytes, pageRecords] = ['records', 100, 256]
+/** A prime that scatters the order of writing over the names. */
+const writingStride = 1_000_003
+/** A client that reads one of so many records, in the order of writing, meets nearly every bundle. */
+const warmingStride = 16
+
+interface Workload {
+  readonly title: string
+  readonly scans: boolean
+  readonly callers: number
+}
+
+const workloads: Readonly<Record<string, Workload>> = {
+  gets: { title: 'uniform gets, 16 callers', scans: false, callers: 16 },
+  pages: { title: `pages of ${pageRecords}, 1 caller`, scans: true, callers: 1 },
+}
+
+/** The costs are those of all calls. They are not measured for etcd. */
+type Slice = CallFigures & { readonly costs?: Costs }
+
+interface Side {
+  readonly name: string
+  readonly pids: readonly number[]
+  readonly measure: (workload: Workload, ms: number) => Promise<Slice>
+}
+
+export const million: Bench = {
+  name: 'million',
+  about: 'gets and pages of a million records of 100 bytes on one node, against etcd and a release',
+  takes: ['entries', 'only', 'release'],
+  rows: Object.keys(workloads),
+  rounds: 7,
+  async run(context) {
+    const { choices, folder, scope, quick, say } = context
+    const records = choices.entries ?? (quick ? 1000 : 1_000_000)
+    if (records < pageRecords) throw new RangeError(`--entries must be at least ${pageRecords}`)
+    const loadProgram = await buildEtcdLoad(folder, new URL('./etcd-ycsb/main.go', import.meta.url))
+    const meter = scope.use(new Meter())
+    const sides: Side[] = []
+    for (const software of await loadSoftware(context))
+      sides.push(await startCipherlog(context, software, records, meter))
+    sides.push(await startEtcd(context, loadProgram, records))
+    await settled(sides.flatMap(({ pids }) => pids))
+    const [own, ...others] = sides as [Side, ...Side[]]
+    const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
+    for (const workload of (choices.only ?? Object.keys(workloads)).map((name) => workloads[name]!)) {
+      say(workload.title)
+      const ms = quick ? 200 : 700
+      for (const side of sides) await side.measure(workload, 2 * ms)
+      const results = new Map(sides.map((side) => [side, [] as Slice[]]))
+      const turns = [...results].map(
+        ([side, slices]) =>
+          async () =>
+            void slices.push(await side.measure(workload, ms)),
+      )
+      for (let round = 0; round < context.rounds; round++) await inTurns(round, turns)
+      const rateOf = (side: Side): Measured => measured(results.get(side)!.map((slice) => slice.callsPerSecond))
+      rates.push([
+        workload.title,
+        rateOf(own),
+        ...others.flatMap((other) => [rateOf(other), ratio(rateOf(own), rateOf(other))]),
+      ])
+      for (const [{ name }, slices] of results) {
+        if (slices[0]!.costs === undefined) continue
+        costs.push([
+          workload.title,
+          name,
+          ...figures.map((figure) => measured(slices.map((slice) => slice.costs![figure] / slice.calls))),
+        ])
+      }
+    }
+    return [
+      {
+        title: `Calls per second on ${records.toLocaleString('en-US')} records of ${valueBytes} bytes`,
+        columns: ['workload', own.name, ...others.flatMap(({ name }) => [name, `to ${name}`])],
+        rows: rates,
+        notes: [
+          "Each system has one node. The namespace is ordered, and Cipherlog's clients have met its bundles before.",
+        ],
+      },
+      { title: 'Costs of a call', columns: ['workload', 'system', ...figures], rows: costs, notes: [] },
+    ]
+  },
+}
+
+async function startCipherlog(
+  { folder, scope, say }: BenchContext,
+  software: Software,
+  records: number,
+  meter: Meter,
+): Promise<Side> {
+  say(`filling ${software.name}`)
+  const deployment = await Deployment.create(software, join(folder, software.name), 1, scope)
+  await deployment.createKv(namespace, { ordered: true })
+  const writtenAt = (i: number): string => nameOf((i * writingStride) % records)
+  const written = deployment.owner.kv(namespace)
+  const put = (name: string) => written.put(name, valueOf(name, valueBytes))
+  await repeat(records, 256, (i) => put(writtenAt(i)))
+  await (await put(nameOf(0))).receipt()
+  const kv = (await deployment.connect()).kv(namespace)
+  const get = async (name: string): Promise<void> => checkValue(name, (await kv.get(name))?.value, valueBytes)
+  say(`warming ${software.name}`)
+  await repeat(records / warmingStride, 256, (i) => get(writtenAt(i * warmingStride)))
+  return {
+    name: software.name,
+    pids: deployment.pids,
+    async measure({ scans, callers }, ms) {
+      const call = () => (scans ? readPage(kv, below(records - pageRecords + 1)) : get(nameOf(below(records))))
+      let calls!: CallFigures
+      const costs = await meter.measure(deployment.pids[0]!, 1, async () => {
+        calls = await closedLoop({ callers, ms, callsMax: Infinity }, call)
+      })
+      return { ...calls, costs }
+    },
+  }
+}
+
+async function readPage(kv: Kv, first: number): Promise<void> {
+  const { entries } = await kv.page({ from: nameOf(first), to: nameOf(first + pageRecords), limit: pageRecords })
+  for (let i = 0; i < pageRecords; i++) checkValue(nameOf(first + i), entries[i]?.value, valueBytes)
+}
+
+async function startEtcd({ folder, scope, say }: BenchContext, loadProgram: string, records: number): Promise<Side> {
+  say('filling etcd')
+  const [servers] = await EtcdServers.createEach(join(folder, 'etcd'), [], {
+    members: 1,
+    tls: false,
+    loadProgram,
+    scope,
+  })
+  const data = { prefix: namespace, records, bytes: valueBytes }
+  await servers!.load({ ...data, fill: true })
+  return {
+    name: 'etcd',
+    pids: servers!.pids,
+    measure: async ({ scans, callers }, ms) =>
+      JSON.parse(await servers!.load({ ...data, scans, page: pageRecords, callers, ms })) as Slice,
+  }
+}
