@@ -12,10 +12,10 @@ import {
   type QuickJSSyncVariant,
 } from 'quickjs-emscripten-core'
 import { readEngineFile } from './engine-files.ts'
+import { saveMemory } from './engine-memory.ts'
 
 /** 16 MiB, of which about 10 are the heap. */
 const pages = 256
-const pageBytes = 65_536
 /** About 300 calls. QuickJS reaches this limit before the host's stack ends only in `engine-thread.ts`. */
 const stackBytesMax = 65_536
 /**
@@ -72,15 +72,10 @@ export async function createEngine(onHostUse: (what: string) => void): Promise<E
   return {
     context,
     save() {
-      const memory = Buffer.from(wasmMemory.buffer)
-      const zeros = Buffer.alloc(pageBytes)
-      // The allocator marks the end of its heap, and assumes nothing about the bytes beyond it.
-      let end = memory.length
-      while (memory.subarray(end - pageBytes, end).equals(zeros)) end -= pageBytes
-      const saved = Buffer.from(memory.subarray(0, end))
+      const restore = saveMemory(Buffer.from(wasmMemory.buffer))
       return (hasBrokenOff) => {
         if (hasBrokenOff) instantiate()
-        memory.set(saved)
+        restore(hasBrokenOff)
       }
     },
   }
