@@ -25,6 +25,7 @@ import type { NodeContext } from './node-context.ts'
 import type { Disposables } from './disposables.ts'
 import { PeerReach } from './health/peer-reach.ts'
 import type { PeerMessageHeader, PeerTransport } from './peers/peers.ts'
+import { observeGroups } from './telemetry/group-metrics.ts'
 import { placementObserver } from './telemetry/observers.ts'
 import { ReplicaClocks } from './health/replica-clocks.ts'
 
@@ -74,6 +75,7 @@ export async function connectPeers(
     observer: placementObserver(metrics),
     onFatal: (error) => member.fail(error),
   })
+  observeGroups(metrics, { members: () => groups.members, load: context.load, disk: context.diskSpace })
   const backups = await BackupAge.open(join(context.config.dataDir, 'backups'))
   backups.observe(metrics.registry)
   const follower = await FollowLag.open(join(context.config.dataDir, 'followed'))

@@ -161,7 +161,7 @@ export function fileGroupStores(
       return JoiningMember.open(memberOptions(context, source, { data, raft, member: neverAsked }), toJoin)
     },
     async open(group, olderTrails, onDamage) {
-      const metrics = metricsOfGroup(context.metrics, toHex(group))
+      const metrics = metricsOfGroup(context.metrics)
       if (halted.delete(toHex(group))) await awaitAppends(disk, group)
       const data = await dataOf(group, olderTrails)
       if (!(await isWhole(group, data.stores.snapshots))) {
@@ -178,7 +178,7 @@ export function fileGroupStores(
       const options = memberOptions(context, { ...source, onFatal }, { data, raft, metrics, member: () => member })
       const member: GroupMember = await openMember(options)
       await removeDamagedState(folderOf(group))
-      member.replicator.onLeadershipChange(groupLeadershipObserver(metrics, context.logger, toHex(group)))
+      member.replicator.onLeadershipChange(groupLeadershipObserver(context.logger, toHex(group)))
       member.replicator.onLeadershipChange((now) =>
         notify(context.listeners?.onLeadership, () => ({ ...now, group: toHex(group) })),
       )

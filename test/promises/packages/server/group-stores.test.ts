@@ -24,6 +24,11 @@ afterEach(async () => {
 const groupOf = ({ groups }: RunningNode): GroupMember | undefined => groups.members[1]
 const publishes = (node: RunningNode): boolean => (groupOf(node)?.replica.status().publishedSize ?? 0) >= 2
 
+/** The groups that have any series. */
+async function measuredGroups({ metrics }: RunningNode): Promise<Set<string>> {
+  return new Set((await metrics.registry.metrics()).match(/(?<=group=")\w+/g))
+}
+
 const manyLogs: KeyOperation = { type: 'groups', membersMin: 1, zonesMin: 1, registryAgeMsMax: 60_000 }
 
 it('stores a group in its own folder, and shares table files with the predecessor log', async () => {
@@ -47,7 +52,14 @@ it('stores a group in its own folder, and shares table files with the predecesso
     const [response] = (await once(answer, 'response')) as [IncomingMessage]
     return text(response)
   }
+  const measured = async (name: string): Promise<number> =>
+    Number(new RegExp(`cipherlog_group_${name}{group="${id}"} (.+)`).exec(await node.metrics.registry.metrics())?.[1])
+  expect(await measured('requests_total')).toBe(0)
   expect(await checkpointOf(id)).toContain(`/${id}/1\n`)
+  expect([await measured('requests_total'), await measured('requests_total')]).toEqual([1, 1])
+  for (const name of ['state_bytes', 'disk_bytes', 'has_leader'])
+    await expect.poll(() => measured(name)).toBeGreaterThan(0)
+  await expect.poll(() => checkpointOf(id).then(() => measured('load'))).toBeGreaterThan(0)
   expect(await checkpointOf(toHex(group0))).toContain(`/${toHex(group0)}/0\n`)
   expect(await checkpointOf('f'.repeat(32))).toContain('no such group')
   await until(() => node.groups.ready().ok, 'the root log and the group have leaders')
@@ -70,6 +82,8 @@ it('stores a group in its own folder, and shares table files with the predecesso
   const goes = fromHex(nodes[1]!.peerId)
   expect(await admin.moveGroup(half, { goes })).toBe(2)
   await until(() => nodes[1]!.groups.members.length === 3, 'the second node has left a half')
+  const other = toHex(node.groups.members[3]!.ledger.group)
+  expect(await Promise.all(nodes.map(measuredGroups))).toEqual([new Set([toHex(half), other]), new Set([other])])
   admin.close()
 
   const [place] = cluster.places as [NodeCluster['places'][number]]

@@ -16,16 +16,16 @@ export type MemberMetrics = {
   readonly [Name in keyof Metrics]: Metrics[Name] extends Gauge ? { set(value: number): void } : Metrics[Name]
 }
 
-/** The series of a group. Counters and durations are those of the node. Gauges without a label are the root log's. */
-export function metricsOfGroup(metrics: Metrics, group: string): MemberMetrics {
+/** A group adds to the node's counters and durations. The gauges are the root log's, and `group-metrics.ts` has its own. */
+export function metricsOfGroup(metrics: Metrics): MemberMetrics {
   const none = { set: (): void => {} }
   return {
     ...metrics,
-    hasLeader: metrics.groupHasLeader.labels(group),
-    isLeader: metrics.groupIsLeader.labels(group),
-    treeSize: metrics.groupTreeSize.labels(group),
-    publishedSize: metrics.groupPublishedSize.labels(group),
-    trailFrom: metrics.groupTrailFrom.labels(group),
+    hasLeader: none,
+    isLeader: none,
+    treeSize: none,
+    publishedSize: none,
+    trailFrom: none,
     proposalsPending: none,
     snapshotBytes: none,
     compactedIndex: none,
@@ -62,16 +62,8 @@ export function memberObserver(metrics: MemberMetrics): MemberObserver {
   }
 }
 
-export function groupLeadershipObserver(
-  { hasLeader, isLeader }: MemberMetrics,
-  logger: NodeLogger,
-  group: string,
-): (leadership: Leadership) => void {
-  return ({ role, leaderId, term }) => {
-    hasLeader.set(leaderId === undefined ? 0 : 1)
-    isLeader.set(role === 'leader' ? 1 : 0)
-    logger.info({ group, role, leaderId, term }, 'leadership')
-  }
+export function groupLeadershipObserver(logger: NodeLogger, group: string): (leadership: Leadership) => void {
+  return ({ role, leaderId, term }) => logger.info({ group, role, leaderId, term }, 'leadership')
 }
 
 export function leadershipObserver(metrics: Metrics, logger: NodeLogger): (leadership: Leadership) => void {

@@ -40,6 +40,8 @@ interface Sample {
 export class NodeLoad {
   readonly #options: NodeLoadOptions
   readonly #work = new Map<string, number>()
+  readonly #requests = new Map<string, number>()
+  #lastMeasured: MeasuredLoad | undefined
   /** Oldest first. */
   #samples: readonly Sample[]
 
@@ -60,6 +62,17 @@ export class NodeLoad {
   /** Counts a client's request to a group. */
   asked(group: string): void {
     this.#count(group, requestMs)
+    this.#requests.set(group, this.requestsOf(group) + 1)
+  }
+
+  /** The requests to a group since the start. */
+  requestsOf(group: string): number {
+    return this.#requests.get(group) ?? 0
+  }
+
+  /** The newest result of {@link measure}. */
+  get lastMeasured(): MeasuredLoad | undefined {
+    return this.#lastMeasured
   }
 
   #count(group: string, ms: number): void {
@@ -77,7 +90,8 @@ export class NodeLoad {
     const cpuMs = now.cpuMs - first.cpuMs
     const counted = [...now.work.keys()].reduce((sum, group) => sum + workOf(group), 0)
     const scale = Math.min(costFactorMax, cpuMs / Math.max(counted, 1e-9))
-    return { all: cpuMs / ms, ofGroup: (group) => (workOf(group) * scale) / ms }
+    this.#lastMeasured = { all: cpuMs / ms, ofGroup: (group) => (workOf(group) * scale) / ms }
+    return this.#lastMeasured
   }
 
   #sample(): Sample {
