@@ -8,9 +8,15 @@ import { createMemoryState } from '../state/state.ts'
 import { stateKeys } from '../state/state-keys.ts'
 
 const everything: KeyRange = { from: new Uint8Array(0) }
-/** `names` is ordered, and all others are hidden. */
+/** `names` is ordered, and all others are hidden. `cars` has an index, and `vans` had one. */
 const registry = {
   namespace: (name: string) => (name === 'names' ? ({ ordered: true } as NamespaceDefinition) : undefined),
+  namespaces: () => ['cars', 'cars.indexes', 'vans', 'vans.indexes'].map((name) => ({ name }) as NamespaceDefinition),
+  indexesOf(name: string) {
+    const namespace = name.split('.')[0]!
+    const definitions = namespace === 'cars' ? opaque('definitions', 16) : undefined
+    return { namespace, companion: `${namespace}.indexes`, definitions, definedBy: 1, eventNumber: 1, restoredBy: 0 }
+  },
 }
 
 function stateOf(values: readonly (readonly [namespace: string, key: Uint8Array])[], cells = 0) {
@@ -53,4 +59,31 @@ test('the split point lies within the range, and may divide ordered names but ne
   expect((await findSplitPoint(stateOf(names), everything, registry))?.at).toEqual(routingKeyOf('names', long('c')))
   const range = { from: routingKeyOf('names', long('c')) }
   expect((await findSplitPoint(stateOf(names), range, registry))?.at).toEqual(routingKeyOf('names', long('d')))
+})
+
+const cars = { cars: 40, 'cars.indexes': 60 }
+test.each<[string, Record<string, number>, KeyRange, string, true | undefined]>([
+  ['before an indexed namespace', { bikes: 9, ...cars, ships: 3 }, everything, 'cars', undefined],
+  ['after its entries', { bikes: 3, ...cars, ships: 9 }, everything, 'ships', undefined],
+  ['not in a namespace between the two', { ...cars, 'cars-old': 90, ships: 1 }, everything, 'ships', undefined],
+  ['inside it, with a mark, if the group has nothing else', cars, everything, 'cars.indexes', true],
+  [
+    'in the middle once it is divided',
+    { ...cars, ships: 3 },
+    { from: routingKeyOf('cars', Uint8Array.of(1)) },
+    'cars.indexes',
+    undefined,
+  ],
+  [
+    'in the middle once the index is dropped',
+    { bikes: 3, vans: 9, 'vans.indexes': 60 },
+    everything,
+    'vans.indexes',
+    undefined,
+  ],
+])('the split point is %s', async (_, counts, range, namespace, dividesIndex) => {
+  const values = Object.entries(counts).flatMap(([name, count]) => hidden(count).map(([, key]) => [name, key] as const))
+  const point = (await findSplitPoint(stateOf(values), range, registry))!
+  expect([new TextDecoder().decode(point.at).split('\0')[0], point.dividesIndex]).toEqual([namespace, dividesIndex])
+  if (namespace === 'cars') expect(point.at).toEqual(routingKeyOf('cars'))
 })

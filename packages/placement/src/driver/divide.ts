@@ -18,7 +18,12 @@ export function split(draft: Draft, group: DraftGroup, why: string): boolean {
   const silent = members.find(({ alive }) => !alive)
   if (order !== undefined) draft.not('split', 'orderOpen', about, `It is asked to ${textOf(order)}. Besides, ${why}.`)
   else if (view.splitAt === undefined) {
-    draft.not('split', 'noSplitPoint', about, `It cannot be divided, though ${why}. One partition stays together.`)
+    draft.not(
+      'split',
+      'noSplitPoint',
+      about,
+      `It cannot be divided, though ${why}. One partition stays together, and so does an indexed namespace below the size limit.`,
+    )
   } else if (silent !== undefined) {
     draft.not('split', 'away', about, `${silent.view.id} is silent, and both halves would miss a member. But ${why}.`)
   } else {

@@ -76,3 +76,13 @@ test('a leader looks for the split point when a split is near, and rarely repeat
   expect(node.looked).toBeGreaterThan(1)
   expect((await node.report()).groups[0]).toHaveProperty('splitAt')
 })
+
+test('a leader offers to part records from their index entries only once the group is too large', async () => {
+  const node = new Node()
+  node.middle = { at: Uint8Array.of(9), bytes: 2.5e9, dividesIndex: true }
+  node.member.stateBytes = limits.stateBytesMax
+  await node.report()
+  expect((await node.report()).groups[0]).not.toHaveProperty('splitAt')
+  node.member.stateBytes++
+  expect((await node.report()).groups[0]).toHaveProperty('splitAt')
+})

@@ -69,6 +69,8 @@ export class OwnReport {
         const leading = { ...report, leads: replicator.status().term }
         const splitPoint = part < nearSplit ? undefined : this.#splitPoint(member)
         if (splitPoint === undefined) return leading
+        // Load is no reason to divide an index, because each of its writes would then cost several times as much.
+        if (splitPoint.dividesIndex && stateBytes <= stateBytesMax) return leading
         // Data that both halves would get, such as sessions, are no reason to split.
         return { ...leading, stateBytes: Math.min(stateBytes, splitPoint.bytes), splitAt: splitPoint.at }
       })
