@@ -5,7 +5,7 @@
  */
 import { CipherlogError, encode, invariant, PolicyError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { readPolicies, splitBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
+import { readPolicies, splitSentBodies, verdicts, type CommandHead, type TrustPolicy } from '@cipherlog/format'
 import {
   disclosure as disclosureCodec,
   disclosureV1,
@@ -77,14 +77,14 @@ async function ciphertextOf(
 ): Promise<Uint8Array | undefined> {
   const { generation, leaf } = await locate(view.lineage, receipt.position)
   const { namespace, ciphertext } = heads[command]!
-  const query = { fromLeaf: leaf, lastLeaf: leaf, namespace, generation }
+  const query = { fromLeaf: leaf, lastLeaf: leaf, namespace, generation, bodies: { commands: [command] } }
   const over = new AbortController()
   try {
     return await replicas.read(async (connection) => {
       for await (const found of presentLeaves(connection, query, over.signal)) {
         if (found.leaf !== leaf) continue
         if (found.withheld?.includes(command) === true) return undefined
-        return bodyOf(splitBodies(heads, found.body, ['ciphertext', 'proof'])[command]!.ciphertext, ciphertext!.sha256)
+        return bodyOf(splitSentBodies(heads, found)[command]!.ciphertext, ciphertext!.sha256)
       }
       throw new BehindError(`The replica does not have leaf ${leaf} yet.`)
     })

@@ -7,7 +7,7 @@ import { isTransient, retryUntilAborted } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
-import { entriesOf, type WatchEntry } from './log-entry.ts'
+import { entriesOf, filtersOf, type WatchEntry } from './log-entry.ts'
 import type { LogPart, PartEnd, PartStart } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
 
@@ -68,7 +68,7 @@ export async function* followLog(
         lacking.add(address)
         continue
       }
-      const query = { fromLeaf: next, namespace, generation, knownSize, selection: context.selection }
+      const query = { fromLeaf: next, generation, knownSize, ...filtersOf(context, namespace) }
       const leaves = withEnvelopesAhead(context, namespace, signal, (left) =>
         treeSize === undefined && (tellsEnd || partEnd !== undefined)
           ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, left)
@@ -88,7 +88,7 @@ export async function* followLog(
           if (isPastEnd(partEnd, next)) return undefined
           if (partEnd?.lastLeaf === Infinity && next > 0) {
             // Leaves of other namespaces were left out, and one of them may have passed the time.
-            const { record } = await connection.leaf(next - 1)
+            const { record } = await connection.leaf(next - 1, undefined, { commands: [] })
             if (isPastEnd(partEnd, next - 1, logTimeOf(record))) return undefined
           }
           if (tellsEnd) yield { caughtUp: true, position: `${origin}#${next - 1}` }

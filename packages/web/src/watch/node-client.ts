@@ -35,6 +35,8 @@ export interface LeafOfNode {
   readonly record: Uint8Array
   readonly signed: Uint8Array
   readonly body: Uint8Array
+  /** The commands that take no bytes of `body`. */
+  readonly omitted?: readonly number[]
 }
 
 /** A problem that a node reports at `GET /findings`. */
@@ -102,29 +104,31 @@ export class NodeClient {
 
   /** The signed bytes of a leaf. */
   async leaf(leaf: number, group?: string): Promise<Uint8Array> {
-    const { signed } = await this.#api.getLeaf({ leaf: BigInt(leaf) }, optionsFor(group))
+    const { signed } = await this.#api.getLeaf({ leaf: BigInt(leaf), bodies: {} }, optionsFor(group))
     return signed
   }
 
   /**
    * The leaves of a range that exist, and with `namespace` only those with its commands. If `lastLeaf` is the lower one, the
-   * newest comes first.
+   * newest comes first. Only the bodies of `namespace` are requested.
    */
   async *leaves(
     { group, generation }: LogOfNode,
     range: { readonly fromLeaf: number; readonly lastLeaf: number; readonly namespace?: string },
   ): AsyncGenerator<LeafOfNode> {
     const [lastLeaf, step] = [BigInt(range.lastLeaf), range.lastLeaf < range.fromLeaf ? -1n : 1n]
-    const request = { fromLeaf: BigInt(range.fromLeaf), lastLeaf, namespace: range.namespace, generation }
+    const { namespace } = range
+    const bodies = { namespaces: namespace === undefined ? [] : [namespace] }
+    const request = { fromLeaf: BigInt(range.fromLeaf), lastLeaf, namespace, generation, bodies }
     for (let isCutShort = true; isCutShort;) {
       const left = new AbortController()
       const options = { ...optionsFor(group), timeoutMs: streamMsMax, signal: left.signal }
       let bytes = 0
       isCutShort = false
       try {
-        for await (const { leaf, record, signed, body } of this.#api.readLeaves(request, options)) {
+        for await (const { leaf, record, signed, body, omitted } of this.#api.readLeaves(request, options)) {
           if (record.length === 0) return
-          yield { leaf: Number(leaf), record, signed, body }
+          yield { leaf: Number(leaf), record, signed, body, omitted }
           request.fromLeaf = leaf + step
           bytes += signed.length + body.length
           isCutShort = bytes >= streamBytesMax && leaf !== lastLeaf

@@ -170,6 +170,17 @@ describe('API server', () => {
       codeOf(client.listCells({ namespace: 'n', after: new Uint8Array(513) })),
       codeOf(client.getCell({ namespace: 'n'.repeat(129) })),
       codeOf(client.getLeaf({ leaf: 2n ** 53n })),
+      ...[
+        { namespaces: [''] },
+        { namespaces: new Array<string>(257).fill('n') },
+        { commands: [256] },
+        { commands: new Array<number>(257).fill(0) },
+        { selection: {} },
+        { namespaces: ['n'], selection: { partition: new Uint8Array(15) } },
+      ].flatMap((bodies) => [
+        codeOf(client.getLeaf({ bodies })),
+        codeOf(client.watch({ bodies })[Symbol.asyncIterator]().next()),
+      ]),
     ])
     expect(new Set(codes)).toEqual(new Set(['ERR_REQUEST_INVALID']))
   })

@@ -1,7 +1,10 @@
 /** Checks and converts the fields of requests. Each function throws `ERR_REQUEST_INVALID` for a value out of bounds. */
-import { partitionIdBytes, tagsMax, type AppendSelection } from '@cipherlog/format'
-import { knownLeavesMax, type GetCellRequest, type SignedReader } from '@cipherlog/api'
+import { commandsPerBundleMax, partitionIdBytes, tagsMax, type AppendSelection } from '@cipherlog/format'
+import { knownLeavesMax, type BodyFilter, type GetCellRequest, type SignedReader } from '@cipherlog/api'
 import { badRequest } from './api-errors.ts'
+
+/** Each head of a bundle is compared with each of them. */
+const filterNamespacesMax = 256
 
 export function checkBytes(field: string, value: Uint8Array, min: number, max: number): void {
   if (value.length >= min && value.length <= max) return
@@ -18,6 +21,20 @@ export function checkSelection({ partition, tags }: AppendSelection): void {
   if (partition.length > 0) checkBytes('selection.partition', partition, partitionIdBytes, partitionIdBytes)
   if (tags.length > tagsMax) throw badRequest('selection.tags', `must have at most ${tagsMax} tags`)
   for (const tag of tags) checkBytes('selection.tags', tag, 16, 16)
+}
+
+export function checkBodyFilter({ namespaces = [], selection, commands = [] }: BodyFilter): void {
+  if (namespaces.length > filterNamespacesMax)
+    throw badRequest('bodies.namespaces', `must have at most ${filterNamespacesMax} names`)
+  for (const namespace of namespaces) checkNamespace(namespace)
+  if (commands.length > commandsPerBundleMax || commands.some((command) => command >= commandsPerBundleMax))
+    throw badRequest(
+      'bodies.commands',
+      `must have at most ${commandsPerBundleMax} numbers below ${commandsPerBundleMax}`,
+    )
+  if (selection === undefined) return
+  if (namespaces.length === 0) throw badRequest('bodies.selection', 'needs bodies.namespaces')
+  checkSelection(selection)
 }
 
 /** Checks the length only. The registry checks the grammar of the name. */

@@ -129,6 +129,16 @@ describe('a bundle with commands of several namespaces', () => {
     expect([shownIn(reader), reader.withheld]).toEqual([[true, true, true], []])
   })
 
+  test('withholds a body that a stranger names, and lists no omitted body as withheld', async () => {
+    const read = (commands: number[]) => bench.replica.leaf(mixed, undefined, undefined, { commands })
+    expect(await read([1])).toMatchObject({ body: new Uint8Array(0), withheld: [1], omitted: [0, 2] })
+    const [last, two] = [await read([2]), await read([1, 2])]
+    expect(last).toMatchObject({ withheld: [], omitted: [0, 1] })
+    expect(two).toMatchObject({ withheld: [1], omitted: [0] })
+    expect(two.body.slice(-last.body.length)).toEqual(last.body)
+    expect(new Set(two.body.slice(0, -last.body.length))).toEqual(new Set([0]))
+  })
+
   test('is filtered per command in a watch, and for older clients as far as they support it', async () => {
     expect(shownIn(await watched({ singleBodies: true }))).toEqual([true, false, true])
     const whole = signedBy('rita', { call: readCalls.watch, leaf: mixed })
