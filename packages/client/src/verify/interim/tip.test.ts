@@ -67,6 +67,23 @@ test.each([15, 20, 25])(
   },
 )
 
+test('only the hashes of an accepted extension prove a record, and only at its own leaf', async () => {
+  const trusted = await trusting()
+  await trusted.advance(log.tiles, log.at(25), logOf(22).extension(25))
+  const claims = [
+    [15, '15 false'],
+    [16, '15 false'],
+    [15, '15 true'],
+    [23, '23 true'],
+  ] as const
+  expect(claims.map(([leaf, record]) => trusted.tip.sizeWith(leaf, utf8(record)))).toEqual([
+    20,
+    undefined,
+    undefined,
+    undefined,
+  ])
+})
+
 test('of two forks that are checked at the same time, one is refused', async () => {
   const trusted = await trusting()
   const results = await Promise.allSettled([log, logOf(22)].map((each) => trusted.advance(each.tiles, each.at(30))))

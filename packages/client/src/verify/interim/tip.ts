@@ -6,6 +6,7 @@
  */
 import { equalBytes } from '@cipherlog/core'
 import { CompactRange } from '@cipherlog/merkle/tree'
+import { leafHash } from '@cipherlog/merkle/verify'
 import type { Connection } from '../../transport/connection.ts'
 import { checkExtends, type KnownTree } from '../consistency.ts'
 
@@ -38,6 +39,12 @@ export class Tip {
     return this.#tree !== undefined && this.#tree.treeSize > head.treeSize ? this.#tree : head
   }
 
+  /** The size of an accepted checkpoint whose extension has this record at this leaf; undefined if none is kept. */
+  sizeWith(leaf: number, record: Uint8Array): number | undefined {
+    const kept = this.#verified.findLast((each) => each.from <= leaf && leaf < endOf(each))
+    return kept && equalBytes(hashAt(kept.hashes, leaf - kept.from), leafHash(record)) ? endOf(kept) : undefined
+  }
+
   /**
    * Checks that a checkpoint is of the same tree as all earlier ones, and remembers it.
    * @throws as {@link checkExtends}.
@@ -64,6 +71,7 @@ export class Tip {
   }
 }
 
+const hashAt = (bytes: Uint8Array, i: number) => bytes.subarray(i * hashBytes, (i + 1) * hashBytes)
 const endOf = ({ from, hashes }: Extension): number => from + hashes.length / hashBytes
 const covers = (extension: Extension, { treeSize }: KnownTree): boolean =>
   extension.from <= treeSize && treeSize <= endOf(extension)
@@ -75,7 +83,6 @@ function joins(extension: Extension, known: KnownTree, offered: KnownTree): bool
 
 /** @param trees - in ascending order, all covered. */
 function leadsTo({ from, peaks, hashes }: Extension, trees: readonly KnownTree[]): boolean {
-  const hashAt = (bytes: Uint8Array, i: number) => bytes.subarray(i * hashBytes, (i + 1) * hashBytes)
   const count = from.toString(2).replaceAll('0', '').length
   if (peaks.length !== count * hashBytes) return false
   const range = CompactRange.fromPeaks(
