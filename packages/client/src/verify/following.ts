@@ -4,12 +4,16 @@
  */
 import { errorCode, sleep, toHex, type TimedClock } from '@cipherlog/core'
 import { withDeadline, type CallOptions } from '../model/deadline.ts'
+import { noResult } from '../model/errors.ts'
+import type { Directory } from './directory.ts'
 import type { LogId, LogView } from './log-view.ts'
 import type { OpenLog } from './logs.ts'
 import { newestBatchRecord } from './stored-command.ts'
 
 /** Time to wait for a group to sync. It usually takes about a second. */
 const syncMsMax = 10_000
+/** The directory grows with the groups, so all of them share one request for it in this time. */
+const directoryMs = 1_000
 
 export interface FollowingGroup {
   /** 32 hex digits. */
@@ -36,13 +40,20 @@ export async function* groupsSynced(
   const end = clock.monotonic() + timeoutMs
   const known = new Set<string>()
   const awaited = new Map<string, Promise<FollowingGroup & { readonly hasEnded: boolean }>>()
+  let shared: { readonly directory: Promise<Directory | undefined>; readonly until: number } | undefined
+  const hasLogEnded = async (log: LogId): Promise<boolean> => {
+    const now = clock.monotonic()
+    if (shared === undefined || now >= shared.until)
+      shared = { directory: view.logs.renew().catch(noResult), until: now + directoryMs }
+    return (await shared.directory)?.of(log)?.successors !== undefined
+  }
   const wait = async (entry: LogId, group: string) => {
     const options = { timeoutMs: Math.max(1, end - clock.monotonic()), signal }
     try {
       return {
         group,
         ...(await withDeadline(clock, options, async (left) =>
-          untilSynced(await view.logs.of(entry), number, clock, left!.signal),
+          untilSynced(await view.logs.of(entry), number, hasLogEnded, clock, left!.signal),
         )),
       }
     } catch (error) {
@@ -50,21 +61,30 @@ export async function* groupsSynced(
       return { group, follows: false, hasEnded: false }
     }
   }
-  for (;;) {
+  const waitForNewGroups = async (): Promise<void> => {
     for (const serving of await view.logs.groupsOf(namespace)) {
       const group = toHex(serving.group)
       if (!known.has(group)) awaited.set(group, wait(serving, group))
       known.add(group)
     }
-    if (awaited.size === 0) return
+  }
+  await waitForNewGroups()
+  while (awaited.size > 0) {
     const { hasEnded, ...answer } = await Promise.race(awaited.values())
     awaited.delete(answer.group)
-    // The successors of an ended group are asked instead.
     if (!hasEnded) yield answer
+    // The successors of an ended group are asked instead.
+    if (hasEnded || awaited.size === 0) await waitForNewGroups()
   }
 }
 
-async function untilSynced({ view, replicas }: OpenLog, number: number, clock: TimedClock, signal: AbortSignal) {
+async function untilSynced(
+  { view, replicas }: OpenLog,
+  number: number,
+  hasEnded: (log: LogId) => Promise<boolean>,
+  clock: TimedClock,
+  signal: AbortSignal,
+) {
   for (let attempt = 0; ; attempt++) {
     const known = await replicas.read(async (connection, address) => {
       const { registryHead } = await newestBatchRecord(connection, view)
@@ -73,7 +93,7 @@ async function untilSynced({ view, replicas }: OpenLog, number: number, clock: T
       return registryHead.number
     })
     if (known >= number) return { follows: true, hasEnded: false }
-    if (await view.logs.hasEnded(view)) return { follows: false, hasEnded: true }
+    if (await hasEnded(view)) return { follows: false, hasEnded: true }
     signal.throwIfAborted()
     await sleep(clock, replicas.backoff(attempt))
   }
