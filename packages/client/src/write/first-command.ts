@@ -3,7 +3,8 @@
  *
  * A log rejects a key that it knows, so asking it first only saves work. But a key applies to a whole namespace, and a
  * group knows only the keys that were used in it or in its predecessors. So the other groups of the namespace must be
- * asked. Under a rule the answer must also be known first, because a repetition may not be provable, and is then never sent.
+ * asked. A claim cannot replace that, because it may expire days before the key (docs/reference/protocol.md "Claims").
+ * Under a rule the answer must also be known first, because a repetition may not be provable, and is then never sent.
  */
 import { CipherlogError, decode } from '@cipherlog/core'
 import { commandArguments, verdicts } from '@cipherlog/format'
@@ -44,18 +45,18 @@ async function askLogs(context: DoneContext, write: KeyedWrite): Promise<FirstCo
   const { namespace, key } = write.target
   const own = await logs.find(() => routingKeyOf(namespace, key))
   // Commands without a stored key all go to one group. A claim finds the appends of partitions in other groups.
+  const hasOthers = async () => key !== undefined && logs.areMany && (await logs.groupsOf(namespace)).length > 1
+  if (!write.askFirst && !(await hasOthers())) return undefined
+  const logDecides = !write.isRefused && !hasRule(current.registry.namespace(namespace))
+  const asked = firstIn(own, context, write)
+  const inOwn = await (logDecides ? asked.catch(unlessLogDecides) : asked)
+  if (inOwn?.same === true) return inOwn
   const others = key === undefined ? [] : (await logs.newestOf(namespace)).filter((log) => log !== own)
-  if (others.length === 0 && !write.askFirst) return undefined
   // A group that has not synced the newest name key may still accept the command of an older client.
   const since = current.registry.nameKeys.at(-1)?.eventNumber
-  const logDecides = !write.isRefused && !hasRule(current.registry.namespace(namespace))
-  const inOwn = firstIn(own, context, write)
-  const found = await Promise.all([
-    logDecides ? inOwn.catch(unlessLogDecides) : inOwn,
-    ...others.map((log) => firstIn(log, context, write, since)),
-  ])
+  const found = [inOwn, ...(await Promise.all(others.map((log) => firstIn(log, context, write, since))))]
   const same = found.find((first) => first?.same === true)
-  if (same !== undefined || (logDecides && found[0] !== undefined)) return same
+  if (same !== undefined || (logDecides && inOwn !== undefined)) return same
   const position = found.find((first) => first !== undefined)?.done.position
   if (position !== undefined) throw new RejectedError(verdicts.repeated, position, position)
   return undefined

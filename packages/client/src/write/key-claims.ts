@@ -75,7 +75,7 @@ async function needsClaim({ view, contexts }: Writer, { target, deadline }: Clai
   const { logs, current } = view
   if (target.key === undefined && target.op !== appendOperation) return false
   if (!logs.areMany || current.registry.rulesVersion < claimsSince) return false
-  const groups = await contexts.beforeSending(deadline, () => logs.unlessEnded(() => logs.newestOf(target.namespace)))
+  const groups = await contexts.beforeSending(deadline, () => logs.groupsOf(target.namespace))
   return groups.length > 1
 }
 

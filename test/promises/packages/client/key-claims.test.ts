@@ -200,3 +200,17 @@ test('a namespace within one group needs no claims on idempotency keys', async (
   const bundles = testLog.proposals(entryKinds.commandBundle)
   expect(bundles.flatMap(({ signed }) => openSent(signed).heads.map(({ op }) => op))).toEqual(['envelope', 'put'])
 })
+
+test('a key holds for eight days after its write, although its claim has expired', async () => {
+  const { testLog, connect, names, synced, operator } = await started()
+  const putAfter = async (days: number, name: string, options = {}) => {
+    testLog.clock.time += days * 24 * 3600_000
+    await synced(() => operator.addClient({ grants: [{ namespaces: 'other', operations: ['put'] }] }))
+    return (await connect()).kv('jobs').put(name, 1, { idempotencyKey, ...options })
+  }
+  await (await connect()).kv('jobs').put('a', 0)
+  await expect(putAfter(0, 'a', { ifAbsent: true })).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
+  await putAfter(7, 'a')
+  await expect(putAfter(2, 'x')).rejects.toMatchObject(repeated)
+  expect(await names()).toEqual(['a'])
+})
