@@ -2,6 +2,8 @@
  * Finds the logs of a cluster, by routing key or by id. In a cluster with one log the result is always the root log,
  * and no replica is asked.
  *
+ * A client that uses few groups fetches only their part of the directory. Once it needs more, it always fetches all of it.
+ *
  * Invariant: a routing key is looked up in a directory that is as fresh as the registry must be for sealing. Otherwise
  * nodes that have left a group could sign for it forever.
  */
@@ -29,6 +31,9 @@ import type { RegistryView, RegistryViewOptions } from './registry-view.ts'
 import { checkGroupsKept } from './restore-losses.ts'
 import { TrustedState } from './trusted-state.ts'
 
+/** Each further group costs a request for a larger part of the directory. Beyond this many, all of it is fetched. */
+const partKeysMax = 4
+
 /** A log and the replicas that have it. */
 export interface OpenLog {
   readonly view: LogView
@@ -47,6 +52,8 @@ export class Logs {
   readonly root: OpenLog
   readonly #options: LogsOptions
   #directory: Directory | undefined
+  /** A routing key of each group in use. Undefined once the whole directory is needed. */
+  #partKeys: readonly Uint8Array[] | undefined = []
   #renewing: Promise<Directory> | undefined
   /** Logs whose trusted state is loaded, by group id in hex. Their replicas may not have been contacted yet. */
   readonly #known = new Map<string, Promise<GroupLog>>()
@@ -83,19 +90,32 @@ export class Logs {
     if (!this.areMany) return this.root
     const directory = this.#directory
     if (directory === undefined || !this.#isFresh(directory)) return undefined
-    return this.#opened.get(toHex(directory.at(routingKey()).group))
+    const entry = directory.find(routingKey())
+    return entry && this.#opened.get(toHex(entry.group))
   }
 
   /** As {@link Logs.at}, but asks replicas where necessary. */
   async find(routingKey: () => Uint8Array): Promise<OpenLog> {
     const known = this.at(routingKey)
     if (known !== undefined) return known
-    return this.#open((await this.#freshDirectory()).at(routingKey()))
+    const key = routingKey()
+    let directory = this.#directory !== undefined && this.#isFresh(this.#directory) ? this.#directory : undefined
+    while (directory === undefined || (!directory.isWhole && directory.find(key) === undefined)) {
+      // A request in flight may bring the group too.
+      if (this.#renewing === undefined && this.#directory?.find(key) === undefined) this.#addToPart(key)
+      directory = await this.#renewPart()
+    }
+    return this.#open(directory.at(key))
+  }
+
+  #addToPart(routingKey: Uint8Array): void {
+    const keys = this.#partKeys?.filter((key) => !equalBytes(key, routingKey))
+    this.#partKeys = keys !== undefined && keys.length < partKeysMax ? [...keys, routingKey] : undefined
   }
 
   async #freshDirectory(): Promise<Directory> {
     const directory = this.#directory
-    return directory !== undefined && this.#isFresh(directory) ? directory : this.renew()
+    return directory?.isWhole === true && this.#isFresh(directory) ? directory : this.renew()
   }
 
   /**
@@ -109,6 +129,7 @@ export class Logs {
     prefix: Uint8Array = new Uint8Array(0),
   ): Promise<{ readonly log: OpenLog; readonly last?: Uint8Array }> {
     if (!this.areMany) return { log: this.root }
+    await this.#freshDirectory()
     const next = concatBytes(after, Uint8Array.of(0))
     let routingKey = routingKeyOf(namespace, compareBytes(next, prefix) < 0 ? prefix : next)
     let log = await this.find(() => routingKey)
@@ -160,7 +181,8 @@ export class Logs {
    */
   named(origin: string): LogId | undefined {
     const { view } = this.#options
-    return view.logAt(origin) ?? this.#directory?.entries.find((entry) => originOf(view, entry) === origin)
+    const entry = this.#directory?.withId(origin.split('/').at(-2) ?? '')
+    return view.logAt(origin) ?? (entry !== undefined && originOf(view, entry) === origin ? entry : undefined)
   }
 
   /**
@@ -203,6 +225,7 @@ export class Logs {
       const directory = this.#directory
       // The directory has no entry for a generation of the root log that a restore ended.
       const entry = equalBytes(log.group, this.root.view.group) ? directory?.entries[0] : directory?.of(log)
+      if (entry?.successors !== undefined && !directory!.isWhole) return read(await this.successorOf(entry))
       return read(await (entry === undefined ? this.of(log) : this.#open(directory!.successorOf(entry))))
     })
   }
@@ -225,7 +248,7 @@ export class Logs {
       } catch (error) {
         if (errorCode(error) !== logEnded) throw error
         const before = this.#directory
-        const directory = await this.newestDirectory()
+        const directory = await (before === undefined ? this.newestDirectory() : this.#renewPart())
         if (directory === undefined || (before !== undefined && sameGroups(before, directory))) {
           // The successors are there as soon as the root log has recorded the end.
           const pause = replicas.backoff(attempt)
@@ -252,7 +275,8 @@ export class Logs {
 
   /** Whether other logs have the data of this one now. False if no replica can say. */
   async hasEnded(log: LogId): Promise<boolean> {
-    return (await this.newestDirectory().catch(noResult))?.of(log)?.successors !== undefined
+    const renewed = this.#directory?.of(log) === undefined ? this.newestDirectory() : this.#renewPart()
+    return (await renewed.catch(noResult))?.of(log)?.successors !== undefined
   }
 
   /** The logs that now have the data of this one: the log itself, or its successors if it has ended. */
@@ -283,16 +307,29 @@ export class Logs {
     return isOne ? undefined : this.renew()
   }
 
-  /** Asks the root log for its newest directory. */
-  renew(): Promise<Directory> {
+  /** Asks the root log for its newest directory, with all entries. */
+  async renew(): Promise<Directory> {
+    this.#partKeys = undefined
+    const directory = await this.#renewPart()
+    // A request for a part was in flight.
+    return directory.isWhole ? directory : this.#renewPart()
+  }
+
+  /** Asks for the newest entries of all logs that this client knows, and of the groups that serve its routing keys. */
+  #renewPart(): Promise<Directory> {
     const { view, replicas } = this.#options
+    const { generation, trustPolicy } = view.current.policy
+    // A restore that the trust policy does not name may have lost leaves of any group.
+    if (generation > trustPolicy.generation) this.#partKeys = undefined
     this.#renewing ??= replicas
-      .read((connection) => Directory.fetch(connection, view))
+      .read((connection) => Directory.fetch(connection, view, this.#partKeys))
       .then(async (directory) => {
         // A handle belongs to one generation, so its first directory shows every restore of the cluster.
         if (this.#directory === undefined) {
           await checkGroupsKept(view.current.policy, directory.entries, (entry) => this.#trustedStateOf(entry))
         }
+        // Any group may be opened now, and later directories must have it.
+        if (directory.isWhole) this.#partKeys = undefined
         this.#directory = directory
         this.#ended = undefined
         this.#learnAddresses()
@@ -388,13 +425,13 @@ export class Logs {
       random,
       readMsMax,
       // The group may have moved. If the root log does not answer either, the waiting calls report their own errors.
-      onExhausted: () => void this.renew().catch(() => undefined),
+      onExhausted: () => void this.#renewPart().catch(() => undefined),
     })
     this.#replicasOfGroups.set(entry, replicas)
     const view: GroupView = new GroupView({
       root,
       directory: () => this.#directory!,
-      renew: () => this.renew(),
+      renew: () => this.#renewPart(),
       renewUntil: (holds) => this.#renewUntil(holds),
       openRoot: (note) => ofRoot.read((connection) => root.open(connection, note)),
       newest: () => replicas.read((connection) => acceptNewest(view, connection)),

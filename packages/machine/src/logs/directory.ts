@@ -6,8 +6,9 @@
  * and proofs are those of the newest batch record: a change of the open batch is seen by {@link Directory.present}
  * alone.
  */
-import { encode, equalBytes, invariant } from '@cipherlog/core'
-import { directoryRootAlgorithm, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
+import { encode, equalBytes, invariant, toHex } from '@cipherlog/core'
+import { directoryRootAlgorithm, entryProof, groupEntry, type EntryProof, type GroupEntry } from '@cipherlog/format'
+import { rangeContains } from '@cipherlog/registry'
 import { CellTree } from '../cells/cell-tree.ts'
 import { groupKeys, groupPrefixes } from '../state/state-keys.ts'
 import { decodeStored, type State } from '../state/state.ts'
@@ -44,6 +45,24 @@ export class Directory {
   prove(number: number): EntryProof | undefined {
     const entry = this.#encoded[number]
     return entry && { entry, entryCount: this.#tree.size, path: this.#tree.path(number) }
+  }
+
+  /**
+   * What a client needs for some routing keys: proofs of the groups that serve them, and of all logs that these succeed.
+   * It gets all entries instead if it names no key, or needs half of them anyway.
+   */
+  encodedFor(routingKeys: readonly Uint8Array[] = []): { entries: Uint8Array[]; entryProofs?: Uint8Array[] } {
+    const needed = new Map<string, number>()
+    // A successor always comes after its predecessors.
+    for (const entry of this.#entries.toReversed()) {
+      const isNeeded =
+        entry.successors?.some((next) => needed.has(toHex(next))) ??
+        routingKeys.some((key) => rangeContains(entry, key))
+      if (isNeeded) needed.set(toHex(entry.group), entry.number)
+    }
+    if (needed.size === 0 || 2 * needed.size >= this.#entries.length) return { entries: [...this.#encoded] }
+    const numbers = [...needed.values()].reverse()
+    return { entries: [], entryProofs: numbers.map((number) => encode(entryProof, this.prove(number)!)) }
   }
 
   /** All entries, including those of the open batch, by number. */

@@ -58,6 +58,10 @@ test('a replica lists its groups, or reports that it cannot run groups', async (
   }
   Object.assign(node, { groups: () => Promise.resolve(answer) })
   expect(await client.getGroups({})).toMatchObject(answer)
+  Object.assign(node, { groups: (entryProofs: Uint8Array[]) => Promise.resolve({ ...answer, entryProofs }) })
+  const routingKeys = Array.from({ length: 16 }, (_, i) => utf8(`key ${i}`))
+  expect(await client.getGroups({ routingKeys })).toMatchObject({ entryProofs: routingKeys })
+  expect(await codeOf(client.getGroups({ routingKeys: [...routingKeys, utf8('more')] }))).toBe('ERR_REQUEST_INVALID')
   expect(await codeOf(client.getSession({ client: new Uint8Array(16), ended: new Uint8Array(9) }))).toBe(
     'ERR_REQUEST_INVALID',
   )

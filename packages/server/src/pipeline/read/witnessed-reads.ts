@@ -39,7 +39,7 @@ export class WitnessedReads {
     const reads = new Reads(log, { publisher: this.checkpoint, note: () => trail.witnessed() })
     this.answers = {
       checkpoint: () => ask(() => reads.checkpoint()),
-      groups: async () => ({ ...(await ask(() => reads.groups())), nodes: nodes() }),
+      groups: async (routingKeys) => ({ ...(await ask(() => reads.groups(routingKeys))), nodes: nodes() }),
       receipt: (...asked) => ask(() => reads.receipt(...asked)),
       value: (query) => ask(() => reads.value(query)),
       values: (query) => ask(() => reads.many.values(query)),
