@@ -28,6 +28,8 @@ jobs:
           - bench
           - mutants
           - simulations
+          - large-cluster
+          - million-entries
           - model
           - model-processes
           - native

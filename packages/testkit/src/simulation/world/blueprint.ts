@@ -115,11 +115,17 @@ const made = new Map<string, Promise<Blueprint>>()
 /**
  * The blueprint of a cluster of `size` replicas that begins under these rules.
  * @param manyLogs - the cluster will get many logs, and clients will run transactions.
+ * @param snapshotLeaves - the leaves between two snapshots.
  */
-export function blueprintOf(size: number, rulesVersion: number, manyLogs = false): Promise<Blueprint> {
-  const key = `${size} ${rulesVersion} ${manyLogs}`
+export function blueprintOf(
+  size: number,
+  rulesVersion: number,
+  manyLogs = false,
+  snapshotLeaves = snapshotEveryLeaves[manyLogs ? 'manyLogs' : 'oneLog'],
+): Promise<Blueprint> {
+  const key = `${size} ${rulesVersion} ${manyLogs} ${snapshotLeaves}`
   let blueprint = made.get(key)
-  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion, manyLogs)))
+  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion, manyLogs, snapshotLeaves)))
   return blueprint
 }
 
@@ -132,7 +138,12 @@ async function openFirstSum(random: Random): Promise<void> {
   await openElgamal({ secretKey, ciphertext, max: 2n ** 24n })
 }
 
-async function makeBlueprint(size: number, rulesVersion: number, manyLogs: boolean): Promise<Blueprint> {
+async function makeBlueprint(
+  size: number,
+  rulesVersion: number,
+  manyLogs: boolean,
+  snapshotLeaves: number,
+): Promise<Blueprint> {
   const random = randomOf(new Prng(size))
   const names = Array.from({ length: size }, (_, i) => `r${i + 1}`)
   const nodeKeys = names.map((name) => nodeKeysOf(name))
@@ -145,7 +156,7 @@ async function makeBlueprint(size: number, rulesVersion: number, manyLogs: boole
     answerPossession: (claim) => possessionOf(nodeKeys[claim.index]!.answer, roles.answer, claim.cluster),
     operators: { threshold: 1, secretKeys: [operator.secretKey] },
     circuits: [{ id: circuit, r1cs: new Uint8Array(32).fill(1), verificationKey: trapdoor.verificationKey }],
-    limits: { snapshotEveryLeaves: snapshotEveryLeaves[manyLogs ? 'manyLogs' : 'oneLog'] },
+    limits: { snapshotEveryLeaves: snapshotLeaves },
     rulesVersion,
     clock,
   })

@@ -198,7 +198,12 @@ export class Fleet {
     old.lost = true
     this.#replaced.add(old.id)
     const name = `${old.name}x`
-    const replica = this.#make(name, nodeKeysOf(name, 1), presentSoftware, old.cached)
+    return this.add(name, nodeKeysOf(name, 1), old.cached)
+  }
+
+  /** Starts a replica with an empty disk, which waits until it is made a member. */
+  add(name: string, keys = nodeKeysOf(name), cached = true): SimulatedReplica {
+    const replica = this.#make(name, keys, presentSoftware, cached)
     this.replicas.push(replica)
     this.#byId.set(replica.id, replica)
     replica.start()

@@ -8,6 +8,8 @@ import { encodePeerFrameHead, PeerFrameReader } from '@cipherlog/format/peer-fra
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
 import {
   crossCheckTree,
+  NodeLoad,
+  NodePlacement,
   toRaftMessage,
   type GroupMember,
   type GroupMemberOptions,
@@ -15,6 +17,7 @@ import {
   type MemberObserver,
   type NodeGroups,
   type NodePipeline,
+  type PlacementHeader,
   type RaftReplicator,
   type Replica,
   type ReplicaObserver,
@@ -64,6 +67,8 @@ export interface ReplicaWorld {
   readonly quiesceTicks: number
   /** See {@link SimulatedDisk.hasPageCache}. */
   readonly hasPageCache: boolean
+  /** Nodes run the placement driver, and have the {@link productionSettings} instead of limits that provoke rare paths. */
+  readonly asInProduction?: boolean
   /** All replicas, by peer id in hex. */
   readonly replicas: () => ReadonlyMap<string, SimulatedReplica>
   /** The replica stopped by itself. `error` is undefined if it does not start. */
@@ -95,6 +100,7 @@ const logBytesMax = 64 * 1024
 const retainedEntriesMax = 10
 const retainedBytesMax = 8 * 1024
 const snapshotBytesPerSecond = 1024 * 1024
+const productionSettings = { logBytesMax: 256 * 1024 * 1024, groupQuiesceTicks: 50 }
 const ignore = (): void => {}
 const observer: ReplicaObserver = {
   refused: ignore,
@@ -112,6 +118,7 @@ interface Running {
   readonly member: GroupMember
   readonly groups: NodeGroups
   readonly router: GroupRouter
+  readonly placement: NodePlacement | undefined
   /** The newest rules that each peer has claimed to support. */
   readonly claimedRules: Map<string, number>
 }
@@ -244,7 +251,7 @@ export class SimulatedReplica {
   }
 
   async #boot(process: SimulatedProcess): Promise<void> {
-    const { scheduler, blueprint, tickMs, checkers, counts } = this.#world
+    const { scheduler, blueprint, tickMs, checkers, asInProduction = false, counts } = this.#world
     const { keys, disk, name, software } = this
     const identity = { cluster: blueprint.cluster, peerId: keys.peerId }
     const clock = scheduler.clockOf(process, () => this.clockErrorMs)
@@ -282,13 +289,17 @@ export class SimulatedReplica {
         connected: (peerId) => this.#isLinkedTo(peerId),
       },
       clock,
-      logBytesMax: () => logBytesMax,
+      logBytesMax: () => (asInProduction ? productionSettings.logBytesMax : logBytesMax),
     })
     const { root, groups, router } = node
     this.#watchApplied(root.replicator, group0)
-    this.#running = { process, node, member: root, groups, router, claimedRules: shared.claimedRules }
+    const placement = asInProduction ? this.#placementOf(groups, shared) : undefined
+    this.#running = { process, node, member: root, groups, router, placement, claimedRules: shared.claimedRules }
     if (contents.group(group0).recovery !== undefined) this.#world.onRecovery(this)
-    every(clock, tickMs, () => groups.tick())
+    every(clock, tickMs, () => {
+      groups.tick()
+      placement?.tick()
+    })
     void node.start()
     for (const other of this.#world.replicas().values()) {
       if (other === this || !other.isUp) continue
@@ -297,11 +308,28 @@ export class SimulatedReplica {
     }
   }
 
+  /** Work takes no virtual time and disks have no size, so the driver spreads groups and leaders by their number. */
+  #placementOf(groups: NodeGroups, { clock, fatal }: Shared): NodePlacement {
+    return new NodePlacement({
+      selfId: this.id,
+      groups,
+      send: (to, header) => void this.#sendFrame(to, header, []),
+      load: new NodeLoad({ clock, cpuMs: () => 0 }),
+      disk: { freeBytes: 2 ** 40, ofGroup: () => 0 },
+      clock,
+      logger: silentLogger,
+      observer: { planned: ignore, ordered: (kind) => this.#world.counts.add(`${kind} by the driver`) },
+      onFatal: fatal,
+    })
+  }
+
   async #optionsOf(
     { process, clock, wal, contents, claimedRules, fatal }: Shared,
     { group, folder, olderTrails }: MemberSource,
   ): Promise<GroupMemberOptions> {
-    const { blueprint, tickMs, leaseMs, quiesceTicks, counts } = this.#world
+    const { blueprint, tickMs, leaseMs, asInProduction = false, counts } = this.#world
+    const quiesceTicks =
+      asInProduction && group !== group0 ? productionSettings.groupQuiesceTicks : this.#world.quiesceTicks
     const checkers = this.#world.checkers.of(group)
     const { keys, software } = this
     const rulesOf = (peerId: string): number | undefined =>
@@ -467,7 +495,7 @@ export class SimulatedReplica {
 
   // Frames between replicas
 
-  #sendFrame(to: string, header: PeerMessage, bodies: readonly Uint8Array[]): boolean {
+  #sendFrame(to: string, header: PeerMessage | PlacementHeader, bodies: readonly Uint8Array[]): boolean {
     const target = this.#world.replicas().get(to)
     if (target === undefined || !this.#isLinkedTo(to)) return false
     const body = concatBytes(...bodies)
@@ -514,7 +542,8 @@ export class SimulatedReplica {
       }
     }
     for (const { header, bodies } of new PeerFrameReader().push(frame)) {
-      if (header.type !== 'unknown') running.groups.receive(from.id, header as PeerMessage, bodies)
+      if (header.type === 'nodeReport' || header.type === 'leadershipWish') running.placement?.receive(from.id, header)
+      else if (header.type !== 'unknown') running.groups.receive(from.id, header as PeerMessage, bodies)
     }
   }
 }
