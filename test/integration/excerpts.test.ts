@@ -53,8 +53,13 @@ async function connect(bundleCacheBytesMax = 8000): Promise<{ log: Cipherlog; re
   return { log: await world.connect({ identity: world.identity, dial, bundleCacheBytesMax }), replica }
 }
 
-const valuesOf = (entries: AsyncIterable<{ readonly value?: unknown }>) =>
-  Array.fromAsync(entries, ({ value }) => value)
+async function collect<T, U>(entries: AsyncIterable<T>, pick: (entry: T) => U): Promise<U[]> {
+  const all = []
+  for await (const entry of entries) all.push(pick(entry))
+  return all
+}
+
+const valuesOf = (entries: AsyncIterable<{ readonly value?: unknown }>) => collect(entries, ({ value }) => value)
 const formsOf = ({ values }: Replica): string[] => [
   ...new Set(values.map(({ leaf }) => (leaf.excerpt ? 'excerpt' : leaf.signed.length > 0 ? 'whole' : 'known'))),
 ]
@@ -102,7 +107,7 @@ test('a lookup in an index receives no large bundle again', async () => {
   })
   await write('busy', ['last'], 0)
   const { log, replica } = await connect(16_000)
-  const find = async () => (await Array.fromAsync(log.kv('cars').find('colour', 'red'), ({ name }) => name)).toSorted()
+  const find = async () => (await collect(log.kv('cars').find('colour', 'red'), ({ name }) => name)).toSorted()
   await find()
   expect(await formsWhenWarm(replica, find, names)).toContain('excerpt')
   expect(replica.values.filter(({ leaf }) => leaf.signed.length > 2000)).toEqual([])
@@ -111,7 +116,7 @@ test('a lookup in an index receives no large bundle again', async () => {
 test('a root still proves the other values of its bundle after an erasure', async () => {
   await write('people', names, 1)
   const { log, replica } = await connect()
-  const list = async () => (await Array.fromAsync(log.kv('people').list(), ({ name }) => name)).toSorted()
+  const list = async () => (await collect(log.kv('people').list(), ({ name }) => name)).toSorted()
   await formsWhenWarm(replica, list, names)
   await (await world.log.kv('people').erase(names[0]!)).receipt()
   expect(await list()).toEqual(names.slice(1))
