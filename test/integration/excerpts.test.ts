@@ -4,7 +4,8 @@ import type { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { eventually } from '@cipherlog/testkit/eventually'
 import { interceptedDial } from '../support/intercept.ts'
 import { createWorld, type World } from '../support/world.ts'
 
@@ -19,7 +20,7 @@ async function write(namespace: string, some: readonly string[], version: number
 }
 
 const published = (leaf: number) =>
-  vi.waitUntil(() => world.cluster.replicas[0]!.node!.replica.status().publishedSize > leaf, 30_000)
+  eventually(() => expect(world.cluster.replicas[0]!.node!.replica.status().publishedSize).toBeGreaterThan(leaf))
 
 beforeAll(async () => {
   world = await createWorld({ nodes: 1 })

@@ -14,7 +14,14 @@ test(
     const runs = [
       { nodes: 3, rules: 3, smallCaches: true, steps: tour },
       { nodes: 3, steps: operatorsTour },
-      { nodes: 1, steps: [{ op: 'keep', namespace: 'events', hours: 1, signsApart: true }] },
+      {
+        nodes: 1,
+        smallCaches: true,
+        steps: [
+          { op: 'fill', by: 'veteran', namespace: 'people' },
+          { op: 'keep', namespace: 'events', hours: 1, signsApart: true },
+        ],
+      },
     ]
     const results: Result[] = []
     await Promise.all(
