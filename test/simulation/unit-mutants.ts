@@ -49,7 +49,11 @@ const sdkMutants: readonly UnitMutant[] = [
   ),
   sdk(
     'prepare-without-receipt',
-    ['transactions/two-phase', '      await receipt()\n', ''],
+    [
+      'transactions/two-phase',
+      '      else await cancellable(deadline, (signal) => provenOutcomes(done, outcomes, signal))\n',
+      '',
+    ],
     twoPhase,
     'falsely claims to have prepared',
   ),

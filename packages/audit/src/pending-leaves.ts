@@ -18,7 +18,7 @@ export async function awaitPendingLeaves(trail: string): Promise<void> {
   const file = await readStart(resolve(trail, '..', interimHeadFile.name))
   const signed = file && decodeInterimHead(file.bytes)?.head.size
   if (file === undefined || signed === undefined) return
-  const msMax = publishMsMax - Math.max(0, Date.now() - file.mtimeMs)
+  const msMax = publishMsMax - Math.max(0, systemClock.now() - file.mtimeMs)
   await pollUntil(systemClock, { msMax, pollMs: 20 }, async () => {
     const note = (await readStart(join(trail, 'checkpoint')))?.bytes.toString()
     return note === undefined || !(Number(note.split('\n', 2)[1]) < signed)

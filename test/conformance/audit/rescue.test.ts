@@ -440,7 +440,7 @@ describe('a checkpoint without cosignatures', async () => {
       code('ERR_AUDIT_ROLLED_BACK'),
     ])
     const client = (head: object) => () =>
-      checkNothingLost({ origin: tail.origin, head: { number: 0, ...head } } as never, policy.groupStarts[0]!)
+      checkNothingLost({ origin: tail.origin, newest: { number: 0, ...head } } as never, policy.groupStarts[0]!)
     expect(client(seenBefore)).not.toThrow()
     expect(client(endOf(root))).toThrow(code('ERR_POLICY_RESTORED'))
     const cursor = (leaf: number) => locate(new RootLineage(policy, 1), `${tail.origin}#${leaf}.0`)

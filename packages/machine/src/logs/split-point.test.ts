@@ -66,6 +66,7 @@ test.each<[string, Record<string, number>, KeyRange, string, true | undefined]>(
   ['before an indexed namespace', { bikes: 9, ...cars, ships: 3 }, everything, 'cars', undefined],
   ['after its entries', { bikes: 3, ...cars, ships: 9 }, everything, 'ships', undefined],
   ['not in a namespace between the two', { ...cars, 'cars-old': 90, ships: 1 }, everything, 'ships', undefined],
+  ['in a larger namespace between the two', { ...cars, 'cars-old': 200, ships: 1 }, everything, 'cars-old', undefined],
   ['inside it, with a mark, if the group has nothing else', cars, everything, 'cars.indexes', true],
   [
     'in the middle once it is divided',

@@ -44,7 +44,7 @@ export async function findSplitPoint(
   const first = sample[0]
   if (first === undefined) return undefined
   const half = sample.length / 2
-  const indexed = indexedRanges(range, registry)
+  const indexed = indexedRanges(range, registry).filter((each) => isMostlyOwn(each, sample))
   const candidates = [
     ...sample.map((routingKey, before) => ({ at: alignSplitKey(routingKey, registry), before })),
     ...indexed.map(({ from }) => ({ at: from, before: sample.findIndex((key) => compareBytes(key, from) >= 0) })),
@@ -58,14 +58,28 @@ export async function findSplitPoint(
   return candidates[0] && { at: candidates[0].at, bytes, dividesIndex: true }
 }
 
+interface IndexedRange {
+  readonly from: Uint8Array
+  readonly to: Uint8Array
+  /** The keys of other namespaces that sort between the records and their entries, as `orders-log` does for `orders`. */
+  readonly between: readonly [from: Uint8Array, to: Uint8Array]
+}
+
+/** A small indexed namespace must not keep a large neighbour from being split. */
+function isMostlyOwn({ from, to, between }: IndexedRange, sample: readonly Uint8Array[]): boolean {
+  const count = (first: Uint8Array, end: Uint8Array): number =>
+    sample.filter((key) => compareBytes(first, key) <= 0 && compareBytes(key, end) < 0).length
+  return 2 * count(...between) <= count(from, to)
+}
+
 /** For each indexed namespace that is still whole in the range, the keys from its first record to its last entry. */
-function indexedRanges(range: KeyRange, registry: Namespaces): { from: Uint8Array; to: Uint8Array }[] {
+function indexedRanges(range: KeyRange, registry: Namespaces): IndexedRange[] {
   return registry.namespaces().flatMap(({ name }) => {
     const indexes = registry.indexesOf(name)
     if (indexes?.namespace !== name || indexes.definitions === undefined) return []
     // A routing key has a zero after its namespace.
     const [from, to] = [routingKeyOf(name), utf8(`${indexes.companion}\x01`)]
     const isWhole = compareBytes(range.from, from) <= 0 && (range.to === undefined || compareBytes(to, range.to) <= 0)
-    return isWhole ? [{ from, to }] : []
+    return isWhole ? [{ from, to, between: [utf8(`${name}\x01`), routingKeyOf(indexes.companion)] }] : []
   })
 }

@@ -75,7 +75,12 @@ export async function connectPeers(
     observer: placementObserver(metrics),
     onFatal: (error) => member.fail(error),
   })
-  observeGroups(metrics, { members: () => groups.members, load: context.load, disk: context.diskSpace })
+  observeGroups(metrics, {
+    selfId: context.selfId,
+    members: () => groups.members,
+    load: context.load,
+    disk: context.diskSpace,
+  })
   const backups = await BackupAge.open(join(context.config.dataDir, 'backups'))
   backups.observe(metrics.registry)
   const follower = await FollowLag.open(join(context.config.dataDir, 'followed'))

@@ -33,8 +33,8 @@ export class NewLeaves {
     this.#newest.set(connection, Math.max(leaf.leaf, this.#newest.get(connection) ?? 0))
     await Promise.resolve()
     const newest = Math.max(leaf.leaf, this.#newest.get(connection) ?? 0)
-    this.#newest.delete(connection)
     const asked = [...(this.#pending.get(connection)?.keys() ?? [])].find((each) => each >= leaf.leaf) ?? newest
+    if (asked >= newest) this.#newest.delete(connection)
     const proven = await this.#ask(connection, asked)
     return asked === leaf.leaf ? proven : (this.#fromTip(leaf) ?? this.#ask(connection, leaf.leaf))
   }

@@ -1,7 +1,7 @@
 /**
  * Fills the series of groups at each scrape.
  *
- * Invariant: only a group that serves and runs on this node has series, so splits, merges and moves leave none behind.
+ * Invariant: only a group that serves and belongs on this node has series, so splits, merges and moves leave none behind.
  */
 import { toHex } from '@cipherlog/core'
 import type { Counter, Gauge } from 'prom-client'
@@ -11,13 +11,21 @@ import type { DiskUse } from '../../pipeline/placement/own-report.ts'
 import type { Metrics } from './metrics.ts'
 
 interface GroupSources {
+  readonly selfId: string
   /** The members of this node, that of the root log first. */
   readonly members: () => readonly GroupMember[]
   readonly load: NodeLoad
   readonly disk: DiskUse
 }
 
-export function observeGroups(metrics: Metrics, { members, load, disk }: GroupSources): void {
+export function observeGroups(metrics: Metrics, { selfId, members, load, disk }: GroupSources): void {
+  const assigned = (): string[] =>
+    (members()[0]?.ledger.directory?.entries ?? [])
+      .filter(
+        (entry) =>
+          entry.successors === undefined && entry.members.members.some(({ peerId }) => toHex(peerId) === selfId),
+      )
+      .map(({ group }) => toHex(group))
   const observe = (
     metric: Gauge<'group'> | Counter<'group'>,
     read: (member: GroupMember, group: string) => number,
@@ -26,6 +34,8 @@ export function observeGroups(metrics: Metrics, { members, load, disk }: GroupSo
     Object.assign(metric, {
       collect() {
         metric.reset()
+        // A group that should run here and is damaged must still raise an alert.
+        if (metric === metrics.groupHasLeader) for (const group of assigned()) metric.inc({ group }, 0)
         for (const member of members().slice(1)) {
           if (member.ledger.hasEnded) continue
           const group = toHex(member.ledger.group)
