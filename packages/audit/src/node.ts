@@ -4,7 +4,7 @@ import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
 import { packTableBytes, tableUpTo } from './packs.ts'
-import { awaitPendingLeaves } from './pending-leaves.ts'
+import { awaitPendingLeaves } from './running-node/pending-leaves.ts'
 import { sourceError, type TrailFile, type TrailSource } from './trail-source.ts'
 
 /** Largest number of files that are listed. A trail of 100 million leaves has fewer. */

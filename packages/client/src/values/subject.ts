@@ -200,12 +200,12 @@ async function eraseInLog(
 }
 
 /**
- * Under rules 3 an erasure takes effect when its batch ends, and covers the writes up to there. A published receipt
+ * Under rules 3 an erasure takes effect when its batch ends, and covers the writes up to there. The receipt of an erasure
  * proves that end.
  */
 async function untilBatchesEnd(done: readonly Done[], options: CallOptions): Promise<void> {
   const lastOfLog = new Map(done.map((each) => [parsePosition(each.position).origin, each]))
-  await Promise.all([...lastOfLog.values()].map((each) => each.receipt({ ...options, published: true })))
+  await Promise.all([...lastOfLog.values()].map((each) => each.receipt(options)))
 }
 
 /** One namespace of each keyset for sealed values. An application's own machine keeps its records. */
