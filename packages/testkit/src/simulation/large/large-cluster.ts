@@ -3,7 +3,7 @@
  * work is counted under an even load. Then the zone of the root log's leader loses power for good, while clients write. Every
  * group must keep its values and serve, and the placement driver must replace the lost members.
  */
-import { invariant, toHex } from '@cipherlog/core'
+import { every, invariant, toHex } from '@cipherlog/core'
 import type { WatchEntry } from '@cipherlog/client'
 import { blindName } from '@cipherlog/crypto/seal'
 import type { GroupEntry } from '@cipherlog/format'
@@ -41,6 +41,8 @@ export interface LargeClusterResult {
 }
 
 const pollMs = 500
+/** The growth takes most of a run, so it reports its progress. */
+const reportMs = 5_000
 const stepMsMax = 300_000
 /** The load whose work is counted: this many puts and gets for each group. */
 const measuredRounds = 5
@@ -117,7 +119,11 @@ class LargeCluster {
     const fleet = this.#fleet
     for (const replica of fleet.replicas) replica.start()
     const operator = this.#client('operator')
+    const stopReports = every(this.#scheduler.clockOf(operator.process), reportMs, () =>
+      this.#options.onStep?.(`${fleet.replicas.length} nodes, ${this.#serving.length} groups`, this.#scheduler.now),
+    )
     await this.#step('growth', operator, () => new Growth(this.#world, fleet, operator).growTo(nodes, groups))
+    stopReports()
     await this.#untilDriverRests()
     invariant(this.#serving.length === groups, 'The cluster has another number of groups.', {
       groups: this.#serving.length,

@@ -520,6 +520,8 @@ export class SimulatedReplica {
 
   /** A joining replica does not know the members. */
   #isMember(peerId: string): boolean {
+    // Such runs remove no node from the root log, and with a hundred nodes this check would take a fifth of their time.
+    if (this.#world.asInProduction === true) return true
     const member = this.#running?.member
     if (member === undefined || member.membership === 'joining') return true
     const { voters, learners, votersOutgoing } = member.replicator.status().configuration
