@@ -4,13 +4,16 @@ import type { GroupInfo } from '@cipherlog/client/operator'
 import { compareBytes, equalBytes, fromHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { namespace, type SealedCluster } from '../sealed.ts'
+import { checkout, type Software } from '../size/software.ts'
+
+type Cluster = Pick<SealedCluster, 'log' | 'profile'> & { readonly software?: Software }
 
 /** Far more than a group takes to end and its successors to begin. */
 const changeMsMax = 300_000
 const pollMs = 50
 
 /** The groups that serve data now. */
-export async function servingGroups({ log, software }: SealedCluster): Promise<GroupInfo[]> {
+export async function servingGroups({ log, software = checkout }: Cluster): Promise<GroupInfo[]> {
   return (await software.operator.listGroups(log)).filter(({ successors }) => successors.length === 0)
 }
 
@@ -18,10 +21,10 @@ export async function servingGroups({ log, software }: SealedCluster): Promise<G
  * Enables groups, and splits them until there are `count`, a power of two up to 256. Names are hashes, so each group
  * gets an equal share.
  */
-export async function haveGroups(cluster: SealedCluster, count: number): Promise<void> {
+export async function haveGroups(cluster: Cluster, count: number): Promise<void> {
   const { log } = cluster
   if ((await servingGroups(cluster)).length === 0) {
-    await new cluster.software.operator.Operator(log).enableGroups()
+    await new (cluster.software ?? checkout).operator.Operator(log).enableGroups()
     await (await log.kv(namespace).put('first', null)).receipt()
   }
   for (let half = 128; ; half /= 2) {
@@ -32,14 +35,14 @@ export async function haveGroups(cluster: SealedCluster, count: number): Promise
 }
 
 /** The first name whose hash begins with a byte. The version of the name key precedes the hash. */
-export function placeAt({ log }: SealedCluster, byte: number): Uint8Array {
+export function placeAt({ log }: Cluster, byte: number): Uint8Array {
   return routingKeyOf(namespace, Uint8Array.of(log.keyring.nameKey(log.cluster)!.version, byte))
 }
 
 /** Resolves once the directory has all halves. A routing key at which a group already begins is skipped. */
-export async function splitAt(cluster: SealedCluster, places: readonly Uint8Array[]): Promise<void> {
+export async function splitAt(cluster: Cluster, places: readonly Uint8Array[]): Promise<void> {
   const groups = await servingGroups(cluster)
-  const admin = await cluster.software.cluster.openAdmin(cluster.profile.directory, cluster.log)
+  const admin = await (cluster.software ?? checkout).cluster.openAdmin(cluster.profile.directory, cluster.log)
   try {
     for (const place of places) {
       if (groups.some(({ from }) => equalBytes(from, place))) continue
@@ -53,9 +56,9 @@ export async function splitAt(cluster: SealedCluster, places: readonly Uint8Arra
 }
 
 /** Merges the cluster's only two groups. Resolves once the new one has a leader. */
-export async function mergeAll(cluster: SealedCluster): Promise<void> {
+export async function mergeAll(cluster: Cluster): Promise<void> {
   const [left, right] = await servingGroups(cluster)
-  const admin = await cluster.software.cluster.openAdmin(cluster.profile.directory, cluster.log)
+  const admin = await (cluster.software ?? checkout).cluster.openAdmin(cluster.profile.directory, cluster.log)
   try {
     await admin.mergeGroups(fromHex(left!.group), fromHex(right!.group))
   } finally {
@@ -65,10 +68,7 @@ export async function mergeAll(cluster: SealedCluster): Promise<void> {
 }
 
 /** Waits until the groups are as they were ordered, and each has a leader. */
-export async function untilServing(
-  cluster: SealedCluster,
-  isDone: (groups: readonly GroupInfo[]) => boolean,
-): Promise<void> {
+export async function untilServing(cluster: Cluster, isDone: (groups: readonly GroupInfo[]) => boolean): Promise<void> {
   const deadline = performance.now() + changeMsMax
   for (;;) {
     const groups = await servingGroups(cluster)
