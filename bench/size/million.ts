@@ -12,7 +12,7 @@ import { Deployment, loadSoftware, type Software } from './software.ts'
 
 const [namespace, valueBytes, pageRecords] = ['records', 100, 256]
 /** A prime that scatters the order of writing over the names. */
-const writingStride = 1_000_003
+const writingStride = 7_368_787
 /** A client that reads one of so many records, in the order of writing, meets nearly every bundle. */
 const warmingStride = 16
 
@@ -58,7 +58,7 @@ export const million: Bench = {
     for (const workload of (choices.only ?? Object.keys(workloads)).map((name) => workloads[name]!)) {
       say(workload.title)
       const ms = quick ? 200 : 700
-      for (const side of sides) await side.measure(workload, 2 * ms)
+      for (const side of sides) await side.measure(workload, quick ? ms : 5000)
       const results = new Map(sides.map((side) => [side, [] as Slice[]]))
       const turns = [...results].map(
         ([side, slices]) =>

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
+import { closedLoop } from '../closed-loop.ts'
 import { cpuSecondsOf } from '../cpu.ts'
 import { haveGroups } from '../groups/group-cluster.ts'
 import { measured, median, ratio, type Cell } from '../report.ts'
@@ -37,6 +38,10 @@ async function compare(context: BenchContext, versions: readonly Software[], gro
     const folder = join(context.folder, `${software.name}-${groups}`)
     clusters.push(await SealedCluster.create(folder, context, { replicas: 3, software }))
     if (groups > 0) await haveGroups(clusters.at(-1)!, groups)
+    // The rounds have too few calls for the nodes to compile their code.
+    const kv = clusters.at(-1)!.log.kv(namespace)
+    const warmUp = { callers: 1, ms: context.quick ? 100 : 12_000, callsMax: Infinity }
+    await closedLoop(warmUp, async (i) => void (await (await kv.put('new', i)).receipt()))
   }
   const times = clusters.map((): number[][] => [])
   for (let round = context.quick ? 1 : 0; round <= context.rounds; round++) {

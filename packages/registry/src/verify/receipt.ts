@@ -78,18 +78,23 @@ export function verifyReceipt(parts: {
 
 /**
  * Verifies a receipt once for all commands of its leaf, as {@link verifyReceipt} does.
+ * @param opened - returns the view of a policy chain that the caller has verified under this trust policy.
  * @returns a function that reads one command, or the leaf if none is named.
  */
-export function openReceipt(parts: {
-  readonly receipt: Uint8Array
-  readonly trustPolicy: TrustPolicy
-  readonly bundle?: Uint8Array
-}): (command?: number) => VerifiedReceipt {
+export function openReceipt(
+  parts: {
+    readonly receipt: Uint8Array
+    readonly trustPolicy: TrustPolicy
+    readonly bundle?: Uint8Array
+  },
+  opened?: (chain: Uint8Array) => PolicyView | undefined,
+): (command?: number) => VerifiedReceipt {
   const bytes = ownCopy(parts.receipt, receiptBytesMax, 'receipt')
-  if (isOfGroup(bytes)) return openGroupReceipt(decode(groupReceiptCodec, bytes), parts)
+  const open = (chain: Uint8Array) => opened?.(chain) ?? openPolicyChain(chain, parts.trustPolicy)
+  if (isOfGroup(bytes)) return openGroupReceipt(decode(groupReceiptCodec, bytes), parts, open)
   const receipt = decode(receiptCodec, bytes)
   const { index: leafIndex, proof, checkpoint: note } = parseTlogProof(receipt.tlogProof)
-  const policy = openPolicyChain(receipt.policyChain, parts.trustPolicy)
+  const policy = open(receipt.policyChain)
   const checkpoint = isEnd(policy, note) ? policy.verifyEnd(note) : policy.verifyCheckpoint(note)
   const next = policy.groupStarts.find(({ start }) => start.oldOrigin === checkpoint.origin)
   const { group } = parts.trustPolicy
@@ -118,8 +123,9 @@ function isOfGroup(bytes: Uint8Array): boolean {
 function openGroupReceipt(
   { leafRecord, tlogProof, entry: entryProof, rootBatchRecord, rootTlogProof, policyChain }: GroupReceipt,
   { trustPolicy, bundle }: { readonly trustPolicy: TrustPolicy; readonly bundle?: Uint8Array },
+  open: (chain: Uint8Array) => PolicyView,
 ): (command?: number) => VerifiedReceipt {
-  const policy = openPolicyChain(policyChain, trustPolicy)
+  const policy = open(policyChain)
   const { batchRecord } = openRootAttestation(policy, rootBatchRecord, rootTlogProof)
   const entry = openEntry(entryProof, batchRecord)
   const { index: leafIndex, proof, checkpoint: note } = parseTlogProof(tlogProof)
