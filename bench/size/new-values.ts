@@ -12,7 +12,7 @@ import { loadSoftware, type Software } from './software.ts'
 
 /** The calls of each kind in one round. */
 const calls = 10
-const idleMs = 20_000
+const [idleWindows, idleMs] = [9, 10_000]
 const kinds = ['get from the leader', 'get from the slower follower', 'put with receipt']
 
 export const newValues: Bench = {
@@ -66,11 +66,14 @@ async function compare(context: BenchContext, versions: readonly Software[], gro
 }
 
 async function idleCpuMs({ pids }: SealedCluster): Promise<number[]> {
-  // The nodes first publish, and collect their garbage.
-  await sleep(idleMs / 2)
-  const before = await cpuSecondsOf(pids)
-  await sleep(idleMs)
-  return [(((await cpuSecondsOf(pids)) - before) * 1e6) / idleMs]
+  // In the first windows the nodes still index their leaves and collect their garbage.
+  const windows: number[] = []
+  while (windows.length < idleWindows) {
+    const before = await cpuSecondsOf(pids)
+    await sleep(idleMs)
+    windows.push((((await cpuSecondsOf(pids)) - before) * 1e6) / idleMs)
+  }
+  return windows
 }
 
 /** @returns a time for each of {@link kinds}. */

@@ -47,19 +47,28 @@ test('requests of GetValuesStream read and write as the generated code does', ()
       }),
     ),
     leaves: optional(fc.array(fc.maxSafeNat())),
+    receipt: optional(
+      fc.record({
+        leaf: fc.maxSafeNat(),
+        waitMs: uint32,
+        knownSize: fc.maxSafeNat().map((size) => size || 1),
+        bare: fc.boolean(),
+      }),
+    ),
     reader: optional(fc.record({ client: bytes, time: fc.maxSafeNat(), replica: optional(bytes), signature: bytes })),
     group: optional(text),
     traceparent: optional(text),
   })
   fc.assert(
     fc.property(uint64, requests, (tag, request) => {
-      const { query, list, leaves, reader, group, traceparent } = request
+      const { query, list, leaves, receipt, reader, group, traceparent } = request
       const signed = reader && { ...reader, time: BigInt(reader.time) }
       const init = {
         tag,
         query: query && { ...query, reader: signed },
         list: list && { ...list, reader: signed },
         confirmLeaves: leaves && { leaves: leaves.map(BigInt) },
+        receipt: receipt && { ...receipt, leaf: BigInt(receipt.leaf), knownSize: BigInt(receipt.knownSize) },
         group,
         traceparent,
       }
@@ -95,6 +104,9 @@ test('responses of GetValuesStream read and write as the generated code does', (
       .record({ found: optional(found), next: bytes, appliedLeafCount: uint64 })
       .map((value) => ({ case: 'page' as const, value })),
     bytes.map((confirmation) => ({ case: 'confirmedLeaves' as const, value: { confirmation } })),
+    fc
+      .record({ receipt: bytes, record: bytes, tlogProof: text, peaks: bytes, hashes: bytes, interim: fc.boolean() })
+      .map((value) => ({ case: 'receipt' as const, value })),
     text.map((message) => ({ case: 'error' as const, value: toErrorDetail(new RefusedError('ERR_BUSY', message)) })),
   )
   fc.assert(

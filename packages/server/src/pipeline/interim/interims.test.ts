@@ -124,6 +124,15 @@ test('one round serves all who wait, a write alone causes none, and the files fo
   for (const { replica } of benches) expect(await replica.published(leaves[2]! + 1, 30_000)).toBe(true)
 })
 
+test('a follower gets a round for a leaf whose signatures it has dropped since', async () => {
+  withoutMarks()
+  const [first, second] = benches.filter((bench) => bench !== leader)
+  const leaf = await put()
+  await ask(first!, leaf)
+  for (let round = 0; round < 6; round++) await ask(leader, await put())
+  expect((await ask(second!, leaf)).interim).toBe(true)
+})
+
 test('no replica signs before its head is durable', async () => {
   withoutMarks()
   const disk = Promise.withResolvers<void>()

@@ -30,6 +30,15 @@ describe('crossCheckTree()', () => {
     expect(() => crossCheckTree(treeOf(size))).not.toThrow()
   })
 
+  it('agrees with a tail at each size while it grows, although it remembers its blocks', () => {
+    const [range, tail] = [new CompactRange(), [] as Uint8Array[]]
+    for (const leaf of treeOf(255).tail) {
+      range.append(leaf)
+      const tree = { size: tail.push(leaf), tail, tailRoot: range.tailRoot(), completedTiles: [] }
+      expect(() => crossCheckTree(tree)).not.toThrow()
+    }
+  })
+
   it.each([
     ['a leaf of the tail differs', { tail: treeOf(299).tail.concat(opaque('other', 32)) }],
     ['the tail misses a leaf', { tail: treeOf(300).tail.slice(1) }],
