@@ -107,10 +107,9 @@ export class DiskSpaceMonitor implements DiskUse {
     const { bytes, until } = this.#groupSizes.get(group) ?? { bytes: 0, until: -Infinity }
     if (clock.monotonic() >= until) {
       this.#groupSizes.set(group, { bytes, until: Infinity })
-      void bytesIn(groupFolders(join(directory, 'groups')).groupFolder(group))
-        // A folder that is gone takes no space.
-        .catch(() => 0)
-        .then((found) => this.#groupSizes.set(group, { bytes: found, until: clock.monotonic() + measureGroupEveryMs }))
+      void bytesIn(groupFolders(join(directory, 'groups')).groupFolder(group)).then((found) =>
+        this.#groupSizes.set(group, { bytes: found, until: clock.monotonic() + measureGroupEveryMs }),
+      )
     }
     return bytes
   }
@@ -205,10 +204,11 @@ async function spaceOfDisk(path: string): Promise<DiskSpace> {
   return { sizeBytes: bsize * blocks, freeBytes: bsize * bavail }
 }
 
-/** Files that are removed meanwhile do not count. */
+/** Files and folders that are removed meanwhile do not count. */
 async function bytesIn(folder: string): Promise<number> {
   let bytes = 0
-  for (const entry of await readdir(folder, { recursive: true, withFileTypes: true })) {
+  for (const entry of await readdir(folder, { withFileTypes: true }).catch(() => [])) {
+    if (entry.isDirectory()) bytes += await bytesIn(join(folder, entry.name))
     if (!entry.isFile()) continue
     const found = await lstat(join(entry.parentPath, entry.name)).catch(() => undefined)
     bytes += found?.size ?? 0
