@@ -34,7 +34,7 @@ beforeAll(async () => {
 afterAll(() => world.close())
 
 interface Replica {
-  /** What it has sent. */
+  /** The data that it has sent. */
   values: ProvenCommand[]
   onQuery?: (query: ListQuery) => ListQuery | Promise<ListQuery>
   onValue?: ((value: ProvenCommand) => ProvenCommand) | undefined

@@ -127,7 +127,7 @@ export async function openTrustedTree(
   }
   for (const { size, source, where } of known) {
     if (size <= accepted.size || where.startsWith('checkpoint') || where.startsWith('policy-chain')) continue
-    const message = `${source} has ${size} leaves, but this trail has only ${accepted.size}. Fetch the newest trail. If this is the newest, the log has lost leaves, for example in a restore.`
+    const message = `${source} has ${size} leaves, but this trail has only ${accepted.size}. Fetch the newest trail, after starting its node if that has crashed. If this is the newest, the log has lost leaves, for example in a restore.`
     remarks.problem('ERR_AUDIT_ROLLED_BACK', where, message)
   }
   return { policy, signedGenesis, links, checkpoint: accepted, known, tail }

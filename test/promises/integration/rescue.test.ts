@@ -22,7 +22,7 @@ const acknowledged: [namespace: string, name: string][] = []
 /** The last receipt of a namespace. */
 const receipts = new Map<string, Uint8Array>()
 let transfers = 0
-/** What a client has verified, up to the interim checkpoints of the last moment. */
+/** The trusted state of a client, up to the interim checkpoints of the last moment. */
 const memory = inMemory()
 let cursor: string
 

@@ -1,4 +1,4 @@
-/** What a client's calls cost in a cluster with many groups, in requests and in entries of the directory. */
+/** The cost of a client's calls in a cluster with many groups, in requests and in entries of the directory. */
 import type { PublishedGroups } from '@cipherlog/api'
 import { utf8 } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
