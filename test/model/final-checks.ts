@@ -11,7 +11,7 @@ import { backUp, restore, stopAll } from './operations/backups.ts'
 import { checkDestroyed, useKeptKeyring } from './operations/custody.ts'
 import { checkErased, searchErased } from './operations/erasing.ts'
 import { provenExport } from './operations/exporting.ts'
-import { checkRead, endWatches, resume } from './operations/following.ts'
+import { checkCatchUp, checkRead, endWatches, resume } from './operations/following.ts'
 import { checkLookups } from './operations/indexes.ts'
 import { checkTickets } from './operations/machines.ts'
 import { cells, counters, kvNamespaces } from './operations/operation.ts'
@@ -144,6 +144,7 @@ async function checkReads(scene: Scene): Promise<void> {
   const log = await scene.handle('veteran')
   const { sharedSet } = scene.model.stored
   await checkRead(scene, log, {})
+  await checkCatchUp(scene, log, { proven: true })
   for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
   const targets = await checkValues(scene, log)
   for (const target of targets) {

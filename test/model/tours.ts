@@ -12,6 +12,7 @@ const provenExport = { op: 'provenExport', by, namespace: 'events', partition: '
 export const tour: readonly Step[] = [
   { op: 'raiseRules' },
   { op: 'watch' },
+  { op: 'watch', namespace: 'people', proven: true },
   { op: 'fill', by, namespace: 'people', subject: 'bob' },
   { op: 'createIndex', namespace: 'people', index: 'team' },
   { op: 'put', ...ada, subject: 'ada', hours: 72, key: 'job-1' },
@@ -136,6 +137,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'timeOut', ...ada, late: 'request', settles: 'resume' },
   { op: 'timeOut', ...ada, late: 'answer', settles: 'lookUp' },
   { op: 'raceErasure', value: 0, erases: 'name' },
+  { op: 'faultyStream', lie: 'calls a body erased' },
   { op: 'forgeDefinitions', sends: 'definitions', name: 'ada' },
   { op: 'forgeEntry', entry: 0, sends: 'put' },
   { op: 'forgeWraps', wraps: 'unaddressed' },

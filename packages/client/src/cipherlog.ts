@@ -226,7 +226,7 @@ export class Cipherlog {
     const rangeProver = new RangeProver({ threads: options.proofThreads ?? 0, clock, random })
     this.#cells = { keyring, view, replicas, reader, writer, names, prover, rangeProver, random, openedSums }
     this.#session = session
-    this.#log = { view, replicas, reader, trustPolicy, clock }
+    this.#log = { view, replicas, reader, trustPolicy, clock, self: identity?.client }
     this.#consumers = new Consumers(this.#log)
     this.lowLevel = new LowLevel({ session, reader: this.#reader, writer: this.#writer })
     const due = options.onKeyDue && new DueKeys({ view, replicas, clock, identity }, options.onKeyDue)

@@ -1,6 +1,7 @@
 /** Readers of the log: `read`, `watch` and `consume`, and the cursors that they keep. */
 import assert from 'node:assert/strict'
-import type { Cipherlog, ReadOptions, WatchEntry } from '@cipherlog/client'
+import type { Cipherlog, ReadOptions, WatchEntry, WatchOptions } from '@cipherlog/client'
+import { lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
 import { ruledNamespace, type Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
@@ -8,6 +9,7 @@ import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation } from './ope
 import { isOwed } from './reads.ts'
 
 const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
+const proven = oneOf(undefined, true)
 const modelled: readonly string[] = [...kvNamespaces, ...logNamespaces, ruledNamespace]
 
 export const following = {
@@ -28,20 +30,33 @@ export const following = {
     resume(scene, await scene.handle(by), namespace),
   ),
 
-  catchUp: operation('read', 3, { by, namespace }, async (scene, { by, namespace }) => {
-    const entries: WatchEntry[] = []
-    for await (const entry of (await scene.handle(by)).watch({ namespace, caughtUp: true })) {
-      if (entry.caughtUp === true) break
-      entries.push(entry)
-    }
-    checkEntries(scene, entries, commandsOf(scene, namespace))
-  }),
+  catchUp: operation('read', 3, { by, namespace, proven }, async (scene, { by, ...options }) =>
+    checkCatchUp(scene, await scene.handle(by), options),
+  ),
+
+  /** A proven stream works around a replica that lies. Without another replica it may fail. */
+  faultyStream: operation(
+    'alone',
+    3,
+    { namespace, lie: oneOf(...(Object.keys(streamLies) as StreamLie[])) },
+    async (scene, { namespace, lie }) => {
+      const log = await scene.cluster.open(undefined, lyingStreams(lie, 'one'))
+      try {
+        await checkCatchUp(scene, log, { namespace, proven: true })
+      } catch (error) {
+        const isAlone = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length === 1)
+        if (!isAlone || !codeOf(error)?.startsWith('ERR_VERIFY_')) throw error
+      } finally {
+        await scene.cluster.close([log])
+      }
+    },
+  ),
 
   /** Begins a watch that runs beside all later steps. */
-  watch: operation('write', 2, { namespace }, async (scene, { namespace }) => {
+  watch: operation('write', 2, { namespace, proven }, async (scene, { namespace, proven }) => {
     const [log, stop, entries] = [await scene.handle('veteran'), new AbortController(), new Array<WatchEntry>()]
     const running = (async () => {
-      for await (const entry of log.watch({ namespace, signal: stop.signal })) entries.push(entry)
+      for await (const entry of log.watch({ namespace, proven, signal: stop.signal })) entries.push(entry)
       assert.ok(stop.signal.aborted, 'a watch has ended by itself')
     })().catch(scene.fail)
     scene.kept.watches.push({ namespace, entries, stop: () => (stop.abort(), running) })
@@ -51,14 +66,14 @@ export const following = {
   consume: operation(
     'write',
     3,
-    { by, namespace: oneOf('people', 'events'), count: oneOf(1, 3, 100) },
+    { by, namespace: oneOf('people', 'events'), count: oneOf(1, 3, 100), proven },
     async (scene, step) => {
       const { consumed } = scene.model.stored
       const done = consumed.get(step.namespace) ?? new Set()
       consumed.set(step.namespace, done)
       const pending = commandsOf(scene, step.namespace).filter(({ position }) => !done.has(position))
       const stop = new AbortController()
-      const options = { namespace: step.namespace, offsets: 'offsets', signal: stop.signal }
+      const options = { namespace: step.namespace, offsets: 'offsets', proven: step.proven, signal: stop.signal }
       const consumer = (await scene.handle(step.by)).consume(step.namespace, options)
       const given: WatchEntry[] = []
       const missing = (): Command[] => pending.filter((each) => isOwed(each) && !given.some(isAt(each)))
@@ -76,6 +91,15 @@ export const following = {
       for (const { position } of given) done.add(position)
     },
   ),
+}
+
+export async function checkCatchUp(scene: Scene, log: Cipherlog, { namespace, proven }: WatchOptions): Promise<void> {
+  const entries: WatchEntry[] = []
+  for await (const entry of log.watch({ namespace, proven, caughtUp: true })) {
+    if (entry.caughtUp === true) break
+    entries.push(entry)
+  }
+  checkEntries(scene, entries, commandsOf(scene, namespace))
 }
 
 export async function checkRead(scene: Scene, log: Cipherlog, options: ReadOptions): Promise<void> {

@@ -50,7 +50,7 @@ export interface LogsOptions extends Omit<RegistryViewOptions, 'trustPolicy' | '
 }
 
 export class Logs {
-  readonly root: OpenLog
+  readonly root: OpenLog & { readonly view: RegistryView }
   readonly #options: LogsOptions
   #directory: Directory | undefined
   /** A routing key of each group in use. Undefined once the whole directory is needed. */
@@ -163,12 +163,8 @@ export class Logs {
   /** As {@link Logs.newestOf} in a cluster with many logs. No group is asked, so one that is down is listed too. */
   async groupsOf(namespace?: string): Promise<GroupEntry[]> {
     const { entries } = await this.#freshDirectory()
-    const begin = routingKeyOf(namespace ?? '')
-    const end = namespace === undefined ? undefined : concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
     return entries.filter(
-      ({ successors, from, to }) =>
-        successors === undefined &&
-        (end === undefined || (compareBytes(from, end) < 0 && (to === undefined || compareBytes(begin, to) < 0))),
+      (entry) => entry.successors === undefined && (namespace === undefined || servesNamespace(entry, namespace)),
     )
   }
 
@@ -518,4 +514,11 @@ function dialGroup(replicas: Replicas, group: Uint8Array): Dial {
 function sameGroups(a: Directory, b: Directory): boolean {
   const ended = ({ entries }: Directory): number => entries.filter(({ successors }) => successors !== undefined).length
   return a.entries.length === b.entries.length && ended(a) === ended(b)
+}
+
+/** Whether the range of a group has keys of a namespace. */
+export function servesNamespace({ from, to }: GroupEntry, namespace: string): boolean {
+  const begin = routingKeyOf(namespace)
+  const end = concatBytes(begin.subarray(0, -1), Uint8Array.of(1))
+  return compareBytes(from, end) < 0 && (to === undefined || compareBytes(begin, to) < 0)
 }

@@ -81,14 +81,14 @@ export class Consumers {
       ConsumerOffset.take(context.clock, offsets, name, { signal: left, firstStart }),
     )
     this.#running.add(offset)
-    const { namespace, waitForNamespace, until } = options
+    const { namespace, waitForNamespace, until, proven } = options
     const { after, from, since } = offset.start
     const start = after === undefined ? { from, since } : { after }
     const signal = AbortSignal.any([left, this.#closing.signal])
     try {
       for await (const entry of follow(
         context,
-        { namespace, waitForNamespace, until, ...start, caughtUp: true },
+        { namespace, waitForNamespace, until, proven, ...start, caughtUp: true },
         signal,
       )) {
         if (entry.caughtUp === true) {

@@ -6,10 +6,11 @@ import type { Connection, RangeQuery, WatchQuery } from '../transport/connection
 import { isTransient, retryUntilAborted } from '../transport/read-retries.ts'
 import { faultOf } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
+import { backupPointBefore, restored } from '../verify/positions.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
-import { entriesOf, filtersOf, type WatchEntry } from './log-entry.ts'
 import type { LogPart, PartEnd, PartStart } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
+import type { Reading, Step } from './reading.ts'
 
 /**
  * Appears once among the entries, when every command that was acknowledged before the call to `watch` has been yielded.
@@ -24,8 +25,8 @@ export interface CaughtUp {
 /** The maximum number of rounds over all replicas while some lack an older log and others do not answer. */
 const roundsMax = 5
 
-export interface FollowOptions {
-  readonly namespace: string | undefined
+export interface FollowOptions<S extends Step> {
+  readonly reading: Reading<S>
   readonly tellsEnd: boolean
 }
 
@@ -33,20 +34,27 @@ export interface FollowOptions {
  * @returns where to continue if the log has ended meanwhile, because the replicas of its successors have its leaves
  *   too. Undefined at the end of the part, and when the signal aborts.
  */
-export async function* followLog(
-  { context, generation, origin, start, end: partEnd }: LogPart,
-  { namespace, ...options }: FollowOptions,
+export async function* followLog<S extends Step>(
+  part: LogPart,
+  { reading, tellsEnd }: FollowOptions<S>,
   signal: AbortSignal,
   idleMsMax: number,
-): AsyncGenerator<WatchEntry | CaughtUp, PartStart | undefined> {
+): AsyncGenerator<S | CaughtUp, PartStart | undefined> {
+  const { context, generation, origin, start, end: partEnd } = part
+  const { namespace } = reading
   const { replicas, view, clock } = context
   const { leaf: firstLeaf, commandsDone, knownSize, since } = start
   const fromOldest = start.fromOldest && context.needsEveryLog !== true
   const treeSize = (await retryUntilAborted(replicas, idleMsMax, signal, () => view.lineage.endOf(generation)))
     ?.treeSize
+  if (reading.proven !== undefined && firstLeaf > (treeSize ?? Infinity)) {
+    // The group was restored while it was being read, and the reader has acted on leaves that are lost.
+    const position = `${origin}#${firstLeaf - 1}`
+    const point = await backupPointBefore(view.lineage, position)
+    if (point !== undefined) throw restored(position, point)
+  }
   let next = firstLeaf
   let doubted = 0
-  let { tellsEnd } = options
   let receivedAt = clock.monotonic()
   /** Replicas that have not kept this log. */
   const lacking = new Set<string>()
@@ -68,14 +76,17 @@ export async function* followLog(
         lacking.add(address)
         continue
       }
-      const query = { fromLeaf: next, generation, knownSize, ...filtersOf(context, namespace) }
-      const leaves = withEnvelopesAhead(context, namespace, signal, (left) =>
-        treeSize === undefined && (tellsEnd || partEnd !== undefined)
-          ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, left)
-          : connection.watch(query, left),
-      )
+      const query = { fromLeaf: next, generation, knownSize, ...reading.filters }
+      const leaves = withEnvelopesAhead(context, namespace, signal, (left) => {
+        const claimed =
+          treeSize === undefined && (tellsEnd || partEnd !== undefined)
+            ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, left)
+            : connection.watch(query, left)
+        return reading.proven?.({ part, connection, fromLeaf: next, treeSize, leaves: claimed }) ?? claimed
+      })
       for await (const leaf of leaves) {
-        const isInOrder = namespace === undefined ? leaf.leaf === next : leaf.leaf >= next
+        const isInOrder =
+          namespace === undefined && reading.proven === undefined ? leaf.leaf === next : leaf.leaf >= next
         if (!isInOrder) {
           throw new VerificationError('ERR_VERIFY_ORDER', 'The replica repeats or leaves out leaves; ask another one.')
         }
@@ -86,7 +97,7 @@ export async function* followLog(
           receivedAt = clock.monotonic()
           next = leaf.leaf
           if (isPastEnd(partEnd, next)) return undefined
-          if (partEnd?.lastLeaf === Infinity && next > 0) {
+          if (partEnd?.lastLeaf === Infinity && next > 0 && reading.proven === undefined) {
             // Leaves of other namespaces were left out, and one of them may have passed the time.
             const { record } = await connection.leaf(next - 1, undefined, { commands: [] })
             if (isPastEnd(partEnd, next - 1, logTimeOf(record))) return undefined
@@ -97,7 +108,7 @@ export async function* followLog(
         }
         if (partEnd !== undefined && isPastEnd(partEnd, leaf.leaf, logTimeOf(leaf.record))) return undefined
         const isLastResort = doubted + 1 >= replicas.addresses.length
-        const entries = await entriesOf(context, { ...leaf, generation }, namespace, isLastResort)
+        const entries = await reading.stepsOf(context, { ...leaf, generation }, isLastResort, signal)
         receivedAt = clock.monotonic()
         next = leaf.leaf + 1
         attempt = 0

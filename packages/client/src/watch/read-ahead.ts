@@ -51,7 +51,7 @@ export async function* withEnvelopesAhead(
   }
 }
 
-class LeafBuffer {
+export class LeafBuffer {
   readonly #source: AsyncIterator<WatchedLeaf>
   readonly #leaves: WatchedLeaf[] = []
   #bytes = 0

@@ -41,7 +41,7 @@ export function watchAppends(
   scope: AppendScope,
   options: WatchOptions & { readonly caughtUp?: boolean | undefined },
 ): AsyncGenerator<WatchEntry | CaughtUp> {
-  const { from, after, since, until, caughtUp } = options
+  const { from, after, since, until, caughtUp, proven } = options
   async function* entries(left: AbortSignal): AsyncGenerator<WatchEntry | CaughtUp> {
     whole.replicas.connection()
     const signal = AbortSignal.any([left, whole.replicas.closed])
@@ -49,7 +49,7 @@ export function watchAppends(
     if (context === undefined) return
     for await (const entry of follow(
       context,
-      { namespace: scope.namespace, from, after, since, until, caughtUp },
+      { namespace: scope.namespace, from, after, since, until, caughtUp, proven },
       left,
     )) {
       yield entry.caughtUp === true ? entry : inScope(entry, scope)

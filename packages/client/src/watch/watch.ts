@@ -9,9 +9,10 @@ import { retryUntilAborted } from '../transport/read-retries.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { joinPositions, learnLogs } from './cursor.ts'
 import { followLog, type CaughtUp } from './follow-log.ts'
-import { contextsFor, type LogContext, type WatchEntry } from './log-entry.ts'
+import type { LogContext, WatchEntry } from './log-entry.ts'
 import { partsOf, partsSince, type LogPart, type PartStart } from './log-parts.ts'
 import { logRangeKinds, type LogRange } from './log-range.ts'
+import { plainReading, type Reading, type Step } from './reading.ts'
 
 export type { CaughtUp } from './follow-log.ts'
 
@@ -21,6 +22,11 @@ export interface WatchOptions extends LogRange {
   readonly namespace?: string | undefined
   /** If true, the namespace need not exist yet, and the watch waits until an operator creates it. */
   readonly waitForNamespace?: boolean | undefined
+  /**
+   * If true, a checkpoint proves each entry before it is yielded, so no replica can leave out, repeat or reorder one, or
+   * change its verdict. The reader then also downloads the signed heads of the other namespaces in the same logs.
+   */
+  readonly proven?: boolean | undefined
   /** Time to wait for each entry, in milliseconds. When it expires, the error is `ERR_TIMEOUT`. Default: no limit. */
   readonly timeoutMs?: number | undefined
   /** Ends the iteration without an error, as `log.close()` does. */
@@ -32,7 +38,10 @@ export const watchOptionKinds: OptionKinds<WatchOptions> = {
   ...logRangeKinds,
   namespace: ['string'],
   waitForNamespace: ['boolean'],
+  proven: ['boolean'],
 }
+
+type FollowOptions = Omit<WatchOptions, 'timeoutMs' | 'signal'> & { readonly caughtUp?: boolean | undefined }
 
 /** As {@link follow}, for an application. Its timeout and signal take effect even if no replica answers. */
 export function watch(
@@ -58,12 +67,30 @@ export function watch(
  * @throws errors that no other replica could avoid: `ERR_VERIFY_*`, `ERR_POLICY_*`; `ERR_CLOSED` if the log was closed
  *   before. If it is closed meanwhile, the iteration ends.
  */
-export async function* follow(
+export function follow(
   whole: LogContext,
-  options: Omit<WatchOptions, 'timeoutMs' | 'signal'> & { readonly caughtUp?: boolean | undefined },
+  options: FollowOptions,
   stop: AbortSignal,
   idleMsMax = Infinity,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
+  const { namespace, proven } = options
+  if (proven !== true) return followWith(whole, plainReading(whole, namespace), options, stop, idleMsMax)
+  return (async function* () {
+    // A page that reads no proven stream does not load this code.
+    const { provenReading } = await import('./proven/proven-reading.ts')
+    const reading = provenReading(whole, namespace === undefined ? undefined : [namespace])
+    yield* followWith(whole, reading, options, stop, idleMsMax)
+  })()
+}
+
+/** As {@link follow}, with the steps of any reading. */
+export async function* followWith<S extends Step>(
+  whole: LogContext,
+  reading: Reading<S>,
+  options: FollowOptions,
+  stop: AbortSignal,
+  idleMsMax = Infinity,
+): AsyncGenerator<S | CaughtUp> {
   const { namespace, waitForNamespace = false } = options
   whole.replicas.connection()
   const ended = new AbortController()
@@ -71,15 +98,15 @@ export async function* follow(
   const persistently = <T>(work: () => Promise<T>) => retryUntilAborted(whole.replicas, idleMsMax, signal, work)
   let tellsEnd = options.caughtUp === true
   /** The logs that are being read, and finished logs that have no successor among them. */
-  let legs: Leg[] = []
+  let legs: Leg<S>[] = []
   /** Logs whose predecessors are still being read. */
   let waiting: LogPart[] = []
   /** Origins of all logs that were looked at. */
   const known = new Set<string>()
-  const arrived: Arrived[] = []
+  const arrived: Arrived<S>[] = []
   let wake = (): void => undefined
-  const ask = (leg: Leg): void => {
-    const arrive = (step: Arrived['step']): void => {
+  const ask = (leg: Leg<S>): void => {
+    const arrive = (step: Arrived<S>['step']): void => {
       arrived.push({ leg, step })
       wake()
     }
@@ -99,8 +126,8 @@ export async function* follow(
     const unread = [...waiting, ...legs.filter(({ isDone }) => !isDone).map(({ part }) => part)]
     const ready = waiting.filter(({ before }) => !unread.some(({ origin }) => before.includes(origin)))
     waiting = waiting.filter((part) => !ready.includes(part))
-    const begun = ready.map((part): Leg => {
-      const entries = followLog(part, { namespace, tellsEnd }, signal, idleMsMax)
+    const begun = ready.map((part): Leg<S> => {
+      const entries = followLog(part, { reading, tellsEnd }, signal, idleMsMax)
       return { part, entries, position: positionBefore(part), isCaughtUp: false, isDone: false }
     })
     // A position in a log implies that its predecessors were read.
@@ -110,7 +137,7 @@ export async function* follow(
   try {
     const first = await persistently(async () => {
       await learnLogs(whole, options)
-      const contexts = await contextsFor(whole, namespace)
+      const contexts = await reading.contexts()
       const parts = await partsOf(whole, contexts, options)
       if (namespace !== undefined && !waitForNamespace) await requireNamespace(contexts[0]!.view, namespace)
       return parts
@@ -123,9 +150,13 @@ export async function* follow(
       const { leg, step } = arrived.shift()!
       const { done, value } = step()
       if (done === true) {
+        // The log has not been read to its end, so no cursor may name its successors.
+        if (signal.aborted) return
         leg.isDone = true
         if (value !== undefined) {
-          const next = await persistently(() => partsAfterEnd(whole, options, leg.part, value, known))
+          const next = await persistently(async () =>
+            partsAfterEnd(whole, await reading.contexts(), options, leg.part, value, known),
+          )
           if (next === undefined) return
           legs = legs.filter((each) => each !== leg)
           add(next)
@@ -151,30 +182,30 @@ export async function* follow(
 }
 
 /** A log that is read. */
-interface Leg {
+interface Leg<S extends Step> {
   readonly part: LogPart
-  readonly entries: ReturnType<typeof followLog>
+  readonly entries: ReturnType<typeof followLog<S>>
   /** The position of the last entry that was yielded. */
   position: string
   isCaughtUp: boolean
   isDone: boolean
 }
 
-interface Arrived {
-  readonly leg: Leg
+interface Arrived<S extends Step> {
+  readonly leg: Leg<S>
   /** Throws what the log threw. */
-  readonly step: () => IteratorResult<WatchEntry | CaughtUp, PartStart | undefined>
+  readonly step: () => IteratorResult<S | CaughtUp, PartStart | undefined>
 }
 
 /** The rest of a log that ended while it was being read, and its successors. */
 async function partsAfterEnd(
   whole: LogContext,
+  contexts: readonly LogContext[],
   range: WatchOptions,
   part: LogPart,
   start: PartStart,
   known: ReadonlySet<string>,
 ): Promise<LogPart[]> {
-  const contexts = await contextsFor(whole, range.namespace)
   const { generation, origin } = part
   const context = contexts.find(({ view }) => hasLog(view, generation, origin))
   const rest = context === undefined ? [] : [{ ...part, context, start }]

@@ -20,6 +20,7 @@ interface RangeOptions {
 
 interface WatchOptions extends RangeOptions, TagOptions {
   readonly wait?: boolean
+  readonly proven?: boolean
 }
 
 interface LogOptions extends RangeOptions, TagOptions {
@@ -34,7 +35,8 @@ const pageEntries = 1000
 export function addWatch(program: CliCommand): void {
   withRange(program.command('watch').description('print commands as they are written, until Ctrl-C'))
     .option('--wait', 'wait for the namespace if it does not exist yet')
-    .handle(async (context, { wait: waitForNamespace, ...options }: WatchOptions) => {
+    .option('--proven', 'prove each command and its order before it is printed')
+    .handle(async (context, { wait: waitForNamespace, proven, ...options }: WatchOptions) => {
       const given = rangeOf(options)
       const isSelective = (options.partition ?? options.tag) !== undefined
       if (isSelective && waitForNamespace === true)
@@ -43,13 +45,18 @@ export function addWatch(program: CliCommand): void {
       await withReadOnlyLog(context, async (log) => {
         const { namespace, ...range } = await withLongPositions(log, given)
         let last: string | undefined
-        for await (const next of readerOf(log, namespace, options).watch({ ...range, waitForNamespace, signal })) {
+        for await (const next of readerOf(log, namespace, options).watch({
+          ...range,
+          waitForNamespace,
+          proven,
+          signal,
+        })) {
           if (next.caughtUp === true) continue
           const { receipt: _later, ...entry } = next
           context.output.result(entry, formatEntry(entry))
           last = entry.resume
         }
-        const how = isSelective ? ', repeat the command with' : ': cipherlog watch'
+        const how = isSelective || proven === true ? ', repeat the command with' : ': cipherlog watch'
         if (last !== undefined) context.output.note(`To continue${how} --after ${shortPosition(last)}`)
       })
     })

@@ -1,0 +1,237 @@
+/**
+ * Keeps local state equal to the log. It hands proven leaves to a view or a replicated machine, and offers barriers.
+ *
+ * Invariants: a batch has whole leaves and whole transactions. Its cursor lies before every leaf that has not been handed over.
+ * Across groups it can also lie before some that have, so a reader that resumes there must await a barrier before it answers.
+ */
+import { CipherlogError, Semaphore } from '@cipherlog/core'
+import { retryTransient } from '../../transport/read-retries.ts'
+import { publishingMs } from '../../transport/replicas.ts'
+import { parsePosition } from '../../verify/positions.ts'
+import { joinPositions, positionsOf } from '../cursor.ts'
+import { presentLeaves } from '../follow-log.ts'
+import type { LogContext } from '../log-entry.ts'
+import type { Reading } from '../reading.ts'
+import { followWith } from '../watch.ts'
+import { leafReading, type FollowedLeaf, type FollowedScope, type LeafStep } from './leaf-reading.ts'
+import { WholeTransactions } from './whole-transactions.ts'
+
+export type { FollowedLeaf, FollowedScope } from './leaf-reading.ts'
+
+/** After this time, a barrier opens the stream again. Its replica may be cut off, or another may have named leaves that do not exist. */
+const barrierMsMax = 1000
+/** After this time, the follower checks whether the lacking parts of a transaction exist. */
+const partsMsMax = 500
+
+type Apply = (leaves: readonly FollowedLeaf[], cursor: string) => void | Promise<void>
+/** Numbers of leaves, by origin. */
+type Sizes = ReadonlyMap<string, number>
+
+export class Follower {
+  /** Resolves when the follower has stopped, and `apply` has returned. */
+  readonly ended: Promise<void>
+  readonly #context: LogContext
+  readonly #scope: FollowedScope
+  readonly #reading: Reading<LeafStep>
+  readonly #apply: Apply
+  readonly #queue = new WholeTransactions<LeafStep & { readonly before: string | undefined }>()
+  readonly #turns = new Semaphore(1)
+  readonly #stopped = new AbortController()
+  /** The leaves that have reached the queue, or are of no use. */
+  readonly #received = new Map<string, number>()
+  /** By origin: once `proven` leaves are received, the replica has no further entry before `size`. */
+  readonly #passed = new Map<string, { readonly proven: number; readonly size: number }>()
+  #cursor: string | undefined
+  #appliedCursor: string | undefined
+  #stream = new AbortController()
+  /** Streams are numbered from 1. */
+  #streams = 0
+  #caughtUpStream = 0
+  /** Wakes the running barrier. */
+  #wake = (): void => undefined
+  #lastBarrier: Promise<unknown> = Promise.resolve()
+  #nextBarrier: Promise<void> | undefined
+  #cancelPartsTimer: (() => void) | undefined
+
+  /** A proven cursor near the present, and not after it. */
+  static present(context: LogContext, scope: FollowedScope, signal?: AbortSignal): Promise<string> {
+    return retryTransient(context.replicas, { signal }, async () => {
+      await context.view.refresh()
+      const logs = await leafReading(context, scope).contexts()
+      const positions = logs.map(async ({ view }) => {
+        if (view !== context.view) await view.refresh()
+        return { position: `${view.lineage.origin}#${view.trusted.head!.treeSize - 1}` }
+      })
+      return joinPositions(await Promise.all(positions))
+    })
+  }
+
+  /** @param after - a cursor of whole leaves; default: the beginning. @param apply - stores the cursor together with the effects. */
+  constructor(context: LogContext, scope: FollowedScope, after: string | undefined, apply: Apply) {
+    this.#context = context
+    this.#scope = scope
+    this.#apply = apply
+    this.#cursor = this.#appliedCursor = after
+    this.#reading = leafReading(context, scope, (origin, proven, size) => {
+      this.#passed.set(origin, { proven, size })
+      this.#wake()
+    })
+    this.ended = this.#run()
+      .catch((error: unknown) => this.stop(error))
+      .then(() => this.#turns.take(async () => undefined))
+  }
+
+  /** Why the follower has stopped. */
+  get error(): unknown {
+    return this.#stopped.signal.reason
+  }
+
+  /**
+   * Resolves when everything that was acknowledged before the call is applied. Where the logs end is a replica's claim.
+   * Concurrent calls share their requests.
+   */
+  barrier(): Promise<void> {
+    if (this.#nextBarrier === undefined) {
+      this.#nextBarrier = this.#lastBarrier.then(() => {
+        this.#nextBarrier = undefined
+        return this.#passBarrier()
+      })
+      this.#lastBarrier = this.#nextBarrier.catch((error: unknown) => this.stop(error))
+    }
+    return this.#nextBarrier
+  }
+
+  stop(error: unknown = new CipherlogError('ERR_CLOSED', 'This handle is closed; open a new one.')): void {
+    this.#stopped.abort(error)
+    this.#stream.abort()
+    this.#cancelPartsTimer?.()
+    this.#wake()
+  }
+
+  async #run(): Promise<void> {
+    while (this.error === undefined) {
+      const number = ++this.#streams
+      const { signal } = (this.#stream = new AbortController())
+      this.#passed.clear()
+      const range = { after: this.#cursor, caughtUp: true }
+      for await (const step of followWith(this.#context, this.#reading, range, signal)) {
+        if (signal.aborted) break
+        if (step.caughtUp === true) {
+          this.#cursor = step.position
+          this.#caughtUpStream = number
+          for (const { origin, leaf } of positionsOf(step.position).map((each) => parsePosition(each))) {
+            this.#received.set(origin, leaf + 1)
+          }
+        } else {
+          if (step.entries.length > 0 || step.part !== undefined) this.#queue.add({ ...step, before: this.#cursor })
+          this.#cursor = step.resume
+          this.#received.set(step.origin, step.leaf + 1)
+          if (step.hasNext === true) continue
+        }
+        await this.#flush()
+        this.#wake()
+      }
+      if (!signal.aborted) this.stop()
+    }
+  }
+
+  #flush(): Promise<void> {
+    return this.#turns.take(async () => {
+      this.#stopped.signal.throwIfAborted()
+      const leaves = this.#queue.take().filter(({ entries }) => entries.length > 0)
+      const [oldest] = this.#queue.held
+      const cursor = oldest === undefined ? this.#cursor : oldest.before
+      if (oldest !== undefined) {
+        this.#cancelPartsTimer ??= this.#context.clock.after(partsMsMax, () => {
+          this.#cancelPartsTimer = undefined
+          if (this.#queue.held.length > 0) void this.barrier()
+        })
+      }
+      if (leaves.length === 0 && cursor === this.#appliedCursor) return
+      this.#appliedCursor = cursor
+      try {
+        // A part never is the first leaf that is read from the beginning, so there is a cursor.
+        await this.#apply(leaves, cursor!)
+      } catch (error) {
+        // The next turn must not build on a batch that failed.
+        this.stop(error)
+        throw error
+      }
+    })
+  }
+
+  async #passBarrier(): Promise<void> {
+    let owed: ReadonlySet<LeafStep> | undefined
+    do {
+      // A replica names the end of its log only after its locks have ended, so all parts of a known commit lie before it.
+      const giveUp = this.#queue.noteLacking()
+      await this.#receivePresent()
+      giveUp()
+      await this.#flush()
+      owed ??= new Set(this.#queue.held)
+    } while (this.#queue.held.some((each) => owed!.has(each)))
+  }
+
+  /** Waits until the stream has reached the present ends of all logs, or a newer stream has caught up. */
+  async #receivePresent(): Promise<void> {
+    const current = this.#streams
+    await this.#until(() => this.#caughtUpStream >= current)
+    const over = new AbortController()
+    let isReopened = false
+    const reopen = (): void => {
+      if (!over.signal.aborted && !isReopened) this.#stream.abort()
+      isReopened = true
+    }
+    const cancel = this.#context.clock.after(barrierMsMax, reopen)
+    let sizes: Sizes | undefined
+    // A new stream deals with whatever has failed, such as a split, or else ends with that error.
+    this.#presentSizes(over.signal).then((found) => {
+      sizes = found
+      this.#wake()
+    }, reopen)
+    const hasArrived = (): boolean =>
+      sizes !== undefined && [...sizes].every(([origin, size]) => this.#sizeOf(origin) >= size)
+    try {
+      await this.#until(() => (isReopened ? this.#caughtUpStream > current : hasArrived()))
+    } finally {
+      cancel()
+      over.abort()
+    }
+  }
+
+  async #until(isDone: () => boolean): Promise<void> {
+    for (;;) {
+      this.#stopped.signal.throwIfAborted()
+      if (isDone()) return
+      await new Promise<void>((resolve) => (this.#wake = resolve))
+    }
+  }
+
+  #sizeOf(origin: string): number {
+    const [received = 0, passed] = [this.#received.get(origin), this.#passed.get(origin)]
+    return passed?.proven === received ? passed.size : received
+  }
+
+  async #presentSizes(signal: AbortSignal): Promise<Sizes> {
+    const { namespaces, selection } = this.#scope
+    const filters = {
+      namespace: namespaces.length === 1 ? namespaces[0] : undefined,
+      selection,
+      bodies: { commands: [] },
+    }
+    const sizes = (await this.#reading.contexts()).map(({ view: { lineage }, replicas }) =>
+      replicas.read(
+        async (connection) => {
+          const { origin, generation } = lineage
+          const query = { ...filters, generation, fromLeaf: this.#sizeOf(origin), lastLeaf: Number.MAX_SAFE_INTEGER }
+          let size = Infinity
+          for await (const { leaf, record } of presentLeaves(connection, query, signal))
+            if (record.length === 0) size = leaf
+          return [origin, size] as const
+        },
+        { worksMs: publishingMs },
+      ),
+    )
+    return new Map(await Promise.all(sizes))
+  }
+}

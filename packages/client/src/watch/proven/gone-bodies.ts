@@ -1,0 +1,215 @@
+/**
+ * Checks a replica's claim that a body is gone. The reason lies later on the log, so the entry waits while the signed heads are
+ * read up to the present. The reasons are those that an audit accepts: an erasure of the key or subject, or retention.
+ *
+ * Replicas do not serve an erased envelope, so its subject is unknown. The log must then have the erasure of a subject in its
+ * keyset, and a quorum must call that envelope erased.
+ */
+import { BoundedCache, decode, Semaphore, sleep, toHex, VerificationError } from '@cipherlog/core'
+import { commandArguments, expiryTime, leafKinds, readPolicies, unsignedLeaf, verdicts } from '@cipherlog/format'
+import type { CommandHead } from '@cipherlog/format'
+import { settleLeaf } from '@cipherlog/format/rescue'
+import { routingKeyOf } from '@cipherlog/registry'
+import { EnvelopeFetcher } from '../../keys/envelope-fetcher.ts'
+import { isErasure } from '../../model/value-problems.ts'
+import { parsePosition } from '../../verify/positions.ts'
+import { logTimeOf, openBundle } from '../../verify/stored-command.ts'
+import { positionsOf } from '../cursor.ts'
+import type { LeafOfLog, LogContext, WatchEntry } from '../log-entry.ts'
+import type { Reading } from '../reading.ts'
+import { followWith } from '../watch.ts'
+import { kindOf, provenLeaves } from './proven-leaves.ts'
+import { keyName, RemovalRules } from './removal-rules.ts'
+
+const envelopesMax = 4096
+/** For so long, a registry that was fetched for this purpose shows that the client lacks a grant. */
+const grantsMsMax = 1000
+/** A replica acts on a key event before it is published, and on the erasure of a subject before all groups have it. */
+const spreadingMs = 1000
+
+interface Place {
+  readonly generation: number
+  readonly leaf: number
+  readonly command: number
+}
+
+export interface Claim extends Place, Pick<WatchEntry, 'position' | 'logTime'> {
+  readonly head: CommandHead
+}
+
+/** What was found between a claim and the cursor. */
+interface Search {
+  cursor: string | undefined
+  /** By key: its newest erasure. */
+  readonly erased: Map<string, Place>
+  /** By key of a namespace with retention: its newest write. */
+  readonly written: Map<string, Place>
+}
+
+export class GoneBodies {
+  readonly #whole: LogContext
+  readonly #contexts: () => Promise<LogContext[]>
+  readonly #isRead: (namespace: string) => boolean
+  readonly #rules: RemovalRules
+  /** By the origin of the claim. */
+  readonly #searches = new Map<string, Search>()
+  readonly #keysetsWithErasure = new Set<string>()
+  readonly #erasedEnvelopes = new BoundedCache<string, true>(envelopesMax)
+  readonly #turns = new Semaphore(1)
+  #logTime = 0
+  #refreshedAt = -Infinity
+
+  constructor(whole: LogContext, contexts: () => Promise<LogContext[]>, isRead: (namespace: string) => boolean) {
+    this.#whole = whole
+    this.#contexts = contexts
+    this.#isRead = isRead
+    this.#rules = new RemovalRules(whole.view.logs.root.view)
+  }
+
+  /**
+   * The problem of an entry whose body the replica has withheld.
+   * @throws VerificationError `ERR_VERIFY_BODY` if nothing explains it.
+   */
+  problemOf(claim: Claim, signal: AbortSignal): Promise<'ERR_ERASED' | 'ERR_POLICY_READ'> {
+    return this.#turns.take(async () => {
+      const { head, position } = claim
+      const isOld = this.#whole.clock.monotonic() > this.#refreshedAt + grantsMsMax
+      if (isOld && !this.#mayRead(head)) await this.#refresh()
+      if (!this.#mayRead(head)) return 'ERR_POLICY_READ'
+      if (await this.#isExplained(claim)) return 'ERR_ERASED'
+      const { origin } = parsePosition(position)
+      for (const pauseMs of [0, spreadingMs]) {
+        await sleep(this.#whole.clock, pauseMs)
+        await this.#refresh()
+        if (!this.#mayRead(head)) return 'ERR_POLICY_READ'
+        await this.#continue(this.#searchFor(origin, claim.leaf), origin, signal)
+        if (await this.#isExplained(claim)) return 'ERR_ERASED'
+        signal.throwIfAborted()
+      }
+      if (await this.#isEnvelopeErased(head)) {
+        // The erasure also covers the rest of its batch, and the bodies of a group that is merged with its own later.
+        await this.#continue(newSearch(undefined), origin, signal)
+        if (await this.#isExplained(claim)) return 'ERR_ERASED'
+      }
+      throw new VerificationError(
+        'ERR_VERIFY_BODY',
+        `A replica withholds the value at ${position}, but no erasure or retention on the log explains that; audit the replicas.`,
+        { details: { position } },
+      )
+    })
+  }
+
+  async #refresh(): Promise<void> {
+    const { batchRecord } = await this.#whole.view.logs.root.view.refresh()
+    this.#logTime = Math.max(this.#logTime, batchRecord.logTime)
+    this.#refreshedAt = this.#whole.clock.monotonic()
+    // Earlier searches have not noted the writes of a namespace that had no retention then.
+    if (this.#rules.update()) this.#searches.clear()
+  }
+
+  get #now(): number {
+    return Math.max(this.#logTime, this.#whole.clock.now())
+  }
+
+  #mayRead({ namespace }: CommandHead): boolean {
+    const { view, self } = this.#whole
+    const { registry } = view.current
+    if (registry.namespace(namespace)?.readPolicy === readPolicies.public) return true
+    return self !== undefined && registry.grantFor(self, namespace, 'read', this.#now) !== undefined
+  }
+
+  async #isExplained(claim: Claim): Promise<boolean> {
+    const { head, generation, logTime } = claim
+    const rules = this.#rules
+    // The key of an append is its partition, so no later command replaces or erases it.
+    const name = head.op === 'append' || head.key === undefined ? undefined : keyName(head.namespace, head.key)
+    const isLater = (what: 'erased' | 'written'): boolean =>
+      name !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(name)))
+    if (isLater('erased') || (name !== undefined && rules.listsKey(name, generation))) return true
+    if (rules.isPast(head.namespace, logTime, this.#now)) {
+      if (head.op !== 'put' || isLater('written')) return true
+      const expiry = head.args && decode(commandArguments, head.args).expiry
+      if (expiry !== undefined && expiryTime(expiry, logTime) <= this.#now) return true
+    }
+    const hasErasure = this.#keysetsWithErasure.has(toHex(head.keyset)) || rules.listsSubjects(generation)
+    return hasErasure && this.#isEnvelopeErased(head)
+  }
+
+  async #isEnvelopeErased({ envelope, namespace, key }: CommandHead): Promise<boolean> {
+    const id = toHex(envelope!)
+    if (this.#erasedEnvelopes.get(id)) return true
+    try {
+      return await this.#whole.view.logs.reading(
+        () => routingKeyOf(namespace, key),
+        (log) => new EnvelopeFetcher(log).fetchFor(envelope!, undefined, () => false),
+      )
+    } catch (error) {
+      if (!isErasure(error)) throw error
+      this.#erasedEnvelopes.set(id, true)
+      return true
+    }
+  }
+
+  /** A search that the reader has passed explains nothing more, so it is dropped. */
+  #searchFor(origin: string, leaf: number): Search {
+    const known = this.#searches.get(origin)
+    const reached = positionsOf(known?.cursor ?? `${origin}#0`).map((each) => parsePosition(each))
+    if (known !== undefined && !reached.some((each) => each.origin === origin && each.leaf < leaf)) return known
+    const search = newSearch(`${origin}#${leaf - 1}`)
+    this.#searches.set(origin, search)
+    return search
+  }
+
+  /** Reads the heads of a log and its successors up to the present. */
+  async #continue(search: Search, origin: string, signal: AbortSignal): Promise<void> {
+    const reading: Reading<never> = {
+      namespace: undefined,
+      filters: { namespace: undefined, bodies: { commands: [] } },
+      contexts: async () =>
+        (await this.#contexts())
+          .filter(({ view }) => view.logAt(origin) !== undefined)
+          .map((context) => ({ ...context, opensLater: true })),
+      proven: (source) => provenLeaves(source, { wants: ({ heads }) => heads.some((head) => this.#isNoted(head)) }),
+      stepsOf: (context, leaf) => this.#see(search, context, leaf).then(() => []),
+    }
+    for await (const { position } of followWith(
+      this.#whole,
+      reading,
+      { after: search.cursor, caughtUp: true },
+      signal,
+    )) {
+      search.cursor = position
+      return
+    }
+  }
+
+  #isNoted({ op, namespace, key }: CommandHead): boolean {
+    if (op === 'erase') return key === undefined || this.#isRead(namespace)
+    return (op === 'put' || op === 'delete') && this.#isRead(namespace) && this.#rules.hasRetention(namespace)
+  }
+
+  async #see(search: Search, { view }: LogContext, read: LeafOfLog): Promise<void> {
+    const { generation, leaf } = read
+    this.#logTime = Math.max(this.#logTime, logTimeOf(read.record))
+    if (kindOf(read) === leafKinds.settle) {
+      const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, read.signed)[0])
+      for (const name of names) search.erased.set(keyName(...name), { generation, leaf, command: 0 })
+      for (const [keyset] of subjects) this.#keysetsWithErasure.add(toHex(keyset))
+    }
+    const stored = await openBundle(view, read, view.logAt(view.lineage.originOf(generation))!)
+    for (const [command, head] of stored?.bundle.heads.entries() ?? []) {
+      if (stored!.record.verdicts![command] !== verdicts.applied || !this.#isNoted(head)) continue
+      // An application's own machine may have operations of the same names.
+      if (view.current.registry.namespace(head.namespace)?.application !== undefined) continue
+      const places = head.op === 'erase' ? search.erased : search.written
+      if (head.key === undefined) this.#keysetsWithErasure.add(toHex(head.keyset))
+      else places.set(keyName(head.namespace, head.key), { generation, leaf, command })
+    }
+  }
+}
+
+const newSearch = (cursor: string | undefined): Search => ({ cursor, erased: new Map(), written: new Map() })
+
+/** The logs that have served one key follow each other, so their generations order them. */
+const isBefore = (a: Place, b: Place | undefined): boolean =>
+  b !== undefined && (a.generation - b.generation || a.leaf - b.leaf || a.command - b.command) < 0

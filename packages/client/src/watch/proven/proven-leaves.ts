@@ -1,0 +1,131 @@
+/**
+ * Proves a stream of leaves. It demands consecutive leaves, and hashes them into the roots of their subtrees. The inclusion
+ * proof of the last one must contain those roots (RFC 6962, section 2.1.1), so one request proves any number of leaves.
+ *
+ * Invariant: a leaf is yielded only after a checkpoint has proven it and all earlier leaves of the stream.
+ */
+import type { WatchedLeaf } from '@cipherlog/api'
+import { decode, emptyBytes, equalBytes, VerificationError } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { commandBundle, leafKinds, leafRecord, leafRecordBytesMax, signedCommandBundle } from '@cipherlog/format'
+import type { CommandBundle } from '@cipherlog/format'
+import { CompactRange } from '@cipherlog/merkle/tree'
+import { leafHash, parseTlogProof } from '@cipherlog/merkle/verify'
+import { awaitProof, proofIn, signedBundleBytesMax, verifyRecord } from '../../verify/stored-command.ts'
+import { LeafBuffer } from '../read-ahead.ts'
+import type { LeafSource } from '../reading.ts'
+
+/** The leaves that are read while a proof is awaited. */
+const aheadMax = 256
+/** Unwanted leaves need a proof only so that the cursor advances. A proof for each would make a busy log sign more checkpoints. */
+const unprovenMax = 1024
+
+export interface Interest {
+  wants(bundle: CommandBundle): boolean
+  /** The replica claims that no wanted leaf lies between those that were yielded, which end before `proven`, and `size`. */
+  readonly onPassed?: ((origin: string, proven: number, size: number) => void) | undefined
+}
+
+export interface ProvenLeaf extends WatchedLeaf {
+  /** The next leaf has the same proof, so it follows without a wait. */
+  readonly hasNext?: boolean
+  /** Its signature is not checked yet. */
+  readonly bundle?: CommandBundle | undefined
+}
+
+/** Yields the wanted bundles, the leaves of a rescue, markers, and the record of the last leaf of each proof. */
+export async function* provenLeaves(source: LeafSource, interest: Interest): AsyncGenerator<ProvenLeaf> {
+  const { part, fromLeaf, treeSize = Infinity } = source
+  // A reader must see the leaf at which it ends.
+  const hasEnd = part.end !== undefined || treeSize < Infinity
+  const buffer = new LeafBuffer(source.leaves[Symbol.asyncIterator]())
+  let range = fromLeaf === 0 ? new CompactRange() : undefined
+  let next = fromLeaf
+  let last: WatchedLeaf | undefined
+  const hashes: Uint8Array[] = []
+  const wanted: ProvenLeaf[] = []
+
+  async function* prove(): AsyncGenerator<ProvenLeaf> {
+    if (hashes.length === 0) return
+    const [before, after] = await Promise.all([range ?? rangeUpTo(source, fromLeaf - 1), rangeUpTo(source, next - 1)])
+    for (const hash of hashes.splice(0)) before.append(hash)
+    if (!equalBytes(before.toBytes(), after.toBytes())) throw wrongLeaves(part.origin, next - 1)
+    range = after
+    if (wanted.at(-1)?.leaf !== next - 1) wanted.push({ ...last!, signed: emptyBytes })
+    for (const leaf of wanted.splice(0)) yield { ...leaf, hasNext: leaf.leaf < next - 1 }
+  }
+
+  try {
+    for (let leaves = await buffer.take(); leaves.length > 0; leaves = await buffer.take()) {
+      buffer.fill(aheadMax)
+      for (const leaf of leaves) {
+        if (leaf.leaf !== next) throw wrongLeaves(part.origin, next)
+        if (leaf.record.length === 0) {
+          // An ended log has no present, and a reader would take the marker for that of its successor.
+          if (treeSize < Infinity) throw wrongLeaves(part.origin, next)
+          yield* prove()
+          yield leaf
+          continue
+        }
+        const bundle = bundleOf(leaf, part.origin)
+        if (bundle ? interest.wants(bundle) : kindOf(leaf) === leafKinds.settle) wanted.push({ ...leaf, bundle })
+        hashes.push(leafHash(leaf.record))
+        last = leaf
+        if (++next >= treeSize) return yield* prove()
+      }
+      if (hasEnd || wanted.length > 0 || hashes.length >= unprovenMax) yield* prove()
+      else interest.onPassed?.(part.origin, next - hashes.length, next)
+    }
+  } finally {
+    buffer.close()
+  }
+}
+
+/** All records begin with their kind: a map, key 1, and a number below 24. */
+export const kindOf = ({ record }: WatchedLeaf): number | undefined => record[2]
+
+function bundleOf(leaf: WatchedLeaf, origin: string): CommandBundle | undefined {
+  const kind = kindOf(leaf)
+  if (kind !== leafKinds.commandBundle && kind !== leafKinds.settle) return undefined
+  // The tree has only the record, so a replica could otherwise hide a bundle behind another one.
+  const { digest } = decode(leafRecord, leaf.record, leafRecordBytesMax)
+  if (!equalBytes(digest, sha256(leaf.signed))) throw wrongLeaves(origin, leaf.leaf)
+  if (kind === leafKinds.settle) return undefined
+  return decode(commandBundle, decode(signedCommandBundle, leaf.signed, signedBundleBytesMax)[0])
+}
+
+/** The proven subtrees of all leaves up to this one. Those before it are the left siblings in its proof. */
+async function rangeUpTo(source: LeafSource, leaf: number): Promise<CompactRange> {
+  const { record, hashes, checkpoint } = await proofOf(source, leaf)
+  if (checkpoint.origin !== source.part.origin) throw wrongLeaves(source.part.origin, leaf)
+  verifyRecord(checkpoint, leaf, record, hashes)
+  const peaks: Uint8Array[] = []
+  let used = 0
+  for (let [at, last] = [leaf, checkpoint.size - 1]; at > 0; [at, last] = [Math.floor(at / 2), Math.floor(last / 2)]) {
+    if (at % 2 === 1) peaks.unshift(hashes[used++]!)
+    else if (at < last) used++
+  }
+  const range = CompactRange.fromPeaks(leaf, peaks)
+  range.append(leafHash(record))
+  return range
+}
+
+async function proofOf({ part, connection }: LeafSource, leaf: number) {
+  const { view } = part.context
+  if (part.generation === view.generation) {
+    const { record, proof, extension } = await awaitProof(connection, view, leaf)
+    return { record, hashes: proof.hashes, checkpoint: await view.accept(connection, proof.checkpoint, extension) }
+  }
+  const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, 0, part.generation))
+  const { proof: hashes, checkpoint } = parseTlogProof(tlogProof)
+  return { record, hashes, checkpoint: await view.open(connection, checkpoint) }
+}
+
+function wrongLeaves(origin: string, leaf: number): VerificationError {
+  const position = `${origin}#${leaf}`
+  return new VerificationError(
+    'ERR_VERIFY_STREAM',
+    `A replica has left out, repeated or changed leaves up to ${position}; audit the replicas.`,
+    { details: { position } },
+  )
+}

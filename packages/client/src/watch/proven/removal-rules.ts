@@ -1,0 +1,80 @@
+/** What the operators have signed about the removal of bodies: retention times, and the erasures that restores have listed. */
+import { decode, toHex } from '@cipherlog/core'
+import { successorStart, type ListedErasures } from '@cipherlog/format'
+import { decodeKeyEvent } from '@cipherlog/registry'
+import type { RegistryView } from '../../verify/registry-view.ts'
+
+/** A group keeps to a former retention until it has synced the root log. */
+const syncMsMax = 3_600_000
+
+export const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
+
+export class RemovalRules {
+  readonly #view: RegistryView
+  /** By namespace. `until` is the latest time at which a replica may have followed the period. */
+  readonly #periods = new Map<string, { readonly keepMs: number; until: number }[]>()
+  /** By key: the newest generation that began with its erasure. */
+  readonly #listedKeys = new Map<string, number>()
+  #listedSubjectsBefore = 0
+  /** Lists whose restore has not been read yet. */
+  readonly #lists: ListedErasures[] = []
+  /** Event 0 is the genesis. */
+  #nextEvent = 1
+
+  constructor(view: RegistryView) {
+    this.#view = view
+    for (const { start } of view.current.policy.groupStarts) this.#seeList(start.generation, start.erasures)
+    this.update()
+  }
+
+  /** Reads the events that the client has proven since the last call. @returns whether a namespace has got its first retention. */
+  update(): boolean {
+    const known = this.#periods.size
+    const { events } = this.#view
+    for (; this.#nextEvent < events.length; this.#nextEvent++) {
+      const { operation, notAfter } = decodeKeyEvent(events[this.#nextEvent]!).event
+      if (operation.type === 'listErasures') this.#lists.push(operation.erasures)
+      if (operation.type === 'restoreGroup') {
+        const { generation } = decode(successorStart, operation.start)
+        for (const list of [...this.#lists.splice(0), operation.erasures]) this.#seeList(generation, list)
+      }
+      if (operation.type !== 'createNamespace' && operation.type !== 'setRetention') continue
+      const namespace = operation.type === 'setRetention' ? operation.namespace : operation.name
+      const periods = this.#periods.get(namespace) ?? []
+      for (const period of periods) period.until = Math.min(period.until, notAfter + syncMsMax)
+      const keepMs = operation.retention?.keepMs
+      if (keepMs !== undefined) this.#periods.set(namespace, [...periods, { keepMs, until: Infinity }])
+    }
+    return this.#periods.size > known
+  }
+
+  /** Whether a retention time has passed since `writtenAt`, while it was in force. */
+  isPast(namespace: string, writtenAt: number, now: number): boolean {
+    return this.#periodsOf(namespace).some(({ keepMs, until }) => writtenAt + keepMs <= Math.min(now, until))
+  }
+
+  hasRetention(namespace: string): boolean {
+    return this.#periodsOf(namespace).length > 0
+  }
+
+  listsKey(name: string, generation: number): boolean {
+    return generation < (this.#listedKeys.get(name) ?? 0)
+  }
+
+  listsSubjects(generation: number): boolean {
+    return generation < this.#listedSubjectsBefore
+  }
+
+  /** The entries of indexes have the retention of their namespace. */
+  #periodsOf(namespace: string) {
+    return this.#periods.get(this.#view.current.registry.indexesOf(namespace)?.namespace ?? namespace) ?? []
+  }
+
+  #seeList(generation: number, list: ListedErasures | undefined): void {
+    if (list === undefined) return
+    if (list.subjects.length > 0) this.#listedSubjectsBefore = Math.max(this.#listedSubjectsBefore, generation)
+    for (const name of list.names.map((each) => keyName(...each))) {
+      this.#listedKeys.set(name, Math.max(generation, this.#listedKeys.get(name) ?? 0))
+    }
+  }
+}
