@@ -20,6 +20,7 @@ const pages = [
   'transactions',
   'lists',
   'indexes',
+  'sql',
   'confirmed-reads',
   'sums',
   'amounts',

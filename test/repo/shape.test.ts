@@ -22,6 +22,7 @@ const sdkFolders = [
   'values',
   'transactions',
   'indexes',
+  'sql',
   'sums',
   'polls',
 ]

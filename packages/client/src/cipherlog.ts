@@ -17,7 +17,7 @@ import {
 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
 import type { DefinedMachine, MachineDefinition } from '@cipherlog/registry'
-import { defaultDial, environmentVariable, importClusterFolder } from '#runtime'
+import { defaultDial, environmentVariable, importClusterFolder, importSql } from '#runtime'
 import {
   connectOptionKinds,
   openOptionKinds,
@@ -40,6 +40,7 @@ import { withDeadline, callOptionKinds, type CallOptions } from './model/deadlin
 import type { AppliedEvent } from './operator/operator.ts'
 import { Poll } from './polls/poll.ts'
 import { Reader } from './read/reader.ts'
+import type { SqlOptions, SqlView } from './sql/sql-view.ts'
 import { CellNames } from './sums/cell-names.ts'
 import { Counter, type CellsContext } from './sums/counter.ts'
 import { LazyProver } from './sums/prover.ts'
@@ -436,6 +437,14 @@ export class Cipherlog {
     const { readMsMax = readMsMaxDefault } = this.#options
     const context = { writer: this.#writer, log: this.#log, keyring: this.keyring, session: this.#session, readMsMax }
     return new AppendLog<T>(namespace, context, options.partition)
+  }
+
+  /**
+   * Copies `kv` and `log` namespaces into a local SQLite database, and keeps it up to date. Servers see no query.
+   * @throws CipherlogError `ERR_SQL` on a wrong schema; `ERR_FILE`, `ERR_LOCKED`; otherwise as {@link Kv.list}.
+   */
+  async sql(namespaces: readonly string[], options: SqlOptions = {}): Promise<SqlView> {
+    return (await importSql()).LocalView.open(this.#log, this.identity?.client, namespaces, options)
   }
 
   /** Returns a handle for a `counter` namespace. */

@@ -30,6 +30,7 @@ export const importClusterFolder: typeof node.importClusterFolder = refuse(
   'use Cipherlog.connect() with openBrowserStore()',
 )
 export const importProvingThreads: typeof node.importProvingThreads = refuse('The option proofThreads', 'leave it out')
+export const importSql: typeof node.importSql = refuse('A SQL view', 'use list() or find()')
 export const importProver: typeof node.importProver = refuse('A Groth16 proof', 'use a counter with a circuit range-*')
 export const importCeremonyTransfer: typeof node.importCeremonyTransfer = refuse(
   'A file of proving keys',

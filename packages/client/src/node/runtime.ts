@@ -16,6 +16,7 @@ export const environmentVariable = (name: string): string | undefined => process
 
 // These are loaded on first use, because most programs need none of them.
 export const importClusterFolder = () => import('./cluster-folder.ts')
+export const importSql = () => import('../sql/local-view.ts')
 export const importCeremonyTransfer = () => import('./ceremony-transfer.ts')
 export const importProvingThreads = () => import('./proving-threads.ts')
 

@@ -64,7 +64,7 @@ async function backupPointsOfLostGroups(
 }
 
 /** The origins of a log and of all logs that it succeeds. */
-function originsUpTo(lineage: Lineage, generation: number): Set<string> {
+export function originsUpTo(lineage: Lineage, generation: number): Set<string> {
   const generations = new Set([generation])
   // A set's iterator also visits what is added meanwhile.
   for (const each of generations) for (const before of lineage.before(each)) generations.add(before)

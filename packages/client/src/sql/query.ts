@@ -1,0 +1,74 @@
+/**
+ * Checks a query before SQLite sees it, and converts its parameters and results.
+ *
+ * Node 22 has no authorizer, and some pragmas take effect while they are compiled. So the first word of a query decides:
+ * SQLite compiles only the first statement of a text, and `query_only` stops the writes that can follow `with`.
+ */
+import { CipherlogError } from '@cipherlog/core'
+import { checkArgument } from '../model/arguments.ts'
+import { isBytes, isDate } from '../model/realm.ts'
+import type { SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
+
+export interface CheckedQuery {
+  readonly text: string
+  readonly values: readonly SqlValue[]
+}
+
+/** A comment, a quoted text or name, a numbered parameter, a word, or one other character (sqlite.org/tokenreq.html). */
+const token = /--[^\n]*|\/\*.*?(?:\*\/|$)|'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[\w$\x80-\uffff]+|[^ \t\n\f\r]/gs
+
+const tokensOf = (text: string): string[] => (text.match(token) ?? []).filter((each) => !/^(?:--|\/\*)/.test(each))
+
+export const sqlError = (message: string, cause?: unknown): CipherlogError =>
+  new CipherlogError('ERR_SQL', message, { cause })
+
+/** Divides a text into the statements that end with a semicolon, and the rest. Both leave out what is only a comment. */
+export function splitStatements(text: string): { readonly statements: string[]; readonly rest: string } {
+  const statements: string[] = []
+  let start = 0
+  for (const { 0: found, index } of text.matchAll(token)) {
+    if (found !== ';') continue
+    statements.push(text.slice(start, index))
+    start = index + 1
+  }
+  const rest = text.slice(start)
+  // A comment that is still open would swallow a further word.
+  const isBlank = tokensOf(rest).length === 0 && tokensOf(`${rest}\nword`).length === 1
+  return { statements: statements.filter((each) => tokensOf(each).length > 0), rest: isBlank ? '' : rest }
+}
+
+/** @throws CipherlogError `ERR_SQL`; TypeError, RangeError on invalid parameters. */
+export function checkQuery(text: string, parameters: readonly SqlParameter[]): CheckedQuery {
+  checkArgument('the query', text, 'string')
+  checkArgument('the parameters of a query', parameters, 'Array')
+  const tokens = tokensOf(text)
+  if (!/^(?:explain (?:query plan )?)?(?:select|with|values) /i.test(tokens.slice(0, 5).join(' ')))
+    throw sqlError('A view is read-only; begin the query with select, with or values.')
+  // SQLite would ignore the rest.
+  if (tokens.slice(0, -1).includes(';') || text.includes('\0')) throw sqlError('Give one statement for each query.')
+  if (tokens.some((each) => /^(?:[:@$#]|\?\d)/.test(each)))
+    throw sqlError('Parameters have no names or numbers; write each one as ?.')
+  // SQLite would take null for a missing one.
+  const count = tokens.filter((each) => each === '?').length
+  if (count !== parameters.length)
+    throw sqlError(`Give one parameter for each ? of the query: ${count}, not ${parameters.length}.`)
+  return { text, values: Array.from(parameters, bindable) }
+}
+
+function bindable(parameter: SqlParameter, index: number): SqlValue {
+  // Node binds every number as a real, and the text of that is 5.0.
+  if (typeof parameter === 'boolean' || Number.isSafeInteger(parameter)) return BigInt(parameter as number)
+  if (isDate(parameter)) return parameter.toISOString()
+  if (parameter === null || isBytes(parameter)) return parameter
+  if (typeof parameter !== 'bigint') checkArgument(`parameter ${index + 1} of the query`, parameter, 'string', 'number')
+  if (Number.isNaN(parameter) || (typeof parameter === 'bigint' && BigInt.asIntN(64, parameter) !== parameter))
+    throw new RangeError(`parameter ${index + 1} of the query is ${parameter}, which SQLite cannot hold`)
+  return parameter
+}
+
+/** @throws CipherlogError `ERR_SQL` if an object would lose a column. */
+export function objectsOf({ columns, rows }: SqlTable): Record<string, SqlValue>[] {
+  const repeated = columns.find((name, i) => columns.indexOf(name) !== i)
+  if (repeated !== undefined) throw sqlError(`The result has two columns called ${repeated}; rename one with \`as\`.`)
+  return rows.map((row) => Object.fromEntries(columns.map((name, i) => [name, row[i]!])))
+}

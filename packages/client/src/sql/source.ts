@@ -1,0 +1,68 @@
+/** The namespaces of a view, and what the registry says about them. */
+import { PolicyError, toHex } from '@cipherlog/core'
+import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
+import { keyEnds } from '@cipherlog/format/key-rules'
+import { erasureEndsBatchSince } from '@cipherlog/registry'
+import { findNamespace } from '../verify/namespaces.ts'
+import type { ProvenView } from '../verify/registry-view.ts'
+import type { LogContext } from '../watch/log-entry.ts'
+import type { SqlOptions } from './sql-view.ts'
+
+/** Raise it when the tables change. A file of another version is loaded again. */
+const layoutVersion = 1
+
+export interface Source extends Pick<SqlOptions, 'onProblem'> {
+  readonly context: LogContext
+  readonly client: Uint8Array | undefined
+  readonly namespaces: readonly string[]
+  readonly schema: string
+}
+
+/** @throws PolicyError `ERR_POLICY_NAMESPACE` unless each namespace has records of the application. */
+export async function requireNamespaces({ context: { view }, namespaces }: Source): Promise<void> {
+  for (const namespace of namespaces) {
+    const { machine, application } =
+      (await view.find(({ registry }) => registry.namespace(namespace))) ?? (await findNamespace(view, namespace, 'kv'))
+    const holdsIndexes = view.current.registry.indexesOf(namespace)?.companion === namespace
+    if ((machine === 'kv' || machine === 'log') && application === undefined && !holdsIndexes) continue
+    const message = `A view holds the records of kv and log namespaces, and ${namespace} has none; leave it out.`
+    throw new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
+  }
+}
+
+export function definitionsOf({ context, namespaces }: Source): NamespaceDefinition[] {
+  return namespaces.map((name) => context.view.current.registry.namespace(name)!)
+}
+
+export function mayRead({ client }: Source, { registry, batchRecord }: ProvenView, namespace: string): boolean {
+  if (registry.namespace(namespace)!.readPolicy === readPolicies.public) return true
+  return client !== undefined && registry.grantFor(client, namespace, 'read', batchRecord.logTime) !== undefined
+}
+
+export function notGranted(namespace: string): PolicyError {
+  const message = `No grant allows this client to read ${namespace}; ask an operator for one.`
+  return new PolicyError('ERR_POLICY_READ', message, { details: { namespace, reason: 'grant' } })
+}
+
+/** Everything that changes the rows without a command in their namespaces. When it changes, the view loads again. */
+export function basisOf(source: Source): string {
+  const { view, reader } = source.context
+  const { registry, policy } = view.current
+  return JSON.stringify({
+    layoutVersion,
+    cluster: toHex(registry.cluster),
+    // A restore repeats erasures in the first leaf of a new origin.
+    origin: policy.origin,
+    erasesAtOnce: registry.rulesVersion >= erasureEndsBatchSince,
+    client: source.client && toHex(source.client),
+    schema: source.schema,
+    namespaces: definitionsOf(source).map(({ name, machine, keyset, ordered, retention }) => ({
+      name,
+      mayRead: mayRead(source, view.current, name),
+      nameKey: machine === 'kv' && ordered !== true ? reader.names.versionsOf(name).current : undefined,
+      keepMs: machine === 'log' ? retention?.keepMs : undefined,
+      destroyedKeys: [...registry.keyset(keyset)!.versions.values()].filter(({ end }) => end === keyEnds.destroyed)
+        .length,
+    })),
+  })
+}

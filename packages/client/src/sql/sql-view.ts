@@ -1,0 +1,52 @@
+/** The public types of `log.sql` (docs/coding/sql.md). They name no module of Node, so programs for browsers compile too. */
+import type { CallOptions } from '../model/deadline.ts'
+import type { UnreadableValue } from '../read/listing.ts'
+
+/** `timeoutMs` and `signal` limit the first load. By default it fails only when it makes no progress. */
+export interface SqlOptions extends CallOptions {
+  /**
+   * Keeps the view in this file, so that the next start reads only what has changed. The file is **not encrypted**, and only
+   * one view can use it at a time. Default: the view is in memory.
+   */
+  readonly file?: string | undefined
+  /** SQL statements that create indexes, views, triggers and FTS5 tables. They run on the empty tables, before each load. */
+  readonly schema?: string | undefined
+  /** Called for a value that cannot be opened, which then has no row. Without this callback, queries fail. */
+  readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
+}
+
+/** `timeoutMs` and `signal` limit the wait for the newest state. They cannot end a statement that is running. */
+export interface QueryOptions extends CallOptions {
+  /** If true, the query sees every write that was acknowledged before the call. Default: true. */
+  readonly linearizable?: boolean | undefined
+}
+
+/** An integer is a bigint only if a number cannot hold it. */
+export type SqlValue = null | number | bigint | string | Uint8Array
+
+/** A boolean becomes 1 or 0, and a date its ISO 8601 text, as the fields of a value do. */
+export type SqlParameter = SqlValue | boolean | Date
+
+export interface SqlTable {
+  readonly columns: readonly string[]
+  readonly rows: readonly (readonly SqlValue[])[]
+}
+
+/** A local SQLite copy of namespaces, which follows the log. Each namespace is a table. */
+export interface SqlView extends AsyncDisposable {
+  /**
+   * Runs one `select` on the calling thread, and returns an object for each row. `Row` is checked only by the compiler.
+   * @param parameters - one for each `?` in the text.
+   * @throws CipherlogError `ERR_SQL` if the statement is wrong or does not only read; `ERR_CLOSED`, `ERR_FILE`; otherwise as
+   *   `list` of a `kv` handle.
+   */
+  query<Row = Record<string, SqlValue>>(
+    text: string,
+    parameters?: readonly SqlParameter[],
+    options?: QueryOptions,
+  ): Promise<Row[]>
+  /** As {@link SqlView.query}, but returns the names of the columns, and an array for each row. */
+  table(text: string, parameters?: readonly SqlParameter[], options?: QueryOptions): Promise<SqlTable>
+  /** Stops following the log, and releases the file. Closing the log does that too. */
+  close(): Promise<void>
+}

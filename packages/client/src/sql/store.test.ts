@@ -1,0 +1,136 @@
+import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { systemClock, toHex, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import type { NamespaceDefinition } from '@cipherlog/format'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { Value } from '../model/content.ts'
+import { Database } from './database.ts'
+import { checkQuery, objectsOf, splitStatements } from './query.ts'
+import type { SqlParameter } from './sql-view.ts'
+import { Store } from './store.ts'
+
+let folder: string
+const opened: Database[] = []
+beforeEach(() => void (folder = mkdtempSync(join(tmpdir(), 'view-'))))
+afterEach(() => {
+  for (const database of opened.splice(0)) database.close()
+  rmSync(folder, { recursive: true })
+})
+
+const notes = [{ name: 'notes', machine: 'kv' } as NamespaceDefinition]
+const coded = (code: string) => expect.objectContaining({ code }) as Error
+const words = 'create virtual table words using fts5(text);'
+const adding =
+  'create trigger a after insert on notes begin insert into words (rowid, text) values (new.id, new.value); end;'
+const removing = 'create trigger r after delete on notes begin delete from words where rowid = old.id; end;'
+
+function open(file?: string, schema = '') {
+  const database = new Database(file && join(folder, file))
+  opened.push(database)
+  const store = new Store(database, systemClock)
+  if (store.state.basis === undefined) store.reset(notes, schema, 'basis')
+  else store.resume(notes)
+  const put = (name: string, value: Value, expires?: number) =>
+    store.tables.get('notes')!.put({ key: name, record: { name, value, position: 'log#1.0' }, time: 1, expires })
+  const select = (text: string, ...parameters: SqlParameter[]) => database.select(checkQuery(text, parameters))
+  return { store, put, select }
+}
+
+test.each([
+  'delete from notes',
+  'with a as (select 1) delete from notes returning *',
+  '/* select */ pragma query_only = off',
+  'explain pragma query_only = off',
+  "-- select\nattach 'FOLDER/other.db' as other",
+  "vacuum into 'FOLDER/copy.db'",
+  "select load_extension('FOLDER/none')",
+  'select 1; delete from notes',
+  'select 1\0 where false',
+  'select * from pragma_query_only(0)',
+  'begin',
+  'select ?',
+  'select :name',
+  '',
+])('the query %j is refused, and changes nothing', (text) => {
+  const { store, put, select } = open()
+  store.change(() => put('a', 1))
+  expect(() => select(text.replace('FOLDER', folder))).toThrow(coded('ERR_SQL'))
+  expect(select('select count(*), query_only from notes, pragma_query_only').rows).toEqual([[1, 1]])
+  expect(readdirSync(folder)).toEqual([])
+})
+
+test('a query learns no address of native code', () => {
+  expect(open().select('select fts3_tokenizer(?)', 'simple').rows).toEqual([[null]])
+})
+
+test('parameters equal the fields that were written with the same values', () => {
+  const { store, put, select } = open()
+  const [name, fields] = [`'); drop table notes; --`, [2n ** 63n - 1n, 7, 0.5, true, new Date(5), 'søren "x"', null]]
+  store.change(() => put(name, [...fields, Buffer.of(171), NaN]))
+  for (const [i, field] of [...fields, 'ab', 'NaN'].entries())
+    expect(select('select name from notes where value->>? is ?; -- ?', i, field).rows).toEqual([[name]])
+  expect(select("select value->>0, value->>1, ? || ';?' from notes", 5).rows).toEqual([[fields[0], 7, '5;?']])
+  expect(() => select('select ?', undefined as never)).toThrow(TypeError)
+  expect(() => select('select ?', 2n ** 63n)).toThrow(RangeError)
+  expect(() => objectsOf(select('select 1 a, 2 a'))).toThrow('two columns called a')
+})
+
+test('statements end only at semicolons outside of texts and comments', () => {
+  expect(splitStatements("select ';';; -- a;\n")).toEqual({ statements: ["select ';'"], rest: '' })
+  expect(splitStatements('/* a;\n')).toEqual({ statements: [], rest: '/* a;\n' })
+})
+
+test('a later program removes expired values from all pages and indexes of the file', () => {
+  const { store, put } = open('a.db', `create index i on notes (value); ${words} ${adding} ${removing}`)
+  const texts = Array.from({ length: 3000 }, (_, i) => `q${toHex(sha256(utf8(String(i)))).slice(0, 20)}q`)
+  const expiryOf = (text: string) => parseInt(text.slice(5, 7), 16)
+  store.change(() => texts.forEach((text, i) => put(text, `${text} ${'.'.repeat(i % 200)}`, expiryOf(text))))
+  store.expire(128)
+  opened.pop()!.close()
+  const later = open('a.db')
+  later.store.removeRemains()
+  const bytes = readdirSync(folder).map((name) => readFileSync(join(folder, name), 'latin1'))
+  // A text index stores a word without the prefix that it shares with the word before.
+  const ends = new Set(bytes.join().match(/[0-9a-f]{12}q/g))
+  const kept = texts.filter((text) => expiryOf(text) > 128)
+  expect(texts.filter((text) => ends.has(text.slice(-13)))).toEqual(kept)
+  expect(later.select('select count(*) from words(?)', kept[0]!).rows).toEqual([[1]])
+})
+
+test('a schema that would keep erased values is refused', () => {
+  expect(() => open(undefined, words + adding)).toThrow('after delete')
+  expect(() => open('a.db', "create virtual table w using fts5(text, content='')")).toThrow('option content')
+})
+
+test('a crash within a change leaves the earlier rows with their cursor', () => {
+  const { store, put } = open('a.db')
+  store.change((state) => (put('a', 1), (state.cursor = 'first')))
+  store.change((state) => {
+    // It exceeds the cache, so SQLite writes it before the commit.
+    put('b', 'x'.repeat(4e6))
+    state.cursor = 'second'
+    for (const end of ['.db', '.db-wal']) copyFileSync(join(folder, `a${end}`), join(folder, `b${end}`))
+  })
+  const left = open('b.db')
+  expect([left.store.state.cursor, left.select('select name from notes').rows]).toEqual(['first', [['a']]])
+})
+
+test('a view takes only a file that is new or its own, and keeps others out', () => {
+  const other = new DatabaseSync(join(folder, 'other.db'))
+  other.exec('create table notes (a)')
+  other.close()
+  writeFileSync(join(folder, 'short.txt'), 'x')
+  writeFileSync(join(folder, 'long.txt'), 'x'.repeat(5000))
+  for (const name of readdirSync(folder)) {
+    const before = readFileSync(join(folder, name))
+    expect(() => open(name)).toThrow(coded('ERR_FILE'))
+    expect(readFileSync(join(folder, name))).toEqual(before)
+  }
+  expect(() => open('no/folder.db')).toThrow(coded('ERR_FILE'))
+  open('a.db')
+  expect(() => open('a.db')).toThrow(coded('ERR_LOCKED'))
+  for (const name of ['a.db', 'a.db-wal']) expect(statSync(join(folder, name)).mode & 0o777).toBe(0o600)
+})

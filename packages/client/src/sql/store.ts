@@ -1,0 +1,109 @@
+/**
+ * The tables of a view, together with the state that lets a later program continue with them.
+ *
+ * Invariant: rows and state change in one SQLite transaction. So after a crash the cursor matches the rows, and a file that
+ * still has erased bytes is marked.
+ */
+import type { TimedClock } from '@cipherlog/core'
+import type { NamespaceDefinition } from '@cipherlog/format'
+import type { Database } from './database.ts'
+import { Table } from './table.ts'
+
+/** After a rewrite of the file, the next one waits this many times as long as that one took. */
+const rewritePauseFactor = 20
+
+export interface ViewState {
+  /** What the rows depend on, apart from the commands of the log. */
+  readonly basis?: string
+  /** Undefined unless a later program may continue from here. */
+  cursor?: string | undefined
+  /** The latest expiry time of a removed row. */
+  expiredUntil?: number
+  /** Bytes of erased or expired values may be in the file. */
+  hasRemains?: boolean
+}
+
+export class Store {
+  readonly tables = new Map<string, Table>()
+  readonly #database: Database
+  readonly #clock: TimedClock
+  #state: ViewState = {}
+  #rewriteAt = -Infinity
+
+  constructor(database: Database, clock: TimedClock) {
+    this.#database = database
+    this.#clock = clock
+    database.transaction(() => {
+      this.#createState()
+      this.#state = JSON.parse(database.prepare('select state from _view').get()!['state'] as string) as ViewState
+    })
+  }
+
+  get state(): Readonly<ViewState> {
+    return this.#state
+  }
+
+  /** Uses the tables that the database has. */
+  resume(namespaces: readonly NamespaceDefinition[]): void {
+    this.#database.use('write', () => {
+      for (const { name, machine } of namespaces)
+        this.tables.set(name, new Table(this.#database, name, machine === 'log'))
+    })
+  }
+
+  /** Replaces all that the database has with empty tables. */
+  reset(namespaces: readonly NamespaceDefinition[], schema: string, basis: string): void {
+    this.tables.clear()
+    const recreate = (): void => {
+      this.#database.dropAll()
+      this.#createState()
+      for (const { name, machine } of namespaces) Table.create(this.#database, name, machine === 'log')
+      this.#database.addSchema(schema)
+    }
+    this.#commit({ basis, hasRemains: true }, recreate)
+    this.removeRemains()
+    this.resume(namespaces)
+  }
+
+  /** Runs one transaction, in which `work` may change the tables and the state. */
+  change(work: (state: ViewState) => void): void {
+    this.#commit({ ...this.#state }, work)
+  }
+
+  expire(now: number): void {
+    const tables = [...this.tables.values()]
+    const due = this.#database.use('read', () => Math.max(...tables.map((table) => table.lastDue(now))))
+    if (due === -Infinity) return
+    this.change((state) => {
+      for (const table of tables) table.expire(now)
+      state.expiredUntil = Math.max(due, state.expiredUntil ?? 0)
+      state.hasRemains = true
+    })
+  }
+
+  removeRemains(): void {
+    if (this.#state.hasRemains !== true || this.#database.file === undefined) return
+    const start = this.#clock.monotonic()
+    this.#database.rewrite()
+    this.change((state) => (state.hasRemains = false))
+    const end = this.#clock.monotonic()
+    this.#rewriteAt = end + rewritePauseFactor * (end - start)
+  }
+
+  /** Values may expire all the time, and the program must still do its work. */
+  removeRemainsIfDue(): void {
+    if (this.#clock.monotonic() >= this.#rewriteAt) this.removeRemains()
+  }
+
+  #commit(state: ViewState, work: (state: ViewState) => void): void {
+    this.#database.transaction(() => {
+      work(state)
+      this.#database.prepare('update _view set state = ?').run(JSON.stringify(state))
+    })
+    this.#state = state
+  }
+
+  #createState(): void {
+    this.#database.exec("create table if not exists _view as select '{}' state")
+  }
+}
