@@ -30,6 +30,7 @@ import { addReceipt } from './commands/audit/receipt.ts'
 import { addRestore } from './commands/cluster/restore.ts'
 import { addResume } from './commands/data/resume.ts'
 import { addRulesAliases } from './commands/cluster/rules.ts'
+import { addSql } from './commands/data/sql.ts'
 import { addStatus } from './commands/cluster/status.ts'
 import { addSums } from './commands/data/sums.ts'
 import { addTrustees } from './commands/polls/trustees.ts'
@@ -47,6 +48,7 @@ import { version } from './version.ts'
 const dataCommands = [
   addValues,
   addFind,
+  addSql,
   addSums,
   addWatch,
   addNamespaces,

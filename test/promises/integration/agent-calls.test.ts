@@ -28,7 +28,7 @@ beforeAll(async () => {
     await cipherlog('namespaces', 'create', name, '--machine', machine)
   }
   await cipherlog(...'namespaces create usage --machine vector --length 2 --max-abs 9 --max-count 9'.split(' '))
-  agent = await startAgent(cluster.directory)
+  agent = await startAgent(cluster.directory, '--sql', 'orders')
 })
 afterAll(async () => {
   await agent?.stop()
@@ -43,6 +43,16 @@ const failure = (status: number, code: string, words = '') => ({
 })
 
 describe('the calls', () => {
+  test('run a query that only reads', async () => {
+    await agent.call('PUT', '/v1/kv/orders/queried?partition=sql', { body: { total: 7 } })
+    const sql = (query: string, ...parameters: unknown[]) =>
+      agent.call('POST', '/v1/sql', { body: { query, parameters } })
+    const { json } = await sql("select value->>'total' total from orders where partition = ?", 'sql')
+    expect(json).toEqual({ rows: [{ total: 7 }] })
+    expect(await sql('delete from orders')).toMatchObject(failure(400, 'ERR_SQL', 'read-only'))
+    expect(await sql('select ?', {})).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'Parameter 1'))
+  })
+
   test('store JSON, text and bytes as the SDK reads them, under any name', async () => {
     const kv = cluster.log.kv('shop/items')
     const bytes = new Uint8Array(randomBytes(100_000))

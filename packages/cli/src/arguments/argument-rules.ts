@@ -35,6 +35,7 @@ const ofBackup = [
 const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicores', '--state-mib', '--orders-max']
 
 export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {
+  agent: [{ refuse: ['--sql-file', '--sql-schema', '--sql-timeout', '--sql-skip-unreadable'], without: ['--sql'] }],
   erase: [
     {
       refuse: ['NAMESPACE', '--partition'],
@@ -122,7 +123,7 @@ export const draftingCommands = `namespaces create, namespaces keep, indexes cre
 
 /** The commands that change nothing in the cluster, and so only warn of `--request`. A command on neither list refuses it. */
 export const harmlessCommands =
-  `get, list, history, find, read, watch, log, export, status, doctor, disclose, completion,
+  `get, list, history, find, sql, read, watch, log, export, status, doctor, disclose, completion,
   namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups,
   cluster groups explain, cluster nodes, rules show, node fsck, clients list, keys list, kit check, operators list,
   operators key, operators sign, ceremony verify, polls list, polls result, receipt verify, audit verify, audit export,

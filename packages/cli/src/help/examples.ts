@@ -16,6 +16,10 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   'cipherlog get': ['cipherlog get orders order-42', 'cipherlog get orders order-42 --at 17.0'],
   'cipherlog list': ['cipherlog list orders --prefix order-4 --limit 20', 'cipherlog list revenue'],
+  'cipherlog sql': [
+    'cipherlog sql --namespace cars "select count(*) from cars"',
+    'cipherlog sql --namespace cars --file cars.db',
+  ],
   'cipherlog find': ['cipherlog find cars plate AB-123', 'cipherlog find cars model Volvo 2019 --limit 20'],
   'cipherlog history': ['cipherlog history orders order-42 --limit 5', 'cipherlog history revenue eu'],
   'cipherlog delete': ['cipherlog delete orders order-42'],

@@ -10,7 +10,20 @@ import { examples } from './examples.ts'
 /** Titles and members of the groups of a command's subcommands, in the order of the help. */
 const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   cipherlog: {
-    'Read and write': ['put', 'get', 'list', 'find', 'history', 'delete', 'append', 'add', 'read', 'log', 'watch'],
+    'Read and write': [
+      'put',
+      'get',
+      'list',
+      'find',
+      'sql',
+      'history',
+      'delete',
+      'append',
+      'add',
+      'read',
+      'log',
+      'watch',
+    ],
     'Manage data': ['namespaces', 'indexes', 'circuits', 'import', 'export', 'erase', 'resume'],
     'Connect other programs': ['agent', 'bridge'],
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],

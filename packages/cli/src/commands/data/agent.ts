@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { join, resolve } from 'node:path'
 import { readProfile } from '@cipherlog/client/profile'
-import type { AgentOptions } from '../../services/agent/agent.ts'
-import { integer } from '../../arguments/arguments.ts'
+import type { Credentials } from '../../services/agent/credentials.ts'
+import { collect, integer } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
@@ -14,6 +14,11 @@ interface AgentFlags {
   readonly socket?: string
   readonly port?: number
   readonly tokenFile?: string
+  readonly sql?: readonly string[]
+  readonly sqlFile?: string
+  readonly sqlSchema?: string
+  readonly sqlTimeout?: number
+  readonly sqlSkipUnreadable?: true
 }
 
 /** Less than the 30 seconds after which Kubernetes kills a container. */
@@ -32,7 +37,13 @@ export function addAgent(program: CliCommand): void {
     )
     .option('--port <port>', 'listen on this port of 127.0.0.1 instead; requires --token-file', integer(0, 65_535))
     .option('--token-file <file>', 'callers must send the token in this file as `Authorization: Bearer TOKEN`')
-    .handle(async (context, { socket, port, tokenFile }: AgentFlags) => {
+    .option('--sql <namespace>', 'serve SQL queries on a copy of this namespace; repeatable', collect)
+    .option('--sql-file <file>', 'keep that copy in this file, which is not encrypted; default: in memory')
+    .option('--sql-schema <file>', 'a file of SQL statements that create indexes, views and tables for text search')
+    .option('--sql-timeout <seconds>', 'end a query that runs longer; default: 10', integer(1, 3600))
+    .option('--sql-skip-unreadable', 'leave out the records that cannot be opened, with a warning for each')
+    .handle(async (context, flags: AgentFlags) => {
+      const { socket, port, tokenFile } = flags
       const { output, directory } = context
       if (port !== undefined && socket !== undefined) throw new UsageError('Give --socket or --port, not both.')
       if (port !== undefined && tokenFile === undefined)
@@ -44,19 +55,24 @@ export function addAgent(program: CliCommand): void {
         throw new UsageError(
           'With CIPHERLOG_SECRET there is no cluster directory for the socket. Give --socket or --port.',
         )
-      const [{ Agent }, { listenOnPort, listenOnSocket }, { MemoryGuard }] = await Promise.all([
+      const [{ Agent }, { listenOnPort, listenOnSocket }, { MemoryGuard }, { connectorOf }] = await Promise.all([
         import('../../services/agent/agent.ts'),
         import('../../services/agent/listen.ts'),
         import('../../services/agent/memory-guard.ts'),
+        import('../../services/agent/credentials.ts'),
       ])
       const onError = (error: unknown) => printError(error, output.json, context)
+      const credentials = await credentialsOf(context)
+      const sql = await viewOf(context, credentials, flags)
       const agent = await Agent.start({
-        connect: await connectorOf(context),
+        connect: await connectorOf(credentials),
+        sql,
         memory: new MemoryGuard(),
         token,
         onError,
       })
       try {
+        await sql?.start()
         const stop = context.stopSignal()
         if (port === undefined) {
           const path = resolve(socket ?? join(directory, 'agent.sock'))
@@ -68,20 +84,35 @@ export function addAgent(program: CliCommand): void {
         }
         if (!stop.aborted) await once(stop, 'abort')
       } finally {
-        await agent.stop(graceMs)
+        await agent.stop(graceMs).finally(() => sql?.close())
       }
     })
 }
 
-async function connectorOf(context: Context): Promise<AgentOptions['connect']> {
-  const { Cipherlog } = await import('@cipherlog/client')
+async function credentialsOf(context: Context): Promise<Credentials> {
   const secret = sidecarSecret(context)
-  if (secret !== undefined) return (options) => Cipherlog.fromSecret(secret, options)
-  const { dialOf } = await import('../../admin/cluster/connect.ts')
+  if (secret !== undefined) return { secret }
   // A wrong folder is reported before the prompt.
-  const dial = await dialOf(await readProfile(context.directory))
-  const passphrase = await context.passphrase()
-  return ({ admitValue }) => Cipherlog.open(context.directory, { admitValue, passphrase, dial })
+  await readProfile(context.directory)
+  return { directory: context.directory, passphrase: await context.passphrase() }
+}
+
+/** The view that the flags ask for. It is not started yet. */
+async function viewOf(context: Context, credentials: Credentials, flags: AgentFlags) {
+  const { sql: namespaces, sqlFile: file, sqlSchema, sqlTimeout = 10 } = flags
+  if (namespaces === undefined) return undefined
+  const { output } = context
+  const { ViewProcess } = await import('../../services/agent/sql/view-process.ts')
+  const schema = sqlSchema === undefined ? undefined : await readText(sqlSchema)
+  return new ViewProcess({
+    settings: { credentials, namespaces, file, schema, skipsUnreadable: flags.sqlSkipUnreadable === true },
+    queryMsMax: sqlTimeout * 1000,
+    onSkipped(record) {
+      output.warn(`The view has skipped ${record}.`)
+      output.flush()
+    },
+    onError: (error) => printError(error, output.json, context),
+  })
 }
 
 const howToMake = 'Make one with `(umask 077; openssl rand -hex 32 > agent.token)`.'

@@ -12,7 +12,7 @@ import type { Cipherlog, ConnectOptions } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { toJson } from '../../terminal/output.ts'
-import { failureOf, RequestError } from './errors.ts'
+import { afterRestore, failureOf, RequestError } from './errors.ts'
 import { OutOfRoom, type MemoryGuard } from './memory-guard.ts'
 import { routes } from './openapi.ts'
 import {
@@ -27,6 +27,7 @@ import {
   valueOf,
 } from './request.ts'
 import { anyValue, requestHeaders, type Answer, type HeaderName, type Route, type ServerEvent } from './route.ts'
+import type { ViewProcess } from './sql/view-process.ts'
 
 /** The bodies of all calls in progress. The SDK holds a few copies of each. */
 const heldBytesMax = 32 * 2 ** 20
@@ -43,13 +44,11 @@ const commentMs = 15_000
 /** The id of an event names a position in each group. */
 const headerBytesMax = 64 * 1024
 
-/** A restored cluster has a new generation, and its nodes have new keys. */
-const afterRestore: ReadonlySet<unknown> = new Set(['ERR_POLICY_GENERATION', 'ERR_POLICY_ENDPOINT'])
-
 export interface AgentOptions {
   /** Is called at the start, and again after a restore of the cluster. */
   readonly connect: (options: Pick<ConnectOptions, 'admitValue'>) => Promise<Cipherlog>
   readonly memory: Pick<MemoryGuard, 'hasRoom'>
+  readonly sql?: ViewProcess | undefined
   /** If set, each request must show it. */
   readonly token?: string | undefined
   /** Receives internal errors, of which callers learn nothing. */
@@ -148,7 +147,16 @@ export class Agent {
       if (route.body === undefined) await requireNoBody(response, hold)
       const body = route.body && checked(route.body, await this.#readValue(response, route, hold), 'The body')
       const untilLeft = () => this.#untilLeft(response)
-      return await route.handle({ log: this.#log, namespace, name, query, headers, body, untilLeft })
+      return await route.handle({
+        log: this.#log,
+        sql: this.#options.sql,
+        namespace,
+        name,
+        query,
+        headers,
+        body,
+        untilLeft,
+      })
     } finally {
       this.#heldBytes -= bytes
     }
@@ -201,7 +209,7 @@ export class Agent {
 
   async #send(answer: Answer, request: IncomingMessage, response: ServerResponse): Promise<void> {
     // The answer to a write must not look like a refusal.
-    if (request.method === 'GET' && !response.closed) {
+    if ((request.method === 'GET' || 'isRead' in answer) && !response.closed) {
       requireRoom(this.#options)
       this.#sending.set(response, performance.now() + ('events' in answer || 'lines' in answer ? 0 : unreadMsMax))
       response.once('close', () => this.#sending.delete(response))

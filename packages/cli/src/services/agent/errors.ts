@@ -16,7 +16,11 @@ export class RequestError extends CipherlogError {
   }
 }
 
+/** A restored cluster has a new generation, and its nodes have new keys. */
+export const afterRestore: ReadonlySet<unknown> = new Set(['ERR_POLICY_GENERATION', 'ERR_POLICY_ENDPOINT'])
+
 const statusOfCode: Readonly<Record<string, number>> = {
+  ERR_SQL: 400,
   ERR_KEY_MISSING: 403,
   ERR_POLICY_CLIENT: 403,
   ERR_POLICY_GRANT: 403,

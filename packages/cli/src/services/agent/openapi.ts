@@ -4,10 +4,12 @@ import { z } from 'zod'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
 import { anyValue, fileAnswer, requestHeaders, route, written, type Route } from './route.ts'
+import { sqlRoute } from './sql/sql-route.ts'
 import { valueRoutes } from './value-routes.ts'
 
 export const routes: readonly Route[] = [
   ...valueRoutes,
+  sqlRoute,
   ...logRoutes,
   route({
     id: 'describe',

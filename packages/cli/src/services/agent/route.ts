@@ -2,9 +2,11 @@
 import type { Cipherlog, Done, Value } from '@cipherlog/client'
 import { errorCode, toBase64 } from '@cipherlog/core'
 import { z } from 'zod'
+import type { ViewProcess } from './sql/view-process.ts'
 
 export interface Call<Query, Body> {
   readonly log: Cipherlog
+  readonly sql: ViewProcess | undefined
   /** The parameters of the path; empty if it has none. */
   readonly namespace: string
   readonly name: string
@@ -29,9 +31,9 @@ export interface ServerEvent {
   readonly data: Value
 }
 
-/** `position` becomes the ETag. */
+/** `position` becomes the ETag. `isRead` marks a POST that has changed nothing. */
 export type Answer =
-  | { readonly json: Value; readonly position?: string }
+  | { readonly json: Value; readonly position?: string; readonly isRead?: true }
   | { readonly value: Value; readonly position: string }
   | { readonly lines: AsyncGenerator<string> }
   | { readonly events: AsyncGenerator<ServerEvent> }

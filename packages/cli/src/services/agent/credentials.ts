@@ -1,0 +1,14 @@
+/** What the agent connects with. It is plain data, so that the process of its SQL view can get it too. */
+import { Cipherlog } from '@cipherlog/client'
+import { readProfile } from '@cipherlog/client/profile'
+import { dialOf } from '../../admin/cluster/connect.ts'
+import type { AgentOptions } from './agent.ts'
+
+export type Credentials = { readonly secret: string } | { readonly directory: string; readonly passphrase: string }
+
+export async function connectorOf(credentials: Credentials): Promise<AgentOptions['connect']> {
+  if ('secret' in credentials) return (options) => Cipherlog.fromSecret(credentials.secret, options)
+  const { directory, passphrase } = credentials
+  const dial = await dialOf(await readProfile(directory))
+  return ({ admitValue }) => Cipherlog.open(directory, { admitValue, passphrase, dial })
+}

@@ -1,0 +1,31 @@
+/** The messages between the agent and the process of its view: first the settings, and then one query at a time. */
+import type { SqlParameter, SqlValue } from '@cipherlog/client'
+import type { Credentials } from '../credentials.ts'
+import type { Failure } from '../errors.ts'
+
+export interface ViewSettings {
+  readonly credentials: Credentials
+  readonly namespaces: readonly string[]
+  readonly file: string | undefined
+  readonly schema: string | undefined
+  readonly skipsUnreadable: boolean
+}
+
+export interface ViewQuery {
+  readonly text: string
+  readonly parameters: readonly SqlParameter[]
+  readonly linearizable: boolean | undefined
+  readonly timeoutMs: number | undefined
+}
+
+export type Rows = readonly Readonly<Record<string, SqlValue>>[]
+
+/** `rows` or `failed` ends a request. `running` says that the view is up to date, and that the statement begins. */
+export type ViewReply =
+  | { readonly is: 'running' }
+  | { readonly is: 'skipped'; readonly record: string }
+  | { readonly is: 'rows'; readonly rows: Rows }
+  | { readonly is: 'failed'; readonly error: Failure['error'] }
+
+/** By how much one statement may grow the process. */
+export const queryMiBMax = 512

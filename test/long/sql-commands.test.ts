@@ -1,0 +1,91 @@
+/** `cipherlog sql`, and the limits of the agent's view. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { request } from 'node:http'
+import { join } from 'node:path'
+import { run } from '@cipherlog/cli'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
+import { eventually } from '../../packages/testkit/src/eventually.ts'
+import { root } from '../../scripts/pack/entries.ts'
+import { createKv, passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
+import { startAgent } from '../support/agent.ts'
+
+let cluster: ProcessCluster
+beforeAll(async () => {
+  cluster = await startProcesses({ nodes: 1 })
+  await createKv(cluster, 'cars')
+  await cluster.log.kv('cars').put('=a,b', { km: 9007199254740993n })
+})
+afterAll(() => cluster.close())
+
+const env = { CIPHERLOG_PASSPHRASE: passphrase }
+const numbers = 'with recursive n(i) as (select 1 union all select i + 1 from n)'
+const endless = `${numbers} select count(*) from n`
+
+async function sql(words: string[], input = '', isTTY = false) {
+  const io = testIo(env, input)
+  Object.assign(io.stdin, { isTTY })
+  const code = await run(['--dir', cluster.directory, 'sql', '--namespace', 'cars', ...words], io)
+  return { code, out: io.out(), err: io.err() }
+}
+
+test.each([
+  [[], 'name  km\n────  ────────────────\n=a,b  9007199254740993\n'],
+  [['--format', 'csv'], 'name,km\n"\t=a,b",9007199254740993\n'],
+  [['--format', 'json'], '[{"name":"=a,b","km":9007199254740993}]\n'],
+  [['--json'], '{"name":"=a,b","km":"9007199254740993"}\n'],
+])('the command prints a result with %j', async (flags, out) => {
+  const query = "select name, value->>'km' km from cars where km > ? and name = ?"
+  expect(await sql([query, '9007199254740992', '=a,b', ...flags])).toEqual({ code: 0, out, err: '' })
+})
+
+test('a table can have more rows than a call has arguments', async () => {
+  expect((await sql([`${numbers} select i from n limit 200000`])).out.endsWith('\n200000\n')).toBe(true)
+})
+
+test('a script ends at its first error, and a prompt continues', async () => {
+  const [input, err] = ["select\n';' a; select nothing;\nselect 2 b;\n", expect.stringContaining('ERR_SQL') as string]
+  expect(await sql(['--json'], input)).toEqual({ code: 1, out: '{"a":";"}\n', err })
+  expect(await sql(['--json'], input, true)).toEqual({ code: 0, out: '{"a":";"}\n{"b":2}\n', err })
+  expect(await sql(['--format', 'csv'], 'select 1 a where false')).toMatchObject({ code: 0, out: 'a\n' })
+})
+
+test('the agent ends an endless query, serves other calls meanwhile, and then answers the waiting queries', async () => {
+  const file = join(cluster.directory, 'agent.db')
+  const agent = await startAgent(cluster.directory, '--sql', 'cars', '--sql-timeout', '2', '--sql-file', file)
+  const ending = agent.call('POST', '/v1/sql', { body: { query: endless } })
+  expect((await agent.call('PUT', '/v1/kv/cars/new', { body: 5 })).status).toBe(200)
+  const body = { query: 'select value from cars where name = ?', parameters: ['new'] }
+  expect((await agent.call('POST', '/v1/sql', { body })).json).toEqual({ rows: [{ value: '5' }] })
+  expect(await ending).toMatchObject({ status: 422, json: { error: { code: 'ERR_SQL_LIMIT' } } })
+  expect([await agent.stop(), agent.printed()]).toEqual([0, ''])
+})
+
+test('the agent limits the memory and the result of a query', async () => {
+  await expect(startAgent(cluster.directory, '--sql', 'none')).rejects.toThrow('ERR_POLICY_NAMESPACE')
+  const agent = await startAgent(cluster.directory, '--sql', 'cars', '--sql-timeout', '600')
+  onTestFinished(async () => void (await agent.stop()))
+  const answerTo = async (query: string) => String((await agent.call('POST', '/v1/sql', { body: { query } })).bytes)
+  expect(await answerTo(`${numbers} select randomblob(1e6) from n limit 1500`)).toContain('512 MiB')
+  expect(await answerTo('select zeroblob(3e6)')).toContain('The result exceeds')
+})
+
+test('an endless query blocks no other call, and does not outlive an agent that is killed', async () => {
+  const [file, socketPath] = [join(cluster.directory, 'killed.db'), join(cluster.directory, 'killed.sock')]
+  const flags = ['--socket', socketPath, '--sql', 'cars', '--sql-file', file, '--sql-timeout', '3600']
+  const words = [join(root, 'packages/cli/bin/cipherlog.js'), '--dir', cluster.directory, 'agent', ...flags]
+  const agent = spawn(process.execPath, words, { env })
+  onTestFinished(() => void agent.kill('SIGKILL'))
+  await once(agent.stdout, 'data')
+  const statusOf = async (method: string, path: string) => {
+    const sending = request({ socketPath, method, path, agent: false, headers: { 'content-type': 'application/json' } })
+    const [answer] = await once(sending.end(JSON.stringify({ query: endless })), 'response')
+    return (answer as { statusCode: number }).statusCode
+  }
+  expect(await statusOf('POST', '/v1/sql?timeoutMs=1000&linearizable=false')).toBe(503)
+  expect(await statusOf('PUT', '/v1/kv/cars/meanwhile')).toBe(200)
+  await expect(cluster.log.sql(['cars'], { file })).rejects.toMatchObject({ code: 'ERR_LOCKED' })
+  agent.kill('SIGKILL')
+  await eventually(async () => (await cluster.log.sql(['cars'], { file })).close())
+})
