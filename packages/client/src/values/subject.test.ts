@@ -164,6 +164,7 @@ describe('a deletion', () => {
     expect(entries.map(({ op, name }) => [op, name])).toEqual([
       ['put', undefined],
       ['delete', undefined],
+      ['erase', undefined],
     ])
   })
 

@@ -5,6 +5,7 @@
 import { equalBytes, utf8 } from '@cipherlog/core'
 import { blindedTagsOf, type AppendSelection, type CommandHead } from '@cipherlog/format'
 import { eraseOperation } from '@cipherlog/machine'
+import type { Registry } from '@cipherlog/registry'
 
 /**
  * Part of each table's name. Raise it whenever a command that older software could apply gets other terms, because older
@@ -18,14 +19,20 @@ export const envelopeTerm = (id: Uint8Array): number => hashOf(3, id)
 export const erasureTerm: number = hashOf(4, utf8(eraseOperation))
 const tagTerm = (tag: Uint8Array): number => hashOf(5, tag)
 
-/** The terms that a leaf must all have to be of use to a reader. A blinded tag implies its namespace and its partition. */
-export function termsOfRead(namespace: string, selection: AppendSelection | undefined): number[] {
-  if (selection !== undefined && selection.tags.length > 0) return selection.tags.map(tagTerm)
-  return [
-    selection === undefined || selection.partition.length === 0
-      ? namespaceTerm(namespace)
-      : keyTerm(selection.partition),
-  ]
+/**
+ * A leaf must have a term of each list to be of use to a reader. A blinded tag implies its namespace and its partition.
+ * The reader of a `kv` namespace also needs the erasures in the other namespaces of its keyset.
+ */
+export function termsOfRead(registry: Registry, namespace: string, selection: AppendSelection | undefined): number[][] {
+  const own = namespaceTerm(namespace)
+  if (selection !== undefined) {
+    if (selection.tags.length > 0) return selection.tags.map((tag) => [tagTerm(tag)])
+    return [[selection.partition.length === 0 ? own : keyTerm(selection.partition)]]
+  }
+  const definition = registry.namespace(namespace)
+  if (definition?.machine !== 'kv') return [[own]]
+  const sharing = registry.namespaces().filter(({ keyset }) => equalBytes(keyset, definition.keyset))
+  return sharing.length > 1 ? [[own, erasureTerm], sharing.map(({ name }) => namespaceTerm(name))] : [[own]]
 }
 
 /** The terms of a bundle's commands, whatever their verdicts. A term may repeat. */
