@@ -18,6 +18,7 @@ const pages = [
   'connect',
   'values',
   'transactions',
+  'files',
   'lists',
   'indexes',
   'confirmed-reads',

@@ -21,6 +21,7 @@ const sdkFolders = [
   'watch',
   'values',
   'transactions',
+  'files',
   'indexes',
   'sums',
   'polls',

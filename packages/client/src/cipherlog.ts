@@ -26,6 +26,7 @@ import {
   type OpenOptions,
   type SecretOptions,
 } from './connect-options.ts'
+import { Files } from './files/files.ts'
 import { soleReaderCheck } from './keys/sole-reader.ts'
 import { decodeSecret } from './keys/client-secret.ts'
 import { Envelopes } from './keys/envelopes.ts'
@@ -436,6 +437,12 @@ export class Cipherlog {
     const { readMsMax = readMsMaxDefault } = this.#options
     const context = { writer: this.#writer, log: this.#log, keyring: this.keyring, session: this.#session, readMsMax }
     return new AppendLog<T>(namespace, context, options.partition)
+  }
+
+  /** Returns a handle for files of any size in a `kv` namespace. Requires rules 4, and with groups the grant `transact`. */
+  files(namespace: string, options: KvOptions = {}): Files {
+    checkOptions('files', options, kvOptionKinds)
+    return new Files(this, this.kv(namespace, options))
   }
 
   /** Returns a handle for a `counter` namespace. */

@@ -10,3 +10,8 @@ export function sha256(bytes: Uint8Array): Uint8Array {
 export function sha256Into(bytes: Uint8Array, out: Uint8Array, at: number): void {
   out.set(nobleSha256(bytes), at)
 }
+
+/** SHA-256 of bytes that arrive in pieces. `digest` ends it. */
+export function sha256Stream(): { update(bytes: Uint8Array): void; digest(): Uint8Array } {
+  return nobleSha256.create()
+}

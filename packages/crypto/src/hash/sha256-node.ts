@@ -1,5 +1,5 @@
 /** SHA-256 (FIPS 180-4) by the OpenSSL inside Node; the twin for browsers is sha256-noble.ts. */
-import { hash } from 'node:crypto'
+import { createHash, hash } from 'node:crypto'
 import { loadBinary } from '../native-binary.ts'
 
 /** The binary that is built from `native/sha256.c`. */
@@ -47,4 +47,9 @@ export function sha256Into(bytes: Uint8Array, out: Uint8Array, at: number): void
   // pool.
   const digest = hash('sha256', bytes, 'binary')
   for (let i = 0; i < 32; i++) out[at + i] = digest.charCodeAt(i)
+}
+
+/** SHA-256 of bytes that arrive in pieces. `digest` ends it. */
+export function sha256Stream(): { update(bytes: Uint8Array): void; digest(): Uint8Array } {
+  return createHash('sha256')
 }

@@ -1,0 +1,171 @@
+/** The methods of the `files` handle: checks their arguments, and turns manifests into results. */
+import { PolicyError, type VerificationError } from '@cipherlog/core'
+import { checkMayWrite } from '../keys/identity.ts'
+import { checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { identityMissing, noResult } from '../model/errors.ts'
+import type { Read } from '../read/reader.ts'
+import { readWithDeadline } from '../transport/read-retries.ts'
+import { valueOptionKinds, type ValueOptions } from '../values/condition.ts'
+import { expiryOptionKinds } from '../values/expiry.ts'
+import type { Kv } from '../values/kv.ts'
+import { findNamespace } from '../verify/namespaces.ts'
+import type { Done } from '../write/done.ts'
+import { download, faultyFile } from './download.ts'
+import type { FileDone, FileGetOptions, FileListOptions, FilePutOptions, ListedFile, StoredFile } from './files.ts'
+import { housekeeping, isManifest, Layout, type FileHost, type Manifest } from './layout.ts'
+import { deleteParts, eraseFile, releaseParts, sweep } from './removal.ts'
+import { readManifest, Uploader, type StartedSource } from './upload.ts'
+
+/** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
+const metaBytesMax = (64 + 4) * 1024
+const sweepIntervalMs = 600_000
+/** When each connection has last swept each namespace. Handles are too short-lived to remember that. */
+const lastSweeps = new WeakMap<FileHost, Map<string, number>>()
+
+const putOptionKinds: OptionKinds<FilePutOptions> = {
+  ...callOptionKinds,
+  ...valueOptionKinds,
+  ...expiryOptionKinds,
+  meta: ['object', 'string', 'number', 'boolean', 'null'],
+  onProgress: ['function'],
+}
+const readOptionKinds = { ...callOptionKinds, linearizable: ['boolean'], confirmed: ['boolean'] } as const
+const getOptionKinds: OptionKinds<FileGetOptions> = { ...readOptionKinds, replicas: ['string'] }
+const listOptionKinds: OptionKinds<FileListOptions> = {
+  ...readOptionKinds,
+  prefix: ['string'],
+  after: ['string'],
+  limit: ['number'],
+  onProblem: ['function'],
+}
+
+export class FileStore {
+  readonly #layout: Layout
+
+  constructor(host: FileHost, scope: Pick<Kv, 'namespace' | 'partition'>) {
+    this.#layout = new Layout(host, scope)
+  }
+
+  async put(name: string, source: StartedSource, options: FilePutOptions): Promise<FileDone> {
+    checkOptions('put', options, putOptionKinds)
+    const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
+    const { host, manifests } = this.#layout
+    await readWithDeadline(host.replicas, options, () => this.#checkNamespace())
+    // This also refuses wrong names and options before the bytes are sent.
+    if (manifests.toPut(name, { meta }, ofValue).content.length > metaBytesMax) {
+      throw new RangeError('meta must not exceed 64 KiB; store the rest as a value or a file of its own')
+    }
+    await this.#sweepIfDue({ timeoutMs, signal })
+    return new Uploader(this.#layout, name, options).run(source)
+  }
+
+  async get(name: string, options: FileGetOptions): Promise<StoredFile | undefined> {
+    checkOptions('get', options, getOptionKinds)
+    const read = await this.#layout.manifests.get(name, options)
+    if (read === undefined) return undefined
+    if (!isManifest(read.value)) throw malformed(read)
+    return this.#fileOf(name, read, read.value)
+  }
+
+  async *list(options: FileListOptions): AsyncGenerator<ListedFile> {
+    checkOptions('list', options, listOptionKinds)
+    let { after, limit } = options
+    // A malformed manifest must not count towards the limit, because a short page looks like the last one.
+    do {
+      let skipped = 0
+      for await (const read of this.#layout.manifests.list({ ...options, after, limit })) {
+        const { name, value, cursor, position, client } = read
+        after = cursor
+        if (isManifest(value)) {
+          yield { ...this.#fileOf(name, read, value), cursor }
+          continue
+        }
+        if (options.onProblem === undefined) throw malformed(read)
+        options.onProblem({ position, client, error: malformed(read) })
+        skipped++
+      }
+      limit = limit === undefined ? 0 : skipped
+    } while (limit > 0)
+  }
+
+  async delete(name: string, options: CallOptions & Pick<ValueOptions, 'ifPosition'>): Promise<boolean> {
+    checkOptions('delete', options, { ...callOptionKinds, ifPosition: ['string'] })
+    const layout = this.#layout
+    const ofCalls = { timeoutMs: options.timeoutMs, signal: options.signal }
+    const { value } = await layout.host.transaction(async (tx) => {
+      const old = await readManifest(layout, tx, name, options)
+      // Any write makes the log check that the file is absent. A deletion of the name would store it without a subject.
+      if (old === undefined) tx.delete(layout.loose, 'none', housekeeping)
+      else tx.delete(layout.manifests, name)
+      return { existed: old !== undefined, released: releaseParts(layout, tx, layout.fileOf(name), old) }
+    }, ofCalls)
+    // The file is deleted whether or not this succeeds, and a sweep deletes what is left.
+    if (value.released !== undefined) await deleteParts(layout, value.released, ofCalls).catch(noResult)
+    return value.existed
+  }
+
+  erase(name: string, options: CallOptions): Promise<Done[]> {
+    checkOptions('erase', options, callOptionKinds)
+    return eraseFile(this.#layout, name, options)
+  }
+
+  sweep(options: CallOptions): Promise<number> {
+    checkOptions('sweep', options, callOptionKinds)
+    return sweep(this.#layout, options)
+  }
+
+  /** Without the right to delete, an upload would fail only at its end, and could not remove its parts. */
+  async #checkNamespace(): Promise<void> {
+    const { host, namespace } = this.#layout
+    const { view, identity } = host
+    await findNamespace(view, namespace, 'kv')
+    if (identity === undefined) throw identityMissing()
+    await checkMayWrite(identity, view)
+    const operation = 'delete'
+    const grant = await view.find(({ registry, batchRecord }) =>
+      registry.grantFor(identity.client, namespace, operation, batchRecord.logTime),
+    )
+    if (grant !== undefined) return
+    throw new PolicyError(
+      'ERR_POLICY_GRANT',
+      `Storing a file requires the rights to read, put and delete in ${namespace}, and this client may not delete there. Ask an operator for a grant.`,
+      { details: { namespace, operation } },
+    )
+  }
+
+  async #sweepIfDue(options: CallOptions): Promise<void> {
+    const { host, namespace } = this.#layout
+    const times = lastSweeps.get(host) ?? new Map<string, number>()
+    const now = host.clock.monotonic()
+    if (now - (times.get(namespace) ?? -Infinity) < sweepIntervalMs) return
+    lastSweeps.set(host, times.set(namespace, now))
+    // The leftovers of others must not fail this upload. The next sweep tries again, and `sweep()` reports the error.
+    await sweep(this.#layout, options).catch(noResult)
+  }
+
+  #fileOf(name: string, read: Read, manifest: Manifest): StoredFile {
+    const { position, client, newest, expiresAt, subjectId } = read
+    const { id, size, sha256, meta } = manifest
+    return {
+      name,
+      size,
+      sha256,
+      meta,
+      position,
+      client,
+      newest,
+      ...(expiresAt !== undefined && { expiresAt }),
+      ...(subjectId !== undefined && { subjectId }),
+      receipt: (options) => read.receipt(options),
+      stream: (options = {}) => {
+        checkOptions('stream', options, callOptionKinds)
+        return download(this.#layout.partsOf({ file: this.#layout.fileOf(name), id }), manifest, options)
+      },
+    }
+  }
+}
+
+function malformed({ position }: Read): VerificationError {
+  return faultyFile(`Its manifest at ${position} is malformed`)
+}

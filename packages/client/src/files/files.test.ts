@@ -1,0 +1,195 @@
+/** Files on a log in memory. The model test adds groups, key changes, retention and restores. */
+import { hash, randomBytes } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { expect, onTestFinished, test } from 'vitest'
+import { ConfirmingReplicas } from '../fixtures/confirming.fixture.ts'
+import { testGenesis } from '../fixtures/test-log.fixture.ts'
+import { testWorld } from '../fixtures/test-world.fixture.ts'
+import { RejectedError } from '../model/errors.ts'
+import type { FilePutOptions, Files } from './files.ts'
+import { Layout, partBytes } from './layout.ts'
+import { leaseMs } from './upload.ts'
+
+const small = Buffer.from('a small file')
+const onePart = randomBytes(partBytes)
+const all = <T>(items: AsyncIterable<T>) => Readable.from(items).toArray() as Promise<T[]>
+
+async function started() {
+  const world = await testWorld(await testGenesis({ rulesVersion: 5 }))
+  const { testLog } = world
+  const connect = async () => {
+    const { dial } = new ConfirmingReplicas(testLog)
+    const log = await world.connect({ dial, readMsMax: 30_000, proposeMsMax: 30_000, registryMaxAgeMs: 100 * leaseMs })
+    onTestFinished(() => log.close())
+    return log
+  }
+  const log = await connect()
+  /** The parts that are neither deleted nor erased. */
+  const parts = async () => {
+    const values = await all(log.kv('orders').list({ allPartitions: true }))
+    return values.filter(({ value }) => value instanceof Uint8Array)
+  }
+  const wait = async (ms: number) => {
+    testLog.clock.time += ms
+    await log.log('audit').append('tick')
+  }
+  /** An upload whose source pauses after one part, until `finish` is called. */
+  const paused = async (name: string, options: FilePutOptions = {}, by = log) => {
+    const before = (await parts()).length
+    const source = new Readable({ read: () => undefined })
+    source.push(onePart)
+    const outcome = by
+      .files('orders')
+      .put(name, source, options)
+      .catch((error: unknown) => error)
+    await expect.poll(async () => (await parts()).length).toBe(before + 1)
+    const finish = () => (source.push(small), source.push(null), outcome)
+    return { finish, outcome }
+  }
+  return { ...world, log, connect, files: log.files('orders'), parts, wait, paused }
+}
+
+const textOf = async (files: Files, name: string) => String(await buffer((await files.get(name))!.stream()))
+
+test('a file comes back whole at each boundary of its parts, and replaces the parts of the one before', async () => {
+  const { files, parts } = await started()
+  for (const size of [8 * partBytes + 1, partBytes, partBytes - 1, 1, 0]) {
+    const bytes = randomBytes(size)
+    const progress = [0]
+    const chunks = [bytes.subarray(0, 7), new Uint8Array(0), bytes.subarray(7)]
+    const { position } = await files.put('a', chunks, { meta: { size }, onProgress: (done) => progress.push(done) })
+    const file = (await files.get('a'))!
+    expect(file).toMatchObject({ position, size, sha256: hash('sha256', bytes), meta: { size } })
+    expect((await buffer(file.stream())).equals(bytes)).toBe(true)
+    expect(progress.at(-1)).toBe(size)
+    expect((await parts()).length).toBe(Math.ceil(size / partBytes))
+  }
+})
+
+test('each partition has its own files, apart from values, and a reader of a deleted file gets an error', async () => {
+  const { log, files, parts } = await started()
+  const ofTenant = log.files('orders', { partition: 'acme' })
+  await log.kv('orders').put('é', 1)
+  await files.put('é', small)
+  await ofTenant.put('e\u0301', new Blob(['of acme']).stream())
+  const listed = await all(files.list())
+  expect(listed).toMatchObject([{ name: 'é', size: small.length }])
+  expect([await files.delete('é'), await files.delete('é')]).toEqual([true, false])
+  await expect(buffer(listed[0]!.stream())).rejects.toMatchObject({ code: 'ERR_FILE_GONE' })
+  expect([await textOf(ofTenant, 'é'), (await log.kv('orders').get('é'))?.value]).toEqual(['of acme', 1])
+  expect(await parts()).toHaveLength(1)
+})
+
+test('of concurrent uploads under one condition, one wins and the others leave no parts', async () => {
+  const { files, parts } = await started()
+  const { position: ifPosition } = await files.put('a', small, { ifAbsent: true })
+  const texts = ['1', '2', '3', '4']
+  const outcomes = await Promise.allSettled(texts.map((text) => files.put('a', Buffer.from(text), { ifPosition })))
+  expect(texts.filter((_, i) => outcomes[i]!.status === 'fulfilled')).toEqual([await textOf(files, 'a')])
+  await expect(files.put('a', small, { ifPosition: undefined })).rejects.toBeInstanceOf(RejectedError)
+  await expect(files.delete('a', { ifPosition })).rejects.toMatchObject({ code: 'ERR_REJECTED_CHANGED' })
+  expect(await parts()).toHaveLength(1)
+})
+
+test('an upload that fails or is aborted keeps the old file, and deletes its parts', async () => {
+  const { files, parts, paused } = await started()
+  await files.put('a', small)
+  await expect(files.put('a', createReadStream(`${import.meta.filename}.absent`))).rejects.toThrow('ENOENT')
+  await expect(files.put('a', [onePart, onePart, 'text' as never])).rejects.toThrow('must be a Uint8Array')
+  await expect(files.put('a', '' as never)).rejects.toThrow('must be a Uint8Array')
+  const source = Readable.from([small, small])
+  await expect(files.put('a', source, { meta: 'x'.repeat(70_000) })).rejects.toThrow('64 KiB')
+  await expect.poll(() => source.destroyed).toBe(true)
+  const stop = new AbortController()
+  const { outcome } = await paused('a', { signal: stop.signal })
+  stop.abort()
+  expect(await outcome).toMatchObject({ code: 'ERR_ABORTED' })
+  expect([await textOf(files, 'a'), (await parts()).length]).toEqual([String(small), 1])
+})
+
+test('an upload whose commit loses its answer keeps its parts', async () => {
+  const { files, testLog } = await started()
+  const stop = new AbortController()
+  const loseAnswer = () => {
+    testLog.intercept = async ({ method }, next) => {
+      const answer = await next()
+      if (method !== 'propose' || stop.signal.aborted) return answer
+      stop.abort()
+      throw new ProposalOutcomeUnknownError()
+    }
+  }
+  const put = files.put('a', small, { signal: stop.signal, onProgress: loseAnswer })
+  await expect(put).rejects.toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN' })
+  expect([await files.sweep(), await textOf(files, 'a')]).toEqual([0, String(small)])
+})
+
+test('a later upload deletes the parts of one whose lease has expired, which can then write nothing more', async () => {
+  const { files, connect, parts, paused, wait } = await started()
+  const { finish } = await paused('a')
+  expect([await files.get('a'), await files.sweep(), (await parts()).length]).toEqual([undefined, 0, 1])
+  await wait(leaseMs + 1000)
+  await (await connect()).files('orders', { partition: 'other' }).put('b', [])
+  expect((await parts()).length).toBe(0)
+  expect(await finish()).toMatchObject({ code: 'ERR_FILE_ABANDONED' })
+  expect([await files.get('a'), (await parts()).length]).toEqual([undefined, 0])
+})
+
+test('a slow upload renews its lease, and its parts expire with the file', async () => {
+  const { files, parts, wait, testLog } = await started()
+  const { clock } = testLog
+  const start = clock.time
+  clock.monotonic = () => performance.now() + clock.time - start
+  async function* slowly() {
+    for (let i = 0; i < 3; i++) yield (i > 0 && (await wait(0.6 * leaseMs)), onePart)
+  }
+  await files.put('a', slowly(), { expiresIn: 2 * leaseMs })
+  const expiries = [(await files.get('a'))!, ...(await parts())].map(({ expiresAt }) => expiresAt)
+  expect(expiries).toEqual(Array(4).fill(expiries[0]))
+  expect((expiries[0]! - start) / leaseMs).toBeCloseTo(2)
+})
+
+test.each(['name', 'subject'])('the erasure of a %s covers replaced files, and ends a running upload', async (what) => {
+  const { log, files, paused } = await started()
+  await files.put('other', small, { subject: 'bob' })
+  await files.put('a', small, { subject: 'ada' })
+  await files.put('a', small, { subject: 'ada' })
+  const { finish } = await paused('a', { subject: 'ada' })
+  // The log in memory keeps serving the bodies of erased names.
+  const unerased = async () => {
+    const { entries } = await log.read({ namespace: 'orders', limit: 1000 })
+    const erased = new Set(entries.flatMap(({ op, key }) => (op === 'erase' ? String(key) : [])))
+    return entries.filter(({ value, key }) => value instanceof Uint8Array && !erased.has(String(key))).length
+  }
+  expect(await unerased()).toBe(4)
+  await (what === 'name' ? files.erase('a') : log.eraseSubject('ada'))
+  expect(await finish()).toMatchObject({ code: 'ERR_FILE_ABANDONED' })
+  expect(await unerased()).toBe(1)
+  expect([await files.get('a'), await textOf(files, 'other')]).toEqual([undefined, String(small)])
+})
+
+test('a part or a manifest that another writer has changed gives an error, and no wrong file', async () => {
+  const { log, files, parts } = await started()
+  await files.put('a', small)
+  const ofParts = log.kv('orders', { partition: (await parts())[0]!.partition })
+  for (const forged of [small.toReversed(), small.subarray(1), String(small)]) {
+    await ofParts.put('0', forged)
+    await expect((await files.get('a'))!.stream().next()).rejects.toMatchObject({ code: 'ERR_VERIFY_FILE' })
+  }
+  const { manifests } = new Layout(log, files)
+  await Promise.all(['b', 'c', 'd', 'e'].map((name) => manifests.put(name, null)))
+  await expect(files.get('b')).rejects.toMatchObject({ code: 'ERR_VERIFY_FILE' })
+  await expect(all(files.list())).rejects.toMatchObject({ code: 'ERR_VERIFY_FILE' })
+  expect(await all(files.list({ limit: 1, onProblem: () => undefined }))).toMatchObject([{ name: 'a' }])
+  expect(await files.delete('b')).toBe(true)
+})
+
+test('a client that may not delete is refused before it sends anything', async () => {
+  const { operator, identity, connect, testLog } = await started()
+  await operator.setGrants(identity.client, [{ namespaces: '*', operations: ['put', 'envelope'] }])
+  const { size } = testLog
+  await expect((await connect()).files('orders').put('a', small)).rejects.toMatchObject({ code: 'ERR_POLICY_GRANT' })
+  expect(testLog.size).toBe(size)
+})

@@ -1,0 +1,126 @@
+/**
+ * The handle of `log.files` (docs/coding/files.md). It loads the rest of this folder at its first call, so that browsers
+ * download that code only if they use files.
+ */
+import type { Value } from '../model/content.ts'
+import type { CallOptions } from '../model/deadline.ts'
+import type { ListOptions } from '../read/listing.ts'
+import type { Read } from '../read/reader.ts'
+import type { ValueOptions } from '../values/condition.ts'
+import type { ExpiryOptions } from '../values/expiry.ts'
+import type { GetOptions, Kv } from '../values/kv.ts'
+import type { Done } from '../write/done.ts'
+import type { FileStore } from './file-store.ts'
+import type { FileHost } from './layout.ts'
+
+/** The bytes of a file, at once or in chunks of any size. Streams of Node.js and of the web are such iterables. */
+export type FileSource = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+
+/** `timeoutMs` applies to each step of the upload, and `expiresIn` counts from its start. */
+export interface FilePutOptions extends CallOptions, ValueOptions, ExpiryOptions {
+  /** A value of up to 64 KiB, such as a media type, which `get` and `list` return without reading the file. */
+  readonly meta?: Exclude<Value, bigint> | undefined
+  /** Called with the number of bytes that the log has accepted so far. */
+  readonly onProgress?: ((bytes: number) => void) | undefined
+}
+
+export type FileGetOptions = Omit<GetOptions, 'at' | 'early'>
+
+export type FileListOptions = Omit<ListOptions, 'allPartitions' | 'from' | 'to' | 'early'>
+
+/** The result of an upload. Its position and its receipt are those of the record that holds the file's hash. */
+export interface FileDone extends Pick<Done, 'position' | 'receipt'> {
+  /** In bytes. */
+  readonly size: number
+  /** 64 hex digits, as `sha256sum` prints them. */
+  readonly sha256: string
+}
+
+/** A file whose bytes have not been read yet. */
+export interface StoredFile extends FileDone, Pick<Read, 'client' | 'newest' | 'expiresAt' | 'subjectId'> {
+  readonly name: string
+  readonly meta: Value | undefined
+  /**
+   * Yields the bytes. The last chunk comes only if the whole file has its hash, so discard the others after an error.
+   * @throws CipherlogError `ERR_FILE_GONE` if the file is replaced, deleted or erased meanwhile, or expires;
+   *   VerificationError `ERR_VERIFY_FILE`; otherwise as {@link Kv.get}.
+   */
+  stream(options?: CallOptions): AsyncGenerator<Uint8Array>
+}
+
+export interface ListedFile extends StoredFile {
+  /** Pass this as `after` to continue the list after this file. */
+  readonly cursor: string
+}
+
+/** A handle for the files of a `kv` namespace. A file appears whole or not at all. */
+export class Files {
+  readonly namespace: string
+  readonly partition: string | undefined
+  readonly #host: FileHost
+
+  constructor(host: FileHost, { namespace, partition }: Pick<Kv, 'namespace' | 'partition'>) {
+    this.#host = host
+    this.namespace = namespace
+    this.partition = partition
+  }
+
+  /**
+   * Stores a file of up to 1 TB, and replaces an earlier one with its subject and expiry.
+   * @throws the error of the source; CipherlogError `ERR_FILE_ABANDONED`; RejectedError `ERR_REJECTED_CHANGED` if a condition
+   *   does not hold; otherwise as `log.transaction`. Only after `ERR_OUTCOME_UNKNOWN` may the file have been stored.
+   */
+  async put(name: string, source: FileSource, options: FilePutOptions = {}): Promise<FileDone> {
+    const rest = (async function* () {
+      yield* ArrayBuffer.isView(source) || typeof source === 'string' ? [source] : source
+    })()
+    // A stream of Node.js that fails before anybody reads it ends the process. The upload reports the error.
+    const first = rest.next()
+    first.catch(() => undefined)
+    try {
+      return await (await this.#store()).put(name, { first, rest }, options)
+    } finally {
+      // Only a failed upload leaves its source open. A source that stalls or fails must not hide that error.
+      rest.return().catch(() => undefined)
+    }
+  }
+
+  /** Looks a file up, and returns undefined if there is none. Options and errors are those of {@link Kv.get}. */
+  async get(name: string, options: FileGetOptions = {}): Promise<StoredFile | undefined> {
+    return (await this.#store()).get(name, options)
+  }
+
+  /** Yields the files of this handle's partition, as {@link Kv.list} yields values. */
+  async *list(options: FileListOptions = {}): AsyncGenerator<ListedFile> {
+    yield* (await this.#store()).list(options)
+  }
+
+  /**
+   * Deletes a file. Its bytes stay on the disks until the namespace's retention drops them.
+   * @returns whether there was a file.
+   */
+  async delete(name: string, options: CallOptions & Pick<ValueOptions, 'ifPosition'> = {}): Promise<boolean> {
+    return (await this.#store()).delete(name, options)
+  }
+
+  /**
+   * Erases every file that a name ever had, and its unfinished uploads. Call it again after an error.
+   * @returns the last erasure in each log, for `log.untilErased`.
+   * @throws as {@link Kv.erase}.
+   */
+  async erase(name: string, options: CallOptions = {}): Promise<Done[]> {
+    return (await this.#store()).erase(name, options)
+  }
+
+  /**
+   * Deletes the parts that killed programs have left in any partition of the namespace. `put` does that too.
+   * @returns the number of uploads whose parts it has deleted.
+   */
+  async sweep(options: CallOptions = {}): Promise<number> {
+    return (await this.#store()).sweep(options)
+  }
+
+  async #store(): Promise<FileStore> {
+    return new (await import('./file-store.ts')).FileStore(this.#host, this)
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * The records of files in a `kv` namespace (docs/internals/files.md). Any writer of the namespace can write them, so
+ * their shapes are checked when they are read.
+ *
+ * Invariant: an upload has a lease only until it commits or is abandoned, and never gets one again. Parts and the manifest
+ * are written only under that lease. So the parts of a loose upload without a lease can be deleted.
+ */
+import { toHex, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import type { Cipherlog } from '../cipherlog.ts'
+import { checkedName, type Value } from '../model/content.ts'
+import type { Kv } from '../values/kv.ts'
+
+export type FileHost = Pick<Cipherlog, 'kv' | 'transaction' | 'clock' | 'random' | 'view' | 'replicas' | 'identity'>
+
+/** Small parts bound the wait of other writes. With its name, a part is padded to exactly 512 KiB. */
+export const partBytes = 512 * 1024 - 512
+/** Bounds the work that the record of a faulty writer can cause. */
+export const partsMax = 2 ** 21
+/** The name of an upload's lease. It lies beside the parts, so that one log orders both, and erases their subject at once. */
+export const leaseName = 'lease'
+
+/** For puts of a transaction, which then need not read the old value. */
+export const noSubjectOrExpiry = { subject: null, expiresAt: null } as const
+/** For deletions, which otherwise download each value to learn its subject. They contain nothing of the file. */
+export const housekeeping = { subject: 'cipherlog/files' } as const
+
+/** Locates the parts of one upload. */
+export type Upload = {
+  /** The result of {@link Layout.fileOf}. */
+  readonly file: string
+  readonly id: string
+  /** No part has this index or a higher one. */
+  readonly parts: number
+}
+
+export type Manifest = {
+  readonly version: 1
+  readonly id: string
+  readonly size: number
+  readonly sha256: string
+  readonly meta?: Value
+}
+
+export class Layout {
+  readonly host: FileHost
+  readonly namespace: string
+  readonly #partition: string
+  /** A {@link Manifest} under the name of each file. */
+  readonly manifests: Kv
+  /** An {@link Upload} under the id of each upload that has parts and no manifest. All partitions share it. */
+  readonly loose: Kv
+
+  constructor(host: FileHost, { namespace, partition = '' }: Pick<Kv, 'namespace' | 'partition'>) {
+    this.host = host
+    this.namespace = namespace
+    this.#partition = partition
+    this.manifests = this.#kv(`files/${partition}`)
+    this.loose = this.#kv('loose')
+  }
+
+  /** Stands for a name in the records that outlive its subject. Like a blinded name, it lets a reader only test guesses. */
+  fileOf(name: string): string {
+    return toHex(sha256(Uint8Array.of(...sha256(utf8(this.#partition)), ...utf8(checkedName(name)))))
+  }
+
+  /** An {@link Upload} under the id of each upload that a name ever had. Unlike a history, retention does not shorten it. */
+  uploadsOf(file: string): Kv {
+    return this.#kv(`uploads/${file}`)
+  }
+
+  /** The partition includes the file, so that no record can direct the erasure of one name at the parts of another. */
+  partsOf({ file, id }: Pick<Upload, 'file' | 'id'>): Kv {
+    return this.#kv(`parts/${file}/${id}`)
+  }
+
+  #kv(partition: string): Kv {
+    return this.host.kv(this.namespace, { partition: `cipherlog/${partition}` })
+  }
+}
+
+export function partCountOf(size: number): number {
+  return Math.ceil(size / partBytes)
+}
+
+export function isManifest(value: unknown): value is Manifest {
+  const { version, id, size, sha256: hash } = (value ?? {}) as Partial<Manifest>
+  return version === 1 && isHex(id, 32) && isCount(size, partsMax * partBytes) && isHex(hash, 64)
+}
+
+export function isUpload(value: unknown, name: string): value is Upload {
+  const { file, id, parts } = (value ?? {}) as Partial<Upload>
+  return id === name && isHex(id, 32) && isHex(file, 64) && isCount(parts, partsMax)
+}
+
+function isHex(value: unknown, digits: number): boolean {
+  return typeof value === 'string' && value.length === digits && /^[0-9a-f]+$/.test(value)
+}
+
+function isCount(value: unknown, max: number): boolean {
+  return typeof value === 'number' && Number.isInteger(value) && value >= 0 && value <= max
+}

@@ -1,0 +1,111 @@
+/**
+ * Deletes and erases the parts of files.
+ *
+ * Invariant: no part is removed on the claim of one replica, and the record that leads to parts goes after them.
+ */
+import { commandsPerBundleMax } from '@cipherlog/format'
+import type { CallOptions } from '../model/deadline.ts'
+import type { UnreadableValue } from '../read/listing.ts'
+import type { Transaction } from '../transactions/attempt.ts'
+import { parsePosition } from '../verify/positions.ts'
+import type { Done } from '../write/done.ts'
+import {
+  housekeeping,
+  isManifest,
+  isUpload,
+  leaseName,
+  noSubjectOrExpiry,
+  partCountOf,
+  type Layout,
+  type Upload,
+} from './layout.ts'
+
+/** Marks the parts of a manifest as loose, in the transaction that replaces or deletes it. */
+export function releaseParts(layout: Layout, tx: Transaction, file: string, manifest: unknown): Upload | undefined {
+  if (!isManifest(manifest)) return undefined
+  const upload = { file, id: manifest.id, parts: partCountOf(manifest.size) }
+  markLoose(layout, tx, upload)
+  return upload
+}
+
+function markLoose(layout: Layout, tx: Transaction, upload: Upload): void {
+  tx.put(layout.loose, upload.id, upload, noSubjectOrExpiry)
+  // Also without a lease: a backup holds whole transactions, so none then has the deletions of the parts and their manifest.
+  tx.delete(layout.partsOf(upload), leaseName, housekeeping)
+}
+
+/** Deletes the parts of an upload that a transaction has marked as loose. */
+export async function deleteParts(layout: Layout, upload: Upload, options: CallOptions): Promise<void> {
+  const parts = layout.partsOf(upload)
+  const ofDeletion = { ...options, ...housekeeping }
+  await forEachPart(upload, (name) => parts.delete(name, ofDeletion))
+  await layout.loose.delete(upload.id, ofDeletion)
+}
+
+/**
+ * Ends an upload and deletes its parts, unless it has committed.
+ * @param whose - the upload of another caller is spared while it has its lease.
+ * @returns whether it has deleted them.
+ */
+export async function abandon(
+  layout: Layout,
+  id: string,
+  whose: 'own' | 'other',
+  options: CallOptions,
+): Promise<boolean> {
+  const { value: abandoned } = await layout.host.transaction(async (tx) => {
+    const upload = (await tx.get(layout.loose, id))?.value
+    if (!isUpload(upload, id)) return undefined
+    if (whose === 'other' && (await tx.get(layout.partsOf(upload), leaseName)) !== undefined) return undefined
+    markLoose(layout, tx, upload)
+    return upload
+  }, options)
+  if (abandoned !== undefined) await deleteParts(layout, abandoned, options)
+  return abandoned !== undefined
+}
+
+/** @throws the error of a record that cannot be opened, after it has swept the others. */
+export async function sweep(layout: Layout, options: CallOptions): Promise<number> {
+  let unreadable: UnreadableValue | undefined
+  let count = 0
+  for await (const { name } of layout.loose.list({ ...options, onProblem: (problem) => (unreadable ??= problem) })) {
+    if (await abandon(layout, name, 'other', options)) count++
+  }
+  if (unreadable !== undefined) throw unreadable.error
+  return count
+}
+
+/** As `Files.erase`. @throws the error of a record that cannot be opened, after it has erased the others. */
+export async function eraseFile(layout: Layout, name: string, options: CallOptions): Promise<Done[]> {
+  const lastOfLog = new Map<string, Done>()
+  const record = (done: Done): void => {
+    const { origin } = parsePosition(done.position)
+    if (done.leaf > (lastOfLog.get(origin)?.leaf ?? -1)) lastOfLog.set(origin, done)
+  }
+  const file = layout.fileOf(name)
+  const uploads = layout.uploadsOf(file)
+  const confirmed = { ...options, confirmed: true }
+  let unreadable: UnreadableValue | undefined
+  record(await layout.manifests.erase(name, options))
+  for await (const listed of uploads.list({ ...confirmed, onProblem: (problem) => (unreadable ??= problem) })) {
+    const id = listed.name
+    if (!isUpload(listed.value, id)) continue
+    const parts = layout.partsOf({ file, id })
+    record(await parts.erase(leaseName, options))
+    // Until here the upload could grow, or commit. A file that has appeared since the erasure is a later write, and stays.
+    const [newest, manifest] = await Promise.all([uploads.get(id, confirmed), layout.manifests.get(name, confirmed)])
+    if (isManifest(manifest?.value) && manifest.value.id === id) continue
+    const upload = isUpload(newest?.value, id) ? newest.value : listed.value
+    await forEachPart(upload, async (part) => record(await parts.erase(part, options)))
+    record(await uploads.erase(id, options))
+  }
+  if (unreadable !== undefined) throw unreadable.error
+  return [...lastOfLog.values()]
+}
+
+async function forEachPart({ parts }: Upload, work: (name: string) => Promise<unknown>): Promise<void> {
+  for (let start = 0; start < parts; start += commandsPerBundleMax) {
+    const length = Math.min(commandsPerBundleMax, parts - start)
+    await Promise.all(Array.from({ length }, (_, i) => work(String(start + i))))
+  }
+}
