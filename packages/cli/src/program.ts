@@ -13,6 +13,7 @@ import { addDoctor } from './commands/cluster/doctor.ts'
 import { addDown, addUp } from './commands/cluster/up.ts'
 import { addErase } from './commands/data/erase.ts'
 import { addExport } from './commands/data/export.ts'
+import { addFiles } from './commands/data/files.ts'
 import { addImport } from './commands/data/import.ts'
 import { addFind } from './commands/data/find.ts'
 import { addIndexes } from './commands/data/indexes.ts'
@@ -51,6 +52,7 @@ const dataCommands = [
   addWatch,
   addNamespaces,
   addIndexes,
+  addFiles,
   addCircuits,
   addImport,
   addExport,

@@ -1,6 +1,6 @@
 /** `cipherlog agent` in front of a real node. */
-import { randomBytes } from 'node:crypto'
-import { link, rename, stat, writeFile } from 'node:fs/promises'
+import { hash, randomBytes } from 'node:crypto'
+import { link, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -182,6 +182,51 @@ describe('the calls', () => {
     await agent.call('PUT', '/v1/kv/cars/one', { body: { plate: 'AB' } })
     const { json } = await agent.call('GET', '/v1/indexes/cars/plate?value=AB')
     expect(json).toMatchObject({ entries: [{ name: 'one', value: { plate: 'AB' } }] })
+  })
+
+  test('stream a file above the limit of a body, which the commands read and replace', async () => {
+    const [files, bytes] = ['/v1/files/shop%2Fitems', randomBytes(8 * 2 ** 20 + 1)]
+    const sent = { body: bytes, headers: { 'content-type': 'application/octet-stream', 'if-none-match': '*' } }
+    const { json, headers } = await agent.call('PUT', `${files}/scan?meta=[1]`, sent)
+    expect(json).toMatchObject({ size: bytes.length, sha256: hash('sha256', bytes) })
+    expect(await agent.call('PUT', `${files}/scan`, sent)).toMatchObject(failure(412, 'ERR_REJECTED_CHANGED'))
+    expect((await agent.call('GET', files)).json).toEqual({ entries: [{ name: 'scan', meta: [1], ...json }] })
+    const read = await agent.call('GET', `${files}/scan`)
+    expect(read.headers).toMatchObject({ etag: headers.etag, 'content-length': String(bytes.length) })
+    expect(read.bytes.equals(bytes)).toBe(true)
+
+    const copy = join(folder, 'scan')
+    await cipherlog('files', 'get', 'shop/items', 'scan', '--out', copy)
+    expect([(await readFile(copy)).equals(bytes), (await stat(copy)).mode & 0o777]).toEqual([true, 0o600])
+    await writeFile(copy, '')
+    await cipherlog('files', 'put', 'shop/items', 'scan', copy)
+    expect(await agent.call('GET', `${files}/scan`)).toMatchObject({ status: 200, headers: { 'content-length': '0' } })
+    expect((await agent.call('DELETE', `${files}/scan`, { headers: { 'if-match': headers.etag } })).status).toBe(412)
+    expect((await agent.call('DELETE', `${files}/scan`)).json).toEqual({ wasStored: true })
+    expect(await agent.call('GET', `${files}/scan`)).toMatchObject(failure(404, 'ERR_NOT_FOUND'))
+  })
+
+  test('never pass a part of a file off as the whole, and neither does the command', async () => {
+    const { log } = cluster
+    const loose = async () => (await log.kv('shop/items', { partition: 'cipherlog/loose' }).page()).entries
+    const socket = connect(agent.socket)
+    socket.write('PUT /v1/files/shop%2Fitems/cut HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n')
+    await expect.poll(loose).toHaveLength(1)
+    socket.destroy()
+    await expect.poll(loose).toEqual([])
+    expect(await log.files('shop/items').get('cut')).toBeUndefined()
+
+    await log.files('shop/items').put('cut', randomBytes(600_000))
+    for await (const { name, partition } of log.kv('shop/items').list({ allPartitions: true })) {
+      if (name === '1' && partition?.startsWith('cipherlog/parts/'))
+        await log.kv('shop/items', { partition }).delete(name)
+    }
+    await expect(agent.call('GET', '/v1/files/shop%2Fitems/cut')).rejects.toMatchObject({ code: 'ECONNRESET' })
+    const before = await readdir(folder)
+    await expect(cipherlog('files', 'get', 'shop/items', 'cut', '--out', join(folder, 'cut'))).rejects.toThrow(
+      'ERR_FILE_GONE',
+    )
+    expect(await readdir(folder)).toEqual(before)
   })
 
   test('are all in the OpenAPI file, and each was checked against it', async () => {

@@ -44,6 +44,13 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog indexes check': ['cipherlog indexes check cars', 'cipherlog indexes check cars --repair'],
   'cipherlog indexes rebuild': ['cipherlog indexes rebuild cars plate'],
   'cipherlog indexes drop': ['cipherlog indexes drop cars plate'],
+  'cipherlog files': ['cipherlog files list scans'],
+  'cipherlog files put': ['cipherlog files put scans ada/mri mri.dcm --subject ada'],
+  'cipherlog files get': ['cipherlog files get scans ada/mri --out copy.dcm'],
+  'cipherlog files list': ['cipherlog files list scans --prefix ada/'],
+  'cipherlog files delete': ['cipherlog files delete scans ada/mri'],
+  'cipherlog files erase': ['cipherlog files erase scans ada/mri'],
+  'cipherlog files sweep': ['cipherlog files sweep scans'],
   'cipherlog import': [
     'cipherlog import audit cloudtrail.json --key-field eventID',
     'cipherlog import customers customers.csv --name-field id',

@@ -11,7 +11,7 @@ import { examples } from './examples.ts'
 const groups: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   cipherlog: {
     'Read and write': ['put', 'get', 'list', 'find', 'history', 'delete', 'append', 'add', 'read', 'log', 'watch'],
-    'Manage data': ['namespaces', 'indexes', 'circuits', 'import', 'export', 'erase', 'resume'],
+    'Manage data': ['namespaces', 'indexes', 'files', 'circuits', 'import', 'export', 'erase', 'resume'],
     'Connect other programs': ['agent', 'bridge'],
     'Run a cluster': ['up', 'down', 'status', 'doctor', 'init', 'cluster', 'kubernetes', 'node', 'backup', 'restore'],
     'Manage access and keys': ['clients', 'join', 'keys', 'kit', 'operators', 'ceremony'],

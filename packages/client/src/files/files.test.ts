@@ -6,6 +6,7 @@ import { buffer } from 'node:stream/consumers'
 import { ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { ConfirmingReplicas } from '../fixtures/confirming.fixture.ts'
+import { allOf } from '../fixtures/many-values.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { RejectedError } from '../model/errors.ts'
@@ -15,8 +16,6 @@ import { leaseMs } from './upload.ts'
 
 const small = Buffer.from('a small file')
 const onePart = randomBytes(partBytes)
-const all = <T>(items: AsyncIterable<T>) => Readable.from(items).toArray() as Promise<T[]>
-
 async function started() {
   const world = await testWorld(await testGenesis({ rulesVersion: 5 }))
   const { testLog } = world
@@ -29,7 +28,7 @@ async function started() {
   const log = await connect()
   /** The parts that are neither deleted nor erased. */
   const parts = async () => {
-    const values = await all(log.kv('orders').list({ allPartitions: true }))
+    const values = await allOf(log.kv('orders').list({ allPartitions: true }))
     return values.filter(({ value }) => value instanceof Uint8Array)
   }
   const wait = async (ms: number) => {
@@ -75,7 +74,7 @@ test('each partition has its own files, apart from values, and a reader of a del
   await log.kv('orders').put('é', 1)
   await files.put('é', small)
   await ofTenant.put('e\u0301', new Blob(['of acme']).stream())
-  const listed = await all(files.list())
+  const listed = await allOf(files.list())
   expect(listed).toMatchObject([{ name: 'é', size: small.length }])
   expect([await files.delete('é'), await files.delete('é')]).toEqual([true, false])
   await expect(buffer(listed[0]!.stream())).rejects.toMatchObject({ code: 'ERR_FILE_GONE' })
@@ -181,8 +180,8 @@ test('a part or a manifest that another writer has changed gives an error, and n
   const { manifests } = new Layout(log, files)
   await Promise.all(['b', 'c', 'd', 'e'].map((name) => manifests.put(name, null)))
   await expect(files.get('b')).rejects.toMatchObject({ code: 'ERR_VERIFY_FILE' })
-  await expect(all(files.list())).rejects.toMatchObject({ code: 'ERR_VERIFY_FILE' })
-  expect(await all(files.list({ limit: 1, onProblem: () => undefined }))).toMatchObject([{ name: 'a' }])
+  await expect(allOf(files.list())).rejects.toMatchObject({ code: 'ERR_VERIFY_FILE' })
+  expect(await allOf(files.list({ limit: 1, onProblem: () => undefined }))).toMatchObject([{ name: 'a' }])
   expect(await files.delete('b')).toBe(true)
 })
 

@@ -30,7 +30,7 @@ const outOfReach =
   'This cannot be undone. Copies elsewhere stay: older backups, exported files, and what readers have kept.'
 
 export function addErase(program: CliCommand): void {
-  withPartition(program.command('erase'))
+  const erase = withPartition(program.command('erase'))
     .summary('permanently erase a name or a subject')
     .description('erase all values that a name ever had (kv), or all data of a subject, from every replica')
     .argument('[namespace]', 'the namespace of the name')
@@ -46,13 +46,8 @@ export function addErase(program: CliCommand): void {
     )
     .option('--from <folder>', 'with --export: read a backup or the folder of a node; default: the local nodes')
     .option('--status <position...>', 'show the progress of earlier erasures, by the positions that they printed')
-    .addOption(
-      new Option('--timeout <duration>', 'how long to wait for the replicas; 0s does not wait')
-        .argParser(parseDuration)
-        .default(60_000, '60s'),
-    )
-    .option('--yes', 'do not ask for confirmation')
-    .handle(async (context, namespace: string | undefined, name: string | undefined, options: EraseOptions) => {
+  withErasureOptions(erase).handle(
+    async (context, namespace: string | undefined, name: string | undefined, options: EraseOptions) => {
       const { subject, list, status, timeout, yes = false, export: exported, from } = options
       if ([name, subject, list, status, exported].filter((each) => each !== undefined).length !== 1)
         throw new UsageError('Give a namespace and a name, or --subject, --list, --status or --export. See --help.')
@@ -63,21 +58,19 @@ export function addErase(program: CliCommand): void {
       if (status !== undefined) {
         await withReadOnlyLog(context, async (log) => {
           const positions = await Promise.all(status.map((position) => longPosition(log, position)))
-          await waitFor(context, log, positions, timeout)
+          await waitForErasure(context, log, positions, timeout)
         })
         return
       }
       const { blindedOf, parseErasures } = await import('../../admin/restore/erasure-list.ts')
       const listed = list === undefined ? undefined : blindedOf(parseErasures(await readText(list)))
-      context.output.note(outOfReach)
       const one =
         subject === undefined
           ? `${name} in ${namespace}`
           : `everything about ${subject}, in all namespaces and partitions`
       const what = listed === undefined ? one : `everything listed in ${list}`
       const erasedText = name === undefined ? `The data of ${subject ?? `the list ${list}`}` : one
-      if (!yes && !(await confirm(context, `Erase ${what}?`)))
-        throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
+      await confirmErasure(context, what, yes)
       await withLog(context, async (log) => {
         if (name !== undefined) requireNames(log, namespace!)
         const kv = name === undefined ? undefined : kvOf(log, namespace!, options)
@@ -94,9 +87,27 @@ export function addErase(program: CliCommand): void {
           if (subject !== undefined) context.output.note(aboutSpelling)
         }
         const positions = done.map(({ position }) => position)
-        await waitFor(context, log, positions, timeout, wasStored === undefined ? {} : { wasStored })
+        await waitForErasure(context, log, positions, timeout, wasStored === undefined ? {} : { wasStored })
       })
-    })
+    },
+  )
+}
+
+export function withErasureOptions(command: CliCommand): CliCommand {
+  return command
+    .addOption(
+      new Option('--timeout <duration>', 'how long to wait for the replicas; 0s does not wait')
+        .argParser(parseDuration)
+        .default(60_000, '60s'),
+    )
+    .option('--yes', 'do not ask for confirmation')
+}
+
+/** @throws UsageError unless the user agrees. */
+export async function confirmErasure(context: Context, what: string, yes = false): Promise<void> {
+  context.output.note(outOfReach)
+  if (!yes && !(await confirm(context, `Erase ${what}?`)))
+    throw new UsageError('Nothing was erased. To erase without a question, add --yes.')
 }
 
 /** Replicas know subjects only as hashes, and accept the erasure of an unknown one. */
@@ -104,7 +115,7 @@ const aboutSpelling =
   'Replicas cannot tell whether the subject had any data. Make sure that the subject is spelled as when it was written.'
 
 const nothingStored = (name: string, namespace: string): string =>
-  `Nothing is stored under ${name} in ${namespace}: make sure that it is spelled right. If the name was deleted, its old values are erased now.`
+  `Nothing is stored under ${name} in ${namespace}: make sure that it is spelled right. If the name was deleted, its old values are erased now. To erase a file, run \`cipherlog files erase\`.`
 
 /** @throws UsageError if the namespace exists, and has no names. */
 function requireNames({ view }: Cipherlog, namespace: string): void {
@@ -146,7 +157,7 @@ async function exportErasures({ directory, output }: Context, file: string, from
   output.note('The list also has the revocations until now, which a restore repeats.')
 }
 
-async function waitFor(
+export async function waitForErasure(
   { output }: Context,
   log: Cipherlog,
   positions: readonly string[],

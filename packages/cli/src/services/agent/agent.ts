@@ -19,6 +19,7 @@ import {
   announcedBytes,
   bodyOf,
   checked,
+  chunksOf,
   decoded,
   mediaTypeOf,
   mediaTypes,
@@ -26,10 +27,21 @@ import {
   queryOf,
   valueOf,
 } from './request.ts'
-import { anyValue, requestHeaders, type Answer, type HeaderName, type Route, type ServerEvent } from './route.ts'
+import {
+  anyValue,
+  fileBody,
+  requestHeaders,
+  type Answer,
+  type HeaderName,
+  type Route,
+  type ServerEvent,
+  type Streamed,
+} from './route.ts'
 
 /** The bodies of all calls in progress. The SDK holds a few copies of each. */
 const heldBytesMax = 32 * 2 ** 20
+/** An upload holds two parts of its file at a time. */
+const uploadBytes = 2 ** 20
 /** The copies that sealing, or opening and answering, makes of a value. */
 const copies = 4
 const connectionsMax = 2048
@@ -97,6 +109,8 @@ export class Agent {
     this.server = createServer({ maxHeaderSize: headerBytesMax, requireHostHeader: false }, serve)
     // A client that reuses a connection just as it is closed cannot tell whether its write has arrived.
     this.server.keepAliveTimeout = 0
+    // A file may take any time, so the readers of bodies have their own limits.
+    this.server.requestTimeout = 0
     this.server.maxConnections = connectionsMax
     this.server.on('checkContinue', serve).on('clientError', refuseMalformed)
   }
@@ -144,7 +158,7 @@ export class Agent {
       bytes = length
     }
     try {
-      hold(announcedBytes(request))
+      hold(route.body === fileBody ? uploadBytes : announcedBytes(request))
       if (route.body === undefined) await requireNoBody(response, hold)
       const body = route.body && checked(route.body, await this.#readValue(response, route, hold), 'The body')
       const untilLeft = () => this.#untilLeft(response)
@@ -156,6 +170,11 @@ export class Agent {
 
   async #readValue(response: ServerResponse, route: Route, hold: (length: number) => void): Promise<unknown> {
     const { req: request } = response
+    if (route.body === fileBody) {
+      // `curl --upload-file` names no type.
+      mediaTypeOf(request, [mediaTypes.bytes], mediaTypes.bytes)
+      return chunksOf(response)
+    }
     const mediaType = mediaTypeOf(request, route.body === anyValue ? Object.values(mediaTypes) : [mediaTypes.json])
     if (request.headers.expect !== undefined) response.writeContinue()
     const body = await bodyOf(request, hold)
@@ -203,12 +222,12 @@ export class Agent {
     // The answer to a write must not look like a refusal.
     if (request.method === 'GET' && !response.closed) {
       requireRoom(this.#options)
-      this.#sending.set(response, performance.now() + ('events' in answer || 'lines' in answer ? 0 : unreadMsMax))
+      this.#sending.set(response, performance.now() + ('events' in answer || 'chunks' in answer ? 0 : unreadMsMax))
       response.once('close', () => this.#sending.delete(response))
       this.#sweeping ??= setTimeout(() => this.#sweep(), sweepMs).unref()
     }
     if ('events' in answer) return sendEvents(answer.events, response, this.#untilLeft(response))
-    if ('lines' in answer) return sendLines(answer.lines, response, this.#untilLeft(response))
+    if ('chunks' in answer) return sendChunks(answer, response, this.#untilLeft(response))
     const value = 'json' in answer ? answer.json : answer.value
     const etag = answer.position !== undefined && { etag: `"${answer.position}"` }
     const end = (type: string, body: string | Uint8Array) =>
@@ -299,12 +318,14 @@ async function sendEvents(events: AsyncIterable<ServerEvent>, response: ServerRe
   response.end()
 }
 
-/** The status waits for the first line. A later failure breaks the connection, so that no caller takes a part for the file. */
-async function sendLines(lines: AsyncIterable<string>, response: ServerResponse, signal: AbortSignal) {
+/** The status waits for the first chunk. A later failure breaks the connection, so that no caller takes a part for the file. */
+async function sendChunks({ chunks, headers }: Streamed, response: ServerResponse, signal: AbortSignal) {
+  const begin = () => response.headersSent || response.writeHead(200, { ...headers, 'content-type': mediaTypes.bytes })
   try {
-    for await (const line of lines) {
-      if (!response.headersSent) response.writeHead(200, { 'content-type': mediaTypes.bytes })
-      if (!response.write(Buffer.from(line))) await once(response, 'drain', { signal })
+    for await (const chunk of chunks) {
+      begin()
+      if (!response.write(typeof chunk === 'string' ? Buffer.from(chunk) : chunk))
+        await once(response, 'drain', { signal })
     }
   } catch (error) {
     if (response.headersSent || signal.aborted) response.destroy()
@@ -312,6 +333,7 @@ async function sendLines(lines: AsyncIterable<string>, response: ServerResponse,
     if (signal.aborted) return
     throw error
   }
+  begin()
   response.end()
 }
 

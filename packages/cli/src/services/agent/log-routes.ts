@@ -215,7 +215,7 @@ const exportWithProof = route({
       throw new RequestError(400, 'Give either the parameter partition or allPartitions=true.')
     }
     const options = { ...others, ...parsePeriod(since, until, Date.now()), signal: untilLeft() }
-    return { lines: log.log(namespace, { partition }).exportWithProof(options) }
+    return { chunks: log.log(namespace, { partition }).exportWithProof(options) }
   },
 })
 

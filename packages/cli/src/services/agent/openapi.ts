@@ -1,13 +1,15 @@
 /** The OpenAPI 3.1 description of the agent. `npm run command-docs` writes it to docs/reference/agent.openapi.json. */
 import type { Value } from '@cipherlog/client'
 import { z } from 'zod'
+import { fileRoutes } from './file-routes.ts'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
-import { anyValue, fileAnswer, requestHeaders, route, written, type Route } from './route.ts'
+import { anyValue, fileAnswer, fileBody, requestHeaders, route, written, type Route } from './route.ts'
 import { valueRoutes } from './value-routes.ts'
 
 export const routes: readonly Route[] = [
   ...valueRoutes,
+  ...fileRoutes,
   ...logRoutes,
   route({
     id: 'describe',
@@ -44,7 +46,7 @@ function contentOf(schema: Route['answer'], io: 'input' | 'output'): object {
     return { 'text/event-stream': { schema: schemaOf(anyEvent, io), 'x-data-schema': schemaOf(schema.events, io) } }
   }
   const bytes = { [mediaTypes.bytes]: { schema: { type: 'string', format: 'binary' } } }
-  if (schema === fileAnswer) return bytes
+  if (schema === fileAnswer || schema === fileBody) return bytes
   const json = { [mediaTypes.json]: { schema: schemaOf(schema, io) } }
   return schema === anyValue ? { ...json, [mediaTypes.text]: { schema: { type: 'string' } }, ...bytes } : json
 }

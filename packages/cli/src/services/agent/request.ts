@@ -1,5 +1,5 @@
 /** Reads the parts of an HTTP request. Input that would reach the log in another form than it was sent is refused. */
-import type { IncomingMessage } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import { MIMEType } from 'node:util'
 import type { Value } from '@cipherlog/client'
 import { plainBytes } from '@cipherlog/core'
@@ -8,6 +8,8 @@ import { parseExactJson, syntaxProblem } from '../../arguments/exact-json.ts'
 import { RequestError } from './errors.ts'
 
 const bodyBytesMax = 8 * 2 ** 20
+/** The time for a whole body, or for the next chunk of a file. */
+const bodyMsMax = 300_000
 
 export const mediaTypes = { json: 'application/json', text: 'text/plain', bytes: 'application/octet-stream' } as const
 
@@ -48,11 +50,12 @@ export function announcedBytes({ headers }: IncomingMessage): number {
   return bytes
 }
 
-const tooLarge = () => new RequestError(413, `A body has at most ${bodyBytesMax} bytes. Divide the value.`)
+const tooLarge = () =>
+  new RequestError(413, `A body has at most ${bodyBytesMax} bytes. Divide the value, or store it as a file.`)
 
 /** @throws RequestError unless the body has one of these types, in UTF-8 and not compressed. */
-export function mediaTypeOf({ headers }: IncomingMessage, accepted: readonly string[]): string {
-  const { 'content-type': given = '', 'content-encoding': encoding = 'identity' } = headers
+export function mediaTypeOf({ headers }: IncomingMessage, accepted: readonly string[], ifMissing = ''): string {
+  const { 'content-type': given = ifMissing, 'content-encoding': encoding = 'identity' } = headers
   if (encoding.toLowerCase() !== 'identity')
     throw new RequestError(415, 'The agent does not decompress a body. Send it without Content-Encoding.')
   if (accepted.includes(given)) return given
@@ -69,7 +72,8 @@ export function mediaTypeOf({ headers }: IncomingMessage, accepted: readonly str
  * @param admit - gets the length so far, and may throw.
  */
 export function bodyOf(request: IncomingMessage, admit: (bytes: number) => void): Promise<Uint8Array> {
-  return new Promise((resolve, reject) => {
+  const late = disconnectLater(request)
+  return new Promise<Uint8Array>((resolve, reject) => {
     const chunks: Buffer[] = []
     let bytes = 0
     request.on('data', function take(chunk: Buffer) {
@@ -84,9 +88,31 @@ export function bodyOf(request: IncomingMessage, admit: (bytes: number) => void)
       }
     })
     request.on('end', () => resolve(plainBytes(Buffer.concat(chunks.splice(0)))))
-    request.on('error', () => reject(new RequestError(400, 'The connection ended before the body did.')))
-  })
+    request.on('error', () => reject(endedEarly()))
+  }).finally(() => clearTimeout(late))
 }
+
+/** The body of a file, which is read no faster than it is used. As in {@link bodyOf}, an unused rest is dropped. */
+export async function* chunksOf(response: ServerResponse): AsyncGenerator<Uint8Array> {
+  const { req: request } = response
+  if (request.headers.expect !== undefined) response.writeContinue()
+  let late = disconnectLater(request)
+  try {
+    for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+      clearTimeout(late)
+      yield chunk as Buffer
+      late = disconnectLater(request)
+    }
+  } catch {
+    throw endedEarly()
+  } finally {
+    clearTimeout(late)
+    request.resume()
+  }
+}
+
+const disconnectLater = ({ socket }: IncomingMessage) => setTimeout(() => socket.destroy(), bodyMsMax).unref()
+const endedEarly = () => new RequestError(400, 'The connection ended before the body did.')
 
 const [quote, backslash, comma, colon, bracket, brace] = Buffer.from('"\\,:[{')
 /** The memory of a parsed object or array, of a name in an object, and of any further item. */

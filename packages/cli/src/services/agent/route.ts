@@ -29,11 +29,16 @@ export interface ServerEvent {
   readonly data: Value
 }
 
+export interface Streamed {
+  readonly chunks: AsyncGenerator<string | Uint8Array>
+  readonly headers?: Readonly<Record<string, string | number>>
+}
+
 /** `position` becomes the ETag. */
 export type Answer =
   | { readonly json: Value; readonly position?: string }
   | { readonly value: Value; readonly position: string }
-  | { readonly lines: AsyncGenerator<string> }
+  | Streamed
   | { readonly events: AsyncGenerator<ServerEvent> }
 
 export interface Route<Query = unknown, Body = unknown> {
@@ -57,6 +62,9 @@ export const anyValue = z.unknown() as z.ZodType<Value>
 
 /** An answer that is a file, and never JSON. */
 export const fileAnswer = z.instanceof(Uint8Array)
+
+/** A body of any size, which the route reads as it arrives. */
+export const fileBody = z.custom<AsyncIterable<Uint8Array>>()
 
 export const flag = z.stringbool({ truthy: ['true'], falsy: ['false'] }).optional()
 

@@ -25,15 +25,15 @@ import {
 
 export const partition = z.string().optional().describe('The partition, such as a tenant.')
 export const tags = z.record(z.string(), z.string()).optional().describe('Up to four tags of an appended record.')
-const confirmed = flag.describe('With `true`, a quorum of replicas must sign the answer.')
+export const confirmed = flag.describe('With `true`, a quorum of replicas must sign the answer.')
 const early = z
   .enum(['quorum'])
   .optional()
   .describe('With `quorum`, a new value does not wait for its checkpoint: a quorum of replicas signs it instead.')
-const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
+export const expiresIn = z.string().optional().describe('The value expires after this time, such as `15m`.')
 export const subject = z.string().optional().describe('The person or thing that the value is about, for its erasure.')
 
-function conditionOf({ headers }: Pick<Call<unknown, unknown>, 'headers'>): NameWriteOptions {
+export function conditionOf({ headers }: Pick<Call<unknown, unknown>, 'headers'>): NameWriteOptions {
   const { 'if-match': match, 'if-none-match': noneMatch, 'idempotency-key': idempotencyKey } = headers
   if (noneMatch !== undefined && (noneMatch !== '*' || match !== undefined))
     throw new RequestError(400, 'If-None-Match takes only *, and cannot be combined with If-Match.')
@@ -57,7 +57,7 @@ const pageLengthMax = 4 * 2 ** 20
 /** Each list holds an answer of a node before it opens the values, so further lists wait. */
 const lists = new Semaphore(2)
 
-const paging = {
+export const paging = {
   after: z.string().optional().describe('The `next` of the previous page.'),
   limit: wholeNumber(10_000).describe(
     'The number of entries, at most 10,000. Default: 256. A page also ends after 4 MiB.',
@@ -69,14 +69,20 @@ const page = z.strictObject({
   next: z.string().optional().describe('Absent on the last page.'),
 })
 
-function pageOf(start: () => AsyncIterable<Listed>, limit: number): Promise<Answer> {
+const entryOfValue = ({ name, value, position }: Listed): Value => ({ name, ...fieldsOf(value), position })
+
+export function pageOf<T extends Pick<Listed, 'cursor'>>(
+  start: () => AsyncIterable<T>,
+  limit: number,
+  entryOf: (listed: T) => Value,
+): Promise<Answer> {
   return lists.take(async (): Promise<Answer> => {
     const entries: Value[] = []
     let length = 0
-    for await (const { name, value, position, cursor } of start()) {
-      entries.push({ name, ...fieldsOf(value), position })
+    for await (const listed of start()) {
+      entries.push(entryOf(listed))
       length += toStrictJson(entries.at(-1)!).length
-      if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: cursor } }
+      if (entries.length === limit || length >= pageLengthMax) return { json: { entries, next: listed.cursor } }
     }
     return { json: { entries } }
   })
@@ -153,6 +159,7 @@ const list = route({
     pageOf(
       () => log.kv(namespace, { partition }).list({ limit, prefix, from, to, after, confirmed, early, timeoutMs }),
       limit,
+      entryOfValue,
     ),
 })
 
@@ -190,6 +197,7 @@ const find = route({
     return pageOf(
       () => log.kv(namespace, { partition }).find(name, wanted as LookupValue, { limit, after, confirmed, timeoutMs }),
       limit,
+      entryOfValue,
     )
   },
 })

@@ -1,0 +1,183 @@
+/** `cipherlog files`: streams of any size in a kv namespace. A transfer takes no lock, so other commands can run meanwhile. */
+import { randomUUID } from 'node:crypto'
+import { open, rename, rm, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import type { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import type { Cipherlog, Files, StoredFile } from '@cipherlog/client'
+import { CipherlogError, counted, errorCode } from '@cipherlog/core'
+import { longPosition, shortPosition } from '../../arguments/positions.ts'
+import { formatSize } from '../../arguments/units.ts'
+import type { CliCommand, Context } from '../../context.ts'
+import { UsageError } from '../../exit-codes.ts'
+import { openStream, requireAbsent, requireWritable } from '../../files.ts'
+import { withLog, withReadOnlyLog } from '../../session.ts'
+import { onOneLine } from '../../terminal/format-value.ts'
+import type { Output } from '../../terminal/output.ts'
+import { showSteps } from '../../terminal/progress-bar.ts'
+import { confirmErasure, waitForErasure, withErasureOptions } from './erase.ts'
+import { withPartition, type PartitionOptions } from './partition.ts'
+
+interface PutOptions extends PartitionOptions {
+  readonly subject?: string
+  readonly expiresIn?: string
+  readonly ifAbsent?: true
+  readonly ifPosition?: string
+}
+
+interface GetOptions extends PartitionOptions {
+  readonly out?: string
+  readonly confirmed?: true
+}
+
+interface ListOptions extends PartitionOptions {
+  readonly prefix?: string
+  readonly confirmed?: true
+}
+
+interface EraseOptions extends PartitionOptions {
+  readonly timeout: number
+  readonly yes?: true
+}
+
+export function addFiles(program: CliCommand): void {
+  const files = program.command('files').description('store and read files of any size (kv)')
+  const ofNamespace = (command: string) => files.command(command).argument('<namespace>', 'the namespace')
+  const ofName = (command: string) => withPartition(ofNamespace(command)).argument('<name>', 'the name of the file')
+
+  ofName('put')
+    .description('encrypt and store a file, whole or not at all')
+    .argument('<file>', 'the path of the file; - reads standard input')
+    .option('--subject <subject>', 'the person or thing that the file is about, for `cipherlog erase --subject`')
+    .option('--expires-in <duration>', 'let the file expire this long after the start of the upload, such as 30d')
+    .option('--if-absent', 'write only if the name has no file')
+    .option('--if-position <position>', 'write only if the newest file is the one at this position')
+    .handle(put)
+
+  ofName('get')
+    .description('verify and decrypt a file')
+    .option('--out <file>', 'write a new file, which appears only if it is whole; default: standard output')
+    .option('--confirmed', 'a quorum of replicas must sign that the file is the newest, or that there is none')
+    .handle(get)
+
+  withPartition(ofNamespace('list'))
+    .description('print the size, position and name of each file')
+    .option('--prefix <text>', 'only names that begin with this text')
+    .option('--confirmed', 'a quorum of replicas must sign that the list is complete')
+    .handle((context, namespace: string, options: ListOptions) =>
+      withReadOnlyLog(context, async (log) => {
+        const { prefix, confirmed } = options
+        for await (const file of filesOf(log, namespace, options).list({ prefix, confirmed })) {
+          const line = `${formatSize(file.size).padStart(8)}  ${shortPosition(file.position)}  ${onOneLine(file.name)}`
+          context.output.result(file, line)
+        }
+      }),
+    )
+
+  ofName('delete')
+    .description('delete a file; retention then frees its space')
+    .handle(async (context, namespace: string, name: string, options: PartitionOptions) => {
+      const wasStored = await withLog(context, (log) => filesOf(log, namespace, options).delete(name))
+      context.output.result({ wasStored }, wasStored ? 'deleted' : noFile(namespace, name))
+    })
+
+  withErasureOptions(ofName('erase'))
+    .description('permanently erase every file that a name ever had')
+    .handle(async (context, namespace: string, name: string, options: EraseOptions) => {
+      await confirmErasure(context, `the file ${name} in ${namespace}`, options.yes)
+      await withLog(context, async (log) => {
+        const handle = filesOf(log, namespace, options)
+        const wasStored = await handle.get(name).then((file) => file !== undefined, evenIfUnreadable)
+        const positions = (await handle.erase(name)).map(({ position }) => position)
+        if (!wasStored) context.output.note(`${noFile(namespace, name)} Any earlier ones are erased now.`)
+        await waitForErasure(context, log, positions, options.timeout, { wasStored })
+      })
+    })
+
+  ofNamespace('sweep')
+    .description('delete the parts of killed uploads, as `files put` does')
+    .handle(async (context, namespace: string) => {
+      const uploads = await withLog(context, (log) => log.files(namespace).sweep())
+      context.output.result({ uploads }, `Deleted the parts of ${counted(uploads, 'upload')}.`)
+    })
+}
+
+async function put(
+  context: Context,
+  namespace: string,
+  name: string,
+  path: string,
+  options: PutOptions,
+): Promise<void> {
+  const { subject, expiresIn, ifAbsent, ifPosition } = options
+  if (ifPosition !== undefined && ifAbsent) throw new UsageError('Give --if-position or --if-absent, not both.')
+  const stats = path === '-' ? undefined : await stat(path)
+  if (stats?.isDirectory() === true) throw new UsageError(`${path} is a folder. Pack it into one file first.`)
+  await withReadOnlyLog(context, async (log) => {
+    const files = filesOf(log, namespace, options)
+    // To the SDK, `ifPosition: undefined` is a condition too.
+    const condition = ifPosition === undefined ? { ifAbsent } : { ifPosition: await longPosition(log, ifPosition) }
+    const source = path === '-' ? (context.stdin as Readable) : await openStream(path)
+    const onProgress = showBytes(context.output, stats?.isFile() === true ? stats.size : undefined)
+    const { position, size, sha256 } = await files
+      .put(name, source, { subject, expiresIn, ...condition, onProgress, signal: context.stopSignal() })
+      // After a failure, a pipe that stays silent would keep the process alive.
+      .finally(() => source.destroy())
+    context.output.result({ position, size, sha256 }, `${formatSize(size)} stored at ${shortPosition(position)}`)
+  })
+}
+
+async function get(context: Context, namespace: string, name: string, options: GetOptions): Promise<void> {
+  const { output, stdout } = context
+  const { out, confirmed } = options
+  if (out !== undefined) await requireWritable(out)
+  else if (output.json) throw new UsageError('The bytes of a file are not JSON. With --json, give --out.')
+  else if (stdout.isTTY === true)
+    throw new UsageError('A file is not printed on a terminal. Give --out, or use a pipe.')
+  await withReadOnlyLog(context, async (log) => {
+    const file = await filesOf(log, namespace, options).get(name, { confirmed })
+    if (file === undefined) throw new CipherlogError('ERR_NOT_FOUND', noFile(namespace, name))
+    if (out === undefined) return pipeline(withProgress(output, file), stdout, { end: false })
+    const unfinished = join(dirname(out), `cipherlog-${randomUUID()}.part`)
+    const target = (await open(unfinished, 'wx', 0o600)).createWriteStream({ flush: true })
+    try {
+      await pipeline(withProgress(output, file, context.stopSignal()), target)
+      await requireAbsent(out)
+      await rename(unfinished, out)
+    } finally {
+      await rm(unfinished, { force: true })
+    }
+    output.result({ ...file, file: out }, `${formatSize(file.size)} written to ${out}`)
+  })
+}
+
+async function* withProgress(output: Output, file: StoredFile, signal?: AbortSignal): AsyncGenerator<Uint8Array> {
+  const show = showBytes(output, file.size)
+  let bytes = 0
+  for await (const chunk of file.stream({ signal })) {
+    yield chunk
+    show((bytes += chunk.length))
+  }
+  output.progress(undefined)
+}
+
+/** @param total - undefined for a pipe. */
+function showBytes(output: Output, total: number | undefined): (bytes: number) => void {
+  if (total === undefined) return (bytes) => output.progress(formatSize(bytes))
+  const show = showSteps(output)
+  return (bytes) => show({ step: 'MB', done: Math.ceil(bytes / 1e6), total: Math.ceil(total / 1e6) })
+}
+
+function filesOf(log: Cipherlog, namespace: string, { partition }: PartitionOptions): Files {
+  return log.files(namespace, { partition })
+}
+
+function noFile(namespace: string, name: string): string {
+  return `No file is stored under ${name} in ${namespace}.`
+}
+
+/** A faulty writer must not keep a file from being erased. */
+function evenIfUnreadable(error: unknown): true {
+  if (/^ERR_(VERIFY_FILE|VERIFY_NAME|OPEN_FAILED|KEY_MISSING|DECODE_)/.test(errorCode(error) ?? '')) return true
+  throw error
+}
