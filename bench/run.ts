@@ -38,6 +38,7 @@ import { toJson, toMarkdown, type Report } from './report.ts'
 import { raftLog } from './raft-log.ts'
 import { rekey } from './rekey.ts'
 import { scale } from './scale.ts'
+import { files } from './size/files.ts'
 import { follow } from './size/follow.ts'
 import { growth } from './size/growth.ts'
 import { indexes } from './size/indexes.ts'
@@ -61,6 +62,7 @@ const benches: readonly Bench[] = [
   fastPaths,
   cold,
   agent,
+  files,
   load,
   stored,
   proofs,
