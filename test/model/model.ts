@@ -37,6 +37,21 @@ export interface Command extends Write {
   mayBeDropped: boolean
 }
 
+/** One upload of a file. */
+export interface FileVersion extends Target, Pick<Write, 'subject' | 'expiresAt'> {
+  /** Determines the bytes. */
+  readonly n: number
+  readonly size: number
+  /** A piece of each part's ciphertext, in hex. */
+  readonly pieces: string[]
+  /** Undefined unless the upload has succeeded. */
+  position?: string
+  isDeleted?: true
+  isErased?: true
+}
+
+export const filesNamespace = 'scans'
+
 export interface Contribution {
   readonly namespace: string
   readonly cell: string
@@ -96,6 +111,10 @@ interface Stored {
   readonly retention: Map<string, number>
   /** Positions that each consumer is done with. */
   readonly consumed: Map<string, Set<string>>
+  /** All uploads, the oldest first, once the namespace of files exists. */
+  files?: FileVersion[]
+  /** The last hour in which an upload was killed. */
+  uploadKilledAt?: number
   /** The copy of the merging set that is on the log. */
   sharedSet: MergingSet | undefined
   /** The client that was invited and is not revoked. */
@@ -224,6 +243,9 @@ export class Model {
       if (typeof what === 'string' ? command.subject === what : isSameName(command, what)) command.isErased = true
       if (command.subject === what) command.isNameErased = true
     }
+    for (const file of this.stored.files ?? []) {
+      if (typeof what === 'string' ? file.subject === what : isSameName(file, what)) file.isErased = true
+    }
     if (what === subjectOfSet) this.stored.sharedSet = undefined
   }
 
@@ -248,6 +270,11 @@ export class Model {
   get(target: Target): Command | undefined {
     const newest = this.versions(target).at(-1)
     return newest !== undefined && isPresent(newest, this.hour) ? newest : undefined
+  }
+
+  file(target: Target): FileVersion | undefined {
+    const file = this.stored.files?.findLast((each) => each.position !== undefined && isSameName(each, target))
+    return file?.isErased || file?.isDeleted || this.hour >= (file?.expiresAt ?? Infinity) ? undefined : file
   }
 
   /** The newest command of a name at the moment of another command, and whether the name had its value then. */

@@ -3,13 +3,14 @@ import { Cipherlog } from '@cipherlog/client'
 import { Operator } from '@cipherlog/client/operator'
 import { AppendLog } from '../../packages/client/src/values/append-log.ts'
 import { Counter } from '../../packages/client/src/sums/counter.ts'
+import { Files } from '../../packages/client/src/files/files.ts'
 import { Kv } from '../../packages/client/src/values/kv.ts'
 import { LowLevel } from '../../packages/client/src/low-level.ts'
 import { Machine } from '../../packages/client/src/values/machine.ts'
 import { Poll } from '../../packages/client/src/polls/poll.ts'
 import { Vector } from '../../packages/client/src/sums/vector.ts'
 
-const classes = { Cipherlog, Kv, AppendLog, Counter, Vector, Poll, Machine, LowLevel, Operator }
+const classes = { Cipherlog, Kv, Files, AppendLog, Counter, Vector, Poll, Machine, LowLevel, Operator }
 
 const reasons: Readonly<Record<string, readonly string[]>> = {
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [

@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, truncateSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { filesNamespace } from '../model.ts'
 import type { KeptBackup, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { followRestore } from './access.ts'
 import { erasing } from './erasing.ts'
+import { files } from './files.ts'
 import { endWatches } from './following.ts'
 import { killedAfter, oneOf, operation, picked, skipped } from './operation.ts'
 import { checkRights, takeAwayAgain } from './rights.ts'
@@ -130,6 +132,8 @@ export async function eraseAgain(scene: Scene, erasures: Scene['model']['erasure
   const { view } = await scene.handle('admin')
   for (const what of erasures) {
     if (typeof what === 'string') await erasing.eraseSubject.run(scene, { by: 'admin', subject: what as never })
+    else if (what.namespace === filesNamespace)
+      await files.removeFile.run(scene, { ...what, by: 'admin', erases: true } as never)
     else if (view.current.registry.namespace(what.namespace) !== undefined) {
       await erasing.erase.run(scene, { ...what, by: 'admin' } as never)
     }

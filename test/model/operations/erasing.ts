@@ -63,6 +63,9 @@ export const erasing = {
 export function erased({ model, kept }: Scene, what: Target | string, done: readonly Done[]): void {
   model.erase(what)
   kept.erasures.push(...done)
+  for (const { n, pieces } of model.stored.files?.filter(({ isErased }) => isErased) ?? []) {
+    for (const [i, piece] of pieces.entries()) kept.erasedBytes.set(`part ${i} of file ${n}`, Buffer.from(piece, 'hex'))
+  }
   for (const { position, subject, isErased, op } of model.stored.commands) {
     const { ciphertext, wraps = [] } = kept.bytes.get(position) ?? {}
     if (isErased && op !== 'delete' && ciphertext !== undefined) {

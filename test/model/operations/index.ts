@@ -8,6 +8,7 @@ import { disclosing } from './disclosing.ts'
 import { dishonest } from './dishonest.ts'
 import { erasing } from './erasing.ts'
 import { exporting } from './exporting.ts'
+import { files } from './files.ts'
 import { followedBackups } from './followed-backups.ts'
 import { following } from './following.ts'
 import { indexes } from './indexes.ts'
@@ -36,6 +37,7 @@ const ofApplications = [
   polls,
   rules,
   transactions,
+  files,
   indexes,
   tenants,
   machines,

@@ -5,6 +5,7 @@ import { verifyReceipt, type Cipherlog, type Read } from '@cipherlog/client'
 import { equalBytes } from '@cipherlog/core'
 import { isSameName, type Bounds, type Command, type Contribution, type Target } from '../model.ts'
 import type { Handle, Scene } from '../scene.ts'
+import { checkFiles } from './file-checks.ts'
 import { eventually } from '../world/sleep.ts'
 import { by, cells, codeOf, counters, kvNamespace, kvOf, names, oneOf, operation, skipped } from './operation.ts'
 import { partition, pick, picked, target } from './operation.ts'
@@ -133,6 +134,7 @@ export async function checkValues(scene: Scene, log: Cipherlog): Promise<Target[
     (command, i) => command.op !== 'append' && commands.findIndex((each) => isSameName(each, command)) === i,
   )
   await Promise.all(targets.map((target) => checkGet(scene, log, target)))
+  await checkFiles(scene, log)
   return targets
 }
 

@@ -3,6 +3,7 @@ import type { Connection, Dial } from '@cipherlog/client'
 import { CipherlogError, decode, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
 import { commandBundle, entryKinds, signedCommandBundle, splitBodies } from '@cipherlog/format'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
+import { filesNamespace } from '../model.ts'
 import { sleep } from './sleep.ts'
 
 export const failingCalls = [
@@ -45,6 +46,8 @@ export class Wire {
   #wraps: Buffer[] = []
   /** The envelopes that commands have named, likewise. */
   readonly #envelopes = new Set<string>()
+  /** Pieces of the parts of files, in hex, since the last {@link Wire.takeParts}. */
+  readonly #parts: string[] = []
   readonly #armed = new Map<string, Failure>()
   readonly #seen = new Set<string>()
 
@@ -64,6 +67,10 @@ export class Wire {
     const envelopes = this.#envelopes.size
     this.#envelopes.clear()
     return { ciphertexts: this.#ciphertexts.splice(0), wraps: this.#wraps.splice(0), envelopes }
+  }
+
+  takeParts(): string[] {
+    return this.#parts.splice(0)
   }
 
   readonly dial: Dial = (...args) => this.#watched(nodeDial({ kind: 'pinned' })(...args))
@@ -116,6 +123,8 @@ export class Wire {
       const piece = Buffer.from(part.subarray(-16))
       if (this.#seen.has(toHex(piece))) continue
       this.#seen.add(toHex(piece))
+      // The other records of files are shorter.
+      if (part !== wraps && heads[i]!.namespace === filesNamespace && part.length > 4096) this.#parts.push(toHex(piece))
       ;(part === wraps ? this.#wraps : this.#ciphertexts).push(piece)
     }
     return heads.some(({ op }) => op !== 'envelope')

@@ -1,0 +1,226 @@
+/** Files, in a namespace that keeps only the newest values. A file is whole or absent, and leaves no parts behind. */
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Cipherlog, FileDone } from '@cipherlog/client'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import { transactionsSince } from '@cipherlog/registry'
+import { partBytes } from '../../../packages/client/src/files/layout.ts'
+import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.ts'
+import { storedKeysOf } from '../../support/dishonest/writer.ts'
+import { filesNamespace as namespace, targetOf, type FileVersion } from '../model.ts'
+import type { Scene } from '../scene.ts'
+import { groupsOn, rulesOf, serving } from './cluster.ts'
+import { erased, erasing } from './erasing.ts'
+import { bytesOf, checkFile, checkFiles, filesOf } from './file-checks.ts'
+import { keys } from './keys.ts'
+import { hourMs, killedAfter, oneOf, operation, partition, skipped, subject, type Taken } from './operation.ts'
+
+/** The guest has no grant for this namespace. */
+const by = oneOf('veteran', 'veteran', 'fresh', 'admin')
+const target = { partition, name: oneOf('ada', 'ada', 'søren') }
+const [smallBytes, largeBytes] = [5000, 2 * partBytes + 5000]
+
+interface FileStep {
+  readonly partition?: string | undefined
+  readonly name: string
+  readonly subject?: string | undefined
+  readonly hours?: number | undefined
+}
+
+export const files = {
+  /** With `killedAfter`, the command stores it. */
+  putFile: operation(
+    'alone',
+    8,
+    {
+      by,
+      ...target,
+      subject,
+      hours: oneOf(undefined, undefined, 1, 72),
+      size: oneOf(0, smallBytes, smallBytes, largeBytes),
+      killedAfter,
+    },
+    async (scene, step) => {
+      if (!(await createNamespace(scene))) return skipped
+      const file = newFile(scene, step, step.size)
+      if (step.killedAfter === undefined) return upload(scene, await scene.handle(step.by), file)
+      const path = join(scene.folder, `file-${file.n}`)
+      writeFileSync(path, bytesOf(file))
+      const flags = Object.entries({
+        partition: step.partition,
+        subject: step.subject,
+        'expires-in': step.hours && `${step.hours}h`,
+      }).flatMap(([flag, value]) => (value === undefined ? [] : [`--${flag}`, String(value)]))
+      scene.model.stored.uploadKilledAt = scene.model.hour
+      const { result } = await scene.cluster.run<FileDone>(step, 'files', 'put', namespace, step.name, path, ...flags)
+      file.position = result.position
+    },
+  ),
+
+  /** Something happens after the first parts of an upload. */
+  interruptUpload: operation(
+    'alone',
+    6,
+    { ...target, meanwhile: oneOf('kill', 'kill', 'erase', 'eraseSubject', 'split', 'rotate', 'rotateNames', 'sweep') },
+    async (scene, step) => {
+      if (!(await createNamespace(scene))) return skipped
+      const { cluster, model } = scene
+      const file = newFile(scene, { ...step, subject: 'bob' }, largeBytes)
+      const [log, admin] = [await cluster.open(), await scene.handle('admin')]
+      const uploading = upload(
+        scene,
+        log,
+        file,
+        {
+          kill: () => cluster.close([log]),
+          erase: () => erase(scene, admin, step),
+          eraseSubject: () => erasing.eraseSubject.run(scene, { by: 'admin', subject: 'bob' }),
+          split: () => split(scene),
+          rotate: () => keys.rotate.run(scene, { namespace: 'people', by: 'command' }),
+          rotateNames: () => keys.rotateNames.run(scene, {}),
+          sweep: () => filesOf(admin, step).sweep(),
+        }[step.meanwhile],
+      )
+      if (step.meanwhile === 'kill') {
+        model.stored.uploadKilledAt = model.hour
+        await assert.rejects(uploading, CipherlogError)
+      } else if (step.meanwhile.startsWith('erase')) await assert.rejects(uploading, { code: 'ERR_FILE_ABANDONED' })
+      else await uploading
+      await cluster.close([log])
+      await checkFile(scene, admin, file)
+    },
+  ),
+
+  removeFile: operation('write', 4, { by, ...target, erases: oneOf(false, true) }, async (scene, step) => {
+    if (scene.model.stored.files === undefined) return skipped
+    const log = await scene.handle(step.by)
+    if (step.erases) return erase(scene, log, step)
+    const file = scene.model.file({ ...step, namespace })
+    assert.equal(await filesOf(log, step).delete(step.name), file !== undefined, 'whether a deleted file was there')
+    if (file !== undefined) file.isDeleted = true
+  }),
+
+  readFiles: operation('read', 3, { by }, async (scene, step) =>
+    scene.model.stored.files === undefined ? skipped : checkFiles(scene, await scene.handle(step.by)),
+  ),
+
+  splitFiles: operation('change', 2, {}, split),
+
+  /** Once the leases of killed uploads have expired, only the parts of files are left. */
+  sweepFiles: operation('write', 3, { by }, async (scene, step) => {
+    const { model } = scene
+    if (model.stored.files === undefined) return skipped
+    const log = await scene.handle(step.by)
+    await filesOf(log, {}).sweep()
+    if (model.stored.uploadKilledAt === model.hour) return checkFiles(scene, log)
+    let bytes = 0
+    for await (const { value } of log.kv(namespace).list({ allPartitions: true })) {
+      if (value instanceof Uint8Array) bytes += value.length
+    }
+    const expected = model.stored.files.reduce((sum, file) => sum + (model.file(file) === file ? file.size : 0), 0)
+    assert.equal(bytes, expected, 'the bytes of all parts')
+  }),
+
+  /** Each call gives the true result, or fails. An erasure that has failed is repeated. */
+  faultyFileReplica: operation(
+    'alone',
+    3,
+    { ...target, lie: oneOf(...(Object.keys(lies) as LieName[])) },
+    async (scene, step) => {
+      const { cluster } = scene
+      const admin = await scene.handle('admin')
+      const logs = [admin.view.logs.root, ...(await admin.view.logs.newestOf())]
+      if (logs.some(({ view }) => view.signers.members.length < 3) || !(await createNamespace(scene))) return skipped
+      const file = newFile(scene, { ...step, subject: 'bob' }, smallBytes)
+      await upload(scene, admin, file)
+      const log = await cluster.open(undefined, lyingDial(lies[step.lie]))
+      const hasFailed = (error: unknown): true => {
+        // The SDK works around the other lies.
+        if (step.lie !== 'blames the writer' || !(error instanceof CipherlogError)) throw error
+        return true
+      }
+      await filesOf(log, step).sweep().catch(hasFailed)
+      await checkFile(scene, log, file, true).catch(hasFailed)
+      if ((await erase(scene, log, step).catch(hasFailed)) === true) await erase(scene, admin, step)
+      await cluster.close([log])
+      await checkFile(scene, admin, file)
+    },
+  ),
+}
+
+/** @returns false if the rules do not allow files. */
+async function createNamespace(scene: Scene): Promise<boolean> {
+  if (scene.model.stored.files !== undefined) return true
+  if ((await rulesOf(scene)) < transactionsSince) return false
+  const keyset = toHex((await scene.handle('admin')).view.current.registry.namespace('people')!.keyset)
+  await scene.cluster.command(
+    'namespaces',
+    'create',
+    namespace,
+    '--machine',
+    'kv',
+    '--keep',
+    'newest',
+    '--keyset',
+    keyset,
+  )
+  scene.model.stored.files = []
+  return true
+}
+
+function newFile(scene: Scene, { partition, name, subject, hours }: FileStep, size: number): FileVersion {
+  const expiresAt = hours && scene.model.hour + hours
+  const file = { namespace, partition, name, subject, expiresAt, size, n: scene.next(), pieces: [] }
+  scene.model.stored.files!.push(file)
+  return file
+}
+
+async function upload(
+  { cluster, model }: Scene,
+  log: Cipherlog,
+  file: FileVersion,
+  meanwhile?: () => Promise<unknown>,
+): Promise<void> {
+  const { name, subject, expiresAt } = file
+  const bytes = bytesOf(file)
+  const keepPieces = () => file.pieces.push(...cluster.wire.takeParts())
+  async function* source() {
+    yield bytes.subarray(0, 2 * partBytes)
+    keepPieces()
+    await meanwhile?.()
+    yield bytes.subarray(2 * partBytes)
+  }
+  cluster.wire.takeParts()
+  const expiresIn = expiresAt && (expiresAt - model.hour) * hourMs
+  file.position = (await filesOf(log, file).put(name, source(), { subject, expiresIn })).position
+  keepPieces()
+  assert.ok(file.pieces.length >= file.size / partBytes, 'the wire has missed parts')
+}
+
+async function erase(scene: Scene, log: Cipherlog, step: FileStep): Promise<void> {
+  erased(scene, targetOf({ ...step, namespace }), await filesOf(log, step).erase(step.name))
+}
+
+/** Splits in the middle of the namespace, so that manifests and parts come to lie in different groups. */
+async function split(scene: Scene): Taken {
+  if (scene.model.stored.files === undefined) return skipped
+  const stored = await storedKeysOf(await scene.handle('admin'), namespace)
+  const prefix = stored.sort((a, b) => Buffer.compare(a, b))[stored.length >> 1]?.subarray(0, 4)
+  if (prefix === undefined) return skipped
+  await groupsOn(scene)
+  const at = Buffer.concat([Buffer.from(`${namespace}\0`), prefix])
+  const holder = (await serving(scene)).findLast(({ from }) => at.compare(from.subarray(0, at.length)) >= 0)!
+  if (at.equals(holder.from.subarray(0, at.length))) return skipped
+  scene.history.hasSplit = true
+  await scene.cluster.command(
+    'cluster',
+    'groups',
+    'split',
+    holder.group,
+    '--at',
+    namespace,
+    '--partition-id',
+    toHex(prefix),
+  )
+}
