@@ -14,6 +14,7 @@ import { newestBatchRecord } from './stored-command.ts'
 const syncMsMax = 10_000
 /** The directory grows with the groups, so all of them share one request for it in this time. */
 const directoryMs = 1_000
+const pauseMsMax = 2_000
 
 export interface FollowingGroup {
   /** 32 hex digits. */
@@ -37,14 +38,17 @@ export async function* groupsSynced(
   { timeoutMs = syncMsMax, signal, namespace }: CallOptions & { readonly namespace?: string } = {},
 ): AsyncGenerator<FollowingGroup> {
   if (!view.logs.areMany) return
-  const end = clock.monotonic() + timeoutMs
+  const start = clock.monotonic()
+  const end = start + timeoutMs
+  // More groups take longer to sync. At a steady pace, the polls of all would grow with the square of their number.
+  const pauseMs = (): number => Math.min(pauseMsMax, (clock.monotonic() - start) / 2, (end - clock.monotonic()) / 2)
   const known = new Set<string>()
   const awaited = new Map<string, Promise<FollowingGroup & { readonly hasEnded: boolean }>>()
   let shared: { readonly directory: Promise<Directory | undefined>; readonly until: number } | undefined
   const hasLogEnded = async (log: LogId): Promise<boolean> => {
     const now = clock.monotonic()
     if (shared === undefined || now >= shared.until)
-      shared = { directory: view.logs.renew().catch(noResult), until: now + directoryMs }
+      shared = { directory: view.logs.renew().catch(noResult), until: now + directoryMs + pauseMs() }
     return (await shared.directory)?.of(log)?.successors !== undefined
   }
   const wait = async (entry: LogId, group: string) => {
@@ -53,7 +57,7 @@ export async function* groupsSynced(
       return {
         group,
         ...(await withDeadline(clock, options, async (left) =>
-          untilSynced(await view.logs.of(entry), number, hasLogEnded, clock, left!.signal),
+          untilSynced(await view.logs.of(entry), number, hasLogEnded, pauseMs, left!.signal),
         )),
       }
     } catch (error) {
@@ -82,7 +86,7 @@ async function untilSynced(
   { view, replicas }: OpenLog,
   number: number,
   hasEnded: (log: LogId) => Promise<boolean>,
-  clock: TimedClock,
+  pauseMs: () => number,
   signal: AbortSignal,
 ) {
   for (let attempt = 0; ; attempt++) {
@@ -95,6 +99,6 @@ async function untilSynced(
     if (known >= number) return { follows: true, hasEnded: false }
     if (await hasEnded(view)) return { follows: false, hasEnded: true }
     signal.throwIfAborted()
-    await sleep(clock, replicas.backoff(attempt))
+    await sleep(replicas.clock, Math.max(replicas.backoff(attempt), pauseMs()))
   }
 }
