@@ -23,6 +23,7 @@ const sdkFolders = [
   'transactions',
   'files',
   'indexes',
+  'sql',
   'sums',
   'polls',
 ]
