@@ -451,7 +451,7 @@ export class Cipherlog {
    * @throws CipherlogError `ERR_SQL` on a wrong schema; `ERR_FILE`, `ERR_LOCKED`; otherwise as {@link Kv.list}.
    */
   async sql(namespaces: readonly string[], options: SqlOptions = {}): Promise<SqlView> {
-    return (await importSql()).LocalView.open(this.#log, this.identity?.client, namespaces, options)
+    return (await importSql()).LocalView.open(this.#log, namespaces, options)
   }
 
   /** Returns a handle for a `counter` namespace. */

@@ -13,7 +13,6 @@ const layoutVersion = 1
 
 export interface Source extends Pick<SqlOptions, 'onProblem'> {
   readonly context: LogContext
-  readonly client: Uint8Array | undefined
   readonly namespaces: readonly string[]
   readonly schema: string
 }
@@ -34,9 +33,13 @@ export function definitionsOf({ context, namespaces }: Source): NamespaceDefinit
   return namespaces.map((name) => context.view.current.registry.namespace(name)!)
 }
 
-export function mayRead({ client }: Source, { registry, batchRecord }: ProvenView, namespace: string): boolean {
+export function mayRead(
+  { context: { self } }: Source,
+  { registry, batchRecord }: ProvenView,
+  namespace: string,
+): boolean {
   if (registry.namespace(namespace)!.readPolicy === readPolicies.public) return true
-  return client !== undefined && registry.grantFor(client, namespace, 'read', batchRecord.logTime) !== undefined
+  return self !== undefined && registry.grantFor(self, namespace, 'read', batchRecord.logTime) !== undefined
 }
 
 export function notGranted(namespace: string): PolicyError {
@@ -46,7 +49,7 @@ export function notGranted(namespace: string): PolicyError {
 
 /** Everything that changes the rows without a command in their namespaces. When it changes, the view loads again. */
 export function basisOf(source: Source): string {
-  const { view, reader } = source.context
+  const { view, reader, self } = source.context
   const { registry, policy } = view.current
   return JSON.stringify({
     layoutVersion,
@@ -54,7 +57,7 @@ export function basisOf(source: Source): string {
     // A restore repeats erasures in the first leaf of a new origin.
     origin: policy.origin,
     erasesAtOnce: registry.rulesVersion >= erasureEndsBatchSince,
-    client: source.client && toHex(source.client),
+    client: self && toHex(self),
     schema: source.schema,
     namespaces: definitionsOf(source).map(({ name, machine, keyset, ordered, retention }) => ({
       name,

@@ -78,6 +78,21 @@ test('parameters equal the fields that were written with the same values', () =>
   expect(() => objectsOf(select('select 1 a, 2 a'))).toThrow('two columns called a')
 })
 
+test('rows that are added together equal those that are added singly', () => {
+  const rows = Array.from({ length: 150 }, (_, i) => ({
+    key: Uint8Array.of(i),
+    record: { name: `n${i}`, value: [i, { big: BigInt(i) }][i % 2], position: `log#${i}.0`, subjectId: `s${i % 3}` },
+    time: i,
+    expires: i % 5 === 0 ? i : undefined,
+  }))
+  const [together, singly] = [open(), open()]
+  together.store.change(() => together.store.tables.get('notes')!.addAll(rows))
+  singly.store.change(() => rows.forEach((row) => singly.store.tables.get('notes')!.put(row)))
+  const all = 'select * from notes join "_keys notes" using (id)'
+  expect(together.select(all).rows).toHaveLength(150)
+  expect(together.select(all)).toEqual(singly.select(all))
+})
+
 test('statements end only at semicolons outside of texts and comments', () => {
   expect(splitStatements("select ';';; -- a;\n")).toEqual({ statements: ["select ';'"], rest: '' })
   expect(splitStatements('/* a;\n')).toEqual({ statements: [], rest: '/* a;\n' })

@@ -11,6 +11,7 @@ import type { Value } from '../model/content.ts'
 import { isBytes } from '../model/realm.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
 import { quoted, type Database } from './database.ts'
+import type { SqlValue } from './sql-view.ts'
 
 export interface Row {
   /** The stored key under the current name key, or the position of an append. */
@@ -22,12 +23,20 @@ export interface Row {
   readonly expires: number | undefined
 }
 
+/** Running a statement costs more than storing one small row. */
+const rowsPerInsert = 64
+
+const repeated = (text: string, count: number): string => new Array<string>(count).fill(text).join()
+
 /** No namespace has a space in its name. */
 const namesOf = (namespace: string) => ({ rows: quoted(namespace), keys: quoted(`_keys ${namespace}`) })
 
 export class Table {
   readonly #statements: Readonly<
-    Record<'addKey' | 'addRow' | 'remove' | 'removeEarlier' | 'removeSubject' | 'lastDue' | 'expire', StatementSync>
+    Record<
+      'addKey' | 'addKeys' | 'addRow' | 'addRows' | 'remove' | 'removeEarlier' | 'removeSubject' | 'lastDue' | 'expire',
+      StatementSync
+    >
   >
   readonly #isLog: boolean
   #lastId: number
@@ -46,10 +55,14 @@ export class Table {
   constructor(database: Database, namespace: string, isLog: boolean) {
     const { rows, keys } = namesOf(namespace)
     const columns = `id, ${isLog ? 'tags' : 'name'}, partition, value, position, time, expires`
+    const adding = (table: string, width: number, count: number) =>
+      database.prepare(`insert into ${table} values ${repeated(`(${repeated('?', width)})`, count)}`)
     const removing = (condition: string) => database.prepare(`delete from ${keys} where ${condition}`)
     this.#statements = {
-      addKey: database.prepare(`insert or ignore into ${keys} values (?, ?, ?, ?, ?, ?)`),
-      addRow: database.prepare(`insert into ${rows} (${columns}) values (?, ?, ?, ?, ?, ?, ?)`),
+      addKey: adding(keys, 6, 1),
+      addKeys: adding(keys, 6, rowsPerInsert),
+      addRow: adding(`${rows} (${columns})`, 7, 1),
+      addRows: adding(`${rows} (${columns})`, 7, rowsPerInsert),
       remove: removing('key = ?'),
       removeEarlier: removing('earlier = ?'),
       removeSubject: removing('subject = ? and origin in (select value from json_each(?))'),
@@ -60,15 +73,23 @@ export class Table {
     this.#lastId = Number(database.prepare(`select max(id) id from ${rows}`).get()!['id'])
   }
 
-  put({ key, earlierKey, record, time, expires }: Row): void {
+  put(row: Row): void {
     const { addKey, addRow, remove } = this.#statements
-    const { name, tags, partition, value, position, subjectId } = record
-    const id = ++this.#lastId
-    const origin = subjectId === undefined ? null : position.slice(0, position.lastIndexOf('#'))
-    while (addKey.run(key, id, earlierKey ?? null, subjectId ?? null, origin, expires ?? null).changes === 0)
-      remove.run(key)
-    const label = this.#isLog ? JSON.stringify(tags ?? {}) : name!
-    addRow.run(id, label, partition ?? null, JSON.stringify(value, asJson), position, time, expires ?? null)
+    const { ofKeys, ofRows } = this.#cellsOf([row])
+    remove.run(row.key)
+    addKey.run(...ofKeys)
+    addRow.run(...ofRows)
+  }
+
+  /** As {@link Table.put}, for rows whose keys are all new. */
+  addAll(rows: readonly Row[]): void {
+    let at = 0
+    for (; at + rowsPerInsert <= rows.length; at += rowsPerInsert) {
+      const { ofKeys, ofRows } = this.#cellsOf(rows.slice(at, at + rowsPerInsert))
+      this.#statements.addKeys.run(...ofKeys)
+      this.#statements.addRows.run(...ofRows)
+    }
+    for (const row of rows.slice(at)) this.put(row)
   }
 
   remove(key: Row['key']): void {
@@ -89,6 +110,26 @@ export class Table {
   expire(now: number): void {
     this.#statements.expire.run(now)
   }
+
+  #cellsOf(rows: readonly Row[]): { readonly ofKeys: SqlValue[]; readonly ofRows: SqlValue[] } {
+    const [ofKeys, ofRows] = [new Array<SqlValue>(), new Array<SqlValue>()]
+    for (const { key, earlierKey = null, record, time, expires = null } of rows) {
+      const { name, tags = {}, partition = null, value, position, subjectId = null } = record
+      const id = ++this.#lastId
+      const origin = subjectId && position.slice(0, position.lastIndexOf('#'))
+      ofKeys.push(key, id, earlierKey, subjectId, origin, expires)
+      const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
+      ofRows.push(id, this.#isLog ? JSON.stringify(tags) : name!, partition, json, position, time, expires)
+    }
+    return { ofKeys, ofRows }
+  }
+}
+
+/** Whether a value needs no replacer, which makes `JSON.stringify` several times slower. */
+function isJson(value: unknown): boolean {
+  if (typeof value === 'number') return Number.isFinite(value)
+  if (typeof value !== 'object' || value === null) return typeof value !== 'bigint'
+  return !isBytes(value) && Object.values(value).every(isJson)
 }
 
 /** What JSON lacks appears as the agent shows it. `value` has passed `toJSON`, which a date and a Buffer have. */
