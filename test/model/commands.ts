@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { createProgram } from '../../packages/cli/src/program.ts'
 
 const reasons: Readonly<Record<string, string>> = {
-  'It changes nothing on the log, in a keyring or on a node.': `get, list, find, history, disclose, read, log, watch, status, doctor, completion,
+  'It changes nothing on the log, in a keyring or on a node.': `get, list, find, sql, history, disclose, read, log, watch, status, doctor, completion,
     namespaces list, indexes list, circuits build, circuits test, circuits list, cluster status, cluster groups, cluster groups explain,
     cluster nodes, backup open, keys list, kit check, operators list, ceremony begin, ceremony contribute,
     ceremony verify, trustees begin, polls list, polls result, receipt verify, audit policy, audit watch, audit evidence, demo tamper,

@@ -19,6 +19,7 @@ import { checkPoll } from './operations/polls.ts'
 import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
 import { checkRights } from './operations/rights.ts'
 import { checkTenants } from './operations/tenants.ts'
+import { checkViews } from './operations/views.ts'
 import { writeEverywhere } from './operations/writes.ts'
 import type { Scene } from './scene.ts'
 
@@ -134,6 +135,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     const log = await cluster.open(directory)
     await checkValues(scene, log)
     await checkLookups(scene, log)
+    await checkViews(scene)
     await checkSums(scene, log)
     await checkTickets(scene, log)
     await cluster.command('--dir', directory, 'keys', 'rotate', 'people')

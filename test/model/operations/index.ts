@@ -26,6 +26,7 @@ import { tenants } from './tenants.ts'
 import { stateDamage } from './state-damage.ts'
 import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
+import { views } from './views.ts'
 import { writes } from './writes.ts'
 
 const ofApplications = [
@@ -39,6 +40,7 @@ const ofApplications = [
   transactions,
   files,
   indexes,
+  views,
   tenants,
   machines,
   agent,

@@ -1,0 +1,114 @@
+/** SQL views: one that runs beside all later steps, a file that is opened again, and one whose replica lies. */
+import assert from 'node:assert/strict'
+import { copyFileSync, existsSync, readFileSync, renameSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Cipherlog, SqlView } from '@cipherlog/client'
+import { lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
+import type { Scene } from '../scene.ts'
+import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation, skipped } from './operation.ts'
+import { isOwed } from './reads.ts'
+import { writeEverywhere } from './writes.ts'
+
+const namespaces = [...kvNamespaces, ...logNamespaces]
+const everyRow = [
+  ...kvNamespaces.map((name) => `select '${name}' namespace, name, partition, value, position from ${name}`),
+  ...logNamespaces.map((name) => `select '${name}', '', partition, value, position from ${name}`),
+].join(' union all ')
+type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & { partition: string | null }
+
+const fileOf = ({ folder }: Scene): string => join(folder, 'view.db')
+/** By handle, because a view ends with its handle. */
+const running = new WeakMap<object, SqlView>()
+
+export const views = {
+  view: operation('write', 5, {}, async (scene) => {
+    const log = await scene.handle('veteran')
+    if (!running.has(log)) running.set(log, await log.sql(namespaces))
+    await checkView(scene, running.get(log)!)
+  }),
+
+  /** @param killedAfter - the file is first left as a kill would leave it, after this many turns of the event loop. */
+  viewFile: operation('write', 5, { by, killedAfter: oneOf(undefined, undefined, 5, 30, 200) }, async (scene, step) => {
+    const [log, file] = [await scene.handle(step.by), fileOf(scene)]
+    if (step.killedAfter !== undefined) {
+      const opening = log.sql(namespaces, { file })
+      for (let turn = 0; turn < step.killedAfter; turn++) await new Promise(setImmediate)
+      const parts = [file, `${file}-wal`].filter(existsSync)
+      for (const part of parts) copyFileSync(part, `${part}.left`)
+      await (await opening).close()
+      for (const part of parts) renameSync(`${part}.left`, part)
+    }
+    await checkFile(scene, log)
+  }),
+
+  /** With an honest replica beside the liar, the view is right. Otherwise it may fail, and its file must stay right. */
+  viewOfLiar: operation(
+    'alone',
+    2,
+    { lie: oneOf(...(Object.keys(streamLies) as StreamLie[])) },
+    async (scene, step) => {
+      await checkFile(scene, await scene.handle('veteran'))
+      await writeEverywhere(scene)
+      let lies = 0
+      const log = await scene.cluster.open(
+        undefined,
+        lyingStreams(step.lie, 'one', () => lies++),
+      )
+      const mayFail = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length < 3)
+      try {
+        await checkView(scene, await log.sql(namespaces, { file: fileOf(scene) }))
+      } catch (error) {
+        if (!mayFail || !/^ERR_(?:VERIFY_|TIMEOUT)/.test(codeOf(error) ?? '')) throw error
+      } finally {
+        await scene.cluster.close([log])
+      }
+      await checkFile(scene, await scene.handle('veteran'))
+      return lies === 0 ? skipped : undefined
+    },
+  ),
+}
+
+/** Checks the views that the steps have begun. */
+export async function checkViews(scene: Scene): Promise<void> {
+  const view = running.get(await scene.handle('veteran'))
+  if (view !== undefined) await checkView(scene, view)
+  if (existsSync(fileOf(scene))) await checkFile(scene, await scene.handle('veteran'))
+}
+
+async function checkFile(scene: Scene, log: Cipherlog): Promise<void> {
+  const file = fileOf(scene)
+  const view = await log.sql(namespaces, { file })
+  try {
+    const bytes = Buffer.concat([file, `${file}-wal`].filter(existsSync).map((part) => readFileSync(part)))
+    const { commands } = scene.model.stored
+    const texts = (isErased: boolean) =>
+      commands.flatMap((each) => (each.isErased === isErased && each.value ? [JSON.stringify(each.value)] : []))
+    const kept = texts(true).filter(
+      (text) => text.startsWith('{') && !texts(false).includes(text) && bytes.includes(text),
+    )
+    assert.deepEqual(kept, [], 'erased values in the file of a view')
+    await checkView(scene, view)
+  } finally {
+    await view.close()
+  }
+}
+
+async function checkView({ model }: Scene, view: SqlView): Promise<void> {
+  const rows = await view.query<Row>(everyRow, [], { timeoutMs: 90_000 })
+  const appends = model.stored.commands.filter(({ op, isErased }) => op === 'append' && !isErased)
+  // A handle learns of a new retention time within a minute, and a longer one brings back what is not dropped yet.
+  const shown = appends.filter((each) => isOwed(each) || rows.some(({ position }) => position === each.position))
+  const expected = [...kvNamespaces.flatMap((namespace) => model.values(namespace)), ...shown]
+  const inOrder = <T extends { position: string }>(all: T[]) => all.sort((a, b) => a.position.localeCompare(b.position))
+  assert.deepEqual(
+    inOrder(rows).map((row) => ({ ...row, value: JSON.parse(row.value) as unknown })),
+    inOrder(expected).map(({ namespace, name, partition, value, position }) => ({
+      namespace,
+      name,
+      partition: partition ?? null,
+      value,
+      position,
+    })),
+    'the rows of a view',
+  )
+}
