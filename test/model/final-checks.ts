@@ -17,6 +17,7 @@ import { checkTickets } from './operations/machines.ts'
 import { cells, counters, kvNamespaces } from './operations/operation.ts'
 import { checkPoll } from './operations/polls.ts'
 import { checkAllPartitions, checkContributions, checkHistory, checkSums, checkValues } from './operations/reads.ts'
+import { checkMachines } from './operations/replicated.ts'
 import { checkRights } from './operations/rights.ts'
 import { checkTenants } from './operations/tenants.ts'
 import { writeEverywhere } from './operations/writes.ts'
@@ -162,6 +163,7 @@ async function checkReads(scene: Scene): Promise<void> {
   for (const namespace of counters)
     for (const cell of cells) await checkContributions(scene, 'veteran', { namespace, cell })
   await checkTenants(scene, log)
+  await checkMachines(scene)
   await checkPoll(scene, log)
   await checkTickets(scene, log)
 }

@@ -124,6 +124,8 @@ interface Stored {
   /** The newest poll, and the id of the key of all polls. */
   poll?: StoredPoll
   trusteesKeyset?: Uint8Array
+  /** The commands and the skipped positions of each replicated machine, once their namespaces exist. */
+  replicated?: Map<string, { readonly commands: number[]; readonly skip: string[] }>
   /** The names of an application's own state machine, once its namespace exists. */
   tickets?: Map<string, { readonly state: number; readonly value: number; readonly position: string }>
 }

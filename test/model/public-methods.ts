@@ -8,9 +8,10 @@ import { Kv } from '../../packages/client/src/values/kv.ts'
 import { LowLevel } from '../../packages/client/src/low-level.ts'
 import { Machine } from '../../packages/client/src/values/machine.ts'
 import { Poll } from '../../packages/client/src/polls/poll.ts'
+import { Replicated } from '../../packages/client/src/replicate/replicated.ts'
 import { Vector } from '../../packages/client/src/sums/vector.ts'
 
-const classes = { Cipherlog, Kv, Files, AppendLog, Counter, Vector, Poll, Machine, LowLevel, Operator }
+const classes = { Cipherlog, Kv, Files, AppendLog, Counter, Vector, Poll, Machine, Replicated, LowLevel, Operator }
 
 const reasons: Readonly<Record<string, readonly string[]>> = {
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [

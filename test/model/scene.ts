@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { Cipherlog, Done, Keyring, WatchEntry } from '@cipherlog/client'
 import type { MergingSet } from '@cipherlog/client/merging'
 import { Model, type Backup, type Command } from './model.ts'
+import type { RunningInstance } from './operations/replicated.ts'
 import { Safe } from './safe.ts'
 import { retention, type Cluster } from './world/cluster.ts'
 
@@ -75,6 +76,8 @@ export class Scene {
     lists: new Map<string, { after: string | undefined; readonly seen: string[]; lasting: Command[] }>(),
     watches: [] as RunningWatch[],
     copies: new Map<string, MergingSet>(),
+    /** The running instances of a replicated machine. */
+    instances: [] as RunningInstance[],
     /** The keyrings of the people who only take part in polls. */
     keyrings: new Map<string, Keyring>(),
     /** The backups that a restore can use, the oldest first. */

@@ -26,6 +26,7 @@ const pages = [
   'amounts',
   'watch',
   'tenants',
+  'replicate',
   'failures',
   'erasure',
   'readers',

@@ -23,6 +23,7 @@ const sdkFolders = [
   'transactions',
   'files',
   'indexes',
+  'replicate',
   'sums',
   'polls',
 ]

@@ -436,7 +436,8 @@ export class Cipherlog {
     checkOptions('log', options, { partition: ['string'] })
     const { readMsMax = readMsMaxDefault } = this.#options
     const context = { writer: this.#writer, log: this.#log, keyring: this.keyring, session: this.#session, readMsMax }
-    return new AppendLog<T>(namespace, context, options.partition)
+    const files = (name: string, partition: string) => this.files(name, { partition })
+    return new AppendLog<T>(namespace, { ...context, files }, options.partition)
   }
 
   /** Returns a handle for files of any size in a `kv` namespace. Requires rules 4, and with groups the grant `transact`. */

@@ -13,6 +13,8 @@ export type { Transaction, TransactionFound, TransactionPutOptions, TransactionR
 export type { TransactionDone } from './transactions/transactions.ts'
 export type { AppendLog, AppendOptions } from './values/append-log.ts'
 export type { Counter, CounterReading } from './sums/counter.ts'
+export type { CommandFacts, ReplicatedMachine, ReplicateOptions } from './replicate/definition.ts'
+export type { Replicated } from './replicate/replicated.ts'
 export type { Contribution, ContributionOptions } from './sums/contributions.ts'
 export type { LeftSlice, Rekeyed, RekeyOptions, RekeyProgress } from './sums/rekey.ts'
 export type { CellListOptions, CellPage, ListedCell, UnreadableSum } from './sums/cell-listing.ts'

@@ -7,6 +7,7 @@ import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation } from './operation.ts'
 import { isOwed } from './reads.ts'
+import { endInstances } from './replicated.ts'
 
 const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
 const proven = oneOf(undefined, true)
@@ -127,6 +128,7 @@ export async function resume(scene: Scene, log: Cipherlog, namespace: string | u
 
 /** Ends the running watches, once each has given all that was written. */
 export async function endWatches(scene: Scene): Promise<void> {
+  await endInstances(scene)
   for (const { namespace, entries, stop } of scene.kept.watches.splice(0)) {
     const commands = commandsOf(scene, namespace)
     try {

@@ -19,6 +19,7 @@ import type { Operation } from './operation.ts'
 import { polls } from './polls.ts'
 import { racing } from './racing.ts'
 import { reads } from './reads.ts'
+import { replicated } from './replicated.ts'
 import { rescues } from './rescues.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
@@ -41,6 +42,7 @@ const ofApplications = [
   indexes,
   tenants,
   machines,
+  replicated,
   agent,
 ]
 const ofOutsiders = [disclosing, exporting, dishonest]

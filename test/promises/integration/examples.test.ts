@@ -42,6 +42,12 @@ describe.concurrent('an example', () => {
     expect(printed).toContain('the same address again: 409\nproven: ann { newsletter: true } at 20')
   })
 
+  test('a booking service: one of three instances is killed, and no seat is sold twice', async () => {
+    expect(await runShared('booking.ts')).toBe(
+      'one instance has ended with SIGKILL\n40 tickets for 40 different seats\nthe others agree: true\n',
+    )
+  })
+
   test('a team: a colleague reads what was imported, and a lost laptop reads nothing new', async () => {
     expect(await runShared('team.ts')).toBe(
       'contacts in Oslo, as Alice reads them: 5000\nthe lost laptop gets ERR_KEY_MISSING\n',

@@ -7,9 +7,12 @@
 import { toHex } from '@cipherlog/core'
 import { appendOperation } from '@cipherlog/format'
 import { partitionedAppendsSince } from '@cipherlog/registry'
+import type { Files } from '../files/files.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import { checkedPartition, checkedTags, type Tags, type WrittenValue, type Value } from '../model/content.ts'
 import { callOptionKinds, eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
+import type { ReplicatedMachine, ReplicateOptions } from '../replicate/definition.ts'
+import type { Replicated } from '../replicate/replicated.ts'
 import { readWithDeadline, retryTransient } from '../transport/read-retries.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
@@ -70,7 +73,8 @@ const exportOptionKinds: OptionKinds<ExportOptions> = {
   allPartitions: ['boolean'],
 }
 
-interface AppendLogContext extends ExportContext {
+export interface AppendLogContext extends ExportContext {
+  readonly files: (namespace: string, partition: string) => Files
   readonly writer: Writer
 }
 
@@ -130,6 +134,21 @@ export class AppendLog<T = Value> {
   watch(options: AppendWatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<unknown> {
     checkOptions('watch', options, { ...followOptionKinds, caughtUp: ['boolean'] })
     return watchAppends(this.#context.log, this.#scopeOf(options), options)
+  }
+
+  /**
+   * Runs a state machine of the application, whose commands are the records of this handle. Every program that does so has
+   * the same state. The call resolves once this instance has caught up. Append nothing else to the partition. Requires rules 5.
+   * @throws CipherlogError `ERR_MACHINE_STOPPED`, `ERR_DIVERGED`; PolicyError `ERR_POLICY_NAMESPACE` if the machine would have
+   *   to replay a namespace with a retention time; otherwise as {@link AppendLog.append} and {@link AppendLog.watch}.
+   */
+  async replicate<State extends object, Result, Command = T>(
+    machine: ReplicatedMachine<State, Command, Result>,
+    options: ReplicateOptions = {},
+  ): Promise<Replicated<State, Command, Result>> {
+    const { startMachine } = await import('../replicate/start.ts')
+    const started = await startMachine(this as AppendLog<unknown>, this.#context, machine, options)
+    return started as Replicated<State, Command, Result>
   }
 
   /**

@@ -53,7 +53,7 @@ export async function argumentsWith(
   { names, view, cluster, contentSecrets }: Pick<Writer, 'names' | 'view' | 'cluster' | 'contentSecrets'>,
   others: CommandArguments = {},
 ): Promise<KeyedArguments> {
-  checkText(idempotencyKey)
+  checkKeyText(idempotencyKey)
   const { first, current } = names.versionsOf(namespace)
   await requireRules(view, idempotencyKeysSince, 'idempotency keys')
   const blinded = Array.from({ length: current - first + 1 }, (_, i) => {
@@ -80,7 +80,7 @@ export async function argumentsWith(
   }
 }
 
-function checkText(idempotencyKey: string): void {
+export function checkKeyText(idempotencyKey: string): void {
   if (typeof idempotencyKey !== 'string' || !idempotencyKey.isWellFormed()) {
     throw new TypeError('an idempotency key must be well-formed text')
   }

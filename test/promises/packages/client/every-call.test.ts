@@ -194,6 +194,8 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'AppendLog.append, to a partition': (options) => log.log('unknown', { partition: 'p' }).append('x', options),
   'AppendLog.read': (options) => log.log('audit', { partition: 'p' }).read(options),
   'AppendLog.exportWithProof': (options) => log.log('audit', { partition: 'p' }).exportWithProof(options).next(),
+  'AppendLog.replicate': (options) =>
+    log.log('audit').replicate({ version: 1, initial: () => [], apply: () => 0 }, options),
   'AppendLog.partitionId': (options) => log.log('unknown', { partition: 'p' }).partitionId(options),
   'AppendLog.append, with a key': (options) => log.log('audit').append('x', { idempotencyKey: 'k', ...options }),
   'Counter.add': (options) => log.counter('usage').add(1n, options),

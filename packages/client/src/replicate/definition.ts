@@ -1,0 +1,73 @@
+/** What an application passes to `replicate`, and the checks of these arguments. */
+import { checkArgument, checkOptions, type OptionKinds } from '../model/arguments.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { kindOf } from '../model/realm.ts'
+import { parsePosition } from '../verify/positions.ts'
+
+/** The facts about a command that are the same in every instance. */
+export interface CommandFacts {
+  /** The log time, in milliseconds since 1970. Use it instead of a clock. */
+  readonly time: number
+  /** The id of the client that proposed the command, 32 hex digits. */
+  readonly client: string
+  readonly position: string
+}
+
+/** A state machine that runs in each instance of an application. Its functions must be deterministic and synchronous. */
+export interface ReplicatedMachine<State extends object, Command, Result> {
+  /** A whole number from 1. Raise it whenever the same commands would give another state. Older instances then stop. */
+  readonly version: number
+  /** Returns a new state, as it is before the first command. */
+  initial(): State
+  /** Changes the state in place, and returns the result of `propose`. If it throws, every instance stops. */
+  apply(state: State, command: Command, facts: CommandFacts): Result
+  /** The positions of records to leave out, after one has stopped the machine. Every instance needs the same list. */
+  readonly skip?: readonly string[] | undefined
+  /** Turns a state with instances of classes, functions or cycles into plain data. Requires `load`. */
+  save?(state: State): unknown
+  /**
+   * Makes a state from the data of a snapshot.
+   * @param version - that of the snapshot. For an older one, return undefined to replay all commands instead.
+   */
+  load?(data: unknown, version: number): State | undefined
+}
+
+/** Options of `replicate`. `timeoutMs` and `signal` apply to the start only, which has no time limit by default. */
+export interface ReplicateOptions extends CallOptions {
+  /** The `kv` namespace that stores encrypted snapshots as files. Without one, each start replays all commands. */
+  readonly snapshots?: string | undefined
+  /** After this many commands, the instances compare their states and store a snapshot. Default: 10,000. */
+  readonly every?: number | undefined
+}
+
+export type AnyMachine = ReplicatedMachine<object, unknown, unknown>
+
+const machineKinds: OptionKinds<AnyMachine> = {
+  version: ['number'],
+  initial: ['function'],
+  apply: ['function'],
+  skip: ['Array'],
+  save: ['function'],
+  load: ['function'],
+}
+const optionKinds: OptionKinds<ReplicateOptions> = { ...callOptionKinds, snapshots: ['string'], every: ['number'] }
+
+export const isCount = (value: unknown, min = 0): value is number => Number.isSafeInteger(value) && Number(value) >= min
+
+/** @throws TypeError, RangeError. */
+export function checkArguments(machine: AnyMachine, options: ReplicateOptions): void {
+  checkOptions('replicate', options, optionKinds)
+  checkArgument('the machine of replicate()', machine, 'object')
+  checkOptions('replicate', machine, machineKinds)
+  if (!isCount(machine.version, 1)) throw new RangeError('the version of a machine must be a whole number from 1')
+  if (!isCount(options.every ?? 1, 1)) throw new RangeError('every must be a whole number of commands from 1')
+  for (const name of ['initial', 'apply', 'save', 'load'] as const) {
+    const isNeeded = name === 'initial' || name === 'apply' || (name === 'load' && machine.save !== undefined)
+    if (isNeeded) checkArgument(`${name} of the machine`, machine[name], 'function')
+    if (kindOf(machine[name]) === 'AsyncFunction') throw new TypeError(`${name} of the machine cannot be async`)
+  }
+  for (const position of machine.skip ?? []) {
+    checkArgument('a position in skip', position, 'string')
+    parsePosition(position)
+  }
+}

@@ -1,0 +1,119 @@
+/** Joins a replay to the log: it follows the partition, and gives the sender of each record its result. */
+import { CipherlogError, equalBytes, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
+import type { Files } from '../files/files.ts'
+import type { Tags } from '../model/content.ts'
+import type { Deadline } from '../model/deadline.ts'
+import type { AppendLog } from '../values/append-log.ts'
+import type { LogContext } from '../watch/log-entry.ts'
+import { Follower } from '../watch/proven/follower.ts'
+import type { Writer } from '../write/writer.ts'
+import type { AnyMachine } from './definition.ts'
+import type { MachineState } from './machine-state.ts'
+import { tagsOfKind, type Proposal, type Report, type Request } from './records.ts'
+import { Replay } from './replay.ts'
+
+export interface InstanceContext {
+  readonly log: LogContext
+  readonly writer: Writer
+  readonly records: AppendLog<unknown>
+  readonly machine: AnyMachine
+  readonly snapshots: Files | undefined
+  readonly every: number
+}
+
+type Sender = PromiseWithResolvers<unknown>
+
+export class Instance {
+  readonly replay: Replay
+  readonly follower: Follower
+  /** Called after each leaf, while the state is still that of the leaf. */
+  onLeaf = (): void => undefined
+  readonly #context: InstanceContext
+  /** By the ids of their records. */
+  readonly #senders = new Map<string, Sender>()
+  readonly #idPrefix: string
+  #ids = 0
+
+  /** @param comparesFrom - as {@link Replay.comparesFrom}. */
+  constructor(context: InstanceContext, held: MachineState, comparesFrom: number) {
+    const { log, writer, records, machine } = context
+    const selectionOf = (tags?: Tags) => writer.names.selectionOf(records, tags)
+    const { client: self } = writer
+    this.#context = context
+    this.#idPrefix = toHex(writer.random.bytes(12))
+    this.replay = new Replay(held, {
+      machine,
+      comparisons: Object.values(tagsOfKind).map((tags) => selectionOf(tags)),
+      onRecord: (id, client, result) => {
+        const sender = this.#senders.get(id)
+        // Another reader can guess the next id.
+        if (sender === undefined || !equalBytes(client, self)) return
+        try {
+          sender.resolve(result())
+        } catch (rejection) {
+          sender.reject(rejection)
+        }
+      },
+    })
+    this.replay.comparesFrom = comparesFrom
+    const scope = { namespaces: [records.namespace], selection: selectionOf() }
+    this.follower = new Follower(log, scope, held.start?.position, (leaves) => {
+      for (const leaf of leaves) {
+        this.replay.apply(leaf)
+        this.onLeaf()
+      }
+    })
+    void this.follower.ended.then(() => {
+      for (const { reject } of this.#senders.values()) reject(outcomeUnknown(this.follower.error))
+    })
+  }
+
+  newId(): string {
+    return `${this.#idPrefix}${(this.#ids++).toString(36)}`
+  }
+
+  /** @throws the error with which the machine has stopped. */
+  requireRunning(): void {
+    if (this.follower.error !== undefined) throw this.follower.error
+  }
+
+  /** Appends a record, and waits until this instance has applied it. Without a deadline, it waits for `proposeMsMax` more. */
+  async send(record: Proposal | Request | Report, deadline?: Deadline): Promise<unknown> {
+    this.requireRunning()
+    const { records, writer } = this.#context
+    const [[kind, id], sender, signal] = [record, Promise.withResolvers<unknown>(), deadline?.signal]
+    const giveUp = (): void => sender.reject(outcomeUnknown(signal?.reason ?? notApplied()))
+    let cancelTimer: (() => void) | undefined
+    const onAppended = (): void => {
+      if (!this.#senders.has(id)) return
+      if (signal === undefined) cancelTimer = writer.clock.after(writer.done.proposeMsMax, giveUp)
+      else if (signal.aborted) giveUp()
+      else signal.addEventListener('abort', giveUp)
+    }
+    // Only the append knows whether the record was sent before the deadline.
+    deadline?.selfCancelling.add(sender)
+    const onFailure = (error: unknown): void => {
+      const cause: unknown = signal?.reason ?? error
+      sender.reject(error instanceof ProposalOutcomeUnknownError ? outcomeUnknown(cause) : cause)
+    }
+    this.#senders.set(id, sender)
+    const tags = kind === 'propose' ? undefined : tagsOfKind[kind]
+    records.append(record, { tags, signal }).then(onAppended, onFailure)
+    try {
+      return await sender.promise
+    } finally {
+      this.#senders.delete(id)
+      cancelTimer?.()
+    }
+  }
+}
+
+function notApplied(): CipherlogError {
+  return new CipherlogError('ERR_TIMEOUT', 'The log has accepted the command, but has not proven it in time.')
+}
+
+function outcomeUnknown(cause: unknown): ProposalOutcomeUnknownError {
+  const advice = 'The command may have been appended; repeat it with the same idempotency key to learn its result.'
+  const hasReason = cause instanceof Error && !(cause instanceof ProposalOutcomeUnknownError)
+  return Object.assign(new ProposalOutcomeUnknownError(hasReason ? `${advice} ${cause.message}` : advice), { cause })
+}

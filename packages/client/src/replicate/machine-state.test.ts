@@ -1,0 +1,22 @@
+import { expect, test } from 'vitest'
+import type { WatchEntry } from '../watch/log-entry.ts'
+import { MachineState } from './machine-state.ts'
+
+const machine = { version: 1, initial: () => [], apply: (state: unknown[], command: unknown) => state.push(command) }
+const dayMs = 86_400_000
+
+test('an idempotency key ends after eight days, alike in an instance that began from a snapshot', () => {
+  const resultAt = (held: MachineState, logTime: number) =>
+    held.apply(['propose', 'id', 'a', 'key'], {
+      logTime,
+      client: new Uint8Array(16),
+      position: 'o#1.0',
+    } as WatchEntry)()
+  const first = new MachineState(machine)
+  expect([resultAt(first, 5), resultAt(first, dayMs)]).toEqual([1, 1])
+  const second = MachineState.load(machine, first.snapshot('o#1'))!
+  for (const held of [first, second]) {
+    expect([8 * dayMs + 4, 8 * dayMs + 60_005, 9 * dayMs].map((time) => resultAt(held, time))).toEqual([1, 2, 2])
+  }
+  expect(second.hash('o#2')).toBe(first.hash('o#2'))
+})
