@@ -24,6 +24,7 @@ const sdkFolders = [
   'files',
   'indexes',
   'sql',
+  'replicate',
   'sums',
   'polls',
 ]
