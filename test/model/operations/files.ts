@@ -184,17 +184,17 @@ async function upload(
 ): Promise<void> {
   const { name, subject, expiresAt } = file
   const bytes = bytesOf(file)
-  const keepPieces = () => file.pieces.push(...cluster.wire.takeParts())
   async function* source() {
     yield bytes.subarray(0, 2 * partBytes)
-    keepPieces()
+    // The second part may still be in flight, and arrive after an erasure.
+    file.pieces.push(...cluster.wire.takeParts(1))
     await meanwhile?.()
     yield bytes.subarray(2 * partBytes)
   }
   cluster.wire.takeParts()
   const expiresIn = expiresAt && (expiresAt - model.hour) * hourMs
   file.position = (await filesOf(log, file).put(name, source(), { subject, expiresIn })).position
-  keepPieces()
+  file.pieces.push(...cluster.wire.takeParts())
   assert.ok(file.pieces.length >= file.size / partBytes, 'the wire has missed parts')
 }
 

@@ -69,8 +69,8 @@ export class Wire {
     return { ciphertexts: this.#ciphertexts.splice(0), wraps: this.#wraps.splice(0), envelopes }
   }
 
-  takeParts(): string[] {
-    return this.#parts.splice(0)
+  takeParts(max = Infinity): string[] {
+    return this.#parts.splice(0, max)
   }
 
   readonly dial: Dial = (...args) => this.#watched(nodeDial({ kind: 'pinned' })(...args))

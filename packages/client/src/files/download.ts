@@ -38,10 +38,16 @@ export async function* download(
   if (last !== undefined) yield last
 }
 
-async function readPart(parts: Kv, index: number, length: number, options: CallOptions): Promise<Uint8Array> {
+async function readPart(
+  parts: Kv,
+  index: number,
+  length: number,
+  { timeoutMs, signal }: CallOptions,
+): Promise<Uint8Array> {
   const name = String(index)
   // That a part is absent is at first the claim of one replica.
-  const read = (await parts.get(name, options)) ?? (await parts.get(name, { ...options, replicas: 'quorum' }))
+  const read =
+    (await parts.get(name, { timeoutMs, signal })) ?? (await parts.get(name, { timeoutMs, signal, replicas: 'quorum' }))
   if (read === undefined) {
     throw new CipherlogError(
       'ERR_FILE_GONE',

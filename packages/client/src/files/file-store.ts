@@ -70,19 +70,21 @@ export class FileStore {
 
   async *list(options: FileListOptions): AsyncGenerator<ListedFile> {
     checkOptions('list', options, listOptionKinds)
+    const { prefix, linearizable, confirmed, onProblem, timeoutMs, signal } = options
+    const ofList = { prefix, linearizable, confirmed, onProblem, timeoutMs, signal }
     let { after, limit } = options
     // A malformed manifest must not count towards the limit, because a short page looks like the last one.
     do {
       let skipped = 0
-      for await (const read of this.#layout.manifests.list({ ...options, after, limit })) {
+      for await (const read of this.#layout.manifests.list({ ...ofList, after, limit })) {
         const { name, value, cursor, position, client } = read
         after = cursor
         if (isManifest(value)) {
           yield { ...this.#fileOf(name, read, value), cursor }
           continue
         }
-        if (options.onProblem === undefined) throw malformed(read)
-        options.onProblem({ position, client, error: malformed(read) })
+        if (onProblem === undefined) throw malformed(read)
+        onProblem({ position, client, error: malformed(read) })
         skipped++
       }
       limit = limit === undefined ? 0 : skipped

@@ -35,9 +35,9 @@ function markLoose(layout: Layout, tx: Transaction, upload: Upload): void {
 }
 
 /** Deletes the parts of an upload that a transaction has marked as loose. */
-export async function deleteParts(layout: Layout, upload: Upload, options: CallOptions): Promise<void> {
+export async function deleteParts(layout: Layout, upload: Upload, { timeoutMs, signal }: CallOptions): Promise<void> {
   const parts = layout.partsOf(upload)
-  const ofDeletion = { ...options, ...housekeeping }
+  const ofDeletion = { timeoutMs, signal, ...housekeeping }
   await forEachPart(upload, (name) => parts.delete(name, ofDeletion))
   await layout.loose.delete(upload.id, ofDeletion)
 }
@@ -67,8 +67,13 @@ export async function abandon(
 /** @throws the error of a record that cannot be opened, after it has swept the others. */
 export async function sweep(layout: Layout, options: CallOptions): Promise<number> {
   let unreadable: UnreadableValue | undefined
+  const { timeoutMs, signal } = options
   let count = 0
-  for await (const { name } of layout.loose.list({ ...options, onProblem: (problem) => (unreadable ??= problem) })) {
+  for await (const { name } of layout.loose.list({
+    timeoutMs,
+    signal,
+    onProblem: (problem) => (unreadable ??= problem),
+  })) {
     if (await abandon(layout, name, 'other', options)) count++
   }
   if (unreadable !== undefined) throw unreadable.error
@@ -84,7 +89,7 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
   }
   const file = layout.fileOf(name)
   const uploads = layout.uploadsOf(file)
-  const confirmed = { ...options, confirmed: true }
+  const confirmed = { timeoutMs: options.timeoutMs, signal: options.signal, confirmed: true }
   let unreadable: UnreadableValue | undefined
   record(await layout.manifests.erase(name, options))
   for await (const listed of uploads.list({ ...confirmed, onProblem: (problem) => (unreadable ??= problem) })) {
