@@ -1,5 +1,5 @@
 /**
- * Each example runs, and prints what it says. One does so by its command alone, with a cluster of its own. The others
+ * Each example runs, and prints what it says. Some do so by their command alone, with their own cluster. The others
  * share one, which saves most of their time.
  */
 import { execFile } from 'node:child_process'
@@ -40,6 +40,18 @@ describe.concurrent('an example', () => {
     expect(printed).toMatch(/all customers:.*id: 'ben'.*by address:/s)
     expect(printed).toMatch(/by address: {\s+id: 'ann',\s+city: 'Bergen'/)
     expect(printed).toContain('the same address again: 409\nproven: ann { newsletter: true } at 20')
+  })
+
+  test('invoices: SQL joins, sorts and searches them, and an erasure reaches the view and an attachment', async () => {
+    expect((await run('invoices.ts')).split('\n')).toEqual([
+      'overdue: inv-2 tom@example.com 120000',
+      'overdue: inv-1 ida@example.com 9500',
+      'about repairs: inv-1, inv-3',
+      'attachment: 9000000 bytes, unchanged: true',
+      'about repairs, after Ida is erased: inv-3',
+      'her attachment: undefined',
+      '',
+    ])
   })
 
   test('a team: a colleague reads what was imported, and a lost laptop reads nothing new', async () => {
