@@ -30,14 +30,11 @@ const putOptionKinds: OptionKinds<FilePutOptions> = {
   meta: ['object', 'string', 'number', 'boolean', 'null'],
   onProgress: ['function'],
 }
-const readOptionKinds = { ...callOptionKinds, linearizable: ['boolean'], confirmed: ['boolean'] } as const
-const getOptionKinds: OptionKinds<FileGetOptions> = { ...readOptionKinds, replicas: ['string'] }
-const listOptionKinds: OptionKinds<FileListOptions> = {
-  ...readOptionKinds,
-  prefix: ['string'],
-  after: ['string'],
-  limit: ['number'],
-  onProblem: ['function'],
+const getOptionKinds: OptionKinds<FileGetOptions> = {
+  ...callOptionKinds,
+  linearizable: ['boolean'],
+  confirmed: ['boolean'],
+  replicas: ['string'],
 }
 
 export class FileStore {
@@ -69,7 +66,6 @@ export class FileStore {
   }
 
   async *list(options: FileListOptions): AsyncGenerator<ListedFile> {
-    checkOptions('list', options, listOptionKinds)
     const { prefix, linearizable, confirmed, onProblem, timeoutMs, signal } = options
     const ofList = { prefix, linearizable, confirmed, onProblem, timeoutMs, signal }
     let { after, limit } = options
