@@ -15,6 +15,7 @@ beforeAll(async () => {
   handles = {
     log,
     kv: log.kv('orders'),
+    files: log.files('orders'),
     appendLog: log.log('audit'),
     counter: log.counter('c'),
     vector: log.vector('v'),
@@ -31,6 +32,7 @@ const bytes = new Uint8Array(16)
 const methods: Record<string, Record<string, unknown[]>> = {
   log: {
     kv: ['a'],
+    files: ['a'],
     log: ['a'],
     counter: ['a'],
     vector: ['a'],
@@ -56,6 +58,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
     ready: [],
     status: [],
   },
+  files: { put: ['a', bytes], get: ['a'], list: [], delete: ['a'], erase: ['a'], sweep: [] },
   kv: {
     put: ['a', 1],
     toPut: ['a', 1],
