@@ -21,6 +21,7 @@ const pages = [
   'files',
   'lists',
   'indexes',
+  'sql',
   'confirmed-reads',
   'sums',
   'amounts',

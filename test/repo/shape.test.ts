@@ -24,6 +24,7 @@ const sdkFolders = [
   'files',
   'indexes',
   'replicate',
+  'sql',
   'sums',
   'polls',
 ]
