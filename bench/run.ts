@@ -28,6 +28,8 @@ import { fastPaths } from './fast-paths/fast-paths.ts'
 import { fhe } from './fhe.ts'
 import { groups } from './groups/groups.ts'
 import { load } from './load.ts'
+import { proposals } from './local/proposals.ts'
+import { views } from './local/views.ts'
 import { describeMachine } from './machine.ts'
 import { memory } from './memory/memory.ts'
 import { placement } from './groups/placement.ts'
@@ -80,6 +82,8 @@ const benches: readonly Bench[] = [
   steady,
   idle,
   transactions,
+  views,
+  proposals,
   profile,
   stagesBench,
   failover,

@@ -82,6 +82,8 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['scale', 6, '--entries', '1000'],
     ['snapshot', 1],
     ['groups', 5],
+    ['views', 3],
+    ['proposals', 1],
     ['year', 1],
     ['new-values', 1],
     ['indexes', 3],
