@@ -23,8 +23,8 @@ const sdkFolders = [
   'transactions',
   'files',
   'indexes',
-  'sql',
   'replicate',
+  'sql',
   'sums',
   'polls',
 ]
