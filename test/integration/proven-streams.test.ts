@@ -49,7 +49,7 @@ describe.each(Object.keys(streamLies) as StreamLie[])('if a replica %s', (lie) =
     const code = await contents(reader, { namespace: 'audit' }, seen).then(() => undefined, errorCode)
     // Some lies leave the first leaf of each request as it is, so the stream may also reach its end.
     expect(seen).toEqual([1, 2, 3].slice(0, code === undefined ? 3 : seen.length))
-    expect([undefined, 'ERR_VERIFY_STREAM', 'ERR_VERIFY_BODY']).toContain(code)
+    expect([undefined, 'ERR_VERIFY_STREAM', 'ERR_VERIFY_BODY', 'ERR_POLICY_GENERATION']).toContain(code)
   })
 })
 
@@ -97,6 +97,17 @@ test('an erasure explains the bodies that it covers, and no other', async () => 
   const ranges = [{ after: erased.position, until: again.position }, { after: again.position }]
   const codes = ranges.map((range) => contents(deceived, { namespace: 'notes', ...range }).catch(errorCode))
   expect(await Promise.all(codes)).toEqual(['ERR_VERIFY_BODY', 'ERR_VERIFY_BODY'])
+})
+
+test('a replica that ends the search for an erasure early does not end the stream', async () => {
+  let faulty: string | undefined
+  const dial = interceptedDial(({ address, method, args: [query, ...rest] }, send) => {
+    const range = query as { fromLeaf: number; bodies?: { commands?: number[] } }
+    const lies = method === 'readLeaves' && range.bodies?.commands !== undefined && address === (faulty ??= address)
+    return lies ? send([{ ...range, lastLeaf: range.fromLeaf }, ...rest]) : send()
+  })
+  expect(await contents(await world.connect({ identity, dial }), { namespace: 'notes' })).toHaveLength(4)
+  expect(faulty).toBeDefined()
 })
 
 test('a reader without the grant learns that, and not that the value is erased', async () => {

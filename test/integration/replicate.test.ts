@@ -46,7 +46,7 @@ async function snapshotFiles(namespace = 'audit') {
 async function snapshotNames(namespace?: string): Promise<string[]> {
   const names: string[] = []
   for await (const { name } of (await snapshotFiles(namespace)).list()) names.push(name)
-  return names
+  return names.sort()
 }
 
 /** A program whose streams can be held up. */
@@ -221,15 +221,20 @@ test('a retention time that is set later leads to a snapshot, and forbids a repl
   const [{ by, endMinute }, options] = [await hurried(), { namespace, snapshots }]
   await (await start(list, options)).close()
   await (await start(list, { ...options, by })).propose('a')
+  const other = await hurried()
+  const without = await other.by.log<string>(namespace, { partition: 'other' }).replicate(list)
   await world.operator.setRetention(namespace, 3_600_000)
+  await other.by.view.refresh()
   await by.view.refresh()
   endMinute()
-  await expect.poll(() => snapshotNames(namespace)).toEqual(['1-1'])
+  await expect.poll(() => snapshotNames(namespace)).toEqual(['1-0', '1-1'])
+  other.endMinute()
+  expect(await without.stopped).toMatchObject({ code: 'ERR_POLICY_NAMESPACE' })
   await expect(start(list, { namespace })).rejects.toThrow('pass the option snapshots')
   await expect(start({ ...list, version: 2 }, options)).rejects.toThrow('give the machine a load')
   const load = (data: unknown, version: number) => [...(data as string[]), ...(version === 1 ? ['migrated'] : [])]
   expect(await (await start({ ...list, version: 2, load }, options)).read(all)).toEqual(['a', 'migrated'])
-  expect(await snapshotNames(namespace)).toEqual(['2-1'])
+  expect(await snapshotNames(namespace)).toEqual(['1-0', '1-1', '2-1'])
 })
 
 test('replicate() refuses arguments that cannot work', async () => {

@@ -70,6 +70,27 @@ test('a query sees whole transactions and all acknowledged ones, also if replace
   await moving
 })
 
+test('a view of only a log loses an erased subject, although the command names another namespace', async () => {
+  await create('later')
+  await world.log.log('audit').append('visit of eve', { subject: 'eve' })
+  await using view = await world.log.sql(['audit'])
+  expect(await valuesOf(view, 'audit')).toEqual(['visit of eve'])
+  await world.log.eraseSubject('eve')
+  expect(await valuesOf(view, 'audit')).toEqual([])
+})
+
+test('a view that nobody queries follows an erasure although its stream has fallen silent', async () => {
+  const quiet = await create('quiet')
+  await quiet.put('a', 'unheard of')
+  const dial = interceptedDial(({ method, args }, send) =>
+    send(method === 'watch' ? [{ ...(args[0] as object), namespace: 'nothing' }, ...args.slice(1)] : args),
+  )
+  await using _view = await (await world.connect({ dial })).sql(['quiet'], { file: join(folder, 'quiet.db') })
+  expect(isOnDisk('unheard of')).toBe(true)
+  await quiet.erase('a')
+  await expect.poll(() => isOnDisk('unheard of'), { timeout: 30_000 }).toBe(false)
+})
+
 test('expired rows go, and return if the clock was wrong', async () => {
   await (await create('codes')).put('a', 'code', { expiresIn: '1h' })
   await create('visits', { machine: 'log', retention: { keepMs: 3_600_000 } })

@@ -46,7 +46,7 @@ export const following = {
         await checkCatchUp(scene, log, { namespace, proven: true })
       } catch (error) {
         const isAlone = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length === 1)
-        if (!isAlone || !codeOf(error)?.startsWith('ERR_VERIFY_')) throw error
+        if (!isAlone || !/^ERR_(VERIFY_|POLICY_GENERATION)/.test(codeOf(error) ?? '')) throw error
       } finally {
         await scene.cluster.close([log])
       }

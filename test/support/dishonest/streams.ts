@@ -1,7 +1,7 @@
 /** A transport on which replicas alter their streams of leaves. */
 import type { WatchedLeaf } from '@cipherlog/api'
 import type { Dial } from '@cipherlog/client'
-import { decode, emptyBytes, encode } from '@cipherlog/core'
+import { decode, emptyBytes, encode, PolicyError } from '@cipherlog/core'
 import { leafRecord, verdicts } from '@cipherlog/format'
 import { interceptedDial } from '../intercept.ts'
 
@@ -17,6 +17,9 @@ export const streamLies = {
     return [
       { ...leaf, record: encode(leafRecord, { ...record, verdicts: record.verdicts!.map(() => verdicts.limit) }) },
     ]
+  },
+  'claims a restore'() {
+    throw new PolicyError('ERR_POLICY_GENERATION', 'A lie.')
   },
   'hides a bundle': (leaf) => [{ ...leaf, signed: emptyBytes }],
   'sends no body': (leaf) => [{ ...leaf, body: emptyBytes }],

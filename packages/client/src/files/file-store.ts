@@ -2,7 +2,7 @@
 import { PolicyError, type VerificationError } from '@cipherlog/core'
 import { checkMayWrite } from '../keys/identity.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, noResult } from '../model/errors.ts'
 import type { Read } from '../read/reader.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
@@ -20,6 +20,8 @@ import { readManifest, Uploader, type StartedSource } from './upload.ts'
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
 const sweepIntervalMs = 600_000
+/** An upload waits this long for its sweep. Any writer can leave a record that names millions of parts. */
+const sweepMsMax = 30_000
 /** When each connection has last swept each namespace. Handles are too short-lived to remember that. */
 const lastSweeps = new WeakMap<FileHost, Map<string, number>>()
 
@@ -139,7 +141,10 @@ export class FileStore {
     if (now - (times.get(namespace) ?? -Infinity) < sweepIntervalMs) return
     lastSweeps.set(host, times.set(namespace, now))
     // The leftovers of others must not fail this upload. The next sweep tries again, and `sweep()` reports the error.
-    await sweep(this.#layout, options).catch(noResult)
+    const { timeoutMs, signal } = options
+    await withDeadline(host.clock, { timeoutMs: sweepMsMax, signal }, (deadline) =>
+      sweep(this.#layout, { timeoutMs, signal: deadline!.signal }),
+    ).catch(noResult)
   }
 
   #fileOf(name: string, read: Read, manifest: Manifest): StoredFile {

@@ -185,6 +185,16 @@ test('a part or a manifest that another writer has changed gives an error, and n
   expect(await files.delete('b')).toBe(true)
 })
 
+test('an erasure reaches the parts of a file whose record of the upload is lost', async () => {
+  const { log, parts } = await started()
+  await log.files('orders').put('scan', onePart)
+  const layout = new Layout(log, log.kv('orders'))
+  const uploads = layout.uploadsOf(layout.fileOf('scan'))
+  await uploads.delete((await allOf(uploads.list()))[0]!.name)
+  await log.files('orders').erase('scan')
+  expect(await parts()).toEqual([])
+})
+
 test('a client that may not delete is refused before it sends anything', async () => {
   const { operator, identity, connect, testLog } = await started()
   await operator.setGrants(identity.client, [{ namespaces: '*', operations: ['put', 'envelope'] }])

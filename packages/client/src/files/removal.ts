@@ -5,10 +5,13 @@
  */
 import { commandsPerBundleMax } from '@cipherlog/format'
 import type { CallOptions } from '../model/deadline.ts'
+import { noResult } from '../model/errors.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Transaction } from '../transactions/attempt.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
+import { faultyFile } from './download.ts'
 import {
   housekeeping,
   isManifest,
@@ -91,10 +94,24 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
   const uploads = layout.uploadsOf(file)
   const confirmed = { timeoutMs: options.timeoutMs, signal: options.signal, confirmed: true }
   let unreadable: UnreadableValue | undefined
+  // A restore of one group, or another writer, can take the record of an upload away from its manifest.
+  const current = await layout.manifests.get(name, confirmed).catch((error: unknown) => {
+    if (!isProblemOfValue(error)) throw error
+  })
+  if (isManifest(current?.value)) {
+    const upload = { file, id: current.value.id, parts: partCountOf(current.value.size) }
+    const noted = (await uploads.get(upload.id, confirmed).catch(noResult))?.value
+    if (!isUpload(noted, upload.id) || noted.parts < upload.parts)
+      await forEachPart(upload, async (part) => record(await layout.partsOf(upload).erase(part, options)))
+  }
   record(await layout.manifests.erase(name, options))
   for await (const listed of uploads.list({ ...confirmed, onProblem: (problem) => (unreadable ??= problem) })) {
     const id = listed.name
-    if (!isUpload(listed.value, id)) continue
+    if (!isUpload(listed.value, id)) {
+      const { position, client } = listed
+      unreadable ??= { position, client, error: faultyFile(`The record of its parts at ${position} is malformed`) }
+      continue
+    }
     const parts = layout.partsOf({ file, id })
     record(await parts.erase(leaseName, options))
     // Until here the upload could grow, or commit. A file that has appeared since the erasure is a later write, and stays.

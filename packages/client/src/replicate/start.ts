@@ -1,5 +1,5 @@
 /** Starts an instance of a machine. It loads the newest snapshot, replays the rest, and compares its state before it answers. */
-import { errorCode, PolicyError, toHex } from '@cipherlog/core'
+import { errorCode, toHex } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import { withDeadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -11,7 +11,7 @@ import { MachineState, machineStopped } from './machine-state.ts'
 import { isReport, tagsOfKind } from './records.ts'
 import { superseded } from './replay.ts'
 import { Replicated } from './replicated.ts'
-import { listSnapshots, readSnapshot, type StoredSnapshot } from './snapshots.ts'
+import { cannotReplay, listSnapshots, readSnapshot, type StoredSnapshot } from './snapshots.ts'
 import { Upkeep } from './upkeep.ts'
 
 export function startMachine(
@@ -96,9 +96,4 @@ async function run(context: InstanceContext, held: MachineState, lost: readonly 
     throw error
   }
   return new Replicated<object, unknown, unknown>(context, instance, upkeep)
-}
-
-function cannotReplay(namespace: string, advice: string): PolicyError {
-  const message = `The namespace ${namespace} has a retention time, so a machine cannot replay all its commands; ${advice}.`
-  return new PolicyError('ERR_POLICY_NAMESPACE', message, { details: { namespace } })
 }

@@ -6,7 +6,7 @@
 import { ProposalOutcomeUnknownError, Semaphore, sleep } from '@cipherlog/core'
 import { isTransient } from '../transport/read-retries.ts'
 import type { Instance, InstanceContext } from './instance.ts'
-import { storeSnapshot } from './snapshots.ts'
+import { cannotReplay, storeSnapshot } from './snapshots.ts'
 
 /** No command stays without a comparison for longer, however few there are. */
 const intervalMsMax = 60_000
@@ -66,7 +66,7 @@ export class Upkeep {
   }
 
   async #round(occasion: Occasion): Promise<void> {
-    const { log, machine, snapshots } = this.#context
+    const { log, machine, records, snapshots } = this.#context
     const [instance, { replay }, { version }] = [this.#instance, this.#instance, machine]
     const mayHavePeers = replay.cut !== undefined
     const isAsking = () => (occasion === 'leaf' ? this.#isComparisonDue : replay.held.count !== replay.cut?.count)
@@ -80,6 +80,11 @@ export class Upkeep {
     for (const [count, hash] of replay.unreported) {
       hasDecided = (await instance.send(['report', instance.newId(), version, count, hash])) === true
     }
+    if (snapshots === undefined && occasion === 'timer') {
+      await log.view.fresh()
+      // An operator has set a retention time, after which no start could rebuild the state.
+      if (this.#keepMs < Infinity) instance.follower.stop(cannotReplay(records.namespace, 'pass the option snapshots'))
+    }
     if (snapshots === undefined || replay.cut!.count === this.#storedCount) return
     // One instance stores the snapshot at once. The others look for it later, in case that one was killed.
     if (occasion === 'leaf' && !hasDecided) return
@@ -91,7 +96,9 @@ export class Upkeep {
     if (pending === undefined || replay.unreported.has(pending.count)) return
     const isOld = log.clock.now() - this.#storedAt >= this.#keepMs / snapshotsPerRetention
     if (occasion !== 'close' && !isOld && !this.#passesEvery(this.#storedCount, pending.count)) return
-    await storeSnapshot(snapshots, { version, ...pending }, this.#stopped.signal)
+    // The restore of one group can make the newest snapshots useless, and with a retention no replay could replace them.
+    const olderMax = this.#keepMs === Infinity ? 0 : snapshotsPerRetention
+    await storeSnapshot(snapshots, { version, ...pending }, olderMax, this.#stopped.signal)
     ;[this.#storedCount, this.#storedAt] = [pending.count, log.clock.now()]
     if (this.#pending === pending) this.#pending = undefined
   }

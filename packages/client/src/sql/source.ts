@@ -2,9 +2,9 @@
 import { PolicyError, toHex } from '@cipherlog/core'
 import { readPolicies, type NamespaceDefinition } from '@cipherlog/format'
 import { keyEnds } from '@cipherlog/format/key-rules'
-import { erasureEndsBatchSince } from '@cipherlog/registry'
+import { decodeKeyEvent, erasureEndsBatchSince } from '@cipherlog/registry'
 import { findNamespace } from '../verify/namespaces.ts'
-import type { ProvenView } from '../verify/registry-view.ts'
+import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import type { LogContext } from '../watch/log-entry.ts'
 import type { SqlOptions } from './sql-view.ts'
 
@@ -53,6 +53,7 @@ export function basisOf(source: Source): string {
     cluster: toHex(registry.cluster),
     // A restore repeats erasures in the first leaf of a new origin.
     origin: policy.origin,
+    restoredGroups: restoredGroupsOf(view.logs.root.view),
     erasesAtOnce: registry.rulesVersion >= erasureEndsBatchSince,
     client: source.client && toHex(source.client),
     schema: source.schema,
@@ -65,4 +66,17 @@ export function basisOf(source: Source): string {
         .length,
     })),
   })
+}
+
+/** The basis is computed for each query, so each key event is read only once. */
+const counted = new WeakMap<RegistryView, { events: number; restores: number }>()
+
+function restoredGroupsOf(view: RegistryView): number {
+  // Event 0 is the genesis.
+  const count = counted.get(view) ?? { events: 1, restores: 0 }
+  counted.set(view, count)
+  for (; count.events < view.events.length; count.events++) {
+    if (decodeKeyEvent(view.events[count.events]!).event.operation.type === 'restoreGroup') count.restores++
+  }
+  return count.restores
 }

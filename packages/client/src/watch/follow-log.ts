@@ -41,7 +41,7 @@ export async function* followLog<S extends Step>(
   idleMsMax: number,
 ): AsyncGenerator<S | CaughtUp, PartStart | undefined> {
   const { context, generation, origin, start, end: partEnd } = part
-  const { namespace } = reading
+  const { namespace, replicaOffset = 0 } = reading
   const { replicas, view, clock } = context
   const { leaf: firstLeaf, commandsDone, knownSize, since } = start
   const fromOldest = start.fromOldest && context.needsEveryLog !== true
@@ -62,7 +62,7 @@ export async function* followLog<S extends Step>(
     if (isPastEnd(partEnd, next)) return undefined
     // Starts with the preferred replica, and tries others without changing the preference of writers.
     const { addresses, preferred } = replicas
-    const address = addresses[(addresses.indexOf(preferred) + attempt) % addresses.length]!
+    const address = addresses[(addresses.indexOf(preferred) + replicaOffset + attempt) % addresses.length]!
     const nobodyKept = lacking.size >= addresses.length
     if (treeSize !== undefined && (next >= treeSize || (nobodyKept && fromOldest && next === 0))) return undefined
     if (nobodyKept || (lacking.size > 0 && attempt >= roundsMax * addresses.length)) {
@@ -128,10 +128,14 @@ export async function* followLog<S extends Step>(
       if (code === logEnded && (await view.logs.hasEnded(view))) {
         return { ...start, leaf: next, commandsDone: next === firstLeaf ? commandsDone : 0 }
       }
-      if (signsOfRestore.has(code)) await requireSameGeneration(view)
+      // One replica can send any code, so a proven stream believes a lasting error only when all others fail too.
+      const isClaim =
+        reading.proven !== undefined && error instanceof CipherlogError && code !== 'ERR_VERIFY_SPLIT_VIEW'
+      if (signsOfRestore.has(code) || (isClaim && code === 'ERR_POLICY_GENERATION')) await requireSameGeneration(view)
       // The root log names the successors of an ended log a moment later. Until then the reader cannot continue.
       const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : isTransient(error) ? 'transient' : faultOf(error)
-      if (fault === 'final' || (fault === 'invalid' && ++doubted >= replicas.addresses.length)) throw error
+      if ((fault === 'final' && !isClaim) || (fault !== 'transient' && ++doubted >= replicas.addresses.length))
+        throw error
       if (clock.monotonic() > receivedAt + idleMsMax) throw error
       await sleep(clock, replicas.backoff(attempt, error))
     }

@@ -20,6 +20,8 @@ export interface LeafSource {
 export interface Reading<S extends Step> {
   readonly namespace: string | undefined
   readonly filters: Pick<LeafRange, 'namespace' | 'selection' | 'bodies'>
+  /** The stream starts this many replicas after the preferred one. */
+  readonly replicaOffset?: number
   /** The newest logs to read. */
   contexts(): Promise<LogContext[]>
   /** Verifies the leaves of a replica, and leaves out those that are of no use. */

@@ -22,6 +22,8 @@ export type { FollowedLeaf, FollowedScope } from './leaf-reading.ts'
 const barrierMsMax = 1000
 /** After this time, the follower checks whether the lacking parts of a transaction exist. */
 const partsMsMax = 500
+/** A replica that is cut off from its peers keeps a stream open and silent. Only a barrier notices that. */
+const withoutBarrierMsMax = 5000
 
 type Apply = (leaves: readonly FollowedLeaf[], cursor: string) => void | Promise<void>
 /** Numbers of leaves, by origin. */
@@ -52,6 +54,7 @@ export class Follower {
   #lastBarrier: Promise<unknown> = Promise.resolve()
   #nextBarrier: Promise<void> | undefined
   #cancelPartsTimer: (() => void) | undefined
+  #cancelBarrierTimer: (() => void) | undefined
 
   /** A proven cursor near the present, and not after it. */
   static present(context: LogContext, scope: FollowedScope, signal?: AbortSignal): Promise<string> {
@@ -105,6 +108,7 @@ export class Follower {
     this.#stopped.abort(error)
     this.#stream.abort()
     this.#cancelPartsTimer?.()
+    this.#cancelBarrierTimer?.()
     this.#wake()
   }
 
@@ -161,6 +165,7 @@ export class Follower {
   }
 
   async #passBarrier(): Promise<void> {
+    this.#cancelBarrierTimer?.()
     let owed: ReadonlySet<LeafStep> | undefined
     do {
       // A replica names the end of its log only after its locks have ended, so all parts of a known commit lie before it.
@@ -170,6 +175,8 @@ export class Follower {
       await this.#flush()
       owed ??= new Set(this.#queue.held)
     } while (this.#queue.held.some((each) => owed!.has(each)))
+    this.#stopped.signal.throwIfAborted()
+    this.#cancelBarrierTimer = this.#context.clock.after(withoutBarrierMsMax, () => void this.barrier())
   }
 
   /** Waits until the stream has reached the present ends of all logs, or a newer stream has caught up. */

@@ -57,6 +57,7 @@ export class GoneBodies {
   readonly #erasedEnvelopes = new BoundedCache<string, true>(envelopesMax)
   readonly #turns = new Semaphore(1)
   #logTime = 0
+  #streams = 0
   #refreshedAt = -Infinity
 
   constructor(whole: LogContext, contexts: () => Promise<LogContext[]>, isRead: (namespace: string) => boolean) {
@@ -164,6 +165,8 @@ export class GoneBodies {
   async #continue(search: Search, origin: string, signal: AbortSignal): Promise<void> {
     const reading: Reading<never> = {
       namespace: undefined,
+      // A replica can end a search early, so the next one asks another.
+      replicaOffset: this.#streams++,
       filters: { namespace: undefined, bodies: { commands: [] } },
       contexts: async () =>
         (await this.#contexts())
@@ -190,6 +193,7 @@ export class GoneBodies {
 
   async #see(search: Search, { view }: LogContext, read: LeafOfLog): Promise<void> {
     const { generation, leaf } = read
+    this.#whole.onSearch?.()
     this.#logTime = Math.max(this.#logTime, logTimeOf(read.record))
     if (kindOf(read) === leafKinds.settle) {
       const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, read.signed)[0])

@@ -61,8 +61,8 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
       for (const leaf of leaves) {
         if (leaf.leaf !== next) throw wrongLeaves(part.origin, next)
         if (leaf.record.length === 0) {
-          // An ended log has no present, and a reader would take the marker for that of its successor.
-          if (treeSize < Infinity) throw wrongLeaves(part.origin, next)
+          // No log is empty. An ended one has no present, and a reader would take the marker for that of its successor.
+          if (treeSize < Infinity || next === 0) throw wrongLeaves(part.origin, next)
           yield* prove()
           yield leaf
           continue

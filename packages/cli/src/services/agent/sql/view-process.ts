@@ -14,6 +14,7 @@ import { queryMiBMax, type Rows, type ViewQuery, type ViewReply, type ViewSettin
 const waitMsDefault = 60_000
 const waitingMax = 256
 const closeMsMax = 5000
+const checkMs = 30_000
 // The sources end in .ts, the built package in .js.
 const program = new URL(import.meta.url.endsWith('.ts') ? './view-main.ts' : './view-main.js', import.meta.url)
 
@@ -31,14 +32,22 @@ export class ViewProcess {
   #child: ChildProcess | undefined
   #waiting = 0
   #isClosed = false
+  #checks: NodeJS.Timeout | undefined
 
   constructor(options: ViewProcessOptions) {
     this.#options = options
   }
 
   /** Resolves when the view is loaded. */
-  start(): Promise<void> {
-    return this.#turns.take(() => this.#ensureChild())
+  async start(): Promise<void> {
+    await this.#turns.take(() => this.#ensureChild())
+    // Only a query replaces a process that has failed to start, or whose cluster was restored.
+    this.#checks ??= setInterval(() => {
+      if (this.#waiting > 0 || this.#isClosed) return
+      this.query({ text: 'select 1', parameters: [], linearizable: true, timeoutMs: undefined }).catch(
+        (error: unknown) => this.#isClosed || this.#options.onError(error),
+      )
+    }, checkMs).unref()
   }
 
   async query(query: ViewQuery): Promise<Rows> {
@@ -63,6 +72,7 @@ export class ViewProcess {
 
   close(): Promise<void> {
     this.#isClosed = true
+    clearInterval(this.#checks)
     return this.#endChild()
   }
 
