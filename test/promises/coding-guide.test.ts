@@ -27,6 +27,7 @@ const pages = [
   'amounts',
   'watch',
   'tenants',
+  'replicate',
   'failures',
   'erasure',
   'readers',

@@ -7,6 +7,7 @@ import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation } from './operation.ts'
 import { isOwed } from './reads.ts'
+import { endInstances } from './replicated.ts'
 
 const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
 const proven = oneOf(undefined, true)
@@ -45,7 +46,7 @@ export const following = {
         await checkCatchUp(scene, log, { namespace, proven: true })
       } catch (error) {
         const isAlone = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length === 1)
-        if (!isAlone || !codeOf(error)?.startsWith('ERR_VERIFY_')) throw error
+        if (!isAlone || !/^ERR_(VERIFY_|POLICY_GENERATION)/.test(codeOf(error) ?? '')) throw error
       } finally {
         await scene.cluster.close([log])
       }
@@ -127,6 +128,7 @@ export async function resume(scene: Scene, log: Cipherlog, namespace: string | u
 
 /** Ends the running watches, once each has given all that was written. */
 export async function endWatches(scene: Scene): Promise<void> {
+  await endInstances(scene)
   for (const { namespace, entries, stop } of scene.kept.watches.splice(0)) {
     const commands = commandsOf(scene, namespace)
     try {

@@ -2,7 +2,7 @@
 import { PolicyError, type VerificationError } from '@cipherlog/core'
 import { checkMayWrite } from '../keys/identity.ts'
 import { checkOptions, type OptionKinds } from '../model/arguments.ts'
-import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { identityMissing, noResult } from '../model/errors.ts'
 import type { Read } from '../read/reader.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
@@ -20,6 +20,8 @@ import { readManifest, Uploader, type StartedSource } from './upload.ts'
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
 const sweepIntervalMs = 600_000
+/** An upload waits this long for its sweep. Any writer can leave a record that names millions of parts. */
+const sweepMsMax = 30_000
 /** When each connection has last swept each namespace. Handles are too short-lived to remember that. */
 const lastSweeps = new WeakMap<FileHost, Map<string, number>>()
 
@@ -30,14 +32,11 @@ const putOptionKinds: OptionKinds<FilePutOptions> = {
   meta: ['object', 'string', 'number', 'boolean', 'null'],
   onProgress: ['function'],
 }
-const readOptionKinds = { ...callOptionKinds, linearizable: ['boolean'], confirmed: ['boolean'] } as const
-const getOptionKinds: OptionKinds<FileGetOptions> = { ...readOptionKinds, replicas: ['string'] }
-const listOptionKinds: OptionKinds<FileListOptions> = {
-  ...readOptionKinds,
-  prefix: ['string'],
-  after: ['string'],
-  limit: ['number'],
-  onProblem: ['function'],
+const getOptionKinds: OptionKinds<FileGetOptions> = {
+  ...callOptionKinds,
+  linearizable: ['boolean'],
+  confirmed: ['boolean'],
+  replicas: ['string'],
 }
 
 export class FileStore {
@@ -69,20 +68,21 @@ export class FileStore {
   }
 
   async *list(options: FileListOptions): AsyncGenerator<ListedFile> {
-    checkOptions('list', options, listOptionKinds)
+    const { prefix, linearizable, confirmed, onProblem, timeoutMs, signal } = options
+    const ofList = { prefix, linearizable, confirmed, onProblem, timeoutMs, signal }
     let { after, limit } = options
     // A malformed manifest must not count towards the limit, because a short page looks like the last one.
     do {
       let skipped = 0
-      for await (const read of this.#layout.manifests.list({ ...options, after, limit })) {
+      for await (const read of this.#layout.manifests.list({ ...ofList, after, limit })) {
         const { name, value, cursor, position, client } = read
         after = cursor
         if (isManifest(value)) {
           yield { ...this.#fileOf(name, read, value), cursor }
           continue
         }
-        if (options.onProblem === undefined) throw malformed(read)
-        options.onProblem({ position, client, error: malformed(read) })
+        if (onProblem === undefined) throw malformed(read)
+        onProblem({ position, client, error: malformed(read) })
         skipped++
       }
       limit = limit === undefined ? 0 : skipped
@@ -141,7 +141,10 @@ export class FileStore {
     if (now - (times.get(namespace) ?? -Infinity) < sweepIntervalMs) return
     lastSweeps.set(host, times.set(namespace, now))
     // The leftovers of others must not fail this upload. The next sweep tries again, and `sweep()` reports the error.
-    await sweep(this.#layout, options).catch(noResult)
+    const { timeoutMs, signal } = options
+    await withDeadline(host.clock, { timeoutMs: sweepMsMax, signal }, (deadline) =>
+      sweep(this.#layout, { timeoutMs, signal: deadline!.signal }),
+    ).catch(noResult)
   }
 
   #fileOf(name: string, read: Read, manifest: Manifest): StoredFile {

@@ -2,8 +2,9 @@
  * The handle of `log.files` (docs/coding/files.md). It loads the rest of this folder at its first call, so that browsers
  * download that code only if they use files.
  */
+import { checkOptions, type OptionKinds } from '../model/arguments.ts'
 import type { Value } from '../model/content.ts'
-import type { CallOptions } from '../model/deadline.ts'
+import { callOptionKinds, type CallOptions } from '../model/deadline.ts'
 import type { ListOptions } from '../read/listing.ts'
 import type { Read } from '../read/reader.ts'
 import type { ValueOptions } from '../values/condition.ts'
@@ -27,6 +28,16 @@ export interface FilePutOptions extends CallOptions, ValueOptions, ExpiryOptions
 export type FileGetOptions = Omit<GetOptions, 'at' | 'early'>
 
 export type FileListOptions = Omit<ListOptions, 'allPartitions' | 'from' | 'to' | 'early'>
+
+const listOptionKinds: OptionKinds<FileListOptions> = {
+  ...callOptionKinds,
+  linearizable: ['boolean'],
+  confirmed: ['boolean'],
+  prefix: ['string'],
+  after: ['string'],
+  limit: ['number'],
+  onProblem: ['function'],
+}
 
 /** The result of an upload. Its position and its receipt are those of the record that holds the file's hash. */
 export interface FileDone extends Pick<Done, 'position' | 'receipt'> {
@@ -91,7 +102,12 @@ export class Files {
   }
 
   /** Yields the files of this handle's partition, as {@link Kv.list} yields values. */
-  async *list(options: FileListOptions = {}): AsyncGenerator<ListedFile> {
+  list(options: FileListOptions = {}): AsyncGenerator<ListedFile> {
+    checkOptions('list', options, listOptionKinds)
+    return this.#list(options)
+  }
+
+  async *#list(options: FileListOptions): AsyncGenerator<ListedFile> {
     yield* (await this.#store()).list(options)
   }
 

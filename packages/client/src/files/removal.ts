@@ -5,10 +5,13 @@
  */
 import { commandsPerBundleMax } from '@cipherlog/format'
 import type { CallOptions } from '../model/deadline.ts'
+import { noResult } from '../model/errors.ts'
+import { isProblemOfValue } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Transaction } from '../transactions/attempt.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
+import { faultyFile } from './download.ts'
 import {
   housekeeping,
   isManifest,
@@ -35,9 +38,9 @@ function markLoose(layout: Layout, tx: Transaction, upload: Upload): void {
 }
 
 /** Deletes the parts of an upload that a transaction has marked as loose. */
-export async function deleteParts(layout: Layout, upload: Upload, options: CallOptions): Promise<void> {
+export async function deleteParts(layout: Layout, upload: Upload, { timeoutMs, signal }: CallOptions): Promise<void> {
   const parts = layout.partsOf(upload)
-  const ofDeletion = { ...options, ...housekeeping }
+  const ofDeletion = { timeoutMs, signal, ...housekeeping }
   await forEachPart(upload, (name) => parts.delete(name, ofDeletion))
   await layout.loose.delete(upload.id, ofDeletion)
 }
@@ -67,8 +70,13 @@ export async function abandon(
 /** @throws the error of a record that cannot be opened, after it has swept the others. */
 export async function sweep(layout: Layout, options: CallOptions): Promise<number> {
   let unreadable: UnreadableValue | undefined
+  const { timeoutMs, signal } = options
   let count = 0
-  for await (const { name } of layout.loose.list({ ...options, onProblem: (problem) => (unreadable ??= problem) })) {
+  for await (const { name } of layout.loose.list({
+    timeoutMs,
+    signal,
+    onProblem: (problem) => (unreadable ??= problem),
+  })) {
     if (await abandon(layout, name, 'other', options)) count++
   }
   if (unreadable !== undefined) throw unreadable.error
@@ -84,12 +92,26 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
   }
   const file = layout.fileOf(name)
   const uploads = layout.uploadsOf(file)
-  const confirmed = { ...options, confirmed: true }
+  const confirmed = { timeoutMs: options.timeoutMs, signal: options.signal, confirmed: true }
   let unreadable: UnreadableValue | undefined
+  // A restore of one group, or another writer, can take the record of an upload away from its manifest.
+  const current = await layout.manifests.get(name, confirmed).catch((error: unknown) => {
+    if (!isProblemOfValue(error)) throw error
+  })
+  if (isManifest(current?.value)) {
+    const upload = { file, id: current.value.id, parts: partCountOf(current.value.size) }
+    const noted = (await uploads.get(upload.id, confirmed).catch(noResult))?.value
+    if (!isUpload(noted, upload.id) || noted.parts < upload.parts)
+      await forEachPart(upload, async (part) => record(await layout.partsOf(upload).erase(part, options)))
+  }
   record(await layout.manifests.erase(name, options))
   for await (const listed of uploads.list({ ...confirmed, onProblem: (problem) => (unreadable ??= problem) })) {
     const id = listed.name
-    if (!isUpload(listed.value, id)) continue
+    if (!isUpload(listed.value, id)) {
+      const { position, client } = listed
+      unreadable ??= { position, client, error: faultyFile(`The record of its parts at ${position} is malformed`) }
+      continue
+    }
     const parts = layout.partsOf({ file, id })
     record(await parts.erase(leaseName, options))
     // Until here the upload could grow, or commit. A file that has appeared since the erasure is a later write, and stays.
