@@ -5,13 +5,27 @@ import { AppendLog } from '../../packages/client/src/values/append-log.ts'
 import { Counter } from '../../packages/client/src/sums/counter.ts'
 import { Files } from '../../packages/client/src/files/files.ts'
 import { Kv } from '../../packages/client/src/values/kv.ts'
+import { LocalView } from '../../packages/client/src/sql/local-view.ts'
 import { LowLevel } from '../../packages/client/src/low-level.ts'
 import { Machine } from '../../packages/client/src/values/machine.ts'
 import { Poll } from '../../packages/client/src/polls/poll.ts'
 import { Replicated } from '../../packages/client/src/replicate/replicated.ts'
 import { Vector } from '../../packages/client/src/sums/vector.ts'
 
-const classes = { Cipherlog, Kv, Files, AppendLog, Counter, Vector, Poll, Machine, Replicated, LowLevel, Operator }
+const classes = {
+  Cipherlog,
+  Kv,
+  Files,
+  AppendLog,
+  Counter,
+  Vector,
+  Poll,
+  Machine,
+  Replicated,
+  LocalView,
+  LowLevel,
+  Operator,
+}
 
 const reasons: Readonly<Record<string, readonly string[]>> = {
   'It builds bundles by hand, in order to test what honest clients never send (verdicts.test.ts).': [
