@@ -60,6 +60,7 @@ export const proposals: Bench = {
     const columns = ['callers', 'call', 'calls per second', 'to append', 'median, ms', 'client CPU, µs']
     const notes = [
       'A proposal waits until its command is proven and applied. An append waits only for the answer of the leader.',
+      'The command is a small object. A proposal encodes it as JSON, which costs less than the CBOR of an append.',
     ]
     return [{ title: 'Proposals and appends', columns, rows, notes }]
   },

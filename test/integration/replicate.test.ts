@@ -67,11 +67,11 @@ async function lagging() {
 }
 
 /** A program in which the test ends the minute between two comparisons. */
-async function hurried() {
+async function hurried(options?: Parameters<World['connect']>[0]) {
   const [real, minutes] = [timed(systemClock), new Set<() => void>()]
   const after = (ms: number, run: () => void) =>
     ms === 60_000 ? (minutes.add(run), () => void minutes.delete(run)) : real.after(ms, run)
-  const by = await connect({ clock: { ...real, after } as typeof real, proposeMsMax: 50_000 })
+  const by = await connect({ ...options, clock: { ...real, after } as typeof real, proposeMsMax: 50_000 })
   return { by, endMinute: () => [...minutes].forEach((run) => (minutes.delete(run), run())) }
 }
 
@@ -230,6 +230,18 @@ test('a retention time that is set later leads to a snapshot, and forbids a repl
   const load = (data: unknown, version: number) => [...(data as string[]), ...(version === 1 ? ['migrated'] : [])]
   expect(await (await start({ ...list, version: 2, load }, options)).read(all)).toEqual(['a', 'migrated'])
   expect(await snapshotNames(namespace)).toEqual(['2-1'])
+})
+
+test('an instance whose snapshots are refused tries again, and then stops with that error', async () => {
+  const identity = await world.operator.addClient({
+    grants: [{ namespaces: 'audit', operations: ['envelope', 'append'] }],
+  })
+  const [{ by, endMinute }, options] = [await hurried({ identity }), { snapshots, every: 1 }]
+  await (await start(list, options)).close()
+  const machine = await start(list, { ...options, by })
+  await machine.propose('a')
+  const minutes = setInterval(endMinute, 10)
+  expect(await machine.stopped.finally(() => clearInterval(minutes))).toMatchObject({ code: 'ERR_POLICY_GRANT' })
 })
 
 test('replicate() refuses arguments that cannot work', async () => {

@@ -1,11 +1,13 @@
 /** Instances of an application's replicated machine. Each has the list of all commands, whatever happens to the cluster. */
 import assert from 'node:assert/strict'
+import { buffer } from 'node:stream/consumers'
 import type { Cipherlog, Dial, Replicated } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
 import { lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
 import type { Scene } from '../scene.ts'
+import { backUp, restore, stopAll } from './backups.ts'
 import { erasing } from './erasing.ts'
 import { oneOf, operation, skipped } from './operation.ts'
 
@@ -18,12 +20,16 @@ export interface RunningInstance {
 const [lasting, brief] = ['plans', 'queue']
 const [partition, snapshots] = ['hall', 'snapshots']
 const list = { version: 1, initial: (): number[] => [], apply: (state: number[], n: number) => state.push(n) }
+const every = 4
+const kills = oneOf(false, false, true)
+const loses = oneOf(false, false, false, false, false, true)
 const lie = oneOf(...(Object.keys(streamLies) as StreamLie[]))
 
 export const replicated = {
   /** Two instances, which run beside all later steps, propose at once. One then repeats the command of the other. */
-  propose: operation('alone', 8, { kills: oneOf(false, false, true) }, async (scene, { kills }) => {
+  propose: operation('alone', 8, { kills, loses }, async (scene, { kills, loses }) => {
     if (!(await hasMachines(scene))) return skipped
+    if (loses) await loseCommandsOfSnapshot(scene)
     const { instances } = scene.kept
     while (instances.length < 2) instances.push(await start(scene, lasting))
     const { commands } = modelOf(scene, lasting)
@@ -39,7 +45,7 @@ export const replicated = {
   }),
 
   /** The clock may jump past the retention after this step, so a killed instance is started again at once. */
-  proposeBriefly: operation('alone', 4, { kills: oneOf(false, true) }, async (scene, { kills }) => {
+  proposeBriefly: operation('alone', 4, { kills }, async (scene, { kills }) => {
     if (!(await hasMachines(scene))) return skipped
     const [instance, n] = [await start(scene, brief), scene.next()]
     assert.equal(await instance.machine.propose(n), modelOf(scene, brief).commands.push(n), 'the result of a proposal')
@@ -93,11 +99,30 @@ export async function checkMachines(scene: Scene): Promise<void> {
   }
 }
 
+/** Leaves a snapshot whose commands a restore has lost, as the restore of a single group can. */
+async function loseCommandsOfSnapshot(scene: Scene): Promise<void> {
+  await endInstances(scene)
+  await backUp(scene)
+  const instance = await start(scene, lasting)
+  const { commands } = modelOf(scene, lasting)
+  for (let i = 0; i < every; i++)
+    assert.equal(await instance.machine.propose(i), commands.push(i), 'the result of a proposal')
+  const place = { partition: `replicate/${lasting}/${await instance.log.log(lasting, { partition }).partitionId()}` }
+  await end(scene, lasting, instance)
+  const copies = new Map<string, Buffer>()
+  const files = async () => (await scene.handle('admin')).files(snapshots, place)
+  for await (const file of (await files()).list()) copies.set(file.name, await buffer(file.stream()))
+  assert.ok(copies.size > 0, 'a machine has no snapshot')
+  await stopAll(scene)
+  await restore(scene)
+  for (const [name, bytes] of copies) await (await files()).put(name, bytes)
+}
+
 const modelOf = ({ model }: Scene, namespace: string) => model.stored.replicated!.get(namespace)!
 
 function replicate(scene: Scene, log: Cipherlog, namespace: string) {
   const { skip } = modelOf(scene, namespace)
-  return log.log<number>(namespace, { partition }).replicate({ ...list, skip }, { snapshots, every: 4 })
+  return log.log<number>(namespace, { partition }).replicate({ ...list, skip }, { snapshots, every })
 }
 
 /** An instance writes in the background, so it stays off the wire on which other steps await their own bundles. */

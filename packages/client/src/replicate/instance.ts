@@ -9,7 +9,7 @@ import { Follower } from '../watch/proven/follower.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AnyMachine } from './definition.ts'
 import type { MachineState } from './machine-state.ts'
-import { tagsOfKind, type Proposal, type Report, type Request } from './records.ts'
+import { packProposal, tagsOfKind, type Proposal, type Report, type Request } from './records.ts'
 import { Replay } from './replay.ts'
 
 export interface InstanceContext {
@@ -81,7 +81,8 @@ export class Instance {
   async send(record: Proposal | Request | Report, deadline?: Deadline): Promise<unknown> {
     this.requireRunning()
     const { records, writer } = this.#context
-    const [[kind, id], sender, signal] = [record, Promise.withResolvers<unknown>(), deadline?.signal]
+    const [value, tags] = record[0] === 'propose' ? [packProposal(record)] : [record, tagsOfKind[record[0]]]
+    const [id, sender, signal] = [record[1], Promise.withResolvers<unknown>(), deadline?.signal]
     const giveUp = (): void => sender.reject(outcomeUnknown(signal?.reason ?? notApplied()))
     let cancelTimer: (() => void) | undefined
     const onAppended = (): void => {
@@ -97,8 +98,7 @@ export class Instance {
       sender.reject(error instanceof ProposalOutcomeUnknownError ? outcomeUnknown(cause) : cause)
     }
     this.#senders.set(id, sender)
-    const tags = kind === 'propose' ? undefined : tagsOfKind[kind]
-    records.append(record, { tags, signal }).then(onAppended, onFailure)
+    records.append(value, { tags, signal }).then(onAppended, onFailure)
     try {
       return await sender.promise
     } finally {

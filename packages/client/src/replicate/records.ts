@@ -1,4 +1,5 @@
 /** The records that the instances of a machine append (docs/internals/replicated-machines.md). Any writer can append others. */
+import { isPlain } from '../model/realm.ts'
 import { isCount } from './definition.ts'
 
 /** By its `id`, an instance recognises its own record in the log. */
@@ -13,7 +14,44 @@ export type Report = readonly [kind: 'report', id: string, version: number, coun
 /** A tag is in the signed head, so it shows that a record was no command even after retention has removed its body. */
 export const tagsOfKind = { compare: { replicate: 'compare' }, report: { replicate: 'report' } } as const
 
-export function isProposal(value: unknown): value is Proposal {
+/** Deeper commands are left to the encoding of values, which has a limit and finds cycles. */
+const jsonDepthMax = 16
+
+/** The value to append. It is text if JSON keeps the command, because the general encoding takes a third of a proposal's time. */
+export const packProposal = (proposal: Proposal): Proposal | string => jsonOf(proposal, 0) ?? proposal
+
+/** Undefined if the value is no proposal. */
+export function unpackProposal(value: unknown): Proposal | undefined {
+  if (typeof value !== 'string') return isProposal(value) ? value : undefined
+  try {
+    const parsed: unknown = JSON.parse(value)
+    return isProposal(parsed) && jsonOf(parsed, 0) === value ? parsed : undefined
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined
+    throw error
+  }
+}
+
+/** Fields are sorted, so that a repetition equals the first command. Undefined if JSON would change the value. */
+function jsonOf(value: unknown, depth: number): string | undefined {
+  if (typeof value === 'string') return value.isWellFormed() ? JSON.stringify(value) : undefined
+  if (value === null || typeof value === 'boolean') return String(value as boolean | null)
+  if (typeof value === 'number') return Number.isFinite(value) && !Object.is(value, -0) ? String(value) : undefined
+  if (typeof value !== 'object' || depth === jsonDepthMax) return undefined
+  const isArray = Array.isArray(value)
+  if (!isArray && !isPlain(value)) return undefined
+  const parts: string[] = []
+  for (const key of isArray ? value.keys() : Object.keys(value).sort()) {
+    const item: unknown = Reflect.get(value, key)
+    if (item === undefined && !isArray) continue
+    const [name, text] = [jsonOf(key, depth), jsonOf(item, depth + 1)]
+    if (name === undefined || text === undefined) return undefined
+    parts.push(isArray ? text : `${name}:${text}`)
+  }
+  return isArray ? `[${parts.join()}]` : `{${parts.join()}}`
+}
+
+function isProposal(value: unknown): value is Proposal {
   return begins(value, 'propose') && (value.length === 3 || (value.length === 4 && typeof value[3] === 'string'))
 }
 

@@ -10,7 +10,7 @@ import type { StoredEntry } from '../watch/log-entry.ts'
 import type { FollowedLeaf } from '../watch/proven/follower.ts'
 import type { AnyMachine } from './definition.ts'
 import { machineStopped, skipAdvice, type MachineState } from './machine-state.ts'
-import { isProposal, isReport, isRequest } from './records.ts'
+import { isReport, isRequest, unpackProposal } from './records.ts'
 
 /** A place at which the instances compare their states. */
 export interface Cut {
@@ -66,8 +66,8 @@ export class Replay {
   }
 
   #applyCommand(entry: StoredEntry): void {
-    const record = valueOf(entry)
-    if (!isProposal(record)) throw foreignRecord(entry)
+    const record = unpackProposal(valueOf(entry))
+    if (record === undefined) throw foreignRecord(entry)
     this.#options.onRecord(record[1], entry.client, this.held.apply(record, entry))
   }
 
