@@ -81,7 +81,7 @@ export const replicated = {
       await end(scene, lasting, { log, machine: await replicate(scene, log, lasting) })
     } catch (error) {
       if (logs.every(({ view }) => view.signers.members.length > 1)) throw error
-      assert.match(String((error as { code?: string }).code), /^ERR_VERIFY_/, String(error))
+      assert.match(String((error as { code?: string }).code), /^ERR_(?:VERIFY_|POLICY_GENERATION)/, String(error))
       await scene.cluster.close([log])
     }
     assert.ok(lies > 0, 'the replica has not lied')

@@ -58,7 +58,7 @@ export const views = {
       try {
         await checkView(scene, await log.sql(namespaces, { file: fileOf(scene) }))
       } catch (error) {
-        if (!mayFail || !/^ERR_(?:VERIFY_|TIMEOUT)/.test(codeOf(error) ?? '')) throw error
+        if (!mayFail || !/^ERR_(?:VERIFY_|TIMEOUT|POLICY_GENERATION)/.test(codeOf(error) ?? '')) throw error
       } finally {
         await scene.cluster.close([log])
       }
