@@ -195,6 +195,15 @@ test('an erasure reaches the parts of a file whose record of the upload is lost'
   expect(await parts()).toEqual([])
 })
 
+test('a stream that has been read does not replace a file', async () => {
+  const files = (await started()).log.files('orders')
+  for (const source of [Readable.from([small]), [small].values(), new Blob([small]).stream()]) {
+    await files.put('scan', source)
+    await expect(files.put('scan', source)).rejects.toThrow('has been read before')
+  }
+  expect(await files.get('scan')).toMatchObject({ size: small.length })
+})
+
 test('a client that may not delete is refused before it sends anything', async () => {
   const { operator, identity, connect, testLog } = await started()
   await operator.setGrants(identity.client, [{ namespaces: '*', operations: ['put', 'envelope'] }])

@@ -82,6 +82,7 @@ export class Files {
    *   does not hold; otherwise as `log.transaction`. Only after `ERR_OUTCOME_UNKNOWN` may the file have been stored.
    */
   async put(name: string, source: FileSource, options: FilePutOptions = {}): Promise<FileDone> {
+    requireUnread(source)
     const rest = (async function* () {
       yield* ArrayBuffer.isView(source) || typeof source === 'string' ? [source] : source
     })()
@@ -139,4 +140,14 @@ export class Files {
   async #store(): Promise<FileStore> {
     return new (await import('./file-store.ts')).FileStore(this.#host, this)
   }
+}
+
+const usedSources = new WeakSet<object>()
+
+/** A stream that has been read looks empty or short, so a repeated `put` would replace the file with a part of it. */
+function requireUnread(source: FileSource): void {
+  const stream = Object(source) as { readonly readableEnded?: boolean }
+  if (usedSources.has(stream) || stream.readableEnded === true)
+    throw new TypeError('the source of put() has been read before; open a new stream')
+  if (['next', 'pipe', 'getReader'].some((method) => method in stream)) usedSources.add(stream)
 }

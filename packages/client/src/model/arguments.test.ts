@@ -33,6 +33,7 @@ const methods: Record<string, Record<string, unknown[]>> = {
   log: {
     kv: ['a'],
     files: ['a'],
+    sql: [['a']],
     log: ['a'],
     counter: ['a'],
     vector: ['a'],
@@ -75,7 +76,14 @@ const methods: Record<string, Record<string, unknown[]>> = {
     list: [],
     page: [],
   },
-  appendLog: { append: [1], read: [], watch: [], partitionId: [], exportWithProof: [] },
+  appendLog: {
+    append: [1],
+    read: [],
+    watch: [],
+    partitionId: [],
+    exportWithProof: [],
+    replicate: [{ version: 1, initial: () => ({}), apply: () => 0 }],
+  },
   counter: { add: [1n], sealAdd: [1n], read: [], total: [['a']], contributions: [], list: [], page: [] },
   vector: { add: [[1]], addSample: [[1]], read: [], statistics: [], list: [], page: [] },
   poll: { info: [], vote: [['a']], open: [], result: [] },

@@ -3,6 +3,7 @@ import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { checkKeyText, writeOptionKinds } from '../write/idempotency-key.ts'
 import type { Instance, InstanceContext } from './instance.ts'
+import { selectFrom } from './read-only.ts'
 import type { Upkeep } from './upkeep.ts'
 
 interface ProposeOptions extends CallOptions {
@@ -65,7 +66,7 @@ export class Replicated<State, Command, Result> {
       linearizable ? instance.follower.barrier() : undefined,
     )
     instance.requireRunning()
-    return structuredClone(select(instance.replay.held.state as State))
+    return selectFrom(instance.replay.held.state as State, select)
   }
 
   /**

@@ -58,7 +58,11 @@ export function checkQuery(text: string, parameters: readonly SqlParameter[]): C
 function bindable(parameter: SqlParameter, index: number): SqlValue {
   // Node binds every number as a real, and the text of that is 5.0.
   if (typeof parameter === 'boolean' || Number.isSafeInteger(parameter)) return BigInt(parameter as number)
-  if (isDate(parameter)) return parameter.toISOString()
+  // SQLite compares a number with a text without an error, so either form would give wrong rows for some column.
+  if (isDate(parameter))
+    throw new TypeError(
+      `parameter ${index + 1} of the query is a Date; pass getTime() for the columns time and expires, or toISOString() for a date in a value`,
+    )
   if (parameter === null || isBytes(parameter)) return parameter
   if (typeof parameter !== 'bigint') checkArgument(`parameter ${index + 1} of the query`, parameter, 'string', 'number')
   if (Number.isNaN(parameter) || (typeof parameter === 'bigint' && BigInt.asIntN(64, parameter) !== parameter))

@@ -25,7 +25,7 @@ export interface QueryOptions extends CallOptions {
 export type SqlValue = null | number | bigint | string | Uint8Array
 
 /** A boolean becomes 1 or 0, and a date its ISO 8601 text, as the fields of a value do. */
-export type SqlParameter = SqlValue | boolean | Date
+export type SqlParameter = SqlValue | boolean
 
 export interface SqlTable {
   readonly columns: readonly string[]

@@ -68,13 +68,14 @@ test('a query learns no address of native code', () => {
 
 test('parameters equal the fields that were written with the same values', () => {
   const { store, put, select } = open()
-  const [name, fields] = [`'); drop table notes; --`, [2n ** 63n - 1n, 7, 0.5, true, new Date(5), 'søren "x"', null]]
-  store.change(() => put(name, [...fields, Buffer.of(171), NaN]))
-  for (const [i, field] of [...fields, 'ab', 'NaN'].entries())
+  const [name, fields] = [`'); drop table notes; --`, [2n ** 63n - 1n, 7, 0.5, true, 'søren "x"', null]]
+  store.change(() => put(name, [...fields, Buffer.of(171), NaN, new Date(5)]))
+  for (const [i, field] of [...fields, 'ab', 'NaN', new Date(5).toISOString()].entries())
     expect(select('select name from notes where value->>? is ?; -- ?', i, field).rows).toEqual([[name]])
   expect(select("select value->>0, value->>1, ? || ';?' from notes", 5).rows).toEqual([[fields[0], 7, '5;?']])
   expect(() => select('select ?', undefined as never)).toThrow(TypeError)
   expect(() => select('select ?', 2n ** 63n)).toThrow(RangeError)
+  expect(() => select('select ?', new Date(5) as never)).toThrow('getTime()')
   expect(() => objectsOf(select('select 1 a, 2 a'))).toThrow('two columns called a')
 })
 

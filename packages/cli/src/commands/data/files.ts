@@ -1,5 +1,6 @@
 /** `cipherlog files`: streams of any size in a kv namespace. A transfer takes no lock, so other commands can run meanwhile. */
 import { randomUUID } from 'node:crypto'
+import { fstatSync } from 'node:fs'
 import { open, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Readable } from 'node:stream'
@@ -111,8 +112,10 @@ async function put(
 ): Promise<void> {
   const { subject, expiresIn, ifAbsent, ifPosition } = options
   if (ifPosition !== undefined && ifAbsent) throw new UsageError('Give --if-position or --if-absent, not both.')
-  const stats = path === '-' ? undefined : await stat(path)
-  if (stats?.isDirectory() === true) throw new UsageError(`${path} is a folder. Pack it into one file first.`)
+  // Node reads a folder on standard input as an empty stream.
+  const stats = path !== '-' ? await stat(path) : context.stdin === process.stdin ? fstatSync(0) : undefined
+  if (stats?.isDirectory() === true)
+    throw new UsageError(`${path === '-' ? 'Standard input' : path} is a folder. Pack it into one file first.`)
   await withReadOnlyLog(context, async (log) => {
     const files = filesOf(log, namespace, options)
     // To the SDK, `ifPosition: undefined` is a condition too.

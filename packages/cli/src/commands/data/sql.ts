@@ -32,7 +32,10 @@ export function addSql(program: CliCommand): void {
     .summary('run a SQL query on a local copy of namespaces')
     .description('copy namespaces into a local SQLite database, and run a query on it. Servers do not see the query')
     .argument('[query]', 'one select; default: a prompt, or the statements on standard input')
-    .argument('[parameter...]', 'one for each ? of the query: a number, true, false, null, or text')
+    .argument(
+      '[parameter...]',
+      'one for each ? of the query: a number, true, false, null, or text; digits within double quotes are text',
+    )
     .requiredOption('--namespace <name>', 'a kv or log namespace, which becomes a table; repeatable', collect)
     .option('--format <format>', `${formats.join(', ')}; default: table`, (text) => oneOf(text, formats, 'format'))
     .option('--file <file>', 'keep the copy in this file, which is not encrypted, so that the next run starts faster')

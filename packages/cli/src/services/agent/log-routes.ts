@@ -148,6 +148,7 @@ const watch = route({
     since: moment('Start at'),
     partition: partition.describe('With a `log` namespace: only the records of this partition.'),
     tags: tagsQuery,
+    proven: flag.describe('With `true`, prove each entry and its order before it is sent.'),
   }),
   headers: ['last-event-id'],
   answer: {
@@ -155,9 +156,14 @@ const watch = route({
       'The data of an event `entry`. The event `caught-up` comes once, and `error` ends the stream.',
     ),
   },
-  handle({ log, query: { namespace, after, since, partition, tags }, headers: { 'last-event-id': last }, untilLeft }) {
+  handle({
+    log,
+    query: { namespace, after, since, partition, tags, proven },
+    headers: { 'last-event-id': last },
+    untilLeft,
+  }) {
     const start = last === undefined ? { after, since: momentIn(since) } : { after: last }
-    const range = { ...start, caughtUp: true, signal: untilLeft() } as const
+    const range = { ...start, proven, caughtUp: true, signal: untilLeft() } as const
     if ((partition ?? tags) === undefined)
       return Promise.resolve({ events: eventsOf(log.watch({ namespace, ...range })) })
     if (namespace === undefined) throw new RequestError(400, 'The parameters partition and tags require namespace.')
