@@ -74,7 +74,7 @@ export class Instance {
 
   /** @throws the error with which the machine has stopped. */
   requireRunning(): void {
-    if (this.follower.error !== undefined) throw this.follower.error
+    if (this.follower.error !== undefined) throw this.follower.error as Error
   }
 
   /** Appends a record, and waits until this instance has applied it. Without a deadline, it waits for `proposeMsMax` more. */
