@@ -15,7 +15,7 @@ import { isErasure } from '../../model/value-problems.ts'
 import { parsePosition } from '../../verify/positions.ts'
 import { logTimeOf, openBundle } from '../../verify/stored-command.ts'
 import { positionsOf } from '../cursor.ts'
-import type { LeafOfLog, LogContext, WatchEntry } from '../log-entry.ts'
+import { erased, notGranted, type LeafOfLog, type LogContext, type WatchEntry } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
 import { kindOf, provenLeaves } from './proven-leaves.ts'
@@ -71,26 +71,26 @@ export class GoneBodies {
    * The problem of an entry whose body the replica has withheld.
    * @throws VerificationError `ERR_VERIFY_BODY` if nothing explains it.
    */
-  problemOf(claim: Claim, signal: AbortSignal): Promise<'ERR_ERASED' | 'ERR_POLICY_READ'> {
+  problemOf(claim: Claim, signal: AbortSignal): Promise<string> {
     return this.#turns.take(async () => {
       const { head, position } = claim
       const isOld = this.#whole.clock.monotonic() > this.#refreshedAt + grantsMsMax
       if (isOld && !this.#mayRead(head)) await this.#refresh()
-      if (!this.#mayRead(head)) return 'ERR_POLICY_READ'
-      if (await this.#isExplained(claim)) return 'ERR_ERASED'
+      if (!this.#mayRead(head)) return notGranted
+      if (await this.#isExplained(claim)) return erased
       const { origin } = parsePosition(position)
       for (const pauseMs of [0, spreadingMs]) {
         await sleep(this.#whole.clock, pauseMs)
         await this.#refresh()
-        if (!this.#mayRead(head)) return 'ERR_POLICY_READ'
+        if (!this.#mayRead(head)) return notGranted
         await this.#continue(this.#searchFor(origin, claim.leaf), origin, signal)
-        if (await this.#isExplained(claim)) return 'ERR_ERASED'
+        if (await this.#isExplained(claim)) return erased
         signal.throwIfAborted()
       }
       if (await this.#isEnvelopeErased(head)) {
         // The erasure also covers the rest of its batch, and the bodies of a group that is merged with its own later.
         await this.#continue(newSearch(undefined), origin, signal)
-        if (await this.#isExplained(claim)) return 'ERR_ERASED'
+        if (await this.#isExplained(claim)) return erased
       }
       throw new VerificationError(
         'ERR_VERIFY_BODY',
