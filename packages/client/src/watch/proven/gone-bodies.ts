@@ -120,19 +120,19 @@ export class GoneBodies {
   }
 
   async #isExplained(claim: Claim): Promise<boolean> {
-    const { head, generation, logTime } = claim
+    const { head, logTime } = claim
     const rules = this.#rules
     // The key of an append is its partition, so no later command replaces or erases it.
     const name = head.op === 'append' || head.key === undefined ? undefined : keyName(head.namespace, head.key)
     const isLater = (what: 'erased' | 'written'): boolean =>
       name !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(name)))
-    if (isLater('erased') || (name !== undefined && rules.listsKey(name, generation))) return true
+    if (isLater('erased') || (name !== undefined && rules.listsKey(name, logTime))) return true
     if (rules.isPast(head.namespace, logTime, this.#now)) {
       if (head.op !== 'put' || isLater('written')) return true
       const expiry = head.args && decode(commandArguments, head.args).expiry
       if (expiry !== undefined && expiryTime(expiry, logTime) <= this.#now) return true
     }
-    const hasErasure = this.#keysetsWithErasure.has(toHex(head.keyset)) || rules.listsSubjects(generation)
+    const hasErasure = this.#keysetsWithErasure.has(toHex(head.keyset)) || rules.listsSubjects(logTime)
     return hasErasure && this.#isEnvelopeErased(head)
   }
 

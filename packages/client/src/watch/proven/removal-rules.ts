@@ -13,9 +13,9 @@ export class RemovalRules {
   readonly #view: RegistryView
   /** By namespace. `until` is the latest time at which a replica may have followed the period. */
   readonly #periods = new Map<string, { readonly keepMs: number; until: number }[]>()
-  /** By key: the newest generation that began with its erasure. */
+  /** By key: when the newest log began that lists its erasure. Generations would not do, because the root log counts its own. */
   readonly #listedKeys = new Map<string, number>()
-  #listedSubjectsBefore = 0
+  #listedSubjectsAt = 0
   /** Lists whose restore has not been read yet. */
   readonly #lists: ListedErasures[] = []
   /** Event 0 is the genesis. */
@@ -23,7 +23,7 @@ export class RemovalRules {
 
   constructor(view: RegistryView) {
     this.#view = view
-    for (const { start } of view.current.policy.groupStarts) this.#seeList(start.generation, start.erasures)
+    for (const { start } of view.current.policy.groupStarts) this.#seeList(start.startedAt, start.erasures)
     this.update()
   }
 
@@ -35,8 +35,8 @@ export class RemovalRules {
       const { operation, notAfter } = decodeKeyEvent(events[this.#nextEvent]!).event
       if (operation.type === 'listErasures') this.#lists.push(operation.erasures)
       if (operation.type === 'restoreGroup') {
-        const { generation } = decode(successorStart, operation.start)
-        for (const list of [...this.#lists.splice(0), operation.erasures]) this.#seeList(generation, list)
+        const { startedAt } = decode(successorStart, operation.start)
+        for (const list of [...this.#lists.splice(0), operation.erasures]) this.#seeList(startedAt, list)
       }
       if (operation.type !== 'createNamespace' && operation.type !== 'setRetention') continue
       const namespace = operation.type === 'setRetention' ? operation.namespace : operation.name
@@ -57,12 +57,12 @@ export class RemovalRules {
     return this.#periodsOf(namespace).length > 0
   }
 
-  listsKey(name: string, generation: number): boolean {
-    return generation < (this.#listedKeys.get(name) ?? 0)
+  listsKey(name: string, writtenAt: number): boolean {
+    return writtenAt <= (this.#listedKeys.get(name) ?? 0)
   }
 
-  listsSubjects(generation: number): boolean {
-    return generation < this.#listedSubjectsBefore
+  listsSubjects(writtenAt: number): boolean {
+    return writtenAt <= this.#listedSubjectsAt
   }
 
   /** The entries of indexes have the retention of their namespace. */
@@ -70,11 +70,11 @@ export class RemovalRules {
     return this.#periods.get(this.#view.current.registry.indexesOf(namespace)?.namespace ?? namespace) ?? []
   }
 
-  #seeList(generation: number, list: ListedErasures | undefined): void {
+  #seeList(startedAt: number, list: ListedErasures | undefined): void {
     if (list === undefined) return
-    if (list.subjects.length > 0) this.#listedSubjectsBefore = Math.max(this.#listedSubjectsBefore, generation)
+    if (list.subjects.length > 0) this.#listedSubjectsAt = Math.max(this.#listedSubjectsAt, startedAt)
     for (const name of list.names.map((each) => keyName(...each))) {
-      this.#listedKeys.set(name, Math.max(generation, this.#listedKeys.get(name) ?? 0))
+      this.#listedKeys.set(name, Math.max(startedAt, this.#listedKeys.get(name) ?? 0))
     }
   }
 }
