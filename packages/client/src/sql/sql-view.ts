@@ -24,7 +24,7 @@ export interface QueryOptions extends CallOptions {
 /** An integer is a bigint only if a number cannot hold it. */
 export type SqlValue = null | number | bigint | string | Uint8Array
 
-/** A boolean becomes 1 or 0, and a date its ISO 8601 text, as the fields of a value do. */
+/** A boolean becomes 1 or 0, as the field of a value does. */
 export type SqlParameter = SqlValue | boolean
 
 export interface SqlTable {
