@@ -175,6 +175,13 @@ const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
   'Cipherlog.makeKeySwitches': (options) => log.makeKeySwitches(keysetOf('times'), options),
   'Cipherlog.sumsUnder': (options) => log.sumsUnder(keysetOf('usage'), 1, options),
   'Cipherlog.ready': (options) => log.ready(options),
+  'Cipherlog.sql': (options) => log.sql(['orders'], options),
+  'Files.get': (options) => log.files('orders').get('a', options),
+  'Files.list': (options) => next(log.files('orders').list(options)),
+  'Files.put': (options) => log.files('orders').put('a', new Uint8Array(1), options),
+  'Files.delete': (options) => log.files('orders').delete('a', options),
+  'Files.erase': (options) => log.files('orders').erase('a', options),
+  'Files.sweep': (options) => log.files('orders').sweep(options),
   'Kv.get': (options) => kv().get('a', options),
   'Kv.get, at a position': (options) => kv().get('a', { at: done.position, ...options }),
   'Kv.put': (options) => kv().put('a', 1, options),
@@ -273,6 +280,7 @@ const followers: typeof calls = {
   'Cipherlog.watch': (options) => next(log.watch(options)),
   'AppendLog.watch': (options) => next(log.log('audit', { partition: 'p' }).watch(options)),
   'Cipherlog.watch, from a time on': (options) => next(log.watch({ since: 1, ...options })),
+  'Cipherlog.watch, proven': (options) => next(log.watch({ proven: true, ...options })),
   'Cipherlog.consume': (options) => next(log.consume('billing', { offsets: 'orders', ...options })),
 }
 
@@ -280,6 +288,7 @@ const followers: typeof calls = {
 const others = new Set([
   'Cipherlog.kv',
   'Cipherlog.log',
+  'Cipherlog.files',
   'Cipherlog.counter',
   'Cipherlog.vector',
   'Cipherlog.close',
