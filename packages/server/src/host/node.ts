@@ -62,7 +62,7 @@ import { witnessMember } from './witness-member.ts'
 import { hostClock } from './clock.ts'
 
 /** The version of this software. */
-export const nodeVersion: string = '0.3.0'
+export const nodeVersion: string = '0.4.0'
 
 /** Verified proofs remembered between admission and apply. */
 const verifiedProofsMax = 4096
