@@ -54,10 +54,10 @@ export const sizesPerPeerMax = 256
 /** Roots kept for one peer and size. The second proves that the peer lies, and a third would prove no more. */
 const rootsPerSizeMax = 2
 /**
- * A kept signature whose time is further ahead of this clock is replaced by the next one, even if that has an earlier
- * time.
+ * Clients refuse a signature whose time is further ahead than this. Such a signature is therefore replaced by the next one,
+ * even if that has an earlier time.
  */
-const aheadSecondsMax = 60
+export const aheadSecondsMax = 60
 
 export class Cosignatures {
   readonly #names: CosigningNames
@@ -198,6 +198,20 @@ export function signLines(
     logLine: signCheckpoint(text, { name: names.origin, secretKey: self.logKey }),
     cosignerLine: cosignCheckpoint(text, { name: cosigner, secretKey: self.cosignerKey, timeSeconds }),
   }
+}
+
+/** The times of the cosignatures of one set in a note, in seconds. */
+export interface SetTimes {
+  readonly quorum: number
+  readonly seconds: readonly number[]
+}
+
+/** The q-th newest time up to a limit; of two sets, the older one. 0 if a set has too few such times. */
+export function quorumTimeOf(sets: readonly SetTimes[], secondsMax = Infinity): number {
+  const times = sets.map(
+    ({ quorum, seconds }) => seconds.filter((time) => time <= secondsMax).sort((a, b) => b - a)[quorum - 1] ?? 0,
+  )
+  return times.length === 0 ? 0 : Math.min(...times)
 }
 
 /** The key under which a replica's cosignatures verify. */
