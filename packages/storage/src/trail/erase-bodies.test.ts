@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readFile, rm, stat } from 'node:fs/promises'
+import { appendFile, mkdir, mkdtemp, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -146,6 +146,24 @@ describe('on a real disk', () => {
     for (const body of bodies) await trail.erase([body])
     expect(await roomIn(folder)).toBeLessThan(full / 10)
     await trail.close()
+  })
+
+  it('uses no space for erased bodies that are appended, also at the end of a pack and over stale bytes', async () => {
+    const { full, trail: original } = await largeTrail('with bodies')
+    const large = makeLeaves(300, undefined, 2000).leaves
+    const erased = large.map((leaf) =>
+      leaf.index === 100 ? leaf : { ...leaf, body: new Uint8Array(leaf.body.length) },
+    )
+    const folder = path.join(root, 'appended')
+    const trail = await openFileTrail(folder, 0)
+    for (const leaf of erased.slice(0, 60)) trail.append(leaf)
+    await trail.flush({ sync: true })
+    await appendFile(path.join(folder, bodyPath(0)), new Uint8Array(20_000).fill(7))
+    for (const leaf of erased.slice(60)) trail.append(leaf)
+    await trail.flush({ sync: true })
+    for (const { index, body } of erased) expect(Buffer.from(body).equals(await trail.readBody(index))).toBe(true)
+    expect(await roomIn(folder)).toBeLessThan(full / 10)
+    await Promise.all([trail.close(), original.close()])
   })
 
   it('uses no space for erased bodies in a fetched trail, an archive or a copy', async () => {

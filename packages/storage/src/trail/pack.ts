@@ -6,6 +6,7 @@
  */
 import { concatBytes, readU32, writeU32 } from '@cipherlog/core'
 import { type Disk, type DiskFile, withFile } from '../disk/disk.ts'
+import { filledParts } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
 import type { TrailFiles } from './trail-files.ts'
 import type { TrailFile, TrailLeaf } from './trail-store.ts'
@@ -101,7 +102,7 @@ export class Packs {
       const next = new PackTable(this.#table.bytes.slice(), this.#table.end)
       for (const leaf of run) next.append(leaf.index % packSlots, partOf(leaf).length)
       const parts = run.length === 1 ? partOf(run[0]!) : concatBytes(...run.map(partOf))
-      if (parts.length > 0) await files.write(pathOf(index), parts, this.#table.end)
+      if (parts.length > 0) await writeEnd(files, pathOf(index), parts, this.#table.end)
       await files.write(pathOf(index), next.bytes)
       this.#table = next
       at += run.length
@@ -135,6 +136,17 @@ export class Packs {
       },
     }
   }
+}
+
+/** Writes the end of a pack, from `position` on. Erased and dropped bodies become holes, which take no space. */
+async function writeEnd(files: TrailFiles, path: string, bytes: Uint8Array, position: number): Promise<void> {
+  const parts = [...filledParts(bytes, position)]
+  if (parts[0]?.bytes.length === bytes.length) return files.write(path, bytes, position)
+  // The write creates the file. An interrupted one may have left other bytes where the holes will be.
+  await files.write(path, bytes.subarray(0, 1), position)
+  await files.truncate(path, position)
+  for (const part of parts) await files.write(path, part.bytes, part.position)
+  await files.truncate(path, position + bytes.length)
 }
 
 async function readExactly(path: string, file: DiskFile, position: number, length: number): Promise<Uint8Array> {
