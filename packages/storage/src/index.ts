@@ -77,7 +77,7 @@ export {
   type StoredSnapshot,
 } from './snapshots/snapshot-store.ts'
 export { copyFolderWithHoles, writeFileWithHoles } from './disk/copy-files.ts'
-export { blockBytes, isZero } from './disk/holes.ts'
+export { blockBytes, filledBytes, isZero } from './disk/holes.ts'
 export { createMemoryDisk, type DiskFault, type DiskOperation, type MemoryDisk } from './disk/memory-disk.ts'
 export { createFileDisk } from './disk/file-disk.ts'
 export { replaceFile, type DirectoryEntry, type Disk, type DiskFile } from './disk/disk.ts'

@@ -144,7 +144,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
       ledgerOptions: { evaluator, rootOfBatch, machines },
       verifier,
       network,
-      admit: options.admit ?? diskSpace.admit,
+      admit: options.admit,
       version: nodeVersion,
       trailIndex: indexer.index,
       valueCache: new ValueCache({ index: indexer.index }),

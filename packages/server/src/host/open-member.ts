@@ -50,6 +50,7 @@ export function memberOptions(
     signedGenesis,
     ledgerOptions,
     admit,
+    diskReserve: context.diskSpace.reserve,
     version,
     onFatal,
     valueCache,

@@ -17,3 +17,4 @@ export { NodePlacement, type PlacementHeader } from './placement/node-placement.
 export { signLines } from './publish/cosignatures.ts'
 export { crossCheckTree } from './publish/cross-check.ts'
 export type { Replica, ReplicaObserver } from './replica.ts'
+export { DiskReserve, type DiskSpace } from './space/disk-reserve.ts'

@@ -16,6 +16,8 @@ import type { MemberStores } from './snapshots/installation.ts'
 import type { SnapshotProblem } from './snapshots/snapshot-fetcher.ts'
 import { SnapshotInstaller, type SnapshotInstallerOptions } from './snapshots/snapshot-installer.ts'
 import type { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
+import { DiskReserve } from './space/disk-reserve.ts'
+import type { SpaceAdmission } from './space/space-admission.ts'
 
 /** The events of a member, for metrics. */
 export interface MemberObserver {
@@ -70,6 +72,8 @@ export interface GroupMemberOptions extends ReplicaSettings {
   readonly snapshotBytesPerSecond: number
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
   readonly retention: WalRetention
+  /** The free space on the disk. All members of a node share one instance. Default: space is never short. */
+  readonly diskReserve?: DiskReserve | undefined
   /** Called once. From then on the replica answers, signs and writes nothing. */
   readonly onFatal: (error: unknown) => void
 }
@@ -79,6 +83,10 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catch
   readonly role: MemberRole
   /** Default: snapshots run at full speed. */
   readonly snapshotPacer?: SnapshotPacer
+  /** Default: admission ignores the space on the disk. */
+  readonly spaceAdmission?: SpaceAdmission
+  /** Whether there is room to purge the write-ahead log. Default: there is. */
+  readonly canRewriteLog?: () => boolean
 }
 
 /** Connects the Raft core of a log to the write-ahead log and the transport of the host. */
@@ -108,6 +116,7 @@ export function createInstaller(
     send,
     connected,
     snapshotBytesPerSecond,
+    diskReserve = new DiskReserve(),
     tickMs,
     memberObserver,
     logger,
@@ -123,6 +132,7 @@ export function createInstaller(
     ledgerOptions,
     connected,
     send: (to, request) => send(to, request, []),
+    reserve: diskReserve,
     bytesPerSecond: snapshotBytesPerSecond,
     tickMs,
     logger,

@@ -14,6 +14,8 @@ import { groupRole, rootRole, type MemberRole } from './member-role.ts'
 import { memberApi } from './node-facade.ts'
 import { rootLogOf } from './root/root-log.ts'
 import { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
+import { DiskReserve } from './space/disk-reserve.ts'
+import { SpaceAdmission } from './space/space-admission.ts'
 import type { CatchUpLogs } from './read/later-groups.ts'
 
 /** Opens this node's member of a log. Does not start it. @throws as {@link GroupMember.open} */
@@ -46,7 +48,7 @@ export class NodePipeline {
   readonly #endedApis = new WeakMap<GroupMember, Map<number, NodeApi>>()
 
   private constructor(options: NodePipelineOptions, root: GroupMember, openAs: (role: MemberRole) => OpenMember) {
-    const { keys, stores, logger, onFatal } = options.root
+    const { keys, stores, diskReserve = new DiskReserve(), logger, onFatal } = options.root
     const { transport, clock, logBytesMax, onStrayFrame = () => {} } = options
     const rootLog = rootLogOf(root, {
       find: (group) => this.groups.find(group),
@@ -61,6 +63,7 @@ export class NodePipeline {
       stores: options.groupStores(openAs(groupRole(rootLog))),
       wal: stores.wal,
       bytesMax: logBytesMax,
+      reserve: diskReserve,
       pauseRetention: options.pauseRetention,
       router: this.router,
       send: transport.send,
@@ -82,10 +85,13 @@ export class NodePipeline {
     }
     const appliedEntries = (): number => ledgersOfNode().reduce((sum, { appliedIndex }) => sum + appliedIndex, 0)
     const snapshotPacer = new SnapshotPacer(options.clock, appliedEntries)
+    const { diskReserve } = options.root
+    const spaceAdmission = new SpaceAdmission(diskReserve ?? new DiskReserve())
+    const canRewriteLog = (): boolean => groups?.canRewriteLog() ?? true
     const openAs =
       (role: MemberRole): OpenMember =>
       (member) =>
-        GroupMember.open(member, { role, snapshotPacer, ledgersOfNode, catchUpLogs })
+        GroupMember.open(member, { role, snapshotPacer, spaceAdmission, canRewriteLog, ledgersOfNode, catchUpLogs })
     const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs)
     groups = node.groups
     return node

@@ -45,6 +45,14 @@ export function* filledParts(
   }
 }
 
+/** The space that `bytes` take in a file with holes. */
+export function filledBytes(bytes: Uint8Array): number {
+  if (bytes.length < 2 * blockBytes) return bytes.length
+  let sum = 0
+  for (const part of filledParts(bytes, 0)) sum += part.bytes.length
+  return sum
+}
+
 /** Replaces the whole content of a file. It is not synced. */
 export async function writeWithHoles(
   file: Pick<DiskFile, 'write' | 'truncate'>,

@@ -9,7 +9,7 @@
  *
  * A folder gets its final name after everything in it is durable, and loses that name before anything in it is removed.
  * So a crash leaves a snapshot whole or not at all. Fetched chunks are not synced one by one. After a crash their
- * hashes show which ones are complete.
+ * hashes show which ones are complete. Erased bodies in a stream are holes, which take no space.
  */
 import { hash } from 'node:crypto'
 import {
@@ -38,6 +38,7 @@ import {
 } from '@cipherlog/format'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
 import { removeFolder, replaceFile, withFile, type Disk, type DiskFile } from '../disk/disk.ts'
+import { filledParts } from '../disk/holes.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import {
   opening,
@@ -171,6 +172,19 @@ class FileSnapshots implements SnapshotStore {
   }
 
   async #take(head: SnapshotHead, pairs: AsyncIterable<SnapshotPair>): Promise<StoredSnapshot> {
+    let manifestBytes: Uint8Array
+    try {
+      manifestBytes = await this.#writeFiles(head, pairs)
+    } catch (error) {
+      // The disk may be full.
+      await guarded(() => removeFolder(this.#disk, writing))
+      throw error
+    }
+    return this.#keep(writing, { ...decodeSnapshotManifest(manifestBytes), manifestBytes })
+  }
+
+  /** @returns the manifest. */
+  async #writeFiles(head: SnapshotHead, pairs: AsyncIterable<SnapshotPair>): Promise<Uint8Array> {
     await guarded(() => prepareFolder(this.#disk, writing))
     const file = await guarded(() => this.#disk.open(`${writing}/stream`))
     let stream: { pairs: number; bytes: number; chunks: Uint8Array[] }
@@ -182,7 +196,7 @@ class FileSnapshots implements SnapshotStore {
     }
     const manifestBytes = encodeSnapshotManifest({ version: 1, ...head, ...stream })
     await guarded(() => replaceFile(this.#disk, `${writing}/manifest`, manifestBytes))
-    return this.#keep(writing, { ...decodeSnapshotManifest(manifestBytes), manifestBytes })
+    return manifestBytes
   }
 
   async *#whileOpen(pairs: AsyncIterable<SnapshotPair>): AsyncGenerator<readonly SnapshotPair[]> {
@@ -360,6 +374,8 @@ class Download implements SnapshotDownload {
   readonly #file: DiskFile
   readonly #ends: { readonly keep: () => Promise<StoredSnapshot>; readonly discard: () => Promise<void> }
   readonly #missing = new Set<number>()
+  /** The length of the file when it was opened. A missing chunk within it may have wrong bytes. */
+  #foundBytes = 0
   #ended = false
 
   constructor(
@@ -376,6 +392,7 @@ class Download implements SnapshotDownload {
 
   /** Hashes the chunks that are in the file, and records which ones are missing. */
   async findMissing(): Promise<void> {
+    this.#foundBytes = await this.#file.size()
     for (let number = 0; number < this.manifest.chunks.length; number++) {
       const length = snapshotChunkLength(this.manifest, number)
       const chunk = await this.#file.read(number * snapshotChunkBytes, length)
@@ -398,7 +415,10 @@ class Download implements SnapshotDownload {
       )
     }
     if (!this.#missing.has(number)) return
-    await guarded(() => this.#file.write(chunk, number * snapshotChunkBytes))
+    const position = number * snapshotChunkBytes
+    await guarded(() =>
+      position < this.#foundBytes ? this.#file.write(chunk, position) : writeChunk(this.#file, chunk, number),
+    )
     this.#missing.delete(number)
   }
 
@@ -444,7 +464,7 @@ async function writeStream(
   let last: Uint8Array = emptyBytes
   async function flush(): Promise<void> {
     const bytes = chunk.slice(0, used)
-    await guarded(() => file.write(bytes, chunks.length * snapshotChunkBytes))
+    await guarded(() => writeChunk(file, bytes, chunks.length))
     chunks.push(sha256(bytes))
     used = 0
     if (chunks.length % chunksPerSync === 0) await guarded(() => file.datasync())
@@ -474,7 +494,13 @@ async function writeStream(
   }
   const bytes = chunks.length * snapshotChunkBytes + used
   if (used > 0) await flush()
+  await guarded(() => file.truncate(bytes))
   return { pairs: count, bytes, chunks }
+}
+
+/** Writes a chunk where the file has no bytes yet. The caller sets the length of the file, which may end with a hole. */
+async function writeChunk(file: DiskFile, chunk: Uint8Array, number: number): Promise<void> {
+  for (const { bytes, position } of filledParts(chunk, number * snapshotChunkBytes)) await file.write(bytes, position)
 }
 
 /** Makes an empty folder of this name. */

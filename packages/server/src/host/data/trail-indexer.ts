@@ -36,7 +36,7 @@ export function openTrailIndexer(
   return new TrailIndexer({
     openRecords: (discard, signal) => openIndexRecords(join(config.dataDir, 'index'), discard, signal),
     trails,
-    isDiskFull: () => diskSpace.problems().some(({ code }) => code === 'disk-full'),
+    isDiskFull: () => diskSpace.reserve.isShort,
     clock,
     logger,
     onBacklog: (leaves) => metrics.indexBacklog.set(leaves),

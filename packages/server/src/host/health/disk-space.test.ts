@@ -2,7 +2,6 @@ import { tmpdir } from 'node:os'
 import { Registry } from 'prom-client'
 import { describe, expect, test } from 'vitest'
 import { systemClock } from '@cipherlog/core'
-import { entryKinds } from '@cipherlog/format'
 import { DiskSpaceMonitor } from './disk-space.ts'
 
 const gigabyte = 1_000_000_000
@@ -14,26 +13,13 @@ function testDisk(freeBytes: number) {
   const clock = { now: () => disk.now, monotonic: () => disk.now }
   const spaceOf = () => (disk.isGone ? Promise.reject(new Error('gone')) : Promise.resolve({ ...disk }))
   const monitor = new DiskSpaceMonitor({ selfId: 'a1', directory: '/', clock, spaceOf })
-  const refusal = (kind: number) => {
-    // The admission of the pipeline is not reached with a ledger that refuses everything.
-    const ledger = {
-      locks: { size: 0 },
-      plan: () => ({ outcome: 'refused', error: new Error('the ledger was asked') }),
-    }
-    return monitor
-      .admit(...([ledger, {}, { kind }] as unknown as Parameters<DiskSpaceMonitor['admit']>))
-      .catch((e: Error) => e)
-  }
-  return { disk, monitor, refusal }
+  return { disk, monitor }
 }
 
 describe('a disk that is nearly full', () => {
-  test('blocks commands but not operator events, until clearly more space is free', async () => {
-    const { disk, monitor, refusal } = testDisk(0.4 * gigabyte)
+  test('is reported until clearly more space is free', async () => {
+    const { disk, monitor } = testDisk(0.4 * gigabyte)
     await monitor.poll()
-    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ code: 'ERR_DISK_FULL' })
-    expect(await refusal(entryKinds.sessionOpening)).toMatchObject({ code: 'ERR_DISK_FULL' })
-    expect(await refusal(entryKinds.keyEvent)).toMatchObject({ message: 'the ledger was asked' })
     expect(monitor.problems()).toMatchObject([
       {
         code: 'disk-full',
@@ -43,10 +29,10 @@ describe('a disk that is nearly full', () => {
     ])
     disk.freeBytes = 0.6 * gigabyte
     await monitor.poll()
-    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ code: 'ERR_DISK_FULL' })
+    expect(monitor.reserve.isShort).toBe(true)
     disk.freeBytes = 0.7 * gigabyte
     await monitor.poll()
-    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ message: 'the ledger was asked' })
+    expect(monitor.reserve.isShort).toBe(false)
     expect(monitor.problems()).toMatchObject([
       { code: 'disk-full-soon', says: 'the disk of this replica has only 700 MB left' },
     ])
@@ -56,11 +42,11 @@ describe('a disk that is nearly full', () => {
   })
 
   test('is not reported if the free space cannot be read', async () => {
-    const { disk, monitor, refusal } = testDisk(0)
+    const { disk, monitor } = testDisk(0)
     await monitor.poll()
     disk.isGone = true
     await monitor.poll()
-    expect(await refusal(entryKinds.commandBundle)).toMatchObject({ message: 'the ledger was asked' })
+    expect(monitor.problems()).toEqual([])
     expect(monitor.status()).toBeUndefined()
   })
 })

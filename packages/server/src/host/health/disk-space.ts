@@ -1,27 +1,17 @@
 /**
- * Monitors the space on the disk of a node's data, for admission, findings, metrics and the placement driver.
- *
- * A full disk would stop the node. A leader therefore refuses commands before that, and accepts them again once space
- * is free. Followers continue to store what the leader sends them.
+ * Monitors the space on the disk of a node's data, for the pipeline, findings, metrics and the placement driver.
  */
 import { lstat, readdir, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import { RefusedError, type Clock } from '@cipherlog/core'
-import { entryKinds } from '@cipherlog/format'
+import type { Clock } from '@cipherlog/core'
 import { groupFolders } from '@cipherlog/storage'
 import type { Registry } from 'prom-client'
 import type { DiskStatus } from '../../node-api.ts'
 import type { DiskUse } from '../../pipeline/placement/own-report.ts'
-import { admit, isSecondLeaf, type Admitted } from '../../pipeline/propose/admission.ts'
+import { DiskReserve, inMegabytes, type DiskSpace } from '../../pipeline/space/disk-reserve.ts'
 import type { Problem } from '../../problem.ts'
 import { scrapedGauge } from '../telemetry/metrics.ts'
 
-/** Space that stays free: enough for a snapshot and the log of a busy minute. */
-const reservedBytes = 512 * 1024 * 1024
-/** On a small disk, the reserve is at most this share of it. */
-const reservedShare = 0.02
-/** Commands are accepted again only above this multiple of the reserve, so that the node does not flap. */
-const regainedShare = 1.25
 const pollEveryMs = 1_000
 /** Measuring a group is slow, because it visits every file of the group. */
 const measureGroupEveryMs = 10 * 60_000
@@ -34,12 +24,6 @@ const dayMs = 86_400_000
 const warnBeforeMs = 14 * dayMs
 /** It also warns when the free space is below this multiple of the reserve. */
 const warnFactor = 2
-
-export interface DiskSpace {
-  readonly sizeBytes: number
-  /** The bytes that this node can still use. */
-  readonly freeBytes: number
-}
 
 export interface DiskSpaceMonitorOptions {
   /** Peer id in hex. */
@@ -56,7 +40,7 @@ export class DiskSpaceMonitor implements DiskUse {
   readonly #samples: { readonly at: number; readonly freeBytes: number }[] = []
   readonly #groupSizes = new Map<string, { readonly bytes: number; readonly until: number }>()
   #space: DiskSpace | undefined
-  #isShort = false
+  readonly reserve: DiskReserve = new DiskReserve(() => this.#space)
   #polling = false
   #pollAt = 0
 
@@ -76,7 +60,7 @@ export class DiskSpaceMonitor implements DiskUse {
     this.#polling = true
     this.#space = await this.#measure()
     this.#polling = false
-    this.#judge()
+    this.#sample()
   }
 
   /** Never rejects: a disk that does not answer is not known to be full, and the next write reports what is wrong. */
@@ -85,14 +69,12 @@ export class DiskSpaceMonitor implements DiskUse {
     return spaceOf(directory).catch(() => undefined)
   }
 
-  #judge(): void {
+  #sample(): void {
     const { clock } = this.#options
-    const { freeBytes = Infinity } = this.#space ?? {}
-    this.#isShort = freeBytes < this.#reserved * (this.#isShort ? regainedShare : 1)
     const at = clock.monotonic()
     const last = this.#samples.at(-1)
     if (this.#space === undefined || (last !== undefined && at < last.at + sampleEveryMs)) return
-    this.#samples.push({ at, freeBytes })
+    this.#samples.push({ at, freeBytes: this.#space.freeBytes })
     if (this.#samples.length > samplesMax) this.#samples.shift()
   }
 
@@ -130,23 +112,19 @@ export class DiskSpaceMonitor implements DiskUse {
     const { selfId, clock } = this.#options
     const { freeBytes, fullAt } = this.status() ?? {}
     const subject = `replica ${selfId}`
-    if (this.#isShort) {
-      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it refuses commands until space is freed`
-      const action = 'free up space or give it a larger disk, and let another replica lead until then'
+    if (this.reserve.isShort) {
+      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it accepts only deletions, erasures and key events`
+      const action = 'erase or delete data, shorten a retention, or give it a larger disk'
       return [{ code: 'disk-full', severity: 'critical', subject, says, action }]
     }
     const isSoon = fullAt !== undefined && fullAt <= clock.now() + warnBeforeMs
-    if (!isSoon && !(freeBytes !== undefined && freeBytes < warnFactor * this.#reserved)) return []
+    if (!isSoon && !(freeBytes !== undefined && freeBytes < warnFactor * this.reserve.reservedBytes)) return []
     const says = isSoon
       ? `the disk of this replica will be full on ${new Date(fullAt).toISOString().slice(0, 10)} at its current rate of growth`
       : `the disk of this replica has only ${inMegabytes(freeBytes!)} left`
     return [
       { code: 'disk-full-soon', severity: 'warning', subject, says, action: 'free up space or give it a larger disk' },
     ]
-  }
-
-  get #reserved(): number {
-    return Math.min(reservedBytes, (this.#space?.sizeBytes ?? 0) * reservedShare)
   }
 
   observe(registry: Registry): void {
@@ -178,26 +156,7 @@ export class DiskSpaceMonitor implements DiskUse {
       },
     )
   }
-
-  /**
-   * Wraps the admission of the pipeline, and refuses commands and sessions while space is short. Key events and the
-   * log's own entries pass, because they are small and may free space.
-   * @throws RefusedError `ERR_DISK_FULL`
-   */
-  readonly admit: typeof admit = async (ledger, verifier, proposal, reserve, context): Promise<Admitted> => {
-    const { kind } = proposal
-    const isCommand = kind === entryKinds.commandBundle || kind === entryKinds.sessionOpening
-    if (!this.#isShort || !isCommand || isSecondLeaf(ledger, proposal))
-      return admit(ledger, verifier, proposal, reserve, context)
-    throw new RefusedError(
-      'ERR_DISK_FULL',
-      `The disk of the leader has ${inMegabytes(this.#space!.freeBytes)} left, so it refuses commands; free up space, or let another replica lead.`,
-      { details: { freeBytes: this.#space!.freeBytes } },
-    )
-  }
 }
-
-const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1_000_000)} MB`
 
 async function spaceOfDisk(path: string): Promise<DiskSpace> {
   const { bsize, blocks, bavail } = await statfs(path)

@@ -3,7 +3,7 @@
  * existing series of `/metrics`, so they add no work to a write.
  */
 import type { Clock } from '@cipherlog/core'
-import type { DiskSpace } from '../health/disk-space.ts'
+import type { DiskSpace } from '../../pipeline/space/disk-reserve.ts'
 import { durationBuckets, type Metrics } from '../telemetry/metrics.ts'
 
 const sampleEveryMs = 10_000

@@ -13,6 +13,8 @@ import type { GroupHeader, GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
 import { RetentionSweeps } from '../erase/retention-sweeps.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
+import type { DiskReserve } from '../space/disk-reserve.ts'
+import { Reclaimer } from '../space/reclaimer.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
 
 /** The frames between nodes that are not addressed to a member of a group. */
@@ -22,6 +24,7 @@ export interface NodeGroupsOptions
   extends Omit<RunningGroupsOptions, 'router' | 'send'>, Pick<LogLengthOptions, 'bytesMax'> {
   readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
+  readonly reserve: DiskReserve
   /** Keeps the bodies whose retention has expired. */
   readonly pauseRetention?: boolean | undefined
   /** @returns false if the frame was dropped. */
@@ -33,6 +36,7 @@ export class NodeGroups {
   readonly #running: RunningGroups
   readonly #recorder: CheckpointRecorder
   readonly #logLength: LogLength
+  readonly #reclaimer: Reclaimer
   readonly #sweeps = new Map<GroupMember, RetentionSweeps>()
 
   constructor(options: NodeGroupsOptions) {
@@ -42,6 +46,7 @@ export class NodeGroups {
     this.#running = new RunningGroups({ selfId, root, stores, router, connected, send, wal, clock, logger, onFatal })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
     this.#logLength = new LogLength({ wal, bytesMax, members: () => this.members, clock, onFatal })
+    this.#reclaimer = new Reclaimer({ reserve: options.reserve, wal, members: () => this.members, clock, onFatal })
   }
 
   get root(): GroupMember {
@@ -166,7 +171,13 @@ export class NodeGroups {
     this.#running.tick()
     this.#recorder.tick()
     this.#logLength.tick()
+    if (this.#options.stores.readOnly !== true) this.#reclaimer.tick()
     if (this.#options.pauseRetention !== true) this.#sweep()
+  }
+
+  /** As {@link Reclaimer.canRewriteLog}. */
+  canRewriteLog(): boolean {
+    return this.#reclaimer.canRewriteLog()
   }
 
   /** Drops expired bodies in each log that runs here. */
@@ -255,6 +266,7 @@ export class NodeGroups {
   /** Stops all members but the root log's. Resolves when no write is in progress. */
   async stop(): Promise<void> {
     await this.#logLength.idle()
+    await this.#reclaimer.idle()
     // An erasure may be queued behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
     for (const sweep of this.#sweeps.values()) void sweep.stop()
     await this.#running.stop(() => this.#recorder.idle())

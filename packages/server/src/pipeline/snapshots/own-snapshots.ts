@@ -2,9 +2,13 @@
  * The snapshots of this replica's own state. They are written, checked and offered to peers, and then the log is
  * compacted.
  *
+ * A snapshot that does not fit on the disk is postponed, and the log before it stays.
+ *
  * Invariant: compactedIndex <= persistedIndex.
  */
 import {
+  Batched,
+  batchesOf,
   CipherlogError,
   concatenated,
   encode,
@@ -29,12 +33,21 @@ import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import type { ClosedBatch, Ledger } from '@cipherlog/machine'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince } from '@cipherlog/registry'
-import { readTrailEdge, snapshotsKept, trailEdge, type WalRetention } from '@cipherlog/storage'
+import {
+  filledBytes,
+  readTrailEdge,
+  snapshotsKept,
+  StorageFailedError,
+  trailEdge,
+  type WalRetention,
+} from '@cipherlog/storage'
+import type { Problem } from '../../problem.ts'
 import type { TermAndConfiguration } from '../../replicator.ts'
 import type { AppliedState } from '../applied-state.ts'
 import { edgeAsOf, type EdgeTrail } from '../erase/edge-as-of.ts'
 import type { MemberStores } from './installation.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
+import type { DiskReserve } from '../space/disk-reserve.ts'
 import type { SnapshotPacer } from './snapshot-pacer.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 import { SnapshotQueue } from './snapshot-queue.ts'
@@ -54,6 +67,10 @@ const requestMs = 5_000
 const edgeShareMax = 1 / 4
 /** A snapshot never waits if those leaves are smaller than this. */
 const edgeBytesMin = 1024 * 1024
+/** The wait after a snapshot did not fit. It doubles with each attempt, because the other replicas take one too. */
+const [postponedMsMin, postponedMsMax] = [10_000, 240_000]
+/** While space is short, a log waits this many times as long as its last snapshot took, before it asks for another. */
+const restFactor = 4
 
 /** The frame with which a follower requests a snapshot from the leader. */
 export type NewSnapshotRequest = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
@@ -68,6 +85,7 @@ export interface OwnSnapshotsOptions {
   readonly transitionPublished: (treeSize: number, waitMs: number) => Promise<boolean>
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
   readonly retention: WalRetention
+  readonly reserve: DiskReserve
   readonly snapshotPacer?: SnapshotPacer | undefined
   readonly send: (to: string, header: SnapshotReply | NewSnapshotRequest, bodies: readonly Uint8Array[]) => void
   readonly clock: Pick<Clock, 'monotonic'>
@@ -86,6 +104,9 @@ interface DueSnapshot {
   readonly expired: { count: number }
 }
 
+/** Ends the stream of a snapshot that would fill the disk. */
+class NoRoom extends Error {}
+
 export class OwnSnapshots {
   readonly #options: OwnSnapshotsOptions
   readonly #queue: SnapshotQueue<DueSnapshot>
@@ -96,6 +117,9 @@ export class OwnSnapshots {
   /** Index of the newest snapshot that left out no expired record. */
   #indexWithoutExpired: number | undefined
   #requestedAt = -Infinity
+  #restsUntil = -Infinity
+  /** Set while the newest snapshot that fell due did not fit. */
+  #postponed: { readonly until: number; readonly waitMs: number; readonly freeBytes: number } | undefined
   #stopped = false
   /** Callers that wait for the end of the current write. */
   #waiting = 0
@@ -118,6 +142,11 @@ export class OwnSnapshots {
   /** A peer asks for a snapshot. */
   receive(from: string, request: SnapshotRequest): void {
     this.#server.receive(from, request)
+  }
+
+  /** Asks again for a snapshot that did not fit. */
+  tick(): void {
+    if (this.#postponed !== undefined && !this.#isPostponed) this.request(true).catch(this.#options.onFatal)
   }
 
   /** Size of the tree at the oldest snapshot that is kept; 0: there is none. */
@@ -146,7 +175,7 @@ export class OwnSnapshots {
     const { applied, replicator, clock, send } = this.#options
     const { ledger } = applied()
     const { leaderId } = replicator.status()
-    const isEarly = this.#queue.isBusy || clock.monotonic() < this.#requestedAt + requestMs
+    const isEarly = this.#queue.isBusy || this.#isPostponed || clock.monotonic() < this.#requestedAt + requestMs
     if (isEarly || leaderId === undefined || ledger.registry.rulesVersion < snapshotsByBytesSince) return false
     if (!isNeeded && (await this.#edgeBytes()) > Math.max(edgeBytesMin, this.neededLogBytes * edgeShareMax))
       return false
@@ -155,6 +184,34 @@ export class OwnSnapshots {
     // Not awaited: without a quorum the mark has no outcome, and a node that stops waits for this call.
     else void replicator.propose(entryKinds.mark, encode(mark, { reason: markReasons.snapshot }))
     return true
+  }
+
+  get #isPostponed(): boolean {
+    const { reserve, clock } = this.#options
+    const postponed = this.#postponed
+    if (postponed === undefined || clock.monotonic() >= postponed.until) return false
+    return reserve.freeBytes <= 2 * postponed.freeBytes
+  }
+
+  problems(): readonly Problem[] {
+    if (this.#postponed === undefined) return []
+    const says = 'the disk of this replica has no room for a snapshot, so its log grows and erasures cannot finish'
+    const action = 'free up space or give it a larger disk'
+    return [{ code: 'disk-full-soon', severity: 'warning', subject: `replica ${this.#options.self}`, says, action }]
+  }
+
+  /**
+   * Frees space: keeps only one snapshot, and asks for a newer one if that lets the log or the leaves of the last snapshot go.
+   */
+  async shrink(): Promise<void> {
+    const { applied, stores, reserve, clock } = this.#options
+    // A snapshot that is being written is listed before it is checked.
+    if (this.#stopped || this.#queue.isBusy) return
+    if (stores.snapshots.list().length > 1) await this.#prune(1)
+    if (clock.monotonic() < this.#restsUntil) return
+    const newestSize = stores.snapshots.list()[0]?.manifest.treeSize ?? 1
+    const hasNewTile = trailFromOf(applied().ledger.treeSize) > trailFromOf(newestSize)
+    if (hasNewTile || this.neededLogBytes > reserve.worthwhileBytes) await this.request(hasNewTile)
   }
 
   /** The size of the leaves that a snapshot would contain, as far as they are on the disk. */
@@ -182,7 +239,8 @@ export class OwnSnapshots {
    */
   #lacksBeginning(): boolean {
     const { applied, stores } = this.#options
-    return applied().ledger.generation > 0 && !this.#queue.isBusy && stores.snapshots.list().length === 0
+    const isIdle = !this.#queue.isBusy && !this.#isPostponed
+    return applied().ledger.generation > 0 && isIdle && stores.snapshots.list().length === 0
   }
 
   #take(closed: ClosedBatch): void {
@@ -217,12 +275,19 @@ export class OwnSnapshots {
     const confState = sortedConfState(toStoredConfState(configuration))
     const turn = Math.max(0, configuration.voters.toSorted().indexOf(this.#options.self))
     const stream = this.#paced(concatenated([trailEdge(trail, head.treeSize), pairs]), turn)
-    const { digest, manifest } = await stores.snapshots
-      .write({ ...head, term, confState }, stream)
+    const written = await stores.snapshots
+      .write({ ...head, term, confState }, new Batched(this.#whileThereIsRoom(stream)))
+      .catch((error: unknown) => {
+        if (!(error instanceof NoRoom || (error instanceof StorageFailedError && error.problem === 'full'))) throw error
+      })
       .finally(() => release(pairs))
+    if (written === undefined) return this.#postpone(head.index)
+    this.#postponed = undefined
+    const { digest, manifest } = written
     if (expired.count === 0) this.#indexWithoutExpired = head.index
     await this.#check(manifest, digest)
     const durationMs = clock.monotonic() - start
+    this.#restsUntil = clock.monotonic() + restFactor * durationMs
     logger.info({ index: head.index, digest: toHex(digest), bytes: manifest.bytes, durationMs }, 'a snapshot was taken')
     observer.snapshotTaken(manifest.bytes, durationMs)
     this.#server.made(head.index, digest)
@@ -230,6 +295,26 @@ export class OwnSnapshots {
     replicator.offerSnapshot({ index: head.index, digest })
     await this.#prune()
     void this.compact()
+  }
+
+  /** The size of a snapshot is known only once it is written. */
+  async *#whileThereIsRoom(pairs: AsyncIterable<SnapshotPair>): AsyncGenerator<readonly SnapshotPair[]> {
+    const claim = this.#options.reserve.beginFile()
+    for await (const batch of batchesOf(pairs)) {
+      let bytes = 0
+      for (const [key, value] of batch) bytes += key.length + filledBytes(value)
+      if (!claim(bytes)) throw new NoRoom()
+      yield batch
+    }
+  }
+
+  async #postpone(index: number): Promise<void> {
+    const { reserve, clock, logger } = this.#options
+    const { freeBytes } = reserve
+    const waitMs = Math.min(postponedMsMax, Math.max(postponedMsMin, 2 * (this.#postponed?.waitMs ?? 0)))
+    this.#postponed = { until: clock.monotonic() + waitMs, waitMs, freeBytes }
+    logger.warn({ index, freeBytes }, 'a snapshot does not fit on the disk and is postponed: free up space')
+    if (!this.#stopped) await this.#prune(1)
   }
 
   #paced(pairs: AsyncIterable<SnapshotPair>, turn?: number): AsyncIterable<SnapshotPair> {
@@ -262,6 +347,7 @@ export class OwnSnapshots {
   /** Called when a peer's snapshot at `index` has replaced the state. */
   async installed(index: number): Promise<void> {
     this.#persistedIndex = index
+    this.#postponed = undefined
     const snapshot = this.#options.stores.snapshots.list().find(({ manifest }) => manifest.index === index)
     if (snapshot !== undefined) this.#server.made(index, snapshot.digest)
     await this.#prune()
@@ -271,10 +357,10 @@ export class OwnSnapshots {
    * Keeps one snapshot that the persisted state has reached: a restart reads the first configuration of the log from
    * it.
    */
-  #prune(): Promise<void> {
+  #prune(keep = snapshotsKept): Promise<void> {
     const { snapshots } = this.#options.stores
     const reached = snapshots.list().findIndex(({ manifest }) => manifest.index <= this.#persistedIndex)
-    return snapshots.prune(Math.max(snapshotsKept, reached + 1))
+    return snapshots.prune(Math.max(keep, reached + 1))
   }
 
   /** Last entry that the newest snapshot and the durable state contain. */
@@ -285,15 +371,15 @@ export class OwnSnapshots {
     return Math.min(replicator.status().snapshotIndex, reached?.manifest.index ?? 0)
   }
 
-  /** Removes covered entries from the log, except those kept for lagging peers. */
-  compact(): Promise<void> {
+  /** Removes covered entries from the log, by default except those kept for lagging peers. */
+  compact({ keepsForPeers = true } = {}): Promise<void> {
     const { stores, replicator, retention, applied, observer, onFatal } = this.#options
     if (this.#stopped || replicator.isRecovering || this.#compacting !== undefined)
       return this.#compacting ?? Promise.resolve()
     const { compactedIndex } = replicator.status()
     const upTo = this.#coveredIndex
     if (upTo <= compactedIndex) return Promise.resolve()
-    const index = stores.wal.compactionIndex(applied().ledger.group, upTo, retention)
+    const index = keepsForPeers ? stores.wal.compactionIndex(applied().ledger.group, upTo, retention) : upTo
     if (index <= compactedIndex) return Promise.resolve()
     this.#compacting = replicator
       .compactTo(index)

@@ -4,6 +4,7 @@ import { batchRecord, snapshotChunkBytes, type SnapshotPair } from '@cipherlog/f
 import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import type { Configuration, OfferedSnapshot } from '../../replicator.ts'
 import type { NewSnapshotRequest } from './own-snapshots.ts'
+import { DiskReserve } from '../space/disk-reserve.ts'
 import { SnapshotFetcher, type SnapshotProblem } from './snapshot-fetcher.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 
@@ -110,6 +111,7 @@ describe('SnapshotFetcher', () => {
       cluster,
       group,
       snapshots: store,
+      reserve: new DiskReserve(),
       connected: (name) => servers.has(name),
       listedWith: () => listed,
       send: (to, request) => {

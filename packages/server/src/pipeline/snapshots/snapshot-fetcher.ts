@@ -19,8 +19,9 @@
 import { DecodeError, equalBytes, errorCode, toHex, VerificationError, type Logger } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeSnapshotManifest, snapshotChunkLength } from '@cipherlog/format'
-import type { SnapshotDownload, SnapshotStore, StoredSnapshot } from '@cipherlog/storage'
+import { filledBytes, type SnapshotDownload, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import type { OfferedSnapshot } from '../../replicator.ts'
+import type { ClaimRoom, DiskReserve } from '../space/disk-reserve.ts'
 import type { NewSnapshotRequest } from './own-snapshots.ts'
 import type { SnapshotReply, SnapshotRequest } from './snapshot-server.ts'
 
@@ -42,6 +43,7 @@ export interface SnapshotFetcherOptions {
   readonly cluster: Uint8Array
   readonly group: Uint8Array
   readonly snapshots: SnapshotStore
+  readonly reserve: Pick<DiskReserve, 'beginFile'>
   /** Replicas that can be asked now. */
   readonly connected: (peerId: string) => boolean
   /** The replicas that the operators have listed together with a peer. */
@@ -74,6 +76,7 @@ interface Fetch {
   /** The digest that a majority named. */
   chosen: Uint8Array | undefined
   download: SnapshotDownload | undefined
+  readonly claimRoom: ClaimRoom
   /** Peers that sent faulty data, or do not have the snapshot. */
   readonly useless: Set<string>
   /** Requested chunks, with the peer and the number of ticks since the request. */
@@ -124,6 +127,7 @@ export class SnapshotFetcher {
       answers: new Map([[from, offer.digest]]),
       chosen: undefined,
       download: undefined,
+      claimRoom: this.#options.reserve.beginFile(),
       useless: new Set(),
       requests: new Map(),
       manifest: undefined,
@@ -347,6 +351,11 @@ export class SnapshotFetcher {
       return
     }
     this.#work(fetch, async () => {
+      if (!fetch.claimRoom(filledBytes(bytes))) {
+        // A part of a snapshot is of no use, and would keep the disk full.
+        await download.discard()
+        return this.#end(fetch, false, 'it does not fit on the disk; free up space')
+      }
       try {
         await download.put(number, bytes)
       } catch (error) {
@@ -376,7 +385,7 @@ export class SnapshotFetcher {
       return
     }
     if (ok) this.#end(fetch, true)
-    else this.#end(fetch, false, 'the checkpoints that it needs are not available yet')
+    else this.#end(fetch, false, 'the checkpoints or the space that it needs are not available yet')
   }
 
   #work(fetch: Fetch, work: () => Promise<void>): void {

@@ -9,7 +9,13 @@ import { equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { fromStoredConfState } from '@cipherlog/format'
 import type { PeerSnapshotMeta } from '@cipherlog/format/peer-frame'
 import { openSnapshot, type Ledger, type LedgerOptions } from '@cipherlog/machine'
-import { readTrailEdge, type StateReplacement, type StoredSnapshot, type TrailSource } from '@cipherlog/storage'
+import {
+  filledBytes,
+  readTrailEdge,
+  type StateReplacement,
+  type StoredSnapshot,
+  type TrailSource,
+} from '@cipherlog/storage'
 import type { OfferedSnapshot, SnapshotOffer, SnapshotReceiver } from '../../replicator.ts'
 import type { AppliedState } from '../applied-state.ts'
 import { statePairs, type MemberStores } from './installation.ts'
@@ -67,6 +73,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
       onChunk: options.onChunk,
       onFatal: options.onFatal,
       snapshots: options.stores.snapshots,
+      reserve: options.reserve,
       check: (snapshot) => this.#check(snapshot),
     })
   }
@@ -120,7 +127,13 @@ export class SnapshotInstaller implements SnapshotReceiver {
     }
     const { state, trail, ledger } = applied()
     if (this.#prepared === undefined) {
-      await readTrailEdge(manifest, stores.snapshots.pairs(digest))
+      let holeBytes = 0
+      await readTrailEdge(manifest, stores.snapshots.pairs(digest), ({ body }) => {
+        holeBytes += body.length - filledBytes(body)
+        return Promise.resolve()
+      })
+      // The new state and the new end of the trail take as much space as the snapshot.
+      if (!this.#options.reserve.beginFile()(manifest.bytes - holeBytes)) return false
       const replacement = await state.prepareReplacement(statePairs(stores.snapshots.pairs(digest)))
       try {
         this.#prepared = {
