@@ -15,7 +15,7 @@ export interface Release {
 }
 
 /** The oldest first. */
-export const releases: readonly Release[] = ['ac55792', '62ad0f7', '46edb00b', 'e01aaf8d'].map((name) => ({
+export const releases: readonly Release[] = ['ac55792', '62ad0f7', '46edb00b', 'e01aaf8d', 'a354453f'].map((name) => ({
   name,
   directory: join(import.meta.dirname, name),
 }))
