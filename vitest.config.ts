@@ -1,8 +1,11 @@
 /**
- * The folder of a test decides its tier, and the project that runs it. docs/internals/testing.md describes the tiers.
+ * The folder of a test decides its tier, and the project that runs it, unless test/promises/at-night.ts lists it.
+ * docs/internals/testing.md describes the tiers.
  */
-import { join } from 'node:path'
+import { join, matchesGlob } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { patienceMs } from './packages/testkit/src/eventually.ts'
+import { atNight } from './test/promises/at-night.ts'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 
 type Settings = NonNullable<TestProjectInlineConfiguration['test']>
@@ -13,11 +16,15 @@ process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.c
 /** Node runs the sources as they are, and files share their worker's modules: loading those takes longer than most tests. */
 const sharedModules: Settings = { experimental: { viteModuleRunner: false }, isolate: false }
 
-/** The two commands start from bundles, which take a fraction of the processor time to load. */
+/** A URL, because `NODE_OPTIONS` splits a path at its spaces, and Windows takes a drive for a scheme. */
+const preload = (name: string): string =>
+  `--import=${pathToFileURL(join(import.meta.dirname, 'test/support/programs', name)).href}`
+
+/** The two commands start from bundles, which take a fraction of the processor time to load, and repeat no run of scrypt. */
 const bundledCommands: Settings = {
   ...sharedModules,
   globalSetup: 'test/support/programs/bundle.ts',
-  env: { NODE_OPTIONS: `--import=${join(import.meta.dirname, 'test/support/programs/use-bundles.js')}` },
+  env: { NODE_OPTIONS: `${preload('use-bundles.js')} ${preload('remember-scrypt.js')}` },
 }
 
 /** Projects of one step share its workers, and the steps run one after the other. */
@@ -38,7 +45,14 @@ function project(name: string, include: string[], settings: Settings): TestProje
   }
 }
 
-const tours = 'test/promises/model-tour.test.ts'
+/** A folder of test/promises has two projects with the same settings: one for `.ci/run`, and one for the files left to the night. */
+function promises(name: string, pattern: string, settings: Settings): TestProjectInlineConfiguration[] {
+  const left = atNight.filter((file) => matchesGlob(file, pattern))
+  return [
+    project(`promises-${name}`, [pattern], { ...settings, exclude: left }),
+    project(`night-${name}`, left, settings),
+  ]
+}
 
 export default defineConfig({
   test: {
@@ -54,18 +68,16 @@ export default defineConfig({
       }),
 
       // `.ci/run` adds test/promises.
-      project('promises', ['test/promises/*.test.ts'], { exclude: [tours], ...step(3, 2) }),
-      project('promises-integration', ['test/promises/integration/*.test.ts'], { ...bundledCommands, ...step(3, 2) }),
-      project('promises-packages', ['test/promises/packages/**/*.test.ts'], { ...sharedModules, ...step(4, 3) }),
+      ...promises('system', 'test/promises/*.test.ts', { ...bundledCommands, isolate: true, ...step(3, 2) }),
+      ...promises('integration', 'test/promises/integration/*.test.ts', { ...bundledCommands, ...step(3, 2) }),
+      ...promises('packages', 'test/promises/packages/**/*.test.ts', { ...sharedModules, ...step(4, 3) }),
       // These pack the checkout, and meanwhile no other test could import `cipherlog`.
-      project('promises-install', ['test/promises/install/*.test.ts'], step(5, 1)),
-      // The tours use both processors, so other tests would slow them down and be slowed by them.
-      project('promises-tours', [tours], step(6, 1)),
+      ...promises('install', 'test/promises/install/*.test.ts', step(5, 1)),
 
-      // `.ci/nightly` adds the folders called `long`, and the benches.
-      project('long', ['test/long/*.test.ts', 'packages/*/src/**/long/*.test.ts'], step(7, 1)),
-      project('mutants', ['test/long/mutants/*.test.ts'], step(8, 1)),
-      project('bench', ['bench/*.test.ts'], step(9, 1)),
+      // `.ci/nightly` adds the projects `night-*`, the folders called `long`, and the benches.
+      project('long', ['test/long/*.test.ts', 'packages/*/src/**/long/*.test.ts'], step(6, 1)),
+      project('mutants', ['test/long/mutants/*.test.ts'], step(7, 1)),
+      project('bench', ['bench/*.test.ts'], step(8, 1)),
     ],
   },
 })

@@ -51,5 +51,5 @@ install_all() {
 # reported COMMAND…  Runs a command of the test runner, and keeps its report for scripts/test-report.ts.
 reported() {
   reports+=("$work/report-${#reports[@]}.json")
-  "$@" --reporter=default --reporter=json --outputFile.json="${reports[-1]}" || status=1
+  "$@" --reporter=default --reporter=./scripts/test-times.ts --reporter=json --outputFile.json="${reports[-1]}" || status=1
 }

@@ -18,6 +18,7 @@ jobs:
       matrix:
         part:
           - run
+          - promises
           - seeds
           - long-1
           - long-2

@@ -1,13 +1,13 @@
 /** Promise 4 with bits that flip in the log of nodes, while clients go on. */
 import { readFile } from 'node:fs/promises'
 import { entryKinds } from '@cipherlog/format'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { Load } from '../support/load.ts'
 import { caughtUp, expectCleanAudits, statusOf, waitForLeader } from '../support/observe.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 import { entriesOnDisk, flipBit, type EntryOnDisk } from '../support/wal-files.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const everyone = [1, 2, 3]
 
 let cluster: ProcessCluster

@@ -12,13 +12,13 @@ import { utf8ToString } from '@cipherlog/core'
 import { Prng } from '@cipherlog/testkit'
 import { jetstreamManager } from '@nats-io/jetstream'
 import { connect } from '@nats-io/transport-node'
+import { seed } from '@cipherlog/testkit/seed'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { createKv, passphrase, startProcesses } from '../integration/processes.ts'
 import { startNats } from '../support/nats.ts'
 import { caughtUp, waitForLeader } from '../support/observe.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const total = Number(process.env['CIPHERLOG_BRIDGE_MESSAGES'] ?? 100_000)
 const kills = 10
 const program = join(import.meta.dirname, '../../packages/cli/bin/cipherlog.js')

@@ -7,10 +7,10 @@ import { auditTrail } from '@cipherlog/audit'
 import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
 import { readTrustPolicy } from '@cipherlog/cli/cluster'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const kills = 20
 
 let cluster: ProcessCluster

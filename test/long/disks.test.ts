@@ -5,13 +5,13 @@ import { join } from 'node:path'
 import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, describe, expect } from 'vitest'
 import { canMount } from '../support/mounts.ts'
 import { Load } from '../support/load.ts'
 import { caughtUp, expectCleanAudits, waitForLeader } from '../support/observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const everyone = [1, 2, 3]
 
 let cluster: ProcessCluster

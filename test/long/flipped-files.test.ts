@@ -10,12 +10,12 @@ import { createCluster, readProfile } from '@cipherlog/cli/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { Prng } from '../../packages/testkit/src/prng.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const passphrase = 'of the tests'
 const names = ['ada', 'bo', 'cy', 'ned', 'uma', 'zoe']
 

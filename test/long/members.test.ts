@@ -1,12 +1,12 @@
 /** Promise 4 while leadership is handed on and nodes are restarted in turn, under load. */
 import { entryKinds } from '@cipherlog/format'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, test } from 'vitest'
 import { Load } from '../support/load.ts'
 import { caughtUp, statusOf, transferLeadership, waitForLeader } from '../support/observe.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 import { entriesOnDisk, flipBit } from '../support/wal-files.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const everyone = [1, 2, 3]
 
 let cluster: ProcessCluster

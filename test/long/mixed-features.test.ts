@@ -6,6 +6,7 @@ import { run } from '@cipherlog/cli'
 import { toHex, utf8ToString } from '@cipherlog/core'
 import { jetstreamManager } from '@nats-io/jetstream'
 import { connect } from '@nats-io/transport-node'
+import { seed } from '@cipherlog/testkit/seed'
 import { expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { passphrase } from '../integration/processes.ts'
@@ -14,7 +15,6 @@ import { startAgent } from '../support/agent.ts'
 import { MixedCluster } from '../support/mixed-cluster.ts'
 import { startNats } from '../support/nats.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const release = releases.find(({ name }) => name === '46edb00b')!
 const patient = { timeout: 120_000, interval: 500 }
 

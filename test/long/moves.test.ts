@@ -13,10 +13,10 @@ import { inMemory, type Cipherlog } from '@cipherlog/client'
 import { listGroups, type GroupInfo } from '@cipherlog/client/operator'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const passphrase = 'of the tests'
 const names = 40
 

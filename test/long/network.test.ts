@@ -4,13 +4,13 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describeUnless } from '@cipherlog/testkit/skipping'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { Load } from '../support/load.ts'
 import { Namespaces, noNamespaces } from '../support/namespaces.ts'
 import { caughtUp, expectCleanAudits, statusOf, waitForLeader } from '../support/observe.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const everyone = [1, 2, 3]
 const reason = noNamespaces()
 

@@ -5,12 +5,12 @@ import { type Cipherlog, inMemory } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { blindName } from '@cipherlog/crypto/seal'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { waitForLeader } from '../support/observe.ts'
 import { Load } from '../support/load.ts'
 import { passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const everyone = [1, 2, 3]
 const namespace = 'pauses-registers'
 

@@ -1,9 +1,8 @@
 /** A cluster takes writes while its nodes change from a release to this version and back, in every order. */
+import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, test } from 'vitest'
 import { releases } from '../released/releases.ts'
 import { MixedCluster, orders } from '../support/mixed-cluster.ts'
-
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 
 let mixed: MixedCluster | undefined
 afterEach(() => mixed?.close())

@@ -1,12 +1,11 @@
 /** Promise 4 while every replica in turn loses its disk and comes back as its next incarnation, under light load. */
 import { rm } from 'node:fs/promises'
 import { openAdmin, peerIdOf, replaceLocal, stopRunning } from '@cipherlog/cli/cluster'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Load } from '../support/load.ts'
 import { expectCleanAudits, statusOf } from '../support/observe.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
-
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 
 let cluster: ProcessCluster
 let load: Load | undefined

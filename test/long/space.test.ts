@@ -11,12 +11,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
 import { CommandOutcomeUnknownError, type Done } from '@cipherlog/client'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, expect, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { allPublished, caughtUp } from '../support/observe.ts'
 import { createKv, passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const MB = 1_000_000
 const logBytesMax = 8 * MB
 const callers = 2

@@ -2,12 +2,12 @@
 import { lastWords, openAdmin, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
 import { rulesVersionMax } from '@cipherlog/registry'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { Load } from '../support/load.ts'
 import { caughtUp, expectCleanAudits, statusOf, waitForLeader } from '../support/observe.ts'
 import { startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 31))
 const everyone = [1, 2, 3]
 const older = ['env', `NODE_OPTIONS=--import=${import.meta.resolve('@cipherlog/testkit/older-process')}`]
 

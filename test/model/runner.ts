@@ -8,9 +8,7 @@ import type { Job, Result } from './worker.ts'
 /** @throws if the process ends before it has a result for each run. */
 export async function* runJob(job: Pick<Job, 'runs'> & Partial<Job>): AsyncGenerator<Result> {
   const whole: Job = { real: false, verbose: false, without: [], ...job }
-  const mutant = process.env['CIPHERLOG_MUTANT']
-    ? ['--import', join(import.meta.dirname, '../simulation/mutate.ts')]
-    : []
+  const mutant = process.env['CIPHERLOG_MUTANT'] ? ['--import', import.meta.resolve('../simulation/mutate.ts')] : []
   const child = spawn(
     process.execPath,
     ['--max-semi-space-size=64', ...mutant, join(import.meta.dirname, 'worker.ts'), JSON.stringify(whole)],

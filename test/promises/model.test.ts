@@ -1,4 +1,5 @@
 /** The model test on virtual time: a poll, and some seeds. `npm run test:model` plays more. */
+import { byForm } from '@cipherlog/testkit/long-form'
 import { expect, test } from 'vitest'
 import { report, runJob } from '../model/runner.ts'
 import type { Scenario, Step } from '../model/scenario.ts'
@@ -36,7 +37,8 @@ test(
 
 test('a follower serves no value from before a split right after its erasure', () => expectAllHold([89]), runMsMax)
 
-test('the first 6 seeds pass', () => expectAllHold([1, 2, 3, 4, 5, 6]), runMsMax)
+const seeds = byForm([1, 2, 3], [1, 2, 3, 4, 5, 6])
+test(`the first ${seeds.length} seeds pass`, () => expectAllHold(seeds), runMsMax)
 
 test(
   'a restored group finishes the erasures that its predecessors have begun',

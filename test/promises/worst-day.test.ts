@@ -24,7 +24,7 @@ function machineAt(folder: string, passphrase: string) {
   return {
     directory,
     shell: async (script: string) =>
-      (await promisify(execFile)('sh', ['-ec', script], { cwd: folder, env: { PATH, ...env } })).stdout,
+      (await promisify(execFile)('sh', ['-ec', script], { cwd: folder, env: { ...process.env, PATH, ...env } })).stdout,
     async cipherlog(...args: readonly string[]): Promise<string> {
       const io = testIo(env)
       expect([args, await run(['--dir', directory, ...args], io), io.err()]).toEqual([args, 0, expect.anything()])

@@ -5,6 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
+import { describeTimes } from '../../scripts/test-times.ts'
+import { atNight } from '../promises/at-night.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
 import config from '../../vitest.config.ts'
 
@@ -20,6 +22,35 @@ test('each test file belongs to exactly one project', () => {
     ['**/node_modules/**', 'test/released/*/**'],
   )
   expect(taken.toSorted()).toEqual(all.toSorted())
+})
+
+test('each file that is left to the night is a test of test/promises', () => {
+  const promises = globSync('test/promises/**/*.test.ts', { cwd: root })
+  expect(atNight.filter((file) => !promises.includes(file))).toEqual([])
+})
+
+/** The guarantees and attacks for which `.ci/run` has no test any more once it leaves out these files. */
+function untestedWithout(left: readonly string[]): string[] {
+  const sections = readFileSync(join(root, 'docs/internals/tests-of-promises.md'), 'utf8').split(/^## /m)
+  const rows = sections.filter((section) => !section.startsWith('Operating')).flatMap((section) => section.split('\n'))
+  return rows.flatMap((row) => {
+    const short = (row.match(/(?<=\(\.\.\/\.\.\/)[^)]+\.test\.ts/g) ?? []).filter((file) => !file.includes('/long/'))
+    return short.length > 0 && short.every((file) => left.includes(file)) ? [row.split('|')[1]!.trim()] : []
+  })
+}
+
+test('no file that is left to the night is the last test of a guarantee in .ci/run', () => {
+  expect(untestedWithout(atNight)).toEqual([])
+  expect(untestedWithout(['test/promises/released-upgrade.test.ts'])).toEqual(['upgrade from a release'])
+})
+
+test('the summary of times has the span of each project, and the 20 slowest files in order', () => {
+  const times = Array.from({ length: 22 }, (_, i) => {
+    return { project: i < 2 ? 'a' : 'b', file: `${i}.test.ts`, startMs: 1000 * i, endMs: 2000 * i }
+  })
+  const lines = describeTimes(times).map((line) => line.trim())
+  expect(lines.slice(1, 3)).toEqual(['2 s  a, 2 files', '40 s  b, 20 files'])
+  expect(lines.slice(4)).toEqual(Array.from({ length: 20 }, (_, i) => `${21 - i} s  ${21 - i}.test.ts`))
 })
 
 test('each mutant that a test must notice names a file that exists', () => {

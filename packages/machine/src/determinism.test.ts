@@ -1,5 +1,6 @@
 import { entryKinds, verdictName } from '@cipherlog/format'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { amount, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
@@ -12,9 +13,6 @@ import {
   type TestEntry,
 } from './fixtures/ledger-driver.fixture.ts'
 import { RandomLog } from './fixtures/random-log.fixture.ts'
-
-/** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 describe('the state is a function of the log:', () => {
   test(`random logs give equal records and states on ledgers that crash and on one that does not (seed ${seed})`, async () => {

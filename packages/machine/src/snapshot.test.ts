@@ -12,6 +12,7 @@ import {
 } from '@cipherlog/format'
 import { openMemorySnapshots, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf } from '@cipherlog/testkit/paper-keys'
@@ -31,9 +32,6 @@ import { RandomLog } from './fixtures/random-log.fixture.ts'
 import { createMemoryState, type State } from './state/state.ts'
 import { stateKeys } from './state/state-keys.ts'
 import { recordProblem } from './logs/state-records.ts'
-
-/** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 const nobody = { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false }
 

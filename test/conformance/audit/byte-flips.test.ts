@@ -2,6 +2,7 @@
  * A trail has no byte that can change unnoticed: flips over all its files, each reported, either as a problem or,
  * where C2SP obliges verifiers to ignore a line or a redundant file, as a finding that names it.
  */
+import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { auditTrail, trailFiles, type AuditReport } from '@cipherlog/audit'
 import { cachedVerifier, createInlineVerifier } from '@cipherlog/proof'
@@ -10,7 +11,6 @@ import { buildRichTrail, type RichTrail } from './rich-trail.ts'
 
 const flipsTotal = Number(process.env['CIPHERLOG_FLIPS'] ?? 160)
 const flipsPerFile = Math.ceil(flipsTotal / 64)
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 let rich: RichTrail
 const verifier = cachedVerifier(createInlineVerifier(), 64)

@@ -7,6 +7,7 @@ import { unitMutants } from '../../simulation/unit-mutants.ts'
 import { applyPatches, type Mutant, mutants } from '../../simulation/mutants.ts'
 
 const simulators = join(import.meta.dirname, '../../simulation')
+const mutate = import.meta.resolve('../../simulation/mutate.ts')
 const core = mutants.filter(({ caughtBy }) => caughtBy === 'core')
 const system = mutants.filter(({ caughtBy }) => caughtBy === 'system')
 
@@ -20,7 +21,7 @@ const scripts = {
 /** Runs a simulator until a seed fails, in a process of its own, with `mutant` switched on if there is one. */
 async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mutant): Promise<RunReport> {
   const [script, ...options] = scripts[caughtBy]
-  const hook = mutant === undefined ? [] : ['--import', join(simulators, 'mutate.ts')]
+  const hook = mutant === undefined ? [] : ['--import', mutate]
   const args = [
     ...hook,
     join(simulators, script!),
@@ -71,7 +72,7 @@ describe('known bugs', { timeout: 400_000 }, () => {
 describe('known bugs that a unit test catches', { timeout: 400_000 }, () => {
   it.concurrent.each(unitMutants)('$name fails its test', async ({ name, test }) => {
     const root = join(import.meta.dirname, '../../..')
-    const hook = `--import=${join(simulators, 'mutate.ts')}`
+    const hook = `--import=${mutate}`
     const env = { ...process.env, CIPHERLOG_MUTANT: name, NODE_OPTIONS: hook, NO_COLOR: '1' }
     const args = ['run', '--testTimeout', '20000', test.file, '-t', test.title]
     const done = promisify(execFile)(process.execPath, [join(root, 'node_modules/vitest/vitest.mjs'), ...args], {

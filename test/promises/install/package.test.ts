@@ -8,6 +8,7 @@ import { cp, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { suites } from '@cipherlog/format'
 import { freePorts } from '@cipherlog/server'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { rolldown } from 'rolldown'
 import { beforeAll, expect, test } from 'vitest'
 import { publicEntries } from '../../../scripts/pack/entries.ts'
@@ -189,7 +190,7 @@ async function expectReadmeRuns(folder: string, { setUp = '', npx = 'npx', node 
 
 test("the README's commands and example run in an application", () => expectReadmeRuns(app))
 
-test.each([
+const otherManagers = [
   {
     name: 'pnpm',
     from: 'pnpm@12.31.0',
@@ -199,7 +200,9 @@ test.each([
     marker: 'node_modules/.pnpm',
   },
   { name: 'yarn', from: '@yarnpkg/cli-dist@4.19.0', add: 'add', npx: 'yarn', node: 'yarn node', marker: '.pnp.cjs' },
-])(
+]
+
+test.each(byForm([], otherManagers))(
   "the package installs with $name, runs the README's example, and makes a backup",
   async ({ name, from, add, npx, node, marker }) => {
     const [folder, tool] = [join(app, `../${name}-app`), join(app, `../${name}`)]
@@ -290,10 +293,10 @@ test('a CommonJS application requires every entry', async () => {
 })
 
 test('on an old Node, every import says which version is needed', async () => {
-  const old = join(import.meta.dirname, '../../support/old-node.ts')
+  const old = import.meta.resolve('../../support/old-node.ts')
   for (const { name } of publicEntries) {
     await writeFile(join(app, 'old.mjs'), `import 'cipherlog${name.slice(1)}'\n`)
-    await expect(shell(`node --import ${old} old.mjs`)).rejects.toThrow(
+    await expect(shell(`node --import "${old}" old.mjs`)).rejects.toThrow(
       /Error: cipherlog needs Node 22\.19 or newer, this is v18\.20\.8/,
     )
   }

@@ -6,6 +6,7 @@ import { Writable } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, inMemory, type OpenOptions } from '@cipherlog/client'
 import { suites } from '@cipherlog/format'
+import { byForm } from '@cipherlog/testkit/long-form'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { releases } from '../../released/releases.ts'
 import { unpackSoftware } from '../../released/software.ts'
@@ -109,7 +110,7 @@ test('cipherlog log prints what was written lately, newest first', async () => {
   expect(values).toEqual([{ step: 11 }, { step: 10 }])
 })
 
-for (const release of releases)
+for (const release of byForm(releases.slice(-1), releases))
   test(`pages and watches are the same with a node of release ${release.name}`, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-follow-'))
     const software = await unpackSoftware(release, folder)

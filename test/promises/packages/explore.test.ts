@@ -13,7 +13,7 @@ interface Bounds {
 }
 
 async function explore(bounds: Bounds, mutant?: string): Promise<Exploration> {
-  const hook = mutant === undefined ? [] : ['--import', join(import.meta.dirname, '../../simulation/mutate.ts')]
+  const hook = mutant === undefined ? [] : ['--import', import.meta.resolve('../../simulation/mutate.ts')]
   const options = Object.entries(bounds).flatMap(([name, value]) => [`--${name}`, String(value)])
   const args = [...hook, join(import.meta.dirname, '../../simulation/explore.ts'), ...options, '--json']
   const env = { ...process.env, CIPHERLOG_MUTANT: mutant }

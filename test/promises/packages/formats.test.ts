@@ -4,13 +4,13 @@
  */
 import { type Codec, decode, DecodeError, encode, toHex } from '@cipherlog/core'
 import fc from 'fast-check'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, describe, expect, it } from 'vitest'
 import { arbitraryOf, itemMutationOf, mutationOf } from '../../conformance/formats/arbitrary.ts'
 import { catalog, isCompound } from '../../conformance/formats/catalog.ts'
 import { samples } from '../../conformance/formats/samples.ts'
 import { twinDecode, twinEncode } from '../../conformance/formats/slow-twin.ts'
 
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Date.now() % 0x7fff_ffff)
 const numRuns = Number(process.env['CIPHERLOG_RUNS'] ?? 10)
 console.log(`formats: CIPHERLOG_SEED=${seed} CIPHERLOG_RUNS=${numRuns}`)
 

@@ -1,10 +1,9 @@
-/** Feeds the project's own parsers long and malformed input. A failure prints its seed, and `SEED` repeats it. */
+/** Feeds the project's own parsers long and malformed input. A failure prints its seed, and `CIPHERLOG_SEED` repeats it. */
 import { concatBytes } from '@cipherlog/core'
 import fc from 'fast-check'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { outcomeOf, parsers } from '../../support/parsers.ts'
-
-const seed = Number(process.env['SEED'] ?? Date.now() % 2 ** 31)
 
 /** Replaces some bytes by others, by a repeated part of the input, or cuts the input off. */
 const edit = fc.record({

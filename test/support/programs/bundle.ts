@@ -13,7 +13,12 @@ const folder = join(root, 'node_modules/.cache/programs')
 /** Packages that are optional, or have files or threads of their own. */
 const external = [/^(?:classic-level|node-seal|mcl-wasm|pino|snarkjs|@cipherlog\/prover)(?:\/|$)/, /\.node$/]
 
-export async function setup(): Promise<void> {
+/** The runner loads this module anew for each project of a run, and one build serves them all. */
+const run = globalThis as { commandsBundled?: Promise<void> }
+
+export const setup = (): Promise<void> => (run.commandsBundled ??= bundleCommands())
+
+async function bundleCommands(): Promise<void> {
   await rm(folder, { recursive: true, force: true })
   const bundle = await rolldown({
     input: {

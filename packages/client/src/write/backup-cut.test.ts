@@ -3,13 +3,12 @@ import { decode, errorCode } from '@cipherlog/core'
 import { commandBundle, signedCommandBundle } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Dial } from '../transport/connection.ts'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
-
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 let world: TestWorld
 let handles: Cipherlog[]

@@ -10,6 +10,7 @@ import { decode, errorCode, Semaphore } from '@cipherlog/core'
 import { applied, entryKinds, signedApplied, suites } from '@cipherlog/format'
 import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
+import { seed as firstSeed } from '@cipherlog/testkit/seed'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { endLocksBeforeReads } from '../fixtures/test-bank.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
@@ -17,8 +18,6 @@ import { testWorld } from '../fixtures/test-world.fixture.ts'
 import type { Kv } from '../values/kv.ts'
 import type { Done } from './done.ts'
 
-const givenSeed = process.env['CIPHERLOG_SEED']
-const firstSeed = Number(givenSeed ?? Math.floor(Math.random() * 2 ** 31))
 const seedCount = Number(process.env['CIPHERLOG_ORDER_SEEDS'] ?? 1)
 const seeds = Array.from({ length: seedCount }, (_, i) => firstSeed + i)
 

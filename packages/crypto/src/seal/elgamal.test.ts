@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { babyjubjub } from '@noble/curves/misc.js'
 import { bigintToBytes, errorCode, type Random, systemRandom } from '@cipherlog/core'
 import fc from 'fast-check'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import {
   addElgamal,
@@ -108,11 +109,10 @@ describe('openElgamal()', () => {
   })
 
   test('finds large and negative sums in ranges of all sizes', async () => {
-    const seed = Number(process.env['SEED'] ?? Date.now() % 1_000_000)
     const sums = fc.sample(fc.bigInt({ min: -(2n ** 37n), max: 2n ** 37n }), { seed, numRuns: 10 })
     for (const sum of sums) {
       const opened = openElgamal({ secretKey, ciphertext: encryptSum(sum), from: -(2n ** 37n), max: 2n ** 37n })
-      expect(await opened, `SEED=${seed}`).toBe(sum)
+      expect(await opened, `CIPHERLOG_SEED=${seed}`).toBe(sum)
     }
     const [from, sum] = [10n ** 15n, 10n ** 15n + 987_654_321_012n]
     expect(await openElgamal({ secretKey, ciphertext: encryptSum(sum), from, max: from + 2n ** 40n })).toBe(sum)

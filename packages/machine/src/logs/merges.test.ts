@@ -5,6 +5,7 @@ import { routingKeyOf, rangeContains, successorId, type KeyRange } from '@cipher
 import { Prng } from '@cipherlog/testkit'
 import { keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import {
   contentsOf,
@@ -33,8 +34,6 @@ import { withoutExpired } from '../state/retention.ts'
 import { stateKeys } from '../state/state-keys.ts'
 import { valueKeys } from './successors.ts'
 
-/** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
 const middle = routingKeyOf('orders', Uint8Array.of(0x80))
 

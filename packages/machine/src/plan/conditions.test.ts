@@ -2,6 +2,7 @@ import { encode } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type Condition } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
@@ -9,7 +10,6 @@ import { firstGroup, opening, split } from '../fixtures/groups.fixture.ts'
 import { deleteExpired, firstDifference, LedgerDriver, replayLeaves } from '../fixtures/ledger-driver.fixture.ts'
 
 const { applied, changed, repeated, atomic, command: notTaken } = verdicts
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 const keyOf = (name: string) => opaque(`key ${name}`, 33)
 const at = (leaf: number, command = 0, generation = 0): Condition => ({ position: { generation, leaf, command } })

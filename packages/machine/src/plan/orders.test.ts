@@ -4,6 +4,7 @@ import { routingKeyOf, rangeContains, successorId, type KeyRange } from '@cipher
 import { Prng } from '@cipherlog/testkit'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import {
   checkpointOf,
@@ -22,8 +23,6 @@ import { checkpointsProposal, orderProposal } from './order.ts'
 import { registryProposal } from './root-sync.ts'
 import { driveRandomly } from '../fixtures/random-log.fixture.ts'
 
-/** Fails with its name, so that `CIPHERLOG_SEED=<seed>` repeats the run. */
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 const refused = (code: string) => ({ outcome: 'refused', error: { code } })
 const middle = routingKeyOf('orders', Uint8Array.of(0x80))
 

@@ -1,6 +1,7 @@
 import { encode } from '@cipherlog/core'
 import { commandArguments, verdicts, type CommandArguments, type Expiry } from '@cipherlog/format'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
@@ -13,7 +14,6 @@ import {
 } from '../fixtures/ledger-driver.fixture.ts'
 
 const { applied, changed, command: notTaken } = verdicts
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 const keyOf = (name: string) => opaque(`key ${name}`, 33)
 const after = (ms: number): Expiry => ({ type: 'after', ms })

@@ -1,6 +1,7 @@
 import { suites, verdicts } from '@cipherlog/format'
 import { idempotencyKeyMs } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
+import { seed } from '@cipherlog/testkit/seed'
 import { describe, expect, test } from 'vitest'
 import { amount, keyed, keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
@@ -13,7 +14,6 @@ import {
 } from '../fixtures/ledger-driver.fixture.ts'
 
 const { applied, repeated, atomic, command: notTaken } = verdicts
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 const dayMs = 86_400_000
 
 async function started(rulesVersion = 3) {

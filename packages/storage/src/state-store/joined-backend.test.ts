@@ -2,6 +2,7 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { utf8, utf8ToString } from '@cipherlog/core'
+import { seed } from '@cipherlog/testkit/seed'
 import { expect, it } from 'vitest'
 import { seededRandom } from '../random.fixture.ts'
 import { createLevelStateStore, joinLevelStates } from './level-state-store.ts'
@@ -27,8 +28,6 @@ async function fill(store: StateStore, contents: Contents): Promise<void> {
   for (const [key, value] of contents) store.put(utf8(key), utf8(value))
   await store.persist(store.checkpoint())
 }
-
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 it(`a joined state matches a reference model while it is changed, copied and reopened (seed ${seed})`, async () => {
   const random = seededRandom(seed)

@@ -6,6 +6,7 @@ import { routingKeyOf } from '@cipherlog/registry'
 import { Prng } from '@cipherlog/testkit'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { byForm } from '@cipherlog/testkit/long-form'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import { Keyring } from '../../../../packages/client/src/keys/keyring.ts'
@@ -14,8 +15,6 @@ import { dialManyValues } from '../../../../packages/client/src/fixtures/many-va
 import { Operator } from '../../../../packages/client/src/operator/operator.ts'
 import { testGenesis, TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { everything } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
-
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 /** A log with three clients, each with a keyring of its own. The first one is the operator's. */
 async function world() {

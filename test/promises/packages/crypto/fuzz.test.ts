@@ -1,15 +1,14 @@
 import { execFile, spawnSync } from 'node:child_process'
-import { randomInt } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { seed } from '@cipherlog/testkit/seed'
 import { expect } from 'vitest'
 
 const run = promisify(execFile)
-const seed = process.env['CIPHERLOG_SEED'] ?? String(randomInt(2 ** 32))
 const keys = byForm(4, 2000)
 const hasTools = spawnSync('gcc', ['-E', '-'], { input: '#include <openssl/sha.h>' }).status === 0
 
@@ -33,7 +32,7 @@ testUnless(needs("gcc and OpenSSL's headers", hasTools && process.platform === '
       '-lcrypto',
     ])
     // The code under test allocates nothing, and the search for leaks fails in containers that forbid ptrace.
-    const { stdout } = await run(program, [seed, String(keys)], { env: { ASAN_OPTIONS: 'detect_leaks=0' } })
+    const { stdout } = await run(program, [String(seed), String(keys)], { env: { ASAN_OPTIONS: 'detect_leaks=0' } })
     const [accepted, refused] = stdout.match(/\d+/g)!.map(Number)
     expect(accepted! + refused!).toBe(64 * keys)
     expect(refused).toBeGreaterThan(16 * keys)

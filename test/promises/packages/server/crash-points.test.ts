@@ -11,6 +11,7 @@ import { errorCode } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
 import { Prng } from '@cipherlog/testkit'
 import { byForm } from '@cipherlog/testkit/long-form'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterAll, describe, expect, it } from 'vitest'
 import { TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import {
@@ -34,7 +35,6 @@ import {
 const bundles = Number(process.env['CIPHERLOG_CRASH_BUNDLES'] ?? 4)
 /** One of so many operations is tested. The seed decides which ones. */
 const stride = Number(process.env['CIPHERLOG_CRASH_STRIDE'] ?? byForm(7, 1))
-const seed = Number(process.env['CIPHERLOG_SEED'] ?? Math.floor(Math.random() * 2 ** 32))
 
 const unsyncedKinds: readonly Unsynced[] = ['lost', 'kept', 'torn']
 /** Batches as soon as somebody waits for one; segments of the log that end after a few records. */

@@ -1,5 +1,6 @@
 /** Compares the walks with baby steps. */
 import fc from 'fast-check'
+import { seed } from '@cipherlog/testkit/seed'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { findByBabySteps } from '../find-sum.ts'
 import { timesG } from '../montgomery-form.ts'
@@ -17,9 +18,8 @@ const find = (sum: bigint, range: SumRange) =>
 
 describe('SumWalks', patient, () => {
   test('finds the same sums as the baby-step search, in a range that both can cover', async () => {
-    const seed = Number(process.env['SEED'] ?? Date.now() % 1_000_000)
     const range = { from: -(2n ** 37n), max: 2n ** 37n }
     const [sum = 0n] = fc.sample(fc.bigInt({ min: range.from, max: range.max }), { seed, numRuns: 1 })
-    expect(await find(sum, range), `SEED=${seed}`).toBe(await findByBabySteps(timesG(sum), range))
+    expect(await find(sum, range), `CIPHERLOG_SEED=${seed}`).toBe(await findByBabySteps(timesG(sum), range))
   })
 })

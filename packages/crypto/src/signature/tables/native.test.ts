@@ -1,10 +1,11 @@
-import { createHash, randomInt } from 'node:crypto'
+import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { concatBytes, toHex } from '@cipherlog/core'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import { ed25519 } from '@noble/curves/ed25519.js'
 import { bytesToNumberLE, numberToBytesLE } from '@noble/curves/utils.js'
+import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, expect, test, vi } from 'vitest'
 import { verifierFor } from '../ed25519-node.ts'
 import { publicKeyOf, sign, useTables, verify } from '../signature.ts'
@@ -18,7 +19,6 @@ const p = Point.Fp.ORDER
 const order8 = Point.fromHex('26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05')
 const torsion = Array.from({ length: 8 }, (_, i) => order8.multiplyUnsafe(BigInt(i)))
 
-const seed = process.env['CIPHERLOG_SEED'] ?? String(randomInt(2 ** 32))
 let draws = 0
 const draw = (length: number): Uint8Array =>
   new Uint8Array(createHash('shake256', { outputLength: length }).update(`${seed} ${draws++}`).digest())

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { needs, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { nodeFiles } from '../layout.ts'
 import { forgetEnded, removePidFile, runningPid, stopRunning } from './pid-file.ts'
@@ -91,17 +92,20 @@ test('a pid file is removed only if it still names the same process', async () =
   expect(await readdir(node.directory)).toEqual([])
 })
 
-test('`down` stops a node on a machine without ps', async ({ onTestFinished }) => {
-  const node = nodeFiles(directory, 6)
-  await mkdir(node.directory, { recursive: true })
-  const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
-  const ended = new Promise((resolve) => child.once('exit', (_code, signal) => resolve(signal)))
-  onTestFinished(() => void child.kill('SIGKILL'))
-  onTestFinished(() => void vi.unstubAllEnvs())
-  await writeFile(node.pidFile, `${child.pid}\n`)
-  vi.stubEnv('PATH', node.directory)
-  expect([await stopRunning(node), await ended, await runningPid(node)]).toEqual([true, 'SIGTERM', undefined])
-})
+testUnless(needs('Linux', process.platform === 'linux'))(
+  '`down` stops a node on a machine without ps',
+  async ({ onTestFinished }) => {
+    const node = nodeFiles(directory, 6)
+    await mkdir(node.directory, { recursive: true })
+    const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
+    const ended = new Promise((resolve) => child.once('exit', (_code, signal) => resolve(signal)))
+    onTestFinished(() => void child.kill('SIGKILL'))
+    onTestFinished(() => void vi.unstubAllEnvs())
+    await writeFile(node.pidFile, `${child.pid}\n`)
+    vi.stubEnv('PATH', node.directory)
+    expect([await stopRunning(node), await ended, await runningPid(node)]).toEqual([true, 'SIGTERM', undefined])
+  },
+)
 
 test('a node is found in any locale and through any path to its folder, and no other node is', async ({
   onTestFinished,
