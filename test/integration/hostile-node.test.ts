@@ -66,7 +66,7 @@ test('a checkpoint older than the client has seen is rejected', async () => {
   const error = await errorOf(() => world.connect({ ...brief, dial, memory }))
   expect(error.code).toMatch(/^ERR_(POLICY_ROLLED_BACK|KEY_UNPROVEN|REPLICA_BEHIND|UNAVAILABLE)$/)
   // A client that remembers nothing cannot know; that is why clients keep a memory.
-  await (await world.connect({ ...brief, dial, memory: inMemory() })).close()
+  await (await world.connect({ dial, memory: inMemory() })).close()
 })
 
 test("cosignatures older than the client's limit are rejected", async () => {

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { ConnectionEvent } from './connection-events.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 let world: TestWorld
 let log: Cipherlog
@@ -10,7 +11,8 @@ let events: ConnectionEvent[]
 beforeEach(async () => {
   world = await testWorld()
   events = []
-  log = await world.connect({ onConnection: (event) => events.push(event), readMsMax: 200 })
+  const clock = waitingClock(world.testLog.clock)
+  log = await world.connect({ onConnection: (event) => events.push(event), readMsMax: 200, clock })
 })
 afterEach(() => log.close())
 

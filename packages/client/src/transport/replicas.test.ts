@@ -12,11 +12,15 @@ import {
 import type { Connection } from './connection.ts'
 import { Replicas } from './replicas.ts'
 import { JumpingClock, TestLog } from '../fixtures/test-log.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 const testLog = await TestLog.create()
 const [first, second, third] = testLog.endpoints as [string, string, string]
-const replicasOf = (endpoints: readonly string[] = testLog.endpoints, readMsMax = 300, clock = systemClock) =>
-  new Replicas({ endpoints, dial: testLog.dial, clock, random: systemRandom, readMsMax })
+const replicasOf = (
+  endpoints: readonly string[] = testLog.endpoints,
+  readMsMax = 300,
+  clock = waitingClock(systemClock),
+) => new Replicas({ endpoints, dial: testLog.dial, clock, random: systemRandom, readMsMax })
 
 /** Runs a read that fails with the next error at each endpoint. Returns the endpoints that were asked. */
 async function ask(replicas: Replicas, errors: readonly unknown[]): Promise<string[]> {

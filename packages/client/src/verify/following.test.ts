@@ -3,6 +3,7 @@ import { routingKeyOf } from '@cipherlog/registry'
 import { beforeEach, expect, test } from 'vitest'
 import { testGenesis, type TestLog } from '../fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 import { groupsSynced, type FollowingGroup } from './following.ts'
 
 let world: TestWorld
@@ -13,9 +14,8 @@ beforeEach(async () => {
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 const idOf = ({ ledger }: TestLog): string => toHex(ledger.group)
 
-/** Revokes a client. @returns what was said of each group. */
-async function revoke(): Promise<FollowingGroup[]> {
-  const groups: FollowingGroup[] = []
+/** Revokes a client. @returns `groups`, to which it adds what is said of each group. */
+async function revoke(groups: FollowingGroup[] = []): Promise<FollowingGroup[]> {
   const onGroup = (group: FollowingGroup): void => void groups.push(group)
   const event = await world.operator.revokeClient(world.identity.client, 'left', { onGroup })
   expect(event.openGroups).toBeUndefined()
@@ -28,10 +28,12 @@ test('a revocation completes when all groups have synced it, and reports each gr
   await testLog.groups[0]!.split(routingKeyOf('orders'))
   await testLog.groups[0]!.record()
   const [, lower, upper] = testLog.groups
-  const revoking = revoke()
-  await pause(100)
+  const told: FollowingGroup[] = []
+  const { number } = testLog.ledger.registry.head
+  const revoking = revoke(told)
+  await expect.poll(() => testLog.ledger.registry.head.number).toBe(number + 1)
   await upper!.follow()
-  await pause(300)
+  await expect.poll(() => told).toHaveLength(1)
   await lower!.follow()
   expect(await revoking).toEqual([
     { group: idOf(upper!), follows: true },
@@ -47,7 +49,7 @@ test('a group that does not sync in time is reported last', async () => {
   const [, lower, upper] = testLog.groups
   const event = await operator.revokeClient(identity.client, 'left', { published: false })
   await upper!.follow()
-  const log = await world.connect()
+  const log = await world.connect({ clock: waitingClock(testLog.clock) })
   const told: FollowingGroup[] = []
   for await (const group of groupsSynced(log, event, { timeoutMs: 400 })) told.push(group)
   await log.close()

@@ -6,6 +6,7 @@ import { Keyring } from '../keys/keyring.ts'
 import { inMemory } from './trusted-state.ts'
 import { testGenesis, TestClock, TestLog } from '../fixtures/test-log.fixture.ts'
 import { everything, testWorld } from '../fixtures/test-world.fixture.ts'
+import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
 
 describe('connecting', () => {
   test('a cluster other than the pinned one is refused', async () => {
@@ -83,7 +84,7 @@ describe('connecting', () => {
     await log.connect()
     log.clock.time += 120_000
     staleAnswers = 7
-    await expect(log.connect()).resolves.toBeDefined()
+    await expect(log.connect({ clock: waitingClock(log.clock) })).resolves.toBeDefined()
     expect(staleAnswers).toBeLessThan(0)
   })
 

@@ -3,7 +3,7 @@ import { connect, type ClientHttp2Session, type OutgoingHttpHeaders } from 'node
 import { text } from 'node:stream/consumers'
 import { connect as connectTls } from 'node:tls'
 import { createClient } from '@connectrpc/connect'
-import { createGrpcTransport } from '@connectrpc/connect-node'
+import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node'
 import { CipherlogService, replicaHeader } from '@cipherlog/api'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -59,11 +59,10 @@ test('forwarded watches leave room for calls, and a closed watch frees its place
   await eventually(async () => expect((await ask(path))[0]).toBe(415))
 })
 
-test('a forwarded gRPC call keeps its trailers', async () => {
-  const client = createClient(
-    CipherlogService,
-    createGrpcTransport({ baseUrl, nodeOptions: { rejectUnauthorized: false }, idleConnectionTimeoutMs: 100 }),
-  )
+test('a forwarded gRPC call keeps its trailers', async ({ onTestFinished }) => {
+  const sessionManager = new Http2SessionManager(baseUrl, {}, { rejectUnauthorized: false })
+  onTestFinished(() => sessionManager.abort())
+  const client = createClient(CipherlogService, createGrpcTransport({ baseUrl, sessionManager }))
   const headers = { [replicaHeader]: target.id }
   expect((await client.status({}, { headers })).peerId).toBe(target.id)
   await expect(client.getLeaf({ leaf: 999n }, { headers })).rejects.toThrow('no leaf 999')
