@@ -2,10 +2,11 @@
 import { decode } from '@cipherlog/core'
 import { leafKinds, leafRecord, verdicts, type LeafRecord } from '@cipherlog/format'
 import type { RescuedLog } from '@cipherlog/format/rescue'
-import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { tileWidthMax, type TilePath } from '@cipherlog/merkle/verify'
 import type { TrustedTree } from './checkpoints.ts'
 import type { SeeLeaf } from './groups/transaction-check.ts'
 import { checkLeaf, kindOf, type Tally } from './leaf-check.ts'
+import { pathAt } from './listing/tile-runs.ts'
 import type { PolicyChainCheck } from './policy-chain-check.ts'
 import type { FoundQuarantine } from './replay-leaf.ts'
 import type { ReplayStore } from './store/replay-store.ts'
@@ -111,14 +112,19 @@ function isQuarantined(record: LeafRecord | undefined): boolean {
 
 /** Reports files of tiles that begin after the checkpoint. */
 function findBeyond(reader: TrailReader, size: number): void {
-  for (const [path, { widths }] of reader.tiles()) {
-    const tile = parseTilePath(path)
-    const span = tile.kind === 'hashes' ? tileWidthMax ** tile.level : 1
-    // A hash of an upper level exists only once all leaves below it exist.
-    if (tile.index * tileWidthMax < Math.floor(size / span)) continue
-    for (const width of widths) {
-      const file = width === tileWidthMax ? path : `${path}.p/${width}`
-      reader.remarks.finding('beyond the checkpoint', file, 'The file holds leaves that no checkpoint covers yet.')
-    }
+  const report = (file: string, others = 0): void => {
+    const subject = others === 0 ? 'The file holds' : `The file and the ${others} after it hold`
+    reader.remarks.finding('beyond the checkpoint', file, `${subject} leaves that no checkpoint covers yet.`)
+  }
+  // A hash of an upper level exists only once all leaves below it exist.
+  const firstBeyond = (tile: TilePath): number =>
+    Math.ceil(Math.floor(size / tileWidthMax ** (tile.kind === 'hashes' ? tile.level : 0)) / tileWidthMax)
+  for (const { tile, end } of reader.runs()) {
+    const first = Math.max(tile.index, firstBeyond(tile))
+    if (first < end) report(pathAt(tile, first), end - first - 1)
+  }
+  for (const [path, { tile, widths }] of reader.tiles()) {
+    if (tile.index < firstBeyond(tile)) continue
+    for (const width of widths) report(width === tileWidthMax ? path : `${path}.p/${width}`)
   }
 }

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
 import { utf8 } from '@cipherlog/core'
+import { tilePath } from '@cipherlog/merkle/verify'
 import { trailDirectory } from './node.ts'
 
 const root = await mkdtemp(join(tmpdir(), 'cipherlog-audit-'))
@@ -31,6 +32,22 @@ describe('trailDirectory()', () => {
     expect(bytes).toEqual(utf8('note'))
     expect(bytes.constructor).toBe(Uint8Array)
     expect(await trailDirectory(directory).read('checkpoint', 6, 0)).toHaveLength(0)
+  })
+
+  test('names full tiles by runs if it is asked to, across folders and around a gap', async () => {
+    await mkdir(join(directory, 'tile/0/x001'))
+    for (let index = 1; index < 1010; index++)
+      if (index !== 500) await writeFile(join(directory, tilePath(0, index)), 'x')
+    const files = await trailDirectory(directory).list({ runs: true })
+    expect(files.map(({ path, bytes, run }) => `${path} ${bytes ?? `and ${run!.count - 1} more`}`).toSorted()).toEqual([
+      'checkpoint 6',
+      'tile/0/000 and 499 more',
+      'tile/0/501 and 506 more',
+      'tile/0/x001/008 1',
+      'tile/0/x001/009 1',
+    ])
+    expect(await files.at(-1)!.run!.sizeOf('tile/0/000')).toBe(8192)
+    expect(await listed()).toHaveLength(1010)
   })
 
   test('still has the listed checkpoint and partial tile after a running node has replaced them', async () => {

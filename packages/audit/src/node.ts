@@ -3,12 +3,15 @@ import { constants, type Dirent, type Stats } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, sleep, systemClock } from '@cipherlog/core'
+import { TileRuns } from './listing/tile-runs.ts'
 import { packTableBytes, tableUpTo } from './packs.ts'
 import { awaitPendingLeaves } from './running-node/pending-leaves.ts'
 import { sourceError, type TrailFile, type TrailSource } from './trail-source.ts'
 
-/** Largest number of files that are listed. A trail of 100 million leaves has fewer. */
-const filesMax = 2_000_000
+/** The limit for files that are neither full tiles nor packs, of which a node's trail has only a few. */
+const otherFilesMax = 2_000_000
+/** A running node writes only to the newest files of a row, so their sizes are fixed by the listing. */
+const growingFilesMax = 2
 
 /**
  * Links are not followed, and a pipe or device in the place of a file does not block the audit. Windows has neither
@@ -43,7 +46,7 @@ export function trailDirectory(directory: string): TrailSource {
   let held = new Map<string, Uint8Array>()
   const packBytes = new Map<string, number>()
   return {
-    async list() {
+    async list({ runs = false } = {}) {
       await awaitPendingLeaves(directory)
       for (let listings = 1; ; listings++) {
         held = new Map()
@@ -65,12 +68,13 @@ export function trailDirectory(directory: string): TrailSource {
           if (bytes === undefined) continue
           isWhole &&= (await hold(path, bytes)) && bytes === (await sizeOf(join(directory, path)))
         }
-        const files = await folder.list(async ({ path, bytes }) => {
-          if (isPack(path) && bytes !== undefined) packBytes.set(path, bytes)
+        const { others, full } = await folder.list(async ({ path, bytes }) => {
           if (path.endsWith('.p') || isPartialTile(path)) isWhole = (await hold(path, bytes)) && isWhole
         })
         if (!isWhole && listings < listingsMax) continue
-        return files.map(({ path, bytes }) => ({ path, bytes: held.get(path)?.length ?? bytes }))
+        const tiles = await full.listing(runs ? growingFilesMax : Infinity)
+        for (const { path, bytes } of tiles) if (isPack(path) && bytes !== undefined) packBytes.set(path, bytes)
+        return [...others.map(({ path, bytes }) => ({ path, bytes: held.get(path)?.length ?? bytes })), ...tiles]
       }
     },
     async read(path, start, length) {
@@ -84,29 +88,35 @@ export function trailDirectory(directory: string): TrailSource {
 
 function filesIn(directory: string) {
   const locate = (path: string): string => join(directory, ...path.split('/'))
+  const sizeIn = (path: string): Promise<number | undefined> => sizeOnceWritten(path, locate(path))
   return {
-    async list(onFile: (file: TrailFile) => Promise<void>): Promise<TrailFile[]> {
-      const files: TrailFile[] = []
+    /** @param onOther - gets each file that is neither a full tile nor a pack, as soon as it is found. */
+    async list(onOther: (file: TrailFile) => Promise<void>): Promise<{ others: TrailFile[]; full: TileRuns }> {
+      const others: TrailFile[] = []
+      const full = new TileRuns()
       const pending = ['']
       for (let folder = pending.pop(); folder !== undefined; folder = pending.pop()) {
         const names = await namesIn(locate(folder), folder)
         if (names === undefined) {
-          files.push({ path: folder, bytes: undefined })
-          await onFile(files.at(-1)!)
+          others.push({ path: folder, bytes: undefined })
+          await onOther(others.at(-1)!)
           continue
         }
         for (const entry of names) {
           const path = folder === '' ? entry.name : `${folder}/${entry.name}`
           if (entry.isDirectory()) pending.push(path)
-          else {
-            files.push({ path, bytes: entry.isFile() ? await sizeOnceWritten(path, locate(path)) : undefined })
-            await onFile(files.at(-1)!)
+          else if (!entry.isFile() || !full.add(path, 1, sizeIn)) {
+            others.push({ path, bytes: entry.isFile() ? await sizeIn(path) : undefined })
+            await onOther(others.at(-1)!)
           }
-          if (files.length > filesMax)
-            throw sourceError(directory, `holds more than ${filesMax} files, so it is not a trail`)
+          if (others.length > otherFilesMax)
+            throw sourceError(
+              directory,
+              `holds more than ${otherFilesMax} files besides full tiles and packs, so it is not a trail`,
+            )
         }
       }
-      return files
+      return { others, full }
     },
     async read(path: string, start: number, length: number): Promise<Uint8Array> {
       try {
@@ -131,10 +141,10 @@ function filesIn(directory: string) {
   }
 }
 
-/** Names in a folder; undefined if a folder below the trail's root cannot be listed. */
+/** Names in a folder, in the order that keeps tiles in runs; undefined if a folder below the trail's root cannot be listed. */
 async function namesIn(location: string, folder: string): Promise<Dirent[] | undefined> {
   try {
-    return await readdir(location, { withFileTypes: true })
+    return (await readdir(location, { withFileTypes: true })).sort((a, b) => (a.name < b.name ? -1 : 1))
   } catch (error) {
     // Without its root there is no trail. Any other folder that cannot be listed is reported.
     if (folder === '') throw unreadable(location, error)

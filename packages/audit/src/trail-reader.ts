@@ -2,12 +2,15 @@
  * A listed trail: its files, their tiles and sizes. Reads the files within bounds. An unreadable file is reported once
  * and then counts as absent.
  */
-import { CipherlogError, DecodeError } from '@cipherlog/core'
-import { parseTilePath, type TilePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { BoundedCache, CipherlogError } from '@cipherlog/core'
+import { type TilePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { tileOf, TileRuns, type Run } from './listing/tile-runs.ts'
 import type { Remarks } from './report.ts'
 import { sourceError, type TrailSource } from './trail-source.ts'
 
 const topFiles: ReadonlySet<string> = new Set(['checkpoint', 'policy-chain', 'checkpoint.witnessed'])
+/** A file is read soon after its size was asked, and only a few tiles are open at a time. */
+const recentSizesMax = 1024
 
 export class TrailReader {
   readonly remarks: Remarks
@@ -18,6 +21,9 @@ export class TrailReader {
   readonly #bytes = new Map<string, number | undefined>()
   /** Files of tiles and packs, by the path of the full one. */
   readonly #tiles = new Map<string, { readonly tile: TilePath; readonly widths: number[] }>()
+  /** The files that have no entry of their own in the listing. */
+  readonly #runs = new TileRuns()
+  readonly #recentSizes = new BoundedCache<string, { readonly bytes: number | undefined }>(recentSizesMax)
 
   private constructor(source: TrailSource, remarks: Remarks, headsOnly: boolean) {
     this.headsOnly = headsOnly
@@ -30,7 +36,9 @@ export class TrailReader {
    */
   static async open(source: TrailSource, remarks: Remarks, headsOnly = false): Promise<TrailReader> {
     const reader = new TrailReader(source, remarks, headsOnly)
-    for (const { path, bytes } of await source.list()) reader.#note(path, bytes)
+    for (const { path, bytes, run } of await source.list({ runs: true })) {
+      if (run === undefined || !reader.#runs.add(path, run.count, run.sizeOf)) reader.#note(path, bytes)
+    }
     for (const { widths } of reader.#tiles.values()) widths.sort((a, b) => a - b)
     return reader
   }
@@ -54,24 +62,37 @@ export class TrailReader {
     this.#tiles.set(full, known)
   }
 
-  /** Tiles and packs with at least one file, each with the path of the full one. */
+  /** Tiles and packs with at least one file that is listed by itself, each with the path of the full one. */
   tiles(): Iterable<[string, { readonly tile: TilePath; readonly widths: readonly number[] }]> {
     return this.#tiles
   }
 
+  /** The other full tiles and packs. */
+  runs(): readonly Readonly<Run>[] {
+    return this.#runs.all()
+  }
+
   /** Widths of the files that hold this tile or a prefix of it, narrowest first. */
   widthsOf(fullPath: string): readonly number[] {
-    return this.#tiles.get(fullPath)?.widths ?? []
+    const widths = this.#tiles.get(fullPath)?.widths ?? []
+    return this.#bytes.has(fullPath) || this.#runs.find(fullPath) === undefined ? widths : [...widths, tileWidthMax]
   }
 
   /** Size of a file; undefined if it is missing. */
   async sizeOf(path: string): Promise<number | undefined> {
     const known = this.#bytes.get(path)
-    if (known !== undefined || !this.#bytes.has(path)) return known
+    if (known !== undefined) return known
+    if (!this.#bytes.has(path)) return this.#sizeInRun(path)
     const bytes = await this.#source.sizeOf!(path)
     if (bytes === undefined) this.#forget(path)
     else this.#bytes.set(path, bytes)
     return bytes
+  }
+
+  async #sizeInRun(path: string): Promise<number | undefined> {
+    const size = this.#recentSizes.get(path) ?? { bytes: await this.#runs.find(path)?.sizeOf(path) }
+    this.#recentSizes.set(path, size)
+    return size.bytes
   }
 
   #forget(path: string): void {
@@ -82,9 +103,13 @@ export class TrailReader {
     if (widths?.length === 0) this.#tiles.delete(full)
   }
 
-  /** A whole file of known size, of at most `bytesMax` bytes. Undefined, with a problem, if it is larger or cannot be read. */
+  /** A whole file that is listed, of at most `bytesMax` bytes. Undefined, with a problem, if it is larger or cannot be read. */
   async whole(path: string, bytesMax: number): Promise<Uint8Array | undefined> {
-    const bytes = this.#bytes.get(path)!
+    const bytes = await this.sizeOf(path)
+    if (bytes === undefined) {
+      this.remarks.problem('ERR_AUDIT_MISSING', path, 'The file is no longer there; copy it again.')
+      return undefined
+    }
     if (bytes > bytesMax) {
       this.remarks.problem('ERR_AUDIT_LIMIT', path, `The file has ${bytes} bytes, above the limit of ${bytesMax}.`)
       return undefined
@@ -103,14 +128,5 @@ export class TrailReader {
       this.remarks.problem(error.code, path, error.message)
       return undefined
     }
-  }
-}
-
-function tileOf(path: string): TilePath | undefined {
-  try {
-    return parseTilePath(path)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
   }
 }

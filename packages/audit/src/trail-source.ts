@@ -15,13 +15,22 @@ export interface TrailFile {
    * From a source with `sizeOf`, undefined means that `sizeOf` is asked.
    */
   readonly bytes: number | undefined
+  /**
+   * Only in a listing with `runs`: this entry stands for `count` full tiles or packs with consecutive numbers, of which `path` is
+   * the first. `sizeOf` gives the size of one of them, or undefined if it is missing.
+   */
+  readonly run?: { readonly count: number; readonly sizeOf: (path: string) => Promise<number | undefined> }
 }
 
 export interface TrailSource {
-  /** All files, in any order. @throws {@link CipherlogError} `ERR_AUDIT_SOURCE` if there is nothing to audit. */
-  list(): Promise<readonly TrailFile[]>
   /**
-   * For sources that know names before sizes, such as a web server. Asked once for a file, before it is read. Undefined: the
+   * All files, in any order. With `runs`, the source may name many files by one entry, so that the list stays short for a trail of
+   * any length. A file's own entry takes precedence over a run.
+   * @throws {@link CipherlogError} `ERR_AUDIT_SOURCE` if there is nothing to audit.
+   */
+  list(options?: { readonly runs?: boolean }): Promise<readonly TrailFile[]>
+  /**
+   * For sources that know names before sizes, such as a web server. Asked for a file before it is read. Undefined: the
    * file is missing.
    */
   sizeOf?(path: string): Promise<number | undefined>

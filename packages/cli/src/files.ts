@@ -1,7 +1,7 @@
 /** Reads and writes files that the user names. Errors contain the path. */
 import { fsync, type ReadStream } from 'node:fs'
-import { access, constants, open, readFile, stat, writeFile } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { access, constants, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
@@ -17,6 +17,17 @@ export async function readBytes(path: string, bytesMax = Infinity): Promise<Uint
   } catch (cause) {
     if (cause instanceof CipherlogError) throw cause
     throw cannotBe('read', path, cause)
+  }
+}
+
+/**
+ * The files and links below a folder, by their relative paths with `/`. It reads one folder at a time, because the paths of a long
+ * trail do not fit into memory.
+ */
+export async function* filesBelow(folder: string): AsyncGenerator<string> {
+  for (const entry of await readdir(folder, { withFileTypes: true })) {
+    if (!entry.isDirectory()) yield entry.name
+    else for await (const path of filesBelow(join(folder, entry.name))) yield `${entry.name}/${path}`
   }
 }
 

@@ -6,7 +6,7 @@
  *
  * An unreachable server does not make the trail invalid. The audit waits for it.
  */
-import { CipherlogError, utf8, utf8ToString } from '@cipherlog/core'
+import { BoundedCache, CipherlogError, utf8, utf8ToString } from '@cipherlog/core'
 import {
   bodyPath,
   bundlePath,
@@ -17,6 +17,7 @@ import {
   tilePath,
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
+import { pathAt } from '../listing/tile-runs.ts'
 import type { TrailFile, TrailSource } from '../trail-source.ts'
 import { AnswerTooLong, boundedAnswer } from './bounded-answer.ts'
 
@@ -28,7 +29,9 @@ const fileBytesMax = 1_073_741_824
 const heldBytesMax = 134_217_728
 /** Tiles that are fetched before the audit asks for them. */
 const tilesAhead = 2
-/** Above this number the list of files alone would fill the memory of a browser. */
+/** The number of missing files that are remembered, so that they are not requested again. */
+const missingMax = 1024
+/** A browser keeps the state of its replay in memory. */
 const browserLeavesMax = 16_777_216
 const waitMsMax = 10_000
 
@@ -69,7 +72,7 @@ class HttpTrail implements TrailSource {
   readonly #options: HttpTrailOptions
   readonly #mirrored: MirroredNotes | undefined
   #files: Promise<readonly TrailFile[]> | undefined
-  #listed: ReadonlySet<string> = new Set()
+  #tiles = 0
   /** Files that may change or vanish while the log grows, as they were first fetched. */
   readonly #kept = new Map<string, Piece>()
   #growing: readonly string[] = []
@@ -78,7 +81,7 @@ class HttpTrail implements TrailSource {
   #heldBytes = 0
   /** Bodies are fetched ahead only for an audit that reads them. */
   #readsBodies = false
-  readonly #missing = new Set<string>()
+  readonly #missing = new BoundedCache<string, true>(missingMax)
   readonly #underWay = new Map<string, Promise<Piece | undefined>>()
 
   constructor(url: string, options: HttpTrailOptions, mirrored: MirroredNotes | undefined) {
@@ -88,8 +91,10 @@ class HttpTrail implements TrailSource {
   }
 
   /** Always returns the same snapshot. */
-  list(): Promise<readonly TrailFile[]> {
-    return (this.#files ??= this.#list())
+  async list({ runs = false } = {}): Promise<readonly TrailFile[]> {
+    const files = await (this.#files ??= this.#list())
+    if (runs) return files
+    return files.flatMap((file) => (file.run ? pathsOfRun(file.path, file.run.count).map(unsized) : [file]))
   }
 
   async #list(): Promise<readonly TrailFile[]> {
@@ -108,13 +113,18 @@ class HttpTrail implements TrailSource {
       throw sourceError(`${this.#url} has no file named "checkpoint". Enter the address of the folder that contains it`)
     }
     const size = sizeOfNote(note, this.#options)
-    const paths = pathsOfTree(size).filter((path) => mirrored === undefined || !isBody(path))
+    const { runs, edge } = filesOfTree(size)
+    const isServed = (path: string): boolean => mirrored === undefined || !isBody(path)
     const last = Math.floor(size / tileWidthMax)
-    this.#growing = [bundlePath(last), bodyPath(last), ...paths.filter((path) => path.includes('.p/'))]
-    this.#listed = new Set(paths)
+    this.#growing = [bundlePath(last), bodyPath(last), ...edge.filter((path) => path.includes('.p/'))]
+    this.#tiles = Math.ceil(size / tileWidthMax)
+    const sizeOf = (path: string): Promise<number | undefined> => this.sizeOf(path)
     return [
       ...[...this.#kept].map(([path, { fileBytes }]) => ({ path, bytes: fileBytes })),
-      ...paths.map((path) => ({ path, bytes: undefined })),
+      ...runs
+        .filter(({ path }) => isServed(path))
+        .map(({ path, count }) => ({ ...unsized(path), run: { count, sizeOf } })),
+      ...edge.filter(isServed).map(unsized),
     ]
   }
 
@@ -142,23 +152,23 @@ class HttpTrail implements TrailSource {
       this.#held.set(path, held)
       return held
     }
-    if (this.#missing.has(path)) return undefined
+    if (this.#missing.get(path)) return undefined
     this.#readsBodies ||= isBody(path)
     const coming = this.#start(path)
-    for (const next of pathsAhead(path)) if (this.#isWanted(next)) void this.#start(next)
+    for (const next of pathsAhead(path, this.#tiles)) if (this.#isWanted(next)) void this.#start(next)
     return coming
   }
 
   #isWanted(path: string): boolean {
     if (isBody(path) && !this.#readsBodies) return false
-    return this.#listed.has(path) && ![this.#held, this.#kept, this.#missing].some((known) => known.has(path))
+    return !this.#held.has(path) && !this.#kept.has(path) && !this.#missing.get(path)
   }
 
   #start(path: string): Promise<Piece | undefined> {
     let coming = this.#underWay.get(path)
     if (coming === undefined) {
       coming = this.#fetchPiece(path).then((piece) => {
-        if (piece === undefined) this.#missing.add(path)
+        if (piece === undefined) this.#missing.set(path, true)
         else this.#hold(path, piece)
         return piece
       })
@@ -245,32 +255,47 @@ function sizeOfNote(note: Uint8Array, { leavesMax = browserLeavesMax }: HttpTrai
   )
 }
 
-/** Names of the files that a tree of this size can have. A tile that is not full may have become full meanwhile. */
+/** Names of the files that a tree of this size can have. */
 export function pathsOfTree(size: number): string[] {
-  const paths: string[] = []
-  for (let level = 0, count = size; count > 0; level++, count = Math.floor(count / tileWidthMax)) {
-    for (let index = 0; index * tileWidthMax < count; index++) {
-      const width = Math.min(tileWidthMax, count - index * tileWidthMax)
-      const widths = width === tileWidthMax ? [width] : [width, tileWidthMax]
-      paths.push(...widths.map((each) => tilePath(level, index, each)))
-      if (level === 0) paths.push(...widths.map((each) => entriesPath(index, each)), bundlePath(index), bodyPath(index))
-    }
-  }
-  return paths
+  const { runs, edge } = filesOfTree(size)
+  return [...runs.flatMap(({ path, count }) => pathsOfRun(path, count)), ...edge]
 }
 
+/** The full files of each row, and the files of the tiles that are not full. Those may have become full meanwhile. */
+function filesOfTree(size: number): { runs: { path: string; count: number }[]; edge: string[] } {
+  const runs: { path: string; count: number }[] = []
+  const edge: string[] = []
+  for (let level = 0, items = size; items > 0; level++, items = Math.floor(items / tileWidthMax)) {
+    const [count, width] = [Math.floor(items / tileWidthMax), items % tileWidthMax]
+    const tilesAt = (index: number, each?: number): string[] => [
+      tilePath(level, index, each),
+      ...(level === 0 ? [entriesPath(index, each)] : []),
+    ]
+    const fullAt = (index: number): string[] => [
+      ...tilesAt(index),
+      ...(level === 0 ? [bundlePath(index), bodyPath(index)] : []),
+    ]
+    if (count > 0) runs.push(...fullAt(0).map((path) => ({ path, count })))
+    if (width > 0) edge.push(...tilesAt(count, width), ...fullAt(count))
+  }
+  return { runs, edge }
+}
+
+function pathsOfRun(first: string, count: number): string[] {
+  const tile = parseTilePath(first)
+  return Array.from({ length: count }, (_, i) => pathAt(tile, tile.index + i))
+}
+
+const unsized = (path: string): TrailFile => ({ path, bytes: undefined })
 const isBody = (path: string): boolean => path.startsWith('tile/body/')
 
-/** Files that the audit needs soon after this one. */
-function pathsAhead(path: string): string[] {
+/** Files that the audit needs soon after this one, in a trail of that many tiles. */
+function pathsAhead(path: string, tiles: number): string[] {
   const tile = path.startsWith('tile/') ? parseTilePath(path) : undefined
   if (tile?.kind !== 'entries') return []
-  return Array.from({ length: tilesAhead }, (_, i) => tile.index + i + 1).flatMap((index) => [
-    entriesPath(index),
-    tilePath(0, index),
-    bundlePath(index),
-    bodyPath(index),
-  ])
+  return Array.from({ length: Math.min(tilesAhead, tiles - tile.index - 1) }, (_, i) => tile.index + i + 1).flatMap(
+    (index) => [entriesPath(index), tilePath(0, index), bundlePath(index), bodyPath(index)],
+  )
 }
 
 function sourceError(what: string): CipherlogError {

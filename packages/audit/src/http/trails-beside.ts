@@ -101,7 +101,7 @@ async function trailAt(
   for (const url of new Set(urls)) {
     if ((await fetched(`${url}${path}checkpoint`, options)) === undefined) continue
     const source = httpTrail(`${url}${path}`, options)
-    await source.list()
+    await source.list({ runs: true })
     return source
   }
   return undefined

@@ -49,7 +49,6 @@ export class TrailCopy {
   /** No leaf from this one on is replayed. */
   limit: number
   readonly #reader: TrailReader
-  readonly #tiles: readonly number[]
   #open:
     | { readonly tile: number; readonly runs: AsyncGenerator<TrailLeaf[], void>; run: TrailLeaf[]; next: number }
     | undefined
@@ -60,9 +59,6 @@ export class TrailCopy {
     this.#reader = reader
     this.claimed = checkpointIn(note)
     this.limit = held ?? (isPublished ? (this.claimed?.size ?? 0) : Infinity)
-    this.#tiles = [...reader.tiles()]
-      .flatMap(([, { tile }]) => (tile.kind === 'entries' ? [tile.index] : []))
-      .sort((a, b) => a - b)
   }
 
   isOf(origin: string): boolean {
@@ -97,7 +93,7 @@ export class TrailCopy {
 
   /** All intact leaves from an index on, also after a gap and above the limit. */
   async *leavesFrom(first: number): AsyncGenerator<IntactLeaf> {
-    for (const tile of this.#tiles) {
+    for (const tile of this.#tilesFrom(Math.floor(first / tileWidthMax))) {
       for (let index = Math.max(first, tile * tileWidthMax); index < (tile + 1) * tileWidthMax; index++) {
         const leaf = await this.leaf(index)
         if (leaf !== undefined) yield leaf
@@ -109,7 +105,7 @@ export class TrailCopy {
   /** A quarantine decides about an earlier entry, so a replay needs them all before it begins. */
   async quarantines(): Promise<FoundQuarantine[]> {
     const found: FoundQuarantine[] = []
-    for (const tile of this.#tiles) {
+    for (const tile of this.#tilesFrom(0)) {
       for (const [slot, record] of (await this.#records(tile)).entries()) {
         const leaf = kindOf(record) === leafKinds.quarantine ? await this.leaf(tile * tileWidthMax + slot) : undefined
         if (leaf !== undefined) found.push({ signed: leaf.signed, logIndex: decode(leafRecord, record).logIndex })
@@ -121,6 +117,16 @@ export class TrailCopy {
   /** Frees the leaves that were read last. */
   release(): void {
     this.#open = undefined
+  }
+
+  /** The tiles that have a file of leaf records, in order. */
+  *#tilesFrom(first: number): Generator<number> {
+    const singles = [...this.#reader.tiles()].map(([, { tile }]) => ({ tile, end: tile.index + 1 }))
+    const runs = [...this.#reader.runs(), ...singles].filter(({ tile }) => tile.kind === 'entries')
+    let next = first
+    for (const { tile, end } of runs.sort((a, b) => a.tile.index - b.tile.index)) {
+      for (next = Math.max(next, tile.index); next < end; next++) yield next
+    }
   }
 
   /** The records of a tile, as far as they fit its hashes. A crash can tear the widest file, and leave a narrower one. */

@@ -14,7 +14,7 @@ test('an auditor of a node finds files that are in its archive, or move there wh
   const directory = join(folder, 'trail')
   const trail = await openFileTrail(directory, 0)
   const tree = new CompactRange()
-  for (let index = 0; index < 4096 + 600; index++) {
+  for (let index = 0; index < 4096 + 900; index++) {
     const entry = utf8(`record ${index}`)
     const tiles: Parameters<TrailStore['append']>[0]['tiles'][number][] = []
     tree.append(leafHash(entry), (level, at, hash) => {
@@ -40,8 +40,15 @@ test('an auditor of a node finds files that are in its archive, or move there wh
   const move = () => trail.moveOldest(join(folder, 'archive'), 0)
   expect(await move()).toBe(true)
   expect(await filesOf(await withArchive(trailDirectory(directory), directory), move)).toEqual(before)
+  const source = await withArchive(trailDirectory(directory), directory)
+  const { run } = (await source.list({ runs: true })).find(({ path }) => path === 'tile/body/000')!
+  expect(run!.count).toBe(18)
+  expect(await move()).toBe(true)
+  for (const path of ['tile/body/000', 'tile/body/002', 'tile/body/016']) {
+    expect(await source.read(path, 0, (await run!.sizeOf(path))!)).toEqual(before.get(path))
+  }
   await trail.close()
-  expect((await filesOf(trailDirectory(directory))).size).toBe(before.size - 8)
+  expect((await filesOf(trailDirectory(directory))).size).toBe(before.size - 12)
   expect(await filesOf(await withArchive(trailDirectory(directory), directory))).toEqual(before)
   await rm(folder, { recursive: true })
 })

@@ -1,33 +1,55 @@
 /** The trail of a node for an auditor, with the old files that the node has moved to its archive. */
 import { existsSync } from 'node:fs'
+import { lstat } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { TrailFile, TrailSource } from '@cipherlog/audit'
+import type { TrailSource } from '@cipherlog/audit'
+import { TileRuns } from '@cipherlog/audit/tile-runs'
+import { BoundedCache } from '@cipherlog/core'
 import { archivedDisk, archiveMarkerPath, type Disk } from '@cipherlog/storage'
+import { unlessMissing } from '../files.ts'
+
+/** A file is read soon after it was found, and only a few tiles are open at a time. */
+const movedMax = 1024
 
 /** The node may run, and move more files meanwhile. @param here - the files in `directory`. */
 export async function withArchive(here: TrailSource, directory: string): Promise<TrailSource> {
   let disk = await archivedDisk(directory)
-  const moved = new Set<string>()
+  const moved = new BoundedCache<string, true>(movedMax)
+  async function isMoved(path: string): Promise<boolean> {
+    if (moved.get(path)) return true
+    if (!path.startsWith('tile/') || existsSync(join(directory, path))) return false
+    if (!(await hasFile(disk, path))) {
+      disk = await archivedDisk(directory)
+      if (!(await hasFile(disk, path))) return false
+    }
+    moved.set(path, true)
+    return true
+  }
+  async function sizeAnywhere(path: string): Promise<number | undefined> {
+    const stats = await unlessMissing(lstat(join(directory, path)))
+    if (stats !== undefined) return stats.isFile() ? stats.size : undefined
+    return (await isMoved(path)) ? sizeOf(disk, path) : undefined
+  }
   return {
-    async list() {
-      const files = (await here.list()).filter(({ path }) => path !== archiveMarkerPath)
-      const known = new Set(files.flatMap(({ path, bytes }) => (bytes === undefined ? [] : [path])))
+    async list(options) {
+      const listed = (await here.list(options)).filter(({ path }) => path !== archiveMarkerPath)
+      const full = new TileRuns()
+      // An entry without a size is a run, or a file that has moved during the listing.
+      const files = listed.filter(
+        ({ path, bytes, run }) => bytes !== undefined || !full.add(path, run?.count ?? 1, sizeAnywhere),
+      )
+      const known = new Set(files.map(({ path }) => path))
       // A file is added to the archive before it is removed here, so one of the two lists has it.
       disk = await archivedDisk(directory)
-      for (const path of await filesBelow(disk, 'tile')) if (!known.has(path)) moved.add(path)
-      const sizes: TrailFile[] = []
-      for (const path of moved) sizes.push({ path, bytes: await sizeOf(disk, path) })
-      return [...files.filter(({ path }) => !moved.has(path)), ...sizes]
+      for await (const path of filesBelow(disk, 'tile')) if (!known.has(path)) full.add(path, 1, sizeAnywhere)
+      return [...files, ...(await full.listing(options?.runs === true ? 0 : Infinity))]
     },
     async read(path, start, length) {
-      if (!moved.has(path)) {
+      if (!moved.get(path)) {
         try {
           return await here.read(path, start, length)
         } catch (error) {
-          if (!path.startsWith('tile/') || existsSync(join(directory, path))) throw error
-          disk = await archivedDisk(directory)
-          if (!(await hasFile(disk, path))) throw error
-          moved.add(path)
+          if (!(await isMoved(path))) throw error
         }
       }
       const file = await disk.open(path)
@@ -36,13 +58,12 @@ export async function withArchive(here: TrailSource, directory: string): Promise
   }
 }
 
-async function filesBelow(disk: Disk, directory: string): Promise<string[]> {
-  const found: string[] = []
-  for (const { name, isDirectory } of await disk.list(directory)) {
-    const path = `${directory}/${name}`
-    found.push(...(isDirectory ? await filesBelow(disk, path) : [path]))
+/** In the order that keeps tiles in runs. */
+async function* filesBelow(disk: Disk, directory: string): AsyncGenerator<string> {
+  for (const { name, isDirectory } of (await disk.list(directory)).toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
+    if (isDirectory) yield* filesBelow(disk, `${directory}/${name}`)
+    else yield `${directory}/${name}`
   }
-  return found
 }
 
 async function hasFile(disk: Disk, path: string): Promise<boolean> {

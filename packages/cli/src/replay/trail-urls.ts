@@ -28,8 +28,7 @@ export class TrailUrls {
     this.#options = {
       fetch: verifyCertificate ? fetchWithKnownCertificate(this.#failed) : fetchWithAnyCertificate(),
       signal: this.#failed.signal,
-      // The list of files of this many leaves still fits into the heap.
-      leavesMax: 2 ** 28,
+      leavesMax: Infinity,
       onSilence(why) {
         silence = why ?? silence
         if (why !== undefined) onWait?.(`Waiting for the server (${why}) …`)
@@ -67,7 +66,7 @@ export class TrailUrls {
       const beside = await trailsBeside(folder, this.#options, () => trustPolicy)
       const trail = httpTrail(folder, this.#options)
       if (beside.groups.length === 0) return { trail, ...beside }
-      await trail.list()
+      await trail.list({ runs: true })
       if (listings === listingsMax || equalBytes(before, await checkpoint())) return { trail, ...beside }
     }
   }

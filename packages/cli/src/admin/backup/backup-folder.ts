@@ -92,9 +92,9 @@ export class BackupFolder {
   }
 
   /** Writes a file that is never encrypted. */
-  async writePlain(name: string, text: string): Promise<void> {
+  async writePlain(name: string, text: string | Content): Promise<void> {
     await this.#make(this.#folder)
-    await writeDurably(join(this.#folder, name), [utf8(text)])
+    await writeDurably(join(this.#folder, name), typeof text === 'string' ? [utf8(text)] : text)
   }
 
   async #encrypted(content: Content): Promise<Content> {

@@ -1,12 +1,13 @@
 /** Opens backups that are encrypted in the format of age. */
 import { createReadStream } from 'node:fs'
-import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { writeFileWithHoles } from '@cipherlog/storage'
 import type { Decrypter } from 'age-encryption'
 import { UsageError } from '../../exit-codes.ts'
+import { filesBelow } from '../../files.ts'
 import { decrypterWith } from './age-keys.ts'
 import { readManifest } from './backup-folder.ts'
 import { backupAt } from './kept-backups.ts'
@@ -64,7 +65,7 @@ export async function decryptTo(
 ): Promise<void> {
   if (!(await isEncrypted(backup))) throw new UsageError(`${backup} is not encrypted.`)
   const decrypter = await decrypterWith(identity)
-  for (const path of await readdir(backup, { recursive: true })) {
+  for await (const path of filesBelow(backup)) {
     const name = path.replace(/\.age$/, '')
     if (name !== path && wanted(name)) await decryptFile(join(backup, path), join(to, name), decrypter)
   }

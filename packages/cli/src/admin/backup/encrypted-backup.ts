@@ -4,8 +4,11 @@
  */
 import { createHash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
-import { readdir, readFile } from 'node:fs/promises'
-import { join, relative, sep } from 'node:path'
+import { open } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fromHex, utf8, utf8ToString } from '@cipherlog/core'
+import { withScratchTables, type LevelTables } from '@cipherlog/storage'
+import { filesBelow } from '../../files.ts'
 import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
 
 /** Beside the manifest, and not encrypted either. A restore does not need it. */
@@ -19,6 +22,9 @@ interface EncryptedTile {
   readonly path: string
 }
 
+/** Finds a tile by the digest of its content, in hex. */
+type KnownTiles = (content: string) => EncryptedTile | undefined
+
 interface EncryptOptions {
   /** New folder. */
   readonly to: string
@@ -31,40 +37,55 @@ export async function encryptBackup(plain: string, { to, earlier, recipients }: 
   const folder = new BackupFolder(to, recipients)
   const manifest = { ...(await readManifest(plain))!, encryptedTo: recipients }
   await folder.writePlain(manifestName, `${JSON.stringify(manifest, undefined, 2)}\n`)
-  const known = await tilesOf(earlier, recipients)
-  const lines: string[] = []
   let newTiles = 0
-  for (const file of await readdir(plain, { recursive: true, withFileTypes: true })) {
-    const source = join(file.parentPath, file.name)
-    const path = relative(plain, source).replaceAll(sep, '/')
-    if (!file.isFile() || path === manifestName) continue
-    if (!path.includes('/tile/')) {
-      await folder.write(path, createReadStream(source))
-      continue
+  /** Encrypts all files, and yields the line of each tile. */
+  async function* encryptFiles(known: KnownTiles): AsyncGenerator<Uint8Array> {
+    for await (const path of filesBelow(plain)) {
+      const source = join(plain, path)
+      if (path === manifestName) continue
+      if (!path.includes('/tile/')) {
+        await folder.write(path, createReadStream(source))
+        continue
+      }
+      const content = await digestOf(source)
+      const old = known(content)
+      const isReused = old !== undefined && (await isIntact(old)) && (await folder.reuse(old.backup, old.path, path))
+      if (!isReused) {
+        await folder.write(path, createReadStream(source))
+        newTiles++
+      }
+      yield utf8(`${content} ${isReused ? old.digest : await digestOf(join(to, `${path}.age`))} ${path}\n`)
     }
-    const content = await digestOf(source)
-    const old = known.get(content)
-    const isReused = old !== undefined && (await isIntact(old)) && (await folder.reuse(old.backup, old.path, path))
-    if (!isReused) {
-      await folder.write(path, createReadStream(source))
-      newTiles++
-    }
-    lines.push(`${content} ${isReused ? old.digest : await digestOf(join(to, `${path}.age`))} ${path}\n`)
   }
-  await folder.writePlain(digestsName, lines.join(''))
+  await withScratchTables(async (tables) =>
+    folder.writePlain(digestsName, encryptFiles(await tilesOf(earlier, recipients, tables))),
+  )
   await folder.end()
   return newTiles
 }
 
-/** The tiles of the first earlier backup for the same recipients, by the digest of their contents. */
-async function tilesOf(earlier: readonly string[], recipients: readonly string[]): Promise<Map<string, EncryptedTile>> {
+/** The tiles of the first earlier backup for the same recipients. They are too many for memory if its trail is long. */
+async function tilesOf(
+  earlier: readonly string[],
+  recipients: readonly string[],
+  tables: LevelTables,
+): Promise<KnownTiles> {
   for (const backup of earlier) {
     const list = join(backup, digestsName)
     if (!existsSync(list) || (await readManifest(backup))?.encryptedTo.join() !== recipients.join()) continue
-    const lines = (await readFile(list, 'utf8')).matchAll(/^([0-9a-f]{64}) ([0-9a-f]{64}) (\S+)$/gm)
-    return new Map([...lines].map(([, content, digest, path]) => [content!, { digest: digest!, backup, path: path! }]))
+    const tiles = tables.create()
+    for await (const line of (await open(list)).readLines()) {
+      const [, content, tile] = /^([0-9a-f]{64}) ([0-9a-f]{64} \S+)$/.exec(line) ?? []
+      if (content !== undefined) tiles.put(fromHex(content), utf8(tile!))
+      await tables.settle()
+    }
+    return (content) => {
+      const tile = tiles.get(fromHex(content))
+      const [digest, path] = tile === undefined ? [] : utf8ToString(tile).split(' ')
+      return digest === undefined ? undefined : { digest, backup, path: path! }
+    }
   }
-  return new Map()
+  return () => undefined
 }
 
 async function isIntact({ digest, backup, path }: EncryptedTile): Promise<boolean> {

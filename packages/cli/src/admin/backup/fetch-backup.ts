@@ -39,7 +39,7 @@ import {
 } from '@cipherlog/server'
 import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
 import { BackupFolder, manifestName, readManifest, type Manifest } from './backup-folder.ts'
-import { filesOf, type LogFile } from './log-files.ts'
+import { fileCountOf, filesOf, type LogFile } from './log-files.ts'
 import type { FileSource } from './named-files.ts'
 
 /** The number of files that are fetched concurrently. */
@@ -134,11 +134,11 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
   const usable = before.flatMap(({ backup, manifest: its }) =>
     its?.encryptedTo.length === 0 ? [{ backup, manifest: its }] : [],
   )
-  const files = logs.flatMap((log) => [...filesOf(log.size)].map((file) => ({ log, file })))
+  const total = logs.reduce((sum, { size }) => sum + fileCountOf(size), 0)
   let [done, newFiles] = [0, 0]
-  await inParallel(files, async ({ log, file }) => {
+  await inParallel(filesOfAll(logs), async ({ log, file }) => {
     if (!(await whileReopened(reopenMsMax, () => reuseOrFetch(folder, usable, log, file)))) newFiles++
-    onProgress(++done, files.length)
+    onProgress(++done, total)
   })
   for (const log of logs) {
     await folder.write(`${log.folder}/policy-chain`, [fromBase64(log.policyChain)])
@@ -157,6 +157,10 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
     olderGenerations: logs.flatMap((log) => (log.folder.startsWith('trail-') ? [Number(log.folder.slice(6))] : [])),
     ...(event === undefined ? {} : { groups: { event, copied: logs.flatMap(groupOf), missing } }),
   }
+}
+
+function* filesOfAll(logs: readonly SourcedLog[]): Generator<{ readonly log: SourcedLog; readonly file: LogFile }> {
+  for (const log of logs) for (const file of filesOf(log.size)) yield { log, file }
 }
 
 /** A file that the log names, from the first replica that has it. Older replicas offer none. */
@@ -460,14 +464,13 @@ async function* frames(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Arr
 }
 
 /** Runs a few items at a time, and ends only when none runs any more. */
-export async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
-  let next = 0
+export async function inParallel<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
+  // A failure closes the generator, which ends the loops of the other workers.
+  const shared = (function* () {
+    yield* items
+  })()
   const worker = async (): Promise<void> => {
-    try {
-      while (next < items.length) await work(items[next++]!)
-    } finally {
-      next = items.length
-    }
+    for (const item of shared) await work(item)
   }
   // After a failure no worker may keep writing into a folder that is being removed.
   const workers = Array.from({ length: atOnce }, worker)

@@ -25,6 +25,14 @@ export function* filesOf(size: number): Generator<LogFile> {
   }
 }
 
+/** How many files {@link filesOf} yields. */
+export function fileCountOf(size: number): number {
+  // Level 0 has leaf records and two packs beside its hashes.
+  let count = 3 * Math.ceil(size / tileWidthMax)
+  for (let items = size; items > 0; items = Math.floor(items / tileWidthMax)) count += Math.ceil(items / tileWidthMax)
+  return count
+}
+
 /** @param span - leaves that one item of a tile covers. */
 function* row(size: number, span: number, pathOf: (index: number, width?: number) => string): Generator<LogFile> {
   const items = Math.floor(size / span)

@@ -5,10 +5,10 @@
  */
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, rm } from 'node:fs/promises'
-import { join, relative } from 'node:path'
+import { join } from 'node:path'
 import { decode, toBase64, toHex } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
-import { syncDirectory } from '../../files.ts'
+import { filesBelow, syncDirectory } from '../../files.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { BackupFolder, manifestName, readManifest, type Manifest } from '../backup/backup-folder.ts'
 import { inParallel } from '../backup/fetch-backup.ts'
@@ -141,9 +141,8 @@ export class FollowedFolder {
       instead = `before-restore-${Date.now()}`
       await mkdir(join(this.path, instead), { mode: 0o700 })
       const aside = new BackupFolder(join(this.path, instead), [])
-      for (const entry of await readdir(this.path, { recursive: true, withFileTypes: true })) {
-        const path = relative(this.path, join(entry.parentPath, entry.name))
-        if (entry.isFile() && dataPattern.test(path.split('/')[0]!)) await aside.reuse(this.path, path, path)
+      for await (const path of filesBelow(this.path)) {
+        if (dataPattern.test(path.split('/')[0]!)) await aside.reuse(this.path, path, path)
       }
       await aside.reuse(this.path, manifestName, manifestName)
       await aside.end()

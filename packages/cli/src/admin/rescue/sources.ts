@@ -74,7 +74,10 @@ function asCommitted(files: TrailSource, checkpoint = '', policyChain = ''): Tra
   ])
   const committed = trailFiles(top)
   return {
-    list: async () => [...(await committed.list()), ...(await files.list()).filter(({ path }) => !top.has(path))],
+    list: async (options) => [
+      ...(await committed.list()),
+      ...(await files.list(options)).filter(({ path }) => !top.has(path)),
+    ],
     read: (path, start, length) => (top.has(path) ? committed : files).read(path, start, length),
   }
 }
