@@ -58,11 +58,17 @@ export class Retention {
     return times.length === 0 ? undefined : Math.min(...times)
   }
 
-  /** Names of the namespaces that do not keep everything. */
-  get forgetting(): readonly string[] {
-    return this.#context.registry
-      .namespaces()
-      .flatMap(({ name, retention }) => (retention?.keepMs === undefined ? [] : name))
+  /** Whether {@link Retention.mayLack} can hold for any body. */
+  get wasEverLimited(): boolean {
+    return this.#context.registry.namespaces().some(({ retention }) => retention !== undefined)
+  }
+
+  /** The retention periods of the namespaces that do not keep everything, by name. */
+  get periods(): ReadonlyMap<string, number> {
+    const namespaces = this.#context.registry.namespaces()
+    return new Map(
+      namespaces.flatMap(({ name, retention }) => (retention?.keepMs === undefined ? [] : [[name, retention.keepMs]])),
+    )
   }
 
   /** The retention periods of the namespaces that keep values for a while after their end, by name. */

@@ -45,6 +45,7 @@ import { advertisedApi, localOf, localUrl, missingAddresses } from './config/own
 import { PeerTraces } from './telemetry/peer-traces.ts'
 import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
 import { changedSettings, commonSettings, reloaded, type SettingsChange } from './config/reload.ts'
+import { openSweepMarker } from './data/marker-files.ts'
 import { mirroringOf } from './data/mirroring.ts'
 import { scrubbingOf } from './data/scrubbing.ts'
 import { removeDamagedState } from './data/open-state.ts'
@@ -264,6 +265,7 @@ async function openPipeline(
     clock,
     logBytesMax: () => context.config.storage.logBytesMax,
     pauseRetention: context.config.storage.pauseRetention,
+    sweepMarker: await openSweepMarker(join(config.dataDir, 'sweep-progress'), logger),
     hasWitnesses: () => (context.config.witnesses ?? []).length > 0,
     onStrayFrame: (from) => metrics.peerStrayFrames.inc({ peer: from }),
   })

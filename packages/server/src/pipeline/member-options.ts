@@ -8,6 +8,7 @@ import type { WalRetention } from '@cipherlog/storage'
 import type { Configuration } from '../replicator.ts'
 import { toPeerHeader } from './consensus/peer-messages.ts'
 import { RaftReplicator, type RaftReplicatorOptions } from './consensus/raft-replicator.ts'
+import type { SweepProgress } from './erase/sweep-progress.ts'
 import type { GroupHeader } from './groups/group-router.ts'
 import type { MemberRole } from './member-role.ts'
 import type { MemberInfo } from './replica-status.ts'
@@ -87,6 +88,8 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catch
   readonly spaceAdmission?: SpaceAdmission
   /** Whether there is room to purge the write-ahead log. Default: there is. */
   readonly canRewriteLog?: () => boolean
+  /** Default: no sweep of retention runs. */
+  readonly sweepProgress?: Pick<SweepProgress, 'invalidate'>
 }
 
 /** Connects the Raft core of a log to the write-ahead log and the transport of the host. */

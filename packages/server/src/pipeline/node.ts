@@ -4,11 +4,13 @@
  */
 import { toHex, type TimedClock } from '@cipherlog/core'
 import type { NodeApi } from '../node-api.ts'
+import { SweepProgress, type StoredSweeps } from './erase/sweep-progress.ts'
 import { GroupMember } from './group-member.ts'
 import { endedGroupApi, findSuccessor } from './groups/ended-group.ts'
 import { GroupRouter } from './groups/group-router.ts'
 import type { GroupStores } from './groups/group-stores.ts'
 import { NodeGroups, type NodeGroupsOptions } from './groups/node-groups.ts'
+import { inMemoryMarker, type Marker } from './marker.ts'
 import type { GroupMemberOptions } from './member-options.ts'
 import { groupRole, rootRole, type MemberRole } from './member-role.ts'
 import { memberApi } from './node-facade.ts'
@@ -31,6 +33,8 @@ export interface NodePipelineOptions {
   /** The size limit of the write-ahead log. It can change while the node runs. */
   readonly logBytesMax: () => number
   readonly pauseRetention?: NodeGroupsOptions['pauseRetention']
+  /** Stores the progress of retention. Default: in memory only. */
+  readonly sweepMarker?: Marker<StoredSweeps>
   /** Whether this node collects signatures of outside witnesses. Default: it does not. */
   readonly hasWitnesses?: () => boolean
   /** Called when a peer sends a frame for a group that does not run here. */
@@ -47,7 +51,12 @@ export class NodePipeline {
   /** The APIs of ended groups, by the successor that answers and by generation. */
   readonly #endedApis = new WeakMap<GroupMember, Map<number, NodeApi>>()
 
-  private constructor(options: NodePipelineOptions, root: GroupMember, openAs: (role: MemberRole) => OpenMember) {
+  private constructor(
+    options: NodePipelineOptions,
+    root: GroupMember,
+    openAs: (role: MemberRole) => OpenMember,
+    sweepProgress: SweepProgress,
+  ) {
     const { keys, stores, diskReserve = new DiskReserve(), logger, onFatal } = options.root
     const { transport, clock, logBytesMax, onStrayFrame = () => {} } = options
     const rootLog = rootLogOf(root, {
@@ -64,6 +73,7 @@ export class NodePipeline {
       wal: stores.wal,
       bytesMax: logBytesMax,
       reserve: diskReserve,
+      sweepProgress,
       pauseRetention: options.pauseRetention,
       router: this.router,
       send: transport.send,
@@ -85,14 +95,24 @@ export class NodePipeline {
     }
     const appliedEntries = (): number => ledgersOfNode().reduce((sum, { appliedIndex }) => sum + appliedIndex, 0)
     const snapshotPacer = new SnapshotPacer(options.clock, appliedEntries)
-    const { diskReserve } = options.root
+    const { diskReserve, logger } = options.root
+    const marker = options.sweepMarker ?? inMemoryMarker()
+    const sweepProgress = new SweepProgress({ marker, clock: options.clock, logger })
     const spaceAdmission = new SpaceAdmission(diskReserve ?? new DiskReserve())
     const canRewriteLog = (): boolean => groups?.canRewriteLog() ?? true
     const openAs =
       (role: MemberRole): OpenMember =>
       (member) =>
-        GroupMember.open(member, { role, snapshotPacer, spaceAdmission, canRewriteLog, ledgersOfNode, catchUpLogs })
-    const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs)
+        GroupMember.open(member, {
+          role,
+          snapshotPacer,
+          spaceAdmission,
+          canRewriteLog,
+          sweepProgress,
+          ledgersOfNode,
+          catchUpLogs,
+        })
+    const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs, sweepProgress)
     groups = node.groups
     return node
   }

@@ -1,4 +1,4 @@
-import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { utf8 } from '@cipherlog/core'
@@ -21,10 +21,12 @@ async function stored() {
     folder,
     (await readdir(folder)).find((name) => name.endsWith('.ldb'))!,
   )
-  const damage = async (text: string): Promise<void> => {
+  await utimes(path, 1, 1)
+  const damage = async (text: string, { keepsTime = true } = {}): Promise<void> => {
     const bytes = await readFile(path)
     bytes[bytes.indexOf(text)]! ^= 1
     await writeFile(path, bytes, { flag: 'r+' })
+    if (keepsTime) await utimes(path, 1, 1)
   }
   return { folder, records, damage }
 }
@@ -45,9 +47,28 @@ test('a value that is damaged while the records are open is an error', async () 
   await records.close()
 })
 
-test('a table with a damaged key never reaches LevelDB', async () => {
+test('a table that was changed after a clean stop never reaches LevelDB', async () => {
   const { folder, records, damage } = await stored()
   await records.close()
+  await damage('the key', { keepsTime: false })
+  await expect(openIndexRecords(folder, false)).rejects.toThrow('is damaged')
+})
+
+test('a table with a damaged key never reaches LevelDB after an unclean stop', async () => {
+  const { folder, records, damage } = await stored()
+  expect(await readdir(folder)).not.toContain('CLOSED')
+  await records.close()
+  await rm(join(folder, 'CLOSED'))
   await damage('the key')
+  await expect(openIndexRecords(folder, false)).rejects.toThrow('is damaged')
+})
+
+test('tables are not verified after a clean stop, but after a read has failed', async () => {
+  const { folder, records, damage } = await stored()
+  await records.close()
+  await damage('the value')
+  const again = await openIndexRecords(folder, false)
+  await expect(again.read(['the key'])).rejects.toThrow('wrong checksum')
+  await again.close()
   await expect(openIndexRecords(folder, false)).rejects.toThrow('is damaged')
 })

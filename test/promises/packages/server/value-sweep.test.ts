@@ -1,5 +1,5 @@
 import { auditTrail, trailFiles } from '@cipherlog/audit'
-import { encode } from '@cipherlog/core'
+import { encode, silentLogger } from '@cipherlog/core'
 import { commandArguments, group0 } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import type { Command } from '@cipherlog/testkit/paper-cluster'
@@ -7,11 +7,15 @@ import { afterEach, expect, test } from 'vitest'
 import { appliedOf, TestCluster, Writer } from '../../../../packages/server/src/pipeline/fixtures/cluster.fixture.ts'
 import { leaderOf, ManyLogs, MemoryNode } from '../../../../packages/server/src/pipeline/fixtures/many-logs.fixture.ts'
 import { until } from '../../../../packages/server/src/pipeline/replica.fixture.ts'
+import { LogProgress } from '../../../../packages/server/src/pipeline/erase/sweep-progress.ts'
+import { DiskReserve } from '../../../../packages/server/src/pipeline/space/disk-reserve.ts'
 import { ValueSweep } from '../../../../packages/server/src/pipeline/erase/value-sweep.ts'
 
 const dayMs = 86_400_000
 let node: MemoryNode
 afterEach(() => node.stop())
+
+const ofNewSweep = () => ({ progress: new LogProgress(), reserve: new DiskReserve(), logger: silentLogger })
 
 /** A node whose namespace `orders` keeps values for a week, and that takes no snapshots by itself. */
 async function started(bodiesMax: number) {
@@ -41,8 +45,8 @@ async function started(bodiesMax: number) {
     await until(() => replica.status().publishedSize > newest, 'the time is published')
     const faults: unknown[] = []
     const sweep = new ValueSweep(
-      { ledger, trail, replica, ownSnapshots, isEnded: true },
-      { olderTrails: () => [], onFatal: (error) => faults.push(error), bodiesMax },
+      { ledger, trail, replica, ownSnapshots, isEnded: true, areVotersConnected: true },
+      { ...ofNewSweep(), olderTrails: () => new Map(), onFatal: (error) => faults.push(error), bodiesMax },
     )
     await sweep.tick()
     expect([...faults, ...node.faults]).toEqual([])
@@ -131,7 +135,7 @@ test('a value in the trail of a predecessor stays for its retention after a grou
   await writeOn(30, 'before')
   await writeOn(36, 'clock')
   const onFatal = (error: unknown) => void node.faults.push(error)
-  await new ValueSweep(group, { olderTrails: () => [trail], onFatal }).tick()
+  await new ValueSweep(group, { ...ofNewSweep(), olderTrails: () => new Map([[0, trail]]), onFatal }).tick()
   expect(await hasValue()).toBe(true)
   await writeOn(38, 'clock')
   await expect.poll(hasValue).toBe(false)

@@ -1,7 +1,10 @@
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { Registry } from 'prom-client'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '@cipherlog/core'
+import { groupFolders } from '@cipherlog/storage'
 import { DiskSpaceMonitor } from './disk-space.ts'
 
 const gigabyte = 1_000_000_000
@@ -84,6 +87,20 @@ test('metrics report the size and free space of the data disk', async () => {
   expect(size).toBeGreaterThan(1_000_000)
   expect(free).toBeGreaterThan(0)
   expect(free).toBeLessThanOrEqual(size!)
+})
+
+test('the size of a group with a long trail is estimated from a sample of its folders', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'cipherlog-space-'))
+  onTestFinished(() => rm(directory, { recursive: true }))
+  const group = 'ab'.repeat(16)
+  const packs = join(groupFolders(join(directory, 'groups')).groupFolder(group), 'trail', 'tile', 'body')
+  for (let number = 101; number <= 140; number++) {
+    await mkdir(join(packs, `x${number}`), { recursive: true })
+    await writeFile(join(packs, `x${number}`, '000'), new Uint8Array(100))
+  }
+  await writeFile(join(packs, '000'), new Uint8Array(7))
+  const monitor = new DiskSpaceMonitor({ selfId: 'a1', directory, clock: systemClock })
+  await expect.poll(() => monitor.ofGroup(group)).toBe(4007)
 })
 
 test('other metrics stay readable if the disk is gone', async () => {

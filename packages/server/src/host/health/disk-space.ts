@@ -13,8 +13,9 @@ import type { Problem } from '../../problem.ts'
 import { scrapedGauge } from '../telemetry/metrics.ts'
 
 const pollEveryMs = 1_000
-/** Measuring a group is slow, because it visits every file of the group. */
+/** Measuring a group is slow, because it visits thousands of files. */
 const measureGroupEveryMs = 10 * 60_000
+const sampledFoldersMax = 8
 /** Growth is measured over the last week, or since the node started if that was at least an hour ago. */
 const sampleEveryMs = 10 * 60_000
 const samplesMax = (7 * 86_400_000) / sampleEveryMs
@@ -163,11 +164,21 @@ async function spaceOfDisk(path: string): Promise<DiskSpace> {
   return { sizeBytes: bsize * blocks, freeBytes: bsize * bavail }
 }
 
-/** Files and folders that are removed meanwhile do not count. */
+/**
+ * Files and folders that are removed meanwhile do not count. A long trail has a folder for each thousand files, of which only
+ * a sample is visited.
+ */
 async function bytesIn(folder: string): Promise<number> {
+  const entries = await readdir(folder, { withFileTypes: true }).catch(() => [])
+  const numbered = entries.filter((entry) => entry.isDirectory() && /^x\d{3}$/.test(entry.name))
+  const count = Math.min(numbered.length, sampledFoldersMax)
   let bytes = 0
-  for (const entry of await readdir(folder, { withFileTypes: true }).catch(() => [])) {
-    if (entry.isDirectory()) bytes += await bytesIn(join(folder, entry.name))
+  for (let at = 0; at < count; at++) {
+    const { name } = numbered[Math.floor((at * numbered.length) / count)]!
+    bytes += Math.round(((await bytesIn(join(folder, name))) * numbered.length) / count)
+  }
+  for (const entry of entries) {
+    if (entry.isDirectory() && !numbered.includes(entry)) bytes += await bytesIn(join(folder, entry.name))
     if (!entry.isFile()) continue
     const found = await lstat(join(entry.parentPath, entry.name)).catch(() => undefined)
     bytes += found?.size ?? 0

@@ -1,17 +1,24 @@
 /**
  * The last leaves of a trail as of a batch record, for a snapshot. Bodies that were erased by then are zeros, whether this
  * replica has overwritten them yet or not. So the bytes of a snapshot are the same on every replica.
+ *
+ * A node that is short of space lets retention drop bodies of these leaves. One that is overwritten only in part, during that
+ * drop or after a crash, also counts as zeros.
  */
 import { decode } from '@cipherlog/core'
-import { leafRecord, trailFromOf } from '@cipherlog/format'
+import { findWrongBody, leafRecord, splitBodies, trailFromOf } from '@cipherlog/format'
 import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
 import { bundleOfLeaf, withoutBodies, type TrailReader } from '@cipherlog/storage'
 
 export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
 
 /** @param treeSize - the size of the tree at the batch record. The ledger may have advanced since. */
-export function edgeAsOf(trail: EdgeTrail, ledger: Pick<Ledger, 'erasures'>, treeSize: number): EdgeTrail {
-  if (ledger.erasures.newest === undefined) return trail
+export function edgeAsOf(
+  trail: EdgeTrail,
+  ledger: Pick<Ledger, 'erasures' | 'retention'>,
+  treeSize: number,
+): EdgeTrail {
+  if (ledger.erasures.newest === undefined && !ledger.retention.wasEverLimited) return trail
   let bundles: Promise<ReadonlyMap<number, BundleOfLeaf>> | undefined
   let erased: ((leaf: number) => readonly number[]) | undefined
   return {
@@ -24,9 +31,15 @@ export function edgeAsOf(trail: EdgeTrail, ledger: Pick<Ledger, 'erasures'>, tre
       const last = await (bundles ??= lastBundles(trail, treeSize))
       erased ??= ledger.erasures.among([...last.values()], treeSize)
       const found = last.get(leaf)
-      return found === undefined ? body : withoutBodies(found, body, erased(leaf))
+      return found === undefined ? body : withoutBodies(found, body, [...erased(leaf), ...dropped(ledger, found, body)])
     },
   }
+}
+
+function dropped({ retention }: Pick<Ledger, 'retention'>, { leaf, bundle }: BundleOfLeaf, body: Uint8Array): number[] {
+  const commands = [...bundle.heads.keys()].filter((command) => retention.mayLack(leaf, bundle, command))
+  const bodies = commands.length === 0 ? [] : splitBodies(bundle.heads, body, ['ciphertext', 'proof'])
+  return commands.filter((command) => findWrongBody(bundle.heads, bodies, command)?.part === 'ciphertext')
 }
 
 /** Reads only the heads of the bundles, because bodies may be large. */

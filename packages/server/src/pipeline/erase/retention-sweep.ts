@@ -3,32 +3,29 @@
  * for a while after their end are left to value-sweep.ts.
  *
  * Each pack of 256 leaves is scanned once, soon after the kept snapshots have passed it, and the bytes of the bodies
- * that must stay are counted. When that count has doubled since the last round, or enough time has passed, a new round
- * scans the packs that still have such bodies. So a trail holds about twice what its namespaces retain, and a write
- * costs the same however long the trail is.
+ * that must stay are counted. A round scans the packs that still have such bodies again. It begins when that count has doubled,
+ * when deletions may have halved it, when enough time has passed, or when space is short. So a trail holds about twice what
+ * its namespaces retain, and a write costs the same however long the trail is.
  *
- * After a start all packs are scanned again. The newest come first, so that a long trail does not delay recent packs,
- * however often the node is restarted.
+ * The newest packs come first, so that a long trail does not delay them. A pack that cannot be read is tried again later.
  *
  * Invariant: a body is dropped only after a published checkpoint covers the command that replaced it, so that a copy of
  * the trail shows why it is missing.
  */
-import { decode, errorCode, Semaphore, type Logger } from '@cipherlog/core'
-import { leafRecord, trailFromOf } from '@cipherlog/format'
+import type { Logger } from '@cipherlog/core'
+import { trailFromOf } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import { zeroedInLeaf, type ErasedBodies } from '@cipherlog/storage'
-import { readLeaf } from '../read/trail-leaves.ts'
+import type { OwnSnapshots } from '../snapshots/own-snapshots.ts'
+import type { DiskReserve } from '../space/disk-reserve.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
+import { PackRanges } from './pack-ranges.ts'
+import { packLeaves, type KeptBodies, type LogProgress, type TrailProgress } from './sweep-progress.ts'
+import { isClosed, isUnreadable, readEach, SweptPack } from './swept-pack.ts'
 
-export const packLeaves = 256
 /** The number of packs whose bodies are dropped together. Each drop waits for a checkpoint. */
 const packsAtOnce = 16
-/**
- * The number of leaves that are read concurrently. Read one by one, they would be dropped more slowly than a busy node
- * appends them.
- */
-export const leavesAtOnce = 32
-/** A round begins when the kept bytes exceed twice those of the last round by this amount. */
+/** Neither growth nor deletions begin a round for less than this. */
 const keptBytesMin = 16 * 1024 * 1024
 /** After this fraction of the shortest retention time a round begins anyway, and a snapshot is requested. */
 const roundShare = 1 / 8
@@ -37,17 +34,24 @@ const roundMsMin = 3_600_000
 const roundMsNewest = 86_400_000
 /** Ticks until an idle log is checked again. */
 const pauseTicks = 10
+/** Ticks until a pack that could not be read is tried again. */
+export const retryTicks = 600
+/** A round that deletions or a lack of space ask for waits this many times as long as the last one took. */
+export const restFactor = 4
 
 export interface SweptLog {
-  readonly ledger: Pick<Ledger, 'retention' | 'erasures' | 'treeSize' | 'logTime' | 'successors'>
+  readonly ledger: Pick<Ledger, 'retention' | 'erasures' | 'treeSize' | 'logTime' | 'successors' | 'generation'>
   readonly trail: ErasableTrail
   /** The trail is that of an earlier log, whose last pack never fills. */
   readonly isEnded?: boolean
-  readonly replica: { status(): { readonly publishedSize: number } }
-  readonly ownSnapshots: { readonly oldestTreeSize: number; request(): Promise<boolean> }
+  readonly replica: { readonly deletions: number; status(): { readonly publishedSize: number } }
+  readonly ownSnapshots: Pick<OwnSnapshots, 'oldestTreeSize' | 'request' | 'renew'>
+  readonly areVotersConnected: boolean
 }
 
 export interface RetentionSweepOptions {
+  readonly progress: LogProgress
+  readonly reserve: Pick<DiskReserve, 'isShort' | 'worthwhileBytes'>
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
 }
@@ -55,102 +59,187 @@ export interface RetentionSweepOptions {
 interface LookedAt {
   readonly pack: number
   readonly outdated: readonly ErasedBodies[]
-  /** Bytes of bodies that may expire later. */
-  readonly keptBytes: number
+  readonly outdatedBytes: number
+  readonly kept: KeptBodies
 }
+
+/** `newest`: the packs that snapshots still contain, or have not passed. */
+type Purpose = 'scan' | 'round' | 'newest'
 
 interface Found {
   readonly packs: readonly LookedAt[]
   readonly size: number
-  readonly isRound: boolean
+  readonly purpose: Purpose
 }
 
 export class RetentionSweep {
   readonly #log: SweptLog
+  readonly #generation: number
   readonly #options: RetentionSweepOptions
-  /** Packs before this one were scanned, or are in {@link #unseen}. */
-  #next = 0
-  /** Ranges of packs that were not scanned yet, the newest last. `to` is exclusive. */
-  #unseen: { readonly from: number; to: number }[] = []
-  /** As of the last step: the namespaces with a retention limit, and the leaves that were here. */
-  #before = { forgetting: [] as readonly string[], trailFrom: 0, size: 0 }
-  /** The packs that the round has yet to scan. */
-  #round: number[] = []
+  readonly #progress: TrailProgress
+  /** The packs that the round has yet to scan, the newest last. */
+  #round: number[]
   /** The result of a scan, which waits for a checkpoint of its size. */
   #found: Found | undefined
-  /** Bytes of bodies that may expire later, by pack. */
-  readonly #kept = new Map<number, number>()
-  #keptBytes = 0
-  #keptAfterRound = 0
-  /** Log time of the last round. */
-  #roundAt = 0
+  /** The packs that could not be read, and the ticks before which neither they nor any others are scanned. */
+  #failed = { packs: new PackRanges(), retryAt: 0, scanAt: 0 }
+  /** The deletions of this replica object that are counted. */
+  #counted: { readonly replica: object; readonly deletions: number } | undefined
+  /** The sizes of the tree at the last round and at the last look at the newest packs. */
+  readonly #sizeAt = { round: 0, newest: 0 }
   /** Log time of the last request for a snapshot. */
   #requestedAt: number
+  #ticks = 0
+  #roundBegan = 0
+  #restsUntil = 0
   #working: Promise<void> | undefined
   #pause = 0
   #stopped = false
 
-  constructor(log: SweptLog, options: RetentionSweepOptions) {
+  /** @param generation - the generation of the log whose trail it sweeps. */
+  constructor(log: SweptLog, generation: number, options: RetentionSweepOptions) {
     this.#log = log
+    this.#generation = generation
     this.#options = options
+    this.#progress = options.progress.of(generation)
+    this.#round = this.#restOfRound()
     this.#requestedAt = log.ledger.logTime
   }
 
   /** Does the next step, if there is one. */
   tick(): void {
+    this.#ticks++
     if (this.#working !== undefined || this.#stopped || this.#pause-- > 0) return
     const step = this.#nextStep()
     this.#pause = step === undefined ? pauseTicks : 0
     this.#working = step
       ?.catch((error: unknown) => {
         this.#found = undefined
-        if (!this.#stopped && !isTransient(error)) this.#options.onFatal(error)
+        if (!this.#stopped && !isClosed(error)) this.#options.onFatal(error)
       })
       .finally(() => (this.#working = undefined))
   }
 
   #nextStep(): Promise<void> | undefined {
     const { ledger, trail, replica } = this.#log
-    const keepMs = ledger.retention.keepMsMin
     // The newest values of an ended log are in the state of its successors.
-    if (keepMs === undefined || ledger.successors.length > 0) return undefined
-    const { forgetting } = ledger.retention
-    // Packs that come from a peer contain the bodies that the peer had not dropped yet.
-    const hasGrown = this.#log.isEnded === true && trail.size !== this.#before.size
-    const isFetched = trail.trailFrom > this.#before.trailFrom || hasGrown
-    if (isFetched || forgetting.some((name) => !this.#before.forgetting.includes(name))) this.#restart()
-    this.#before = { forgetting, trailFrom: trail.trailFrom, size: trail.size }
+    if (ledger.successors.length > 0 || trail.size === 0) return undefined
+    this.#followPeriods()
+    const keepMs = ledger.retention.keepMsMin
+    if (keepMs === undefined) return undefined
+    const end = changeablePacks(this.#log)
+    this.#followTrail(end)
+    this.#countDeletions()
     if (this.#found !== undefined) {
       return replica.status().publishedSize < this.#found.size ? undefined : this.#drop(this.#found)
     }
-    const end = changeablePacks(this.#log)
-    if (end > this.#next) this.#unseen.push({ from: this.#next, to: end })
-    this.#next = Math.max(this.#next, end)
-    const { from, to } = this.#unseen.at(-1) ?? { from: 0, to: 0 }
-    // Older packs may still be on their way here.
-    const length = Math.min(packsAtOnce, to - Math.max(from, trail.trailFrom / packLeaves))
-    const newest = Array.from({ length }, (_, at) => to - 1 - at)
-    if (newest.length > 0) return this.#look(newest, false)
-    if (this.#round.length === 0 && this.#isRoundDue(keepMs)) {
-      this.#roundAt = ledger.logTime
-      this.#round = [...this.#kept.keys()]
-    }
-    if (this.#round.length > 0) return this.#look(this.#round.slice(0, packsAtOnce), true)
+    const unscanned = this.#unscanned(end)
+    if (unscanned.length > 0) return this.#look(unscanned, 'scan')
+    if (this.#round.length === 0 && this.#isRoundDue(keepMs)) this.#beginRound(end)
+    if (this.#round.length > 0) return this.#look(this.#round.slice(-packsAtOnce), 'round')
+    if (this.#mustSweepNewest) return this.#lookAtNewest(end)
     return this.#isSnapshotDue(keepMs) ? this.#requestSnapshot() : undefined
   }
 
-  #restart(): void {
-    this.#next = 0
-    this.#unseen = []
-    this.#round = []
-    this.#kept.clear()
-    this.#keptBytes = 0
+  /** A new or shorter retention concerns bodies that no scan has counted, or that are outdated sooner. */
+  #followPeriods(): void {
+    const { retention, logTime } = this.#log.ledger
+    const [before, { periods }] = [this.#progress.periods, retention]
+    if (periods.size === before.size && [...periods].every(([name, keepMs]) => before.get(name) === keepMs)) return
+    this.#progress.periods = periods
     this.#found = undefined
+    this.#options.progress.changed()
+    if (![...periods].some(([name, keepMs]) => keepMs < (before.get(name) ?? Infinity))) return
+    this.#progress.forget(0, Infinity)
+    this.#progress.roundAt = logTime
+    this.#progress.roundEnd = 0
+    this.#round = []
+  }
+
+  /** The last pack of an ended log may have grown, and the packs after the snapshots are written again in a rebuild. */
+  #followTrail(end: number): void {
+    const [{ trail, isEnded }, progress] = [this.#log, this.#progress]
+    if (isEnded === true && trail.size !== progress.size) {
+      const pack = Math.floor(Math.min(trail.size, progress.size) / packLeaves)
+      this.#options.progress.invalidate(this.#generation, pack, Infinity)
+      progress.size = trail.size
+      this.#options.progress.changed()
+    }
+    if ((progress.scanned.ranges.at(-1)?.[1] ?? 0) > end)
+      this.#options.progress.invalidate(this.#generation, end, Infinity)
+  }
+
+  #countDeletions(): void {
+    const { replica } = this.#log
+    const added = replica.deletions - (this.#counted?.replica === replica ? this.#counted.deletions : 0)
+    this.#counted = { replica, deletions: replica.deletions }
+    if (added === 0 || this.#progress.keptBytes === 0) return
+    this.#progress.deletions += added
+    this.#options.progress.changed()
+  }
+
+  /** The next packs that were never scanned. Older ones than the trail has may still be on their way here. */
+  #unscanned(end: number): number[] {
+    const failed = this.#failed
+    if (this.#ticks < failed.scanAt) return []
+    const packs: number[] = []
+    for (const pack of this.#progress.scanned.missing(this.#log.trail.trailFrom / packLeaves, end)) {
+      if (!failed.packs.has(pack) && packs.push(pack) === packsAtOnce) break
+    }
+    if (packs.length === 0 && this.#ticks >= failed.retryAt) failed.packs.remove(0, Infinity)
+    return packs
   }
 
   #isRoundDue(keepMs: number): boolean {
-    if (this.#keptBytes > 2 * this.#keptAfterRound + keptBytesMin) return true
-    return this.#kept.size > 0 && this.#log.ledger.logTime > this.#roundAt + waitMs(keepMs)
+    const { keptBytes, keptAfterRound, deletedBytesMax, roundAt } = this.#progress
+    const { logTime, treeSize } = this.#log.ledger
+    if (keptBytes === 0) return false
+    if (keptBytes > 2 * keptAfterRound + keptBytesMin || logTime > roundAt + waitMs(keepMs)) return true
+    if (this.#ticks < this.#restsUntil) return false
+    if (this.#options.reserve.isShort && treeSize !== this.#sizeAt.round) return true
+    return deletedBytesMax >= Math.max(keptBytesMin, keptBytes / 2)
+  }
+
+  #beginRound(end: number): void {
+    const { logTime, treeSize } = this.#log.ledger
+    this.#progress.roundAt = logTime
+    this.#progress.roundEnd = end
+    this.#progress.deletions = 0
+    this.#round = this.#restOfRound()
+    this.#sizeAt.round = treeSize
+    this.#roundBegan = this.#ticks
+  }
+
+  #restOfRound(): number[] {
+    const { keptPacks, roundEnd } = this.#progress
+    return [...keptPacks].filter((pack) => pack < roundEnd).sort((a, b) => a - b)
+  }
+
+  /**
+   * The newest packs may hold the upload that has filled the disk, and a log that takes no writes never passes them. Dropping
+   * their bodies is the last resort: until the pack is full, this replica's snapshots then differ from those of replicas that
+   * kept the bodies. So no voter may be away, which would need equal snapshots to return.
+   */
+  get #mustSweepNewest(): boolean {
+    const { ledger, isEnded } = this.#log
+    const isNews = ledger.treeSize !== this.#sizeAt.newest && this.#ticks >= this.#restsUntil
+    return isEnded !== true && this.#options.reserve.isShort && isNews && this.#log.areVotersConnected
+  }
+
+  async #lookAtNewest(end: number): Promise<void> {
+    const { trail, ledger } = this.#log
+    const from = Math.max(end, trail.trailFrom / packLeaves)
+    const [began, { treeSize }, size] = [this.#ticks, ledger, this.#publishedSize]
+    await this.#look([...new PackRanges().missing(from, Math.ceil(size / packLeaves))], 'newest')
+    if (size === treeSize) this.#sizeAt.newest = treeSize
+    this.#restsUntil = this.#ticks + pauseTicks + restFactor * (this.#ticks - began)
+    const bytes = this.#found?.packs.reduce((sum, { outdatedBytes }) => sum + outdatedBytes, 0) ?? 0
+    if (bytes <= this.#options.reserve.worthwhileBytes) this.#found = undefined
+  }
+
+  /** Only published leaves are known to be in the files. */
+  get #publishedSize(): number {
+    return Math.min(this.#log.trail.size, this.#log.replica.status().publishedSize)
   }
 
   /** A log with few writes would take snapshots too rarely. */
@@ -164,56 +253,78 @@ export class RetentionSweep {
     if (await this.#log.ownSnapshots.request()) this.#requestedAt = this.#log.ledger.logTime
   }
 
-  async #look(numbers: readonly number[], isRound: boolean): Promise<void> {
+  async #look(numbers: readonly number[], purpose: Purpose): Promise<void> {
+    const size = purpose === 'newest' ? this.#publishedSize : this.#log.trail.size
     const packs: LookedAt[] = []
-    for (const pack of numbers) packs.push({ pack, ...(await this.#lookAt(pack)) })
-    this.#found = { packs, size: this.#log.ledger.treeSize, isRound }
+    this.#progress.scanning.clear()
+    for (const pack of numbers) {
+      if (this.#stopped) return
+      if (purpose !== 'newest') this.#progress.scanning.add(pack)
+      if (pack * packLeaves < this.#log.trail.trailFrom) this.#progress.forget(pack, pack + 1)
+      else await this.#unlessUnreadable(pack, async () => void packs.push(await this.#lookAt(pack, size)))
+    }
+    // An archive that is down fails every pack. The rounds must still get their turn.
+    if (packs.length === 0) this.#failed.scanAt = this.#ticks + 2 * pauseTicks
+    this.#found = { packs, size: this.#log.ledger.treeSize, purpose }
   }
 
-  async #drop({ packs, isRound }: Found): Promise<void> {
-    for (const { pack, outdated, keptBytes } of packs) {
-      if (outdated.length > 0) await this.#log.trail.erase(outdated)
-      this.#keptBytes += keptBytes - (this.#kept.get(pack) ?? 0)
-      if (keptBytes === 0) this.#kept.delete(pack)
-      else this.#kept.set(pack, keptBytes)
+  async #drop({ packs, purpose }: Found): Promise<void> {
+    const progress = this.#progress
+    for (const { pack, outdated, kept } of packs) {
+      await this.#unlessUnreadable(pack, async () => {
+        if (outdated.length > 0) await this.#log.trail.erase(outdated)
+        progress.finish(pack, kept)
+      })
     }
     this.#found = undefined
-    if (!isRound) {
-      const newest = this.#unseen.at(-1)!
-      newest.to -= packs.length
-      if (newest.to === newest.from) this.#unseen.pop()
-      return
-    }
-    this.#round.splice(0, packs.length)
+    if (purpose === 'newest') return this.#log.ownSnapshots.renew()
+    this.#options.progress.changed()
+    if (purpose === 'scan') return
+    this.#round.splice(-packsAtOnce)
+    progress.roundEnd = (this.#round.at(-1) ?? -1) + 1
     if (this.#round.length > 0) return
-    this.#keptAfterRound = this.#keptBytes
-    this.#options.logger.debug({ keptBytes: this.#keptBytes }, 'bodies whose retention has expired were dropped')
+    progress.keptAfterRound = progress.keptBytes
+    this.#restsUntil = this.#ticks + restFactor * (this.#ticks - this.#roundBegan)
+    this.#options.logger.debug({ keptBytes: progress.keptBytes }, 'bodies whose retention has expired were dropped')
   }
 
-  async #lookAt(pack: number): Promise<Omit<LookedAt, 'pack'>> {
-    const semaphore = new Semaphore(leavesAtOnce)
-    const length = Math.min(packLeaves, this.#log.trail.size - pack * packLeaves)
-    const leaves = await Promise.all(
-      Array.from({ length }, (_, slot) => semaphore.take(() => this.#lookAtLeaf(pack * packLeaves + slot))),
-    )
-    return {
-      outdated: leaves.flatMap(({ leaf, commands }) => (commands.length > 0 ? { leaf, commands } : [])),
-      keptBytes: leaves.reduce((sum, { keptBytes }) => sum + keptBytes, 0),
+  async #unlessUnreadable(pack: number, work: () => Promise<void>): Promise<void> {
+    try {
+      await work()
+    } catch (error) {
+      if (!isUnreadable(error)) throw error
+      const failed = this.#failed
+      if (failed.packs.ranges.length === 0) {
+        failed.retryAt = this.#ticks + retryTicks
+        const fields = { err: error, generation: this.#generation, pack }
+        this.#options.logger.warn(fields, 'retention cannot read a pack of the trail: trying again later')
+      }
+      failed.packs.add(pack)
+      this.#progress.forget(pack, pack + 1)
     }
   }
 
-  async #lookAtLeaf(leaf: number): Promise<ErasedBodies & Pick<LookedAt, 'keptBytes'>> {
+  async #lookAt(number: number, size: number): Promise<LookedAt> {
     const { trail, ledger } = this.#log
-    const { record, bundle } = await readLeaf(trail, leaf)
-    if (bundle === undefined) return { leaf, commands: [], keptBytes: 0 }
-    const commands = ledger.retention.outdated(leaf, bundle, ledger.logTime - decode(leafRecord, record).logTime)
-    let keptBytes = 0
-    for (const [command, head] of bundle.heads.entries()) {
-      const canExpire = ledger.retention.keepMs(head) !== undefined && !commands.includes(command)
-      if (canExpire) keptBytes += head.ciphertext!.bytes
-    }
-    const gone = commands.length === 0 ? [] : zeroedInLeaf(bundle, await trail.readBody(leaf))
-    return { leaf, commands: commands.filter((command) => !gone.includes(command)), keptBytes }
+    const pack = new SweptPack(trail, number)
+    let [outdatedBytes, bytes, largest] = [0, 0, 1]
+    const outdated = await readEach(pack.leaves(size), async (leaf) => {
+      const found = (await pack.mayHaveBodies(leaf)) ? await pack.bundle(leaf) : undefined
+      if (found === undefined) return []
+      const { bundle, record } = found
+      const expired = ledger.retention.outdated(leaf, bundle, ledger.logTime - record.logTime)
+      const gone = expired.length === 0 ? [] : zeroedInLeaf(bundle, await pack.body(leaf))
+      const commands = expired.filter((command) => !gone.includes(command))
+      for (const command of commands) outdatedBytes += bundle.heads[command]!.ciphertext!.bytes
+      for (const [command, head] of bundle.heads.entries()) {
+        if (ledger.retention.keepMs(head) === undefined || expired.includes(command)) continue
+        bytes += head.ciphertext!.bytes
+        largest = Math.max(largest, head.ciphertext!.bytes)
+      }
+      return commands.length > 0 ? [{ leaf, commands }] : []
+    })
+    const kept = { bytes, sizeClass: Math.ceil(Math.log2(largest)) }
+    return { pack: number, outdated: outdated.flat(), outdatedBytes, kept }
   }
 
   /** Resolves when the trail is not used any more. */
@@ -232,11 +343,7 @@ export const waitMs = (keepMs: number): number =>
  */
 export function changeablePacks({ isEnded, trail, ownSnapshots }: SweptLog): number {
   if (isEnded === true) return Math.ceil(trail.size / packLeaves)
-  const { oldestTreeSize } = ownSnapshots
-  return oldestTreeSize === 0 ? 0 : trailFromOf(oldestTreeSize) / packLeaves
-}
-
-/** The trail was closed for a snapshot, or its archive does not answer: a later tick continues. */
-export function isTransient(error: unknown): boolean {
-  return ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(errorCode(error) ?? '')
+  // The snapshot of a peer is listed before it is installed.
+  const size = Math.min(ownSnapshots.oldestTreeSize, trail.size)
+  return size === 0 ? 0 : trailFromOf(size) / packLeaves
 }

@@ -4,13 +4,11 @@
  */
 import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { RetentionSweep, type RetentionSweepOptions, type SweptLog } from './retention-sweep.ts'
-import { ValueSweep } from './value-sweep.ts'
+import { ValueSweep, valueTicks } from './value-sweep.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
 
 /** Ticks between two checks for the trails of predecessors. */
 const lookTicks = 100
-/** Ticks between two checks whether values are due. */
-const valueTicks = 10
 
 interface SweptLogs extends SweptLog {
   readonly olderTrails: TrailsByGeneration
@@ -27,8 +25,16 @@ export class RetentionSweeps {
   constructor(log: SweptLogs, options: RetentionSweepOptions) {
     this.#log = log
     this.#options = options
-    this.#own = new RetentionSweep(log, options)
-    this.#values = new ValueSweep(log, { onFatal: options.onFatal, olderTrails: () => this.#olderTrails() })
+    this.#own = new RetentionSweep(log, log.ledger.generation, options)
+    const { progress, reserve, logger, onFatal } = options
+    this.#values = new ValueSweep(log, {
+      progress,
+      reserve,
+      logger,
+      onFatal,
+      olderTrails: () => this.#olderTrails(),
+      hasOlderTrails: () => log.olderTrails.areWhole?.() !== false && log.olderTrails.areKnown?.() !== false,
+    })
   }
 
   tick(): void {
@@ -38,17 +44,24 @@ export class RetentionSweeps {
     if (this.#ticks++ % lookTicks === 0 && this.#log.ledger.retention.keepMsMin !== undefined) this.#look()
   }
 
-  /** Oldest first. */
-  #olderTrails(): ErasableTrail[] {
+  /** By generation, oldest first. */
+  #olderTrails(): Map<number, ErasableTrail> {
     const { olderTrails } = this.#log
     const generations = [...new Set(olderTrails.keys())].sort((a, b) => a - b)
-    return generations.flatMap((generation) => olderTrails.get(generation) ?? [])
+    const trails = new Map<number, ErasableTrail>()
+    for (const generation of generations) {
+      const trail = olderTrails.get(generation)
+      if (trail !== undefined) trails.set(generation, trail)
+    }
+    return trails
   }
 
   #look(): void {
-    const trails = new Set(this.#olderTrails())
-    for (const trail of trails) {
-      if (!this.#older.has(trail)) this.#older.set(trail, new RetentionSweep(endedLog(this.#log, trail), this.#options))
+    const older = this.#olderTrails()
+    const trails = new Set(older.values())
+    for (const [generation, trail] of older) {
+      if (this.#older.has(trail)) continue
+      this.#older.set(trail, new RetentionSweep(endedLog(this.#log, trail), generation, this.#options))
     }
     for (const [trail, sweep] of this.#older) {
       if (trails.has(trail)) continue
@@ -75,5 +88,6 @@ function endedLog(log: SweptLog, trail: ErasableTrail): SweptLog {
     trail,
     isEnded: true,
     ownSnapshots: log.ownSnapshots,
+    areVotersConnected: false,
   }
 }

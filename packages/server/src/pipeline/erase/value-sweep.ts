@@ -5,10 +5,10 @@
  * those of predecessors first, and drops a value when it meets a later write of its key that is old enough. It skips
  * the packs in which an earlier round has left no value, because their writes have been met already.
  *
- * Invariant: a body is dropped only on the evidence of published leaves. A trail that is missing here can delay a drop,
- * and never hastens one.
+ * Invariant: a body is dropped only on the evidence of published leaves. A pack that is missing or damaged can delay a
+ * drop, and never hastens one.
  */
-import { decode, Semaphore, toHex } from '@cipherlog/core'
+import { decode, toHex } from '@cipherlog/core'
 import {
   batchRecord,
   commandArguments,
@@ -16,34 +16,37 @@ import {
   leafKinds,
   leafRecord,
   verdicts,
-  type CommandBundle,
   type CommandHead,
-  type LeafRecord,
 } from '@cipherlog/format'
 import { zeroedInLeaf } from '@cipherlog/storage'
-import { readLeaf } from '../read/trail-leaves.ts'
 import {
   changeablePacks,
-  isTransient,
-  leavesAtOnce,
-  packLeaves,
+  restFactor,
+  retryTicks,
   waitMs,
   type RetentionSweepOptions,
   type SweptLog,
 } from './retention-sweep.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
+import { packLeaves } from './sweep-progress.ts'
+import { isClosed, isUnreadable, readEach, SweptPack, type BundleLeaf } from './swept-pack.ts'
 
 /** The number of bodies whose positions a round holds in memory, beyond those of one pack. */
 const bodiesMax = 250_000
+/** Ticks between two calls of {@link ValueSweep.tick}. */
+export const valueTicks = 10
 
-export interface ValueSweepOptions extends Pick<RetentionSweepOptions, 'onFatal'> {
-  /** Returns the trails of the log's predecessors, oldest first. */
-  readonly olderTrails: () => readonly ErasableTrail[]
+export interface ValueSweepOptions extends RetentionSweepOptions {
+  /** Returns the trails of the log's predecessors by generation, oldest first. */
+  readonly olderTrails: () => ReadonlyMap<number, ErasableTrail>
+  /** Whether the trails of all predecessors are here. Default: they are. */
+  readonly hasOlderTrails?: () => boolean
   readonly bodiesMax?: number
 }
 
 interface Pack {
   readonly trail: ErasableTrail
+  readonly generation: number
   readonly number: number
   /** The published leaves of its trail. */
   readonly size: number
@@ -51,18 +54,13 @@ interface Pack {
   readonly mayChange: boolean
   /** Its bodies that a later round may have to drop. */
   kept: number
+  hasFailed: boolean
 }
 
 interface Body {
   readonly pack: Pack
   readonly leaf: number
   readonly command: number
-}
-
-interface BundleLeaf {
-  readonly leaf: number
-  readonly record: LeafRecord
-  readonly bundle: CommandBundle
 }
 
 /** One reading of the trails. */
@@ -77,11 +75,10 @@ interface Pass {
 export class ValueSweep {
   readonly #log: SweptLog
   readonly #options: ValueSweepOptions
-  /** The numbers of the packs that have no value left. They hold as long as {@link #conditions} stay the same. */
-  #emptied = new WeakMap<ErasableTrail, Set<number>>()
-  /** The retention periods, and the leaves that were here, in the last round. */
-  #conditions = ''
-  #last = { logTime: 0, publishedSize: 0, nextPacks: 0 }
+  #ticks = 0
+  /** Ticks before which no round begins for a lack of space, and before which none begins at all. */
+  #restsUntil = 0
+  #retryAt = 0
   #working: Promise<void> | undefined
   #stopped = false
 
@@ -92,23 +89,30 @@ export class ValueSweep {
 
   /** Runs a round, if one is due. Never rejects. */
   async tick(): Promise<void> {
-    if (this.#working !== undefined || this.#stopped) return
+    this.#ticks += valueTicks
+    if (this.#working !== undefined || this.#stopped || this.#ticks < this.#retryAt) return
     const { ledger, trail, replica } = this.#log
+    const { progress, reserve, olderTrails, hasOlderTrails, onFatal } = this.#options
     const periods = ledger.retention.periodsOfValues
     const publishedSize = Math.min(replica.status().publishedSize, trail.size)
     if (periods.size === 0 || ledger.successors.length > 0 || publishedSize <= trail.trailFrom) return
-    const older = this.#options.olderTrails()
-    const conditions = [...periods, trail.trailFrom, ...older.map((each) => [each.trailFrom, each.size])].join(' ')
+    const older = olderTrails()
+    const isWhole = hasOlderTrails?.() !== false && [trail, ...older.values()].every(({ trailFrom }) => trailFrom === 0)
+    const conditions = [...periods, ...Array.from(older, ([generation, { size }]) => [generation, size])].join(' ')
+    if (isWhole && conditions !== progress.valueRound.conditions) {
+      progress.forgetEmptied()
+      progress.valueRound = { ...progress.valueRound, conditions, nextPacks: 0 }
+    }
     const keepMs = Math.min(...periods.values())
-    const last = this.#last
-    const isLate = publishedSize > last.publishedSize && ledger.logTime > last.logTime + waitMs(keepMs)
-    if (conditions !== this.#conditions) this.#emptied = new WeakMap()
-    else if (!isLate && changeablePacks(this.#log) < last.nextPacks) return
-    this.#working = this.#round(older, publishedSize, keepMs)
-      .then(() => void (this.#conditions = conditions))
+    const last = progress.valueRound
+    const isUrgent = reserve.isShort && this.#ticks >= this.#restsUntil
+    const isLate = publishedSize > last.publishedSize && (isUrgent || ledger.logTime > last.logTime + waitMs(keepMs))
+    if (!isLate && !(isWhole && changeablePacks(this.#log) >= last.nextPacks)) return
+    this.#working = this.#round(older, { publishedSize, keepMs, isWhole })
       .catch((error: unknown) => {
-        this.#conditions = ''
-        if (!this.#stopped && !isTransient(error)) this.#options.onFatal(error)
+        if (this.#stopped || isClosed(error)) return
+        if (isUnreadable(error)) this.#retryAt = this.#ticks + retryTicks
+        else onFatal(error)
       })
       .finally(() => (this.#working = undefined))
     await this.#working
@@ -120,38 +124,46 @@ export class ValueSweep {
     await this.#working
   }
 
-  /** @param keepMs - the shortest retention period. */
-  async #round(older: readonly ErasableTrail[], publishedSize: number, keepMs: number): Promise<void> {
-    const { trail } = this.#log
-    const changeable = changeablePacks(this.#log)
+  /** @param of.keepMs - the shortest retention period. */
+  async #round(
+    older: ReadonlyMap<number, ErasableTrail>,
+    {
+      publishedSize,
+      keepMs,
+      isWhole,
+    }: { readonly publishedSize: number; readonly keepMs: number; readonly isWhole: boolean },
+  ): Promise<void> {
+    const [{ trail, ledger }, { progress }] = [this.#log, this.#options]
+    const [began, changeable, { invalidations }] = [this.#ticks, changeablePacks(this.#log), progress]
     const packs = [
-      ...older.flatMap((each) => this.#packsOf(each, each.size, Infinity)),
-      ...this.#packsOf(trail, publishedSize, changeable),
+      ...[...older].flatMap(([generation, each]) => this.#packsOf(each, generation, each.size, Infinity)),
+      ...this.#packsOf(trail, ledger.generation, publishedSize, changeable),
     ]
     const now = await logTimeAt(trail, publishedSize - 1)
     for (let rest = packs; rest.length > 0;) {
       rest = await this.#pass(rest, { now, waiting: new Map(), outdated: [] }, keepMs)
     }
-    const emptied = packs.filter(({ kept, mayChange }) => kept === 0 && mayChange)
-    for (const pack of emptied) this.#emptiedOf(pack.trail).add(pack.number)
+    if (this.#stopped) return
+    this.#restsUntil = this.#ticks + restFactor * (this.#ticks - began)
+    // The values of a pack that was not read still need the writes in all later packs.
+    const failedAt = packs.findIndex(({ hasFailed }) => hasFailed)
+    if (failedAt !== -1) this.#retryAt = this.#restsUntil + retryTicks
+    const isCurrent = isWhole && invalidations === progress.invalidations
+    const read = isCurrent ? packs.slice(0, failedAt === -1 ? packs.length : failedAt) : []
+    const emptied = read.filter(({ kept, mayChange }) => kept === 0 && mayChange)
+    for (const { generation, number } of emptied) progress.of(generation).emptied.add(number)
     // The next round comes when there are as many new packs as old ones, so a write costs the same in any trail.
     const left = packs.filter(({ mayChange }) => mayChange).length - emptied.length
-    this.#last = { logTime: now, publishedSize, nextPacks: changeable + Math.max(1, left) }
+    const nextPacks = isCurrent && failedAt === -1 ? changeable + Math.max(1, left) : 0
+    progress.valueRound = { ...progress.valueRound, logTime: now, publishedSize, nextPacks }
+    progress.changed()
   }
 
-  #emptiedOf(trail: ErasableTrail): Set<number> {
-    const emptied = this.#emptied.get(trail) ?? new Set<number>()
-    this.#emptied.set(trail, emptied)
-    return emptied
-  }
-
-  #packsOf(trail: ErasableTrail, size: number, changeable: number): Pack[] {
-    const emptied = this.#emptiedOf(trail)
-    const packs: Pack[] = []
-    for (let number = Math.ceil(trail.trailFrom / packLeaves); number * packLeaves < size; number++) {
-      if (!emptied.has(number)) packs.push({ trail, number, size, mayChange: number < changeable, kept: 0 })
-    }
-    return packs
+  #packsOf(trail: ErasableTrail, generation: number, size: number, changeable: number): Pack[] {
+    const { emptied } = this.#options.progress.of(generation)
+    return [...emptied.missing(Math.ceil(trail.trailFrom / packLeaves), Math.ceil(size / packLeaves))]
+      .reverse()
+      .map((number) => ({ trail, generation, number, size, mayChange: number < changeable, kept: 0, hasFailed: false }))
   }
 
   /** @returns the packs whose values found no room in memory, and need another pass. */
@@ -163,8 +175,10 @@ export class ValueSweep {
       const isJudged = judged === at && pass.waiting.size < max
       if (isJudged) judged++
       else if (pass.waiting.size === 0) break
-      if (pass.now - (await logTimeAt(pack.trail, pack.number * packLeaves)) < keepMs) pack.kept = Infinity
-      else for (const leaf of await bundlesIn(pack)) this.#see(pack, leaf, pass, isJudged && pack.mayChange)
+      await unlessUnreadable(pack, async () => {
+        if (pass.now - (await logTimeAt(pack.trail, pack.number * packLeaves)) < keepMs) pack.kept = Infinity
+        else for (const leaf of await bundlesIn(pack)) this.#see(pack, leaf, pass, isJudged && pack.mayChange)
+      })
       if (pass.outdated.length >= max) await this.#drop(pass.outdated.splice(0))
     }
     await this.#drop(pass.outdated)
@@ -199,32 +213,35 @@ export class ValueSweep {
   async #drop(bodies: readonly Body[]): Promise<void> {
     for (const [pack, ofPack] of Map.groupBy(bodies, (body) => body.pack)) {
       if (this.#stopped) return
-      const { trail } = pack
-      const present = await readEach([...Map.groupBy(ofPack, ({ leaf }) => leaf)], async ([leaf, ofLeaf]) => {
-        const zeroed = zeroedInLeaf((await readLeaf(trail, leaf)).bundle!, await trail.readBody(leaf))
-        const commands = ofLeaf.map(({ command }) => command).filter((command) => !zeroed.includes(command))
-        return { leaf, commands: commands.sort((a, b) => a - b) }
+      await unlessUnreadable(pack, async () => {
+        const files = new SweptPack(pack.trail, pack.number)
+        const present = await readEach([...Map.groupBy(ofPack, ({ leaf }) => leaf)], async ([leaf, ofLeaf]) => {
+          const found = (await files.mayHaveBodies(leaf)) ? await files.bundle(leaf) : undefined
+          if (found === undefined) return { leaf, commands: [] }
+          const zeroed = zeroedInLeaf(found.bundle, await files.body(leaf))
+          const commands = ofLeaf.map(({ command }) => command).filter((command) => !zeroed.includes(command))
+          return { leaf, commands: commands.sort((a, b) => a - b) }
+        })
+        const outdated = present.filter(({ commands }) => commands.length > 0)
+        if (outdated.length > 0) await pack.trail.erase(outdated)
+        pack.kept -= ofPack.length
       })
-      const outdated = present.filter(({ commands }) => commands.length > 0)
-      if (outdated.length > 0) await trail.erase(outdated)
-      pack.kept -= ofPack.length
     }
   }
 }
 
-function readEach<T, R>(items: readonly T[], read: (item: T) => Promise<R>): Promise<R[]> {
-  const semaphore = new Semaphore(leavesAtOnce)
-  return Promise.all(items.map((item) => semaphore.take(() => read(item))))
+async function unlessUnreadable(pack: Pack, work: () => Promise<void>): Promise<void> {
+  try {
+    await work()
+  } catch (error) {
+    if (!isUnreadable(error)) throw error
+    pack.hasFailed = true
+  }
 }
 
 async function bundlesIn({ trail, number, size }: Pack): Promise<BundleLeaf[]> {
-  const first = number * packLeaves
-  const leaves = Array.from({ length: Math.min(packLeaves, size - first) }, (_, slot) => first + slot)
-  const found = await readEach(leaves, async (leaf) => {
-    const { record, bundle } = await readLeaf(trail, leaf)
-    return bundle === undefined ? [] : [{ leaf, record: decode(leafRecord, record), bundle }]
-  })
-  return found.flat()
+  const pack = new SweptPack(trail, number)
+  return (await readEach(pack.leaves(size), (leaf) => pack.bundle(leaf))).filter((found) => found !== undefined)
 }
 
 async function logTimeAt(trail: ErasableTrail, leaf: number): Promise<number> {

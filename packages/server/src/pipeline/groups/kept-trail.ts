@@ -21,6 +21,8 @@ export interface KeptTrailOptions {
   /** The answers of other nodes about this log, by peer id. */
   readonly answers: () => ReadonlyMap<string, GroupAnswer>
   readonly send: TrailExchangeOptions['send']
+  /** Called with the leaves that came from a peer. `to` is exclusive. */
+  readonly onFetched: (from: number, to: number) => void
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
 }
@@ -62,6 +64,7 @@ export class KeptTrail implements GroupEndpoint {
       olderTrees: () => [],
       logger,
       onFilled: () => {},
+      onFetched: options.onFetched,
       onFatal,
     })
   }
@@ -101,6 +104,7 @@ export class KeptTrail implements GroupEndpoint {
       await earlier?.close()
       try {
         this.#store = await files.begin(group, tree, this.#exchange.source(peer))
+        this.#options.onFetched(this.#store.trailFrom, tree.treeSize)
         logger.info({ group: toHex(group), peer }, 'the trail of an earlier log begins here')
         return
       } catch (error) {

@@ -12,6 +12,7 @@ import type { GroupMember } from '../group-member.ts'
 import type { GroupHeader, GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
 import { RetentionSweeps } from '../erase/retention-sweeps.ts'
+import type { SweepProgress } from '../erase/sweep-progress.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
@@ -25,6 +26,7 @@ export interface NodeGroupsOptions
   readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
   readonly reserve: DiskReserve
+  readonly sweepProgress: SweepProgress
   /** Keeps the bodies whose retention has expired. */
   readonly pauseRetention?: boolean | undefined
   /** @returns false if the frame was dropped. */
@@ -43,7 +45,20 @@ export class NodeGroups {
     this.#options = options
     const { selfId, root, stores, router, wal, bytesMax, send, connected, clock, logger, onFatal } = options
     const find = (group: string) => this.find(group)
-    this.#running = new RunningGroups({ selfId, root, stores, router, connected, send, wal, clock, logger, onFatal })
+    const { sweepProgress } = options
+    this.#running = new RunningGroups({
+      selfId,
+      root,
+      stores,
+      router,
+      connected,
+      send,
+      wal,
+      sweepProgress,
+      clock,
+      logger,
+      onFatal,
+    })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
     this.#logLength = new LogLength({ wal, bytesMax, members: () => this.members, clock, onFatal })
     this.#reclaimer = new Reclaimer({ reserve: options.reserve, wal, members: () => this.members, clock, onFatal })
@@ -183,16 +198,21 @@ export class NodeGroups {
   /** Drops expired bodies in each log that runs here. */
   #sweep(): void {
     const members = new Set(this.members)
-    for (const member of members) {
-      if (!this.#sweeps.has(member)) this.#sweeps.set(member, new RetentionSweeps(member, this.#options))
-    }
+    const { sweepProgress, reserve, logger, onFatal } = this.#options
     for (const [member, sweep] of this.#sweeps) {
-      if (members.has(member)) sweep.tick()
-      else {
-        void sweep.stop()
-        this.#sweeps.delete(member)
-      }
+      if (members.has(member)) continue
+      void sweep.stop()
+      this.#sweeps.delete(member)
+      sweepProgress.remove(member.ledger.origin)
     }
+    for (const member of members) {
+      if (!this.#sweeps.has(member)) {
+        const progress = sweepProgress.of(member.ledger.origin)
+        this.#sweeps.set(member, new RetentionSweeps(member, { progress, reserve, logger, onFatal }))
+      }
+      this.#sweeps.get(member)!.tick()
+    }
+    sweepProgress.tick()
   }
 
   /** Opens the groups that have data here, and those that can begin. A fault goes to `onFatal`. */
@@ -270,5 +290,6 @@ export class NodeGroups {
     // An erasure may be queued behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
     for (const sweep of this.#sweeps.values()) void sweep.stop()
     await this.#running.stop(() => this.#recorder.idle())
+    await this.#options.sweepProgress.save()
   }
 }

@@ -8,6 +8,7 @@ import { group0, type GroupEntry } from '@cipherlog/format'
 import type { Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
+import type { SweepProgress } from '../erase/sweep-progress.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { GroupQuestions } from './group-questions.ts'
 import type { GroupRouter } from './group-router.ts'
@@ -36,6 +37,7 @@ export interface NodeTrailsOptions
    * had left.
    */
   readonly canPurge: () => boolean
+  readonly sweepProgress: Pick<SweepProgress, 'invalidate'>
   readonly wal: Pick<Wal, 'purge'>
   readonly clock: Pick<Clock, 'monotonic'>
 }
@@ -114,7 +116,12 @@ export class NodeTrails {
     const found = this.#kept.get(toHex(group))
     if (found !== undefined) return found.trail
     const { files, questions, router, send, logger, onFatal } = this.#options
-    const trail = new KeptTrail({ group, files, answers: () => questions.answers(group), send, logger, onFatal })
+    const answers = () => questions.answers(group)
+    const onFetched = (from: number, to: number): void => {
+      const entry = this.#options.entries().find((each) => equalBytes(each.group, group))
+      if (entry !== undefined) void this.#options.sweepProgress.invalidate(entry.generation, from, to)
+    }
+    const trail = new KeptTrail({ group, files, answers, send, onFetched, logger, onFatal })
     this.#kept.set(toHex(group), { trail, leave: router.add(group, trail) })
     return trail
   }

@@ -25,7 +25,7 @@ import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-qu
 import type { GroupRouter } from './group-router.ts'
 import { electsWithout, isExchanged, isToCome, mayBegin, nextStep, type NodeView } from './group-steps.ts'
 import { noLaterOrder } from './left-log.ts'
-import { NodeTrails } from './node-trails.ts'
+import { NodeTrails, type NodeTrailsOptions } from './node-trails.ts'
 import type { TrailReader, Wal } from '@cipherlog/storage'
 import type { TrailPiece, TrailRequest } from '../repair/trail-exchange.ts'
 import { RangeCleanup } from './range-cleanup.ts'
@@ -49,6 +49,7 @@ export interface RunningGroupsOptions {
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupFrame, bodies?: readonly Uint8Array[]) => boolean
   readonly wal: Pick<Wal, 'purge'>
+  readonly sweepProgress: NodeTrailsOptions['sweepProgress']
   readonly clock: Pick<Clock, 'monotonic' | 'now'>
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
@@ -93,6 +94,7 @@ export class RunningGroups {
       clock,
       logger,
       onFatal,
+      sweepProgress: options.sweepProgress,
       questions: this.#questions,
       running: () => this.members,
       find: (group) => this.#members.get(group),

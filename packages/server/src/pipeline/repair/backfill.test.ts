@@ -62,6 +62,7 @@ describe('the trail of a generation before a restore', () => {
       peers: () => ['without', 'with'],
       trailFromOf: () => 0,
       source: (peer, generation) => own.source(peer, generation),
+      onFetched: () => {},
       onFilled: () => {},
       onFatal: (error) => {
         throw error
@@ -134,6 +135,7 @@ describe('the leaves before a snapshot', () => {
       peers: () => ['peer'],
       trailFromOf: () => 0,
       source: () => ({ file: () => Promise.resolve(undefined) }),
+      onFetched: () => {},
       onFilled: () => {},
       onFatal: (error) => {
         throw error

@@ -21,6 +21,8 @@ export interface BackfillOptions extends TrailHolders {
   readonly olderTrees: () => readonly OlderTree[]
   /** Called when the trail begins earlier than before. */
   readonly onFilled: (trailFrom: number) => void
+  /** Called with the leaves that came from a peer. `to` is exclusive. Default generation: that of the current trail. */
+  readonly onFetched: (from: number, to: number, generation?: number) => void
   readonly onFatal: (error: unknown) => void
   readonly logger: Logger
 }
@@ -79,6 +81,7 @@ export class Backfill {
     return this.#guarded(
       async () => {
         await trail.backfill(source(peer))
+        this.#options.onFetched(trail.trailFrom, from)
         onFilled(trail.trailFrom)
         if (trail.trailFrom === 0) logger.info({}, 'the trail is whole')
       },
@@ -113,6 +116,7 @@ export class Backfill {
     return this.#guarded(
       async () => {
         await olderTrails.bring(missing, source(peer, generation))
+        this.#options.onFetched(0, Infinity, generation)
         this.#without.clear()
         logger.info({ generation, peer }, 'the trail of an earlier generation is whole again')
       },

@@ -8,7 +8,10 @@ import { droppedIn } from '../read/trail-leaves.ts'
 import { Backfill, type BackfillOptions } from './backfill.ts'
 import { TrailExchange } from './trail-exchange.ts'
 
-export interface TrailSharingOptions extends Pick<BackfillOptions, 'olderTrails' | 'onFilled' | 'logger' | 'onFatal'> {
+export interface TrailSharingOptions extends Pick<
+  BackfillOptions,
+  'olderTrails' | 'onFilled' | 'onFetched' | 'logger' | 'onFatal'
+> {
   readonly applied: () => AppliedState
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
   readonly members: Members
@@ -49,6 +52,7 @@ export class TrailSharing {
       olderTrails,
       olderTrees: () => role.olderTrees(applied().ledger.registry),
       logger,
+      onFetched: options.onFetched,
       onFilled: (trailFrom) => {
         onFilled(trailFrom)
         this.announceToAll()

@@ -118,6 +118,8 @@ export class OwnSnapshots {
   #indexWithoutExpired: number | undefined
   #requestedAt = -Infinity
   #restsUntil = -Infinity
+  /** Whether the newest snapshot has bodies that the trail has dropped. */
+  #isOutdated = false
   /** Set while the newest snapshot that fell due did not fit. */
   #postponed: { readonly until: number; readonly waitMs: number; readonly freeBytes: number } | undefined
   #stopped = false
@@ -144,9 +146,14 @@ export class OwnSnapshots {
     this.#server.receive(from, request)
   }
 
-  /** Asks again for a snapshot that did not fit. */
+  /** Asks again for a snapshot that did not fit, or that must be renewed. */
   tick(): void {
-    if (this.#postponed !== undefined && !this.#isPostponed) this.request(true).catch(this.#options.onFatal)
+    if (this.#postponed !== undefined || this.#isOutdated) this.request(true).catch(this.#options.onFatal)
+  }
+
+  /** Takes a snapshot soon, because the newest one holds bodies that were dropped from the trail. */
+  renew(): void {
+    this.#isOutdated = true
   }
 
   /** Size of the tree at the oldest snapshot that is kept; 0: there is none. */
@@ -268,6 +275,7 @@ export class OwnSnapshots {
     // still have to sign it. Until it is published, the previous snapshot and the log after it are kept instead.
     if (!(await transitionPublished(taken.treeSize, transitionMsMax))) return release(taken.pairs)
     const start = clock.monotonic()
+    this.#isOutdated = false
     // A damaged state is rebuilt from a snapshot, so the damage must not enter one.
     const files = this.#options.applied().state.scrub?.()
     if (files !== undefined) for await (const _ of files);

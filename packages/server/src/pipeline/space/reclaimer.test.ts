@@ -24,13 +24,39 @@ async function started(names: readonly string[]) {
   const send = async (proposal: Proposal) =>
     appliedOf(await (await leader()).replica.propose({ ...proposal, receipt: true })).leaf
   const bob = new Writer(cluster, 'bob')
-  const added = cluster.event(cluster.addClient('bob', [{ namespaces: '*', operations: ['envelope', 'put', 'erase'] }]))
+  const added = cluster.event(
+    cluster.addClient('bob', [{ namespaces: '*', operations: ['envelope', 'put', 'delete', 'erase'] }]),
+  )
   for (const proposal of [...cluster.setup, added, bob.open(), bob.bundle(bob.envelope())]) await send(proposal)
-  return { bob, send, leader }
+  return { cluster, bob, send, leader }
 }
 
 const large = (fill: number): Uint8Array => new Uint8Array(300_000).fill(fill)
 const lacksRoom = ({ groups }: MemoryNode): boolean => groups.problems().some(({ says }) => says.includes('no room'))
+
+it.each([
+  ['one node', ['r1']],
+  ['three nodes', ['r1', 'r2', 'r3']],
+])(
+  'frees deleted values in the log, the snapshots and the newest pack of %s, without further writes',
+  async (_, names) => {
+    const { cluster, bob, send, leader } = await started(names)
+    const puts = Array.from({ length: 4 }, (_, at) => bob.put(`${at + 1}`, large(3)))
+    for (const put of [...puts, bob.put('stays', large(9))]) await send(bob.bundle(put))
+    await (await leader()).ownSnapshots.request(true)
+    await until(() => nodes.every(({ groups }) => groups.root.stateBytes > 1.2e6), 'a snapshot holds the values')
+    for (const node of nodes) [node.sizeBytes, node.freeBytes] = [1e9, 15e6]
+    await send(cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }))
+    const deletions = puts.map((_, at) => bob.put(`${at + 1}`))
+    await send(bob.bundle(...deletions.map((put) => ({ ...put, head: { ...put.head, op: 'delete' } }))))
+    const copies = async (fill: number): Promise<string[]> => {
+      for (const node of nodes) node.laterMs += 1_000
+      return (await Promise.all(nodes.map((node) => node.holding(new Uint8Array(1000).fill(fill))))).flat()
+    }
+    await expect.poll(() => copies(3), { interval: 500 }).toEqual([])
+    expect((await copies(9)).filter((file) => file.startsWith('trail'))).toHaveLength(names.length)
+  },
+)
 
 it('postpones a snapshot that does not fit, and finishes the erasure once there is room', async () => {
   const { bob, send } = await started(['r1'])

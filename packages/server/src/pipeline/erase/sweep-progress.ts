@@ -1,0 +1,267 @@
+/**
+ * How far the sweeps of retention have come in the trails of a node (docs/reference/formats/sweep-progress.md). It outlives
+ * a restart, so that a start reads no pack again.
+ *
+ * Invariant: progress is stored only after the bodies that it covers are gone. Losing it only repeats work.
+ */
+import { array, record, text, tuple, uint, constant, type Clock, type Logger, type TypeOf } from '@cipherlog/core'
+import type { Marker } from '../marker.ts'
+import { PackRanges } from './pack-ranges.ts'
+
+export const packLeaves = 256
+/** The least time between two writes of the marker. Each stored entry adds a millisecond, so a large one is written rarely. */
+const saveMs = 10_000
+const entriesMax = 2 ** 26
+
+const ranges = array(tuple(uint(), uint()), entriesMax)
+const storedTrail = record('swept-trail', {
+  generation: [1, uint()],
+  size: [2, uint()],
+  periods: [3, array(tuple(text(255), uint()), entriesMax)],
+  scanned: [4, ranges],
+  kept: [5, array(tuple(uint(), uint(), uint(32)), entriesMax)],
+  keptAfterRound: [6, uint()],
+  roundAt: [7, uint()],
+  roundEnd: [8, uint()],
+  deletions: [9, uint()],
+  emptied: [10, ranges],
+})
+const storedValueRound = record('value-round', {
+  conditions: [1, text(2 ** 24)],
+  logTime: [2, uint()],
+  publishedSize: [3, uint()],
+  nextPacks: [4, uint()],
+})
+const storedLog = record('swept-log', {
+  origin: [1, text(1024)],
+  trails: [2, array(storedTrail, entriesMax)],
+  valueRound: [3, storedValueRound],
+})
+export const storedSweeps = record('sweep-progress', {
+  version: [0, constant(1)],
+  logs: [1, array(storedLog, entriesMax)],
+})
+export type StoredSweeps = TypeOf<typeof storedSweeps>
+
+/** The bodies of a pack that may expire later. */
+export interface KeptBodies {
+  readonly bytes: number
+  /** None of them has more than 2 to the power of this many bytes. */
+  readonly sizeClass: number
+}
+
+/** The progress of one log in its own trail, or in that of a predecessor. */
+export class TrailProgress {
+  /** The size of an ended trail when it was scanned. Its last pack is not full. */
+  size = 0
+  /** The retention periods under which the packs were scanned, by namespace. */
+  periods: ReadonlyMap<string, number> = new Map()
+  readonly scanned: PackRanges
+  /** The packs that are being scanned. A pack that is fetched meanwhile leaves this set, and its result does not count. */
+  readonly scanning = new Set<number>()
+  readonly #kept = new Map<number, KeptBodies>()
+  /** The kept bytes, by the size class of their packs. */
+  readonly #bytesByClass = Array.from({ length: 33 }, () => 0)
+  keptAfterRound = 0
+  /** The log time at which the last round began. */
+  roundAt = 0
+  /** The round has yet to scan the packs before this one. */
+  roundEnd = 0
+  /** The deletions that were applied since the last round began. */
+  deletions = 0
+  /** The packs in which value-sweep.ts has left no value. */
+  readonly emptied: PackRanges
+
+  constructor(stored?: TypeOf<typeof storedTrail>) {
+    this.scanned = new PackRanges(stored?.scanned)
+    this.emptied = new PackRanges(stored?.emptied)
+    if (stored === undefined) return
+    this.size = stored.size
+    this.periods = new Map(stored.periods)
+    this.keptAfterRound = stored.keptAfterRound
+    this.roundAt = stored.roundAt
+    this.roundEnd = stored.roundEnd
+    this.deletions = stored.deletions
+    for (const [pack, bytes, sizeClass] of stored.kept) this.#keep(pack, { bytes, sizeClass })
+  }
+
+  get keptPacks(): Iterable<number> {
+    return this.#kept.keys()
+  }
+
+  get keptBytes(): number {
+    return this.#bytesByClass.reduce((sum, bytes) => sum + bytes, 0)
+  }
+
+  /** The most bytes that the deletions since the last round can have freed. The state does not know the sizes of values. */
+  get deletedBytesMax(): number {
+    let [deletions, sum] = [this.deletions, 0]
+    for (let sizeClass = this.#bytesByClass.length - 1; sizeClass >= 0 && deletions > 0; sizeClass--) {
+      const bytes = Math.min(this.#bytesByClass[sizeClass]!, deletions * 2 ** sizeClass)
+      deletions -= bytes / 2 ** sizeClass
+      sum += bytes
+    }
+    return sum
+  }
+
+  /** Records a pack whose outdated bodies are gone, unless it was fetched since its scan began. */
+  finish(pack: number, kept: KeptBodies): void {
+    if (!this.scanning.delete(pack)) return
+    this.scanned.add(pack)
+    this.#keep(pack, kept)
+  }
+
+  /** Makes packs count as never scanned. `to` is exclusive. @returns whether any was scanned. */
+  forget(from: number, to: number): boolean {
+    for (const pack of this.scanning) if (from <= pack && pack < to) this.scanning.delete(pack)
+    const end = Math.min(to, this.scanned.ranges.at(-1)?.[1] ?? 0)
+    if (!this.scanned.remove(from, to)) return false
+    for (let pack = from; pack < end; pack++) this.#keep(pack, undefined)
+    return true
+  }
+
+  #keep(pack: number, kept: KeptBodies | undefined): void {
+    const before = this.#kept.get(pack)
+    if (before !== undefined) this.#bytesByClass[before.sizeClass]! -= before.bytes
+    if (kept === undefined || kept.bytes === 0) return void this.#kept.delete(pack)
+    this.#kept.set(pack, kept)
+    this.#bytesByClass[kept.sizeClass]! += kept.bytes
+  }
+
+  stored(generation: number): TypeOf<typeof storedTrail> {
+    const { size, keptAfterRound, roundAt, roundEnd, deletions } = this
+    return {
+      generation,
+      size,
+      periods: [...this.periods],
+      scanned: this.scanned.ranges.map(([from, to]) => [from, to]),
+      kept: Array.from(this.#kept, ([pack, { bytes, sizeClass }]) => [pack, bytes, sizeClass]),
+      keptAfterRound,
+      roundAt,
+      roundEnd,
+      deletions,
+      emptied: this.emptied.ranges.map(([from, to]) => [from, to]),
+    }
+  }
+}
+
+/** The progress of one log in all the trails that it sweeps. */
+export class LogProgress {
+  /** Call this after a change, so that it is stored. */
+  readonly changed: () => void
+  readonly #trails: Map<number, TrailProgress>
+  /** The last round of value-sweep.ts. */
+  valueRound: TypeOf<typeof storedValueRound>
+  /** Counts the calls of {@link invalidate}, so that a round notices one. */
+  invalidations = 0
+
+  constructor(changed: () => void = () => {}, stored?: TypeOf<typeof storedLog>) {
+    this.changed = changed
+    this.#trails = new Map(stored?.trails.map((trail) => [trail.generation, new TrailProgress(trail)]))
+    this.valueRound = stored?.valueRound ?? { conditions: '', logTime: 0, publishedSize: 0, nextPacks: 0 }
+  }
+
+  /** The log and its predecessors each have another generation. */
+  of(generation: number): TrailProgress {
+    let trail = this.#trails.get(generation)
+    if (trail === undefined) this.#trails.set(generation, (trail = new TrailProgress()))
+    return trail
+  }
+
+  /** Makes packs of a trail count as never swept. `to` is exclusive. */
+  invalidate(generation: number, from: number, to: number): void {
+    const trail = this.#trails.get(generation)
+    if (trail === undefined) return
+    this.invalidations++
+    const wasScanned = trail.forget(from, to)
+    if (this.forgetEmptied(generation, from) || wasScanned || this.valueRound.nextPacks > 0) this.changed()
+    this.valueRound = { ...this.valueRound, nextPacks: 0 }
+  }
+
+  /**
+   * Forgets the emptied packs from one pack on, also in later trails: they have the writes that replaced its values.
+   * @returns whether there were any.
+   */
+  forgetEmptied(generation = 0, pack = 0): boolean {
+    const later = [...this.#trails].filter(([other]) => other >= generation)
+    return later.map(([other, { emptied }]) => emptied.remove(other === generation ? pack : 0, Infinity)).includes(true)
+  }
+
+  stored(origin: string): TypeOf<typeof storedLog> {
+    const trails = Array.from(this.#trails, ([generation, trail]) => trail.stored(generation))
+    return { origin, trails, valueRound: this.valueRound }
+  }
+}
+
+export interface SweepProgressOptions {
+  readonly marker: Marker<StoredSweeps>
+  readonly clock: Pick<Clock, 'monotonic'>
+  readonly logger: Logger
+}
+
+/** All logs of a node share one instance, because they share the trails of their predecessors. */
+export class SweepProgress {
+  readonly #options: SweepProgressOptions
+  /** By origin. */
+  readonly #logs = new Map<string, LogProgress>()
+  #changes = 0
+  #savedChanges = 0
+  #saveAt = 0
+  #saving: Promise<void> | undefined
+  readonly #changed = (): void => void this.#changes++
+
+  constructor(options: SweepProgressOptions) {
+    this.#options = options
+    for (const log of options.marker.read()?.logs ?? []) this.#logs.set(log.origin, new LogProgress(this.#changed, log))
+  }
+
+  of(origin: string): LogProgress {
+    let log = this.#logs.get(origin)
+    if (log === undefined) this.#logs.set(origin, (log = new LogProgress(this.#changed)))
+    return log
+  }
+
+  /** Forgets a log that no longer runs here. */
+  remove(origin: string): void {
+    if (this.#logs.delete(origin)) this.#changed()
+  }
+
+  /**
+   * Makes every log sweep some leaves of a trail again. Call it after they were fetched or repaired, because a peer may still
+   * have had bodies that were dropped here. The marker is written only if these leaves were swept before, and concurrent calls
+   * share that write. Never rejects.
+   * @param generation - the generation of the log whose trail it is.
+   * @param to - the leaf after the last one.
+   */
+  async invalidate(generation: number, from: number, to: number): Promise<void> {
+    const [first, end, before] = [Math.floor(from / packLeaves), Math.ceil(to / packLeaves), this.#changes]
+    for (const log of this.#logs.values()) log.invalidate(generation, first, end)
+    if (this.#changes > before) await this.save()
+  }
+
+  tick(): void {
+    const isDue = this.#changes > this.#savedChanges && this.#options.clock.monotonic() >= this.#saveAt
+    if (isDue && this.#saving === undefined) void this.save()
+  }
+
+  /** Stores all changes so far. Never rejects: after a failure, a later tick tries again. */
+  async save(): Promise<void> {
+    const changes = this.#changes
+    await this.#saving
+    if (this.#savedChanges < changes) await (this.#saving ??= this.#write().finally(() => (this.#saving = undefined)))
+  }
+
+  async #write(): Promise<void> {
+    const { marker, clock, logger } = this.#options
+    const changes = this.#changes
+    const logs = Array.from(this.#logs, ([origin, log]) => log.stored(origin))
+    const entries = logs.flatMap(({ trails }) => trails).reduce((sum, { kept }) => sum + kept.length, 0)
+    this.#saveAt = clock.monotonic() + saveMs + entries
+    try {
+      await marker.write({ version: 1, logs })
+      this.#savedChanges = changes
+    } catch (error) {
+      logger.warn({ err: error }, 'cannot store the progress of retention: trying again later')
+    }
+  }
+}
