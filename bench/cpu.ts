@@ -73,6 +73,12 @@ export async function writtenBytes(pid: number): Promise<number> {
   return Number(bytes)
 }
 
+/** Bytes that a process has read and written through system calls, from and to files, caches and sockets alike. */
+export async function transferredBytes(pid: number): Promise<{ readonly read: number; readonly written: number }> {
+  const [, read, written] = /^rchar: (\d+)\nwchar: (\d+)$/m.exec(await readFile(`/proc/${pid}/io`, 'utf8')) ?? []
+  return { read: Number(read), written: Number(written) }
+}
+
 /** Files and connections that a process has open. */
 export async function openFiles(pid: number): Promise<number> {
   return (await readdir(`/proc/${pid}/fd`)).length

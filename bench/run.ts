@@ -27,6 +27,7 @@ import { failover } from './failover.ts'
 import { fastPaths } from './fast-paths/fast-paths.ts'
 import { fhe } from './fhe.ts'
 import { groups } from './groups/groups.ts'
+import { history } from './history/history.ts'
 import { load } from './load.ts'
 import { proposals } from './local/proposals.ts'
 import { views } from './local/views.ts'
@@ -76,6 +77,7 @@ const benches: readonly Bench[] = [
   ycsb,
   million,
   growth,
+  history,
   indexes,
   tenants,
   newValues,

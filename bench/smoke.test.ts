@@ -89,6 +89,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['indexes', 3],
     ['tenants', 2],
     ['growth', 8, '--release', '46edb00b'],
+    ['history', 2, '--release', 'a354453f'],
   ]
   test.each(benches)(
     'of %s prints its tables as JSON and as Markdown, and leaves nothing behind',
