@@ -332,4 +332,20 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       put('admin', 'people', { op: 'claim', name, mail: 'ada@example.org', key: 'job-1' }),
     ),
   ),
+  'a read from all replicas waits for one that was removed': {
+    nodes: 3,
+    steps: [
+      put('veteran', 'people'),
+      { op: 'removeNode', node: 0 },
+      put('veteran', 'people', { op: 'get', confirmed: true, replicas: 'all' }),
+      { op: 'removeNode', node: 0 },
+      put('veteran', 'people', { op: 'get', replicas: 'all' }),
+    ],
+  },
+  'an idle program knows only nodes that have left': onOneNode(
+    put('veteran', 'people'),
+    { op: 'addNode' },
+    { op: 'removeNode', node: 0 },
+    put('veteran', 'people', { op: 'get' }),
+  ),
 }

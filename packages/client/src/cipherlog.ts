@@ -12,6 +12,7 @@ import {
   systemClock,
   systemRandom,
   timed,
+  toHex,
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
@@ -59,6 +60,7 @@ import { Vector } from './sums/vector.ts'
 import type { ReplicaStatus } from './transport/connection.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
 import { retryTransient, lacksQuorum, readWithDeadline } from './transport/read-retries.ts'
+import { pollMembers } from './transport/member-poll.ts'
 import { Replicas } from './transport/replicas.ts'
 import type { TransactionCallback, TransactionDone, Transactions } from './transactions/transactions.ts'
 import { AppendLog } from './values/append-log.ts'
@@ -319,6 +321,8 @@ export class Cipherlog {
       await withDeadline(clock, { timeoutMs, signal }, (deadline) =>
         retryTransient(replicas, { timeoutMs, signal: deadline?.signal }, () => view.refresh(), lacksQuorum),
       )
+      // The timers of another clock could keep the process alive, or a simulation from ending.
+      if (options.clock?.after === undefined) pollMembers(replicas, toHex(trustPolicy.cluster))
       return new Cipherlog(others, { replicas, view, clock })
     } catch (error) {
       replicas.close()

@@ -95,7 +95,10 @@ export interface ConnectOptions {
   readonly proofThreads?: number | undefined
   /** Replaces the default transport: HTTP/2 over TLS, or `fetch` in a browser. */
   readonly dial?: Dial | undefined
-  /** Default: the system clock. A clock without `after` uses the system's timers. */
+  /**
+   * Default: the system clock. A clock without `after` uses the system's timers. With `after`, the handle learns of new replicas only
+   * during its calls.
+   */
   readonly clock?: (Clock & Partial<TimedClock>) | undefined
   readonly random?: Random | undefined
 }

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { globSync, rmSync } from 'node:fs'
-import { peerIdOf, readProfile, type NodeFiles } from '@cipherlog/cli/cluster'
+import { peerIdOf, type NodeFiles } from '@cipherlog/cli/cluster'
 import { join } from 'node:path'
 import { whileStopped } from '../../../packages/cli/src/commands/cluster/backup.ts'
 import type { Scene } from '../scene.ts'
@@ -80,11 +80,6 @@ export const nodes = {
       ),
     )
     await cluster.run(step, 'cluster', 'remove', leaving)
-    // An idle program may know only nodes that have left. The manual says to give it the new addresses.
-    const { endpoints } = await readProfile(cluster.directory)
-    for (const { replicas } of scene.handles) {
-      if (!replicas.addresses.some((each) => endpoints.includes(each))) replicas.learn(endpoints)
-    }
     await checkTolerance(scene, membersMin, step.fails)
   }),
 

@@ -2,10 +2,12 @@
  * Sends the same request to several replicas, for callers that do not want to rely on the claim of one. Only members of
  * the log count, and each counts once, even if it answers at several addresses.
  */
-import { CipherlogError, sleep, toHex } from '@cipherlog/core'
+import { CipherlogError, sleep, toHex, type Clock } from '@cipherlog/core'
 import type { CosignerSet } from '@cipherlog/format'
+import { noResult } from '../model/errors.ts'
 import type { Connection } from './connection.ts'
 import { Answers } from './hedged-request.ts'
+import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { BehindError, faultOf } from './replicas.ts'
 
@@ -25,21 +27,20 @@ export async function quorumRead<T>(
   ask: (connection: Connection) => Promise<T>,
 ): Promise<T[]> {
   const { clock, readMsMax } = replicas
-  const { signers } = view
-  const { members } = signers
-  const needed = which === 'all' ? members.length : signers.quorum
+  const needed = (): number => (which === 'all' ? view.signers.members.length : view.signers.quorum)
+  const recheck = memberRecheck(view, clock)
   const deadline = clock.monotonic() + readMsMax
   let isOver = false
   /** The latest error of each address that has not answered. The deadline can pass while one is being retried. */
   const errors = new Map<string, unknown>()
-  const askUntilAnswered = async (address: string): Promise<{ readonly member: string | undefined; value: T }> => {
+  const askUntilAnswered = async (address: string): Promise<{ readonly replica: string; readonly value: T }> => {
     for (let attempt = 0; ; attempt++) {
       try {
         const connection = replicas.connection(address)
         const value = await ask(connection)
         replicas.events.answered(address)
         errors.delete(address)
-        return { member: await memberAt(connection, signers), value }
+        return { replica: await replicaAt(connection), value }
       } catch (error) {
         replicas.events.failed(address, error, replicas.addresses)
         errors.set(address, error)
@@ -54,9 +55,18 @@ export async function quorumRead<T>(
   const found = new Map<string, T>()
   /** Addresses without a valid answer. */
   const invalid = new Set<string>()
+  // The members may change during the read.
+  const counted = (): T[] => [
+    ...new Map(
+      [...found].flatMap(([replica, value]) => {
+        const member = memberOf(replica, view.signers)
+        return member === undefined ? [] : [[member, value] as const]
+      }),
+    ).values(),
+  ]
   await replicas.routes?.settled
   try {
-    while (found.size < needed) {
+    while (counted().length < needed()) {
       for (const address of replicas.nodeAddresses) {
         if (!asked.has(address)) answers.add(address, askUntilAnswered(address))
         asked.add(address)
@@ -64,21 +74,41 @@ export async function quorumRead<T>(
       const left = deadline - clock.monotonic()
       const mayFindMore = replicas.routes?.continueSurvey() === true
       if (left <= 0 || (answers.awaited.length === 0 && !mayFindMore))
-        throw tooFew(found.size, members.length, which, [...errors.values()])
+        throw tooFew(counted().length, view.signers.members.length, which, [...errors.values()])
       const answer = await answers.next(Math.min(left, pollMs))
-      if (answer === undefined) continue
+      if (answer === undefined) {
+        recheck()
+        continue
+      }
       if ('value' in answer) {
-        const { member, value } = answer.value
-        if (member !== undefined) found.set(member, value)
+        found.set(answer.value.replica, answer.value.value)
         continue
       }
       const fault = faultOf(answer.error)
       if (fault === 'invalid') invalid.add(answer.address)
-      if (fault === 'final' || invalid.size > members.length - needed) throw answer.error
+      if (fault === 'final' || invalid.size > view.signers.members.length - needed()) throw answer.error
     }
-    return [...found.values()]
+    return counted()
   } finally {
     isOver = true
+  }
+}
+
+/**
+ * A read that lacks answers may be waiting for a member that has left.
+ * @returns a function that proves the members again in the background, once the read has waited, and then ever less often.
+ */
+export function memberRecheck(view: Pick<LogView, 'refresh'>, clock: Clock): () => void {
+  let pauseMs = pollMs
+  let dueAt = clock.monotonic() + pauseMs
+  return () => {
+    if (clock.monotonic() < dueAt) return
+    dueAt = Infinity
+    // The read reports replicas that do not answer.
+    void view
+      .refresh()
+      .catch(noResult)
+      .finally(() => (dueAt = clock.monotonic() + (pauseMs *= 2)))
   }
 }
 
@@ -86,11 +116,18 @@ export async function quorumRead<T>(
  * The member behind a connection, identified by its TLS key. With certificates from a CA, the replica's own claim is
  * used.
  */
-export async function memberAt(connection: Connection, { members }: CosignerSet): Promise<string | undefined> {
+export async function memberAt(connection: Connection, signers: CosignerSet): Promise<string | undefined> {
+  return memberOf(await replicaAt(connection), signers)
+}
+
+async function replicaAt(connection: Connection): Promise<string> {
   const { peerKey } = connection
-  const id = peerKey === undefined ? (await connection.status()).peerId : undefined
-  const member = members.find(({ peerId, tlsKey }) =>
-    id === undefined ? toHex(tlsKey) === toHex(peerKey!) : toHex(peerId) === id,
+  return peerKey === undefined ? `id ${(await connection.status()).peerId}` : `key ${toHex(peerKey)}`
+}
+
+function memberOf(replica: string, { members }: CosignerSet): string | undefined {
+  const member = members.find(
+    ({ peerId, tlsKey }) => replica === `key ${toHex(tlsKey)}` || replica === `id ${toHex(peerId)}`,
   )
   return member && toHex(member.peerId)
 }

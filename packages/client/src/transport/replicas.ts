@@ -30,6 +30,8 @@ import { signing } from './signed-connection.ts'
 
 /** The maximum number of known addresses: seven replicas, those from before a membership change, and some to spare. */
 const addressesMax = 64
+/** The members that one answer to a poll may name. Voters come first, and the directory names the members of groups. */
+const polledMembersMax = 16
 const backoffMsMin = 25
 const backoffMsMax = 1_000
 /**
@@ -86,6 +88,8 @@ export class Replicas {
   readonly routes: NodeRoutes | undefined
   readonly #options: ReplicasOptions
   readonly #addresses: string[]
+  /** For each address from a poll, the address of the replica that has named it first. The oldest comes first. */
+  readonly #namedBy = new Map<string, string>()
   readonly #connections = new Map<string, Connection>()
   #preferred = 0
   /** The newest key event that any group has synced, according to the answers so far. */
@@ -269,6 +273,48 @@ export class Replicas {
   /** Adds addresses that a replica has named. They are not verified: the replica there must still show a listed key. */
   learn(addresses: readonly string[]): void {
     for (const address of addresses) this.#indexOf(address)
+  }
+
+  /** As {@link Replicas.learn}, for the members in the status of the replica at `from`. They get room if the list is full. */
+  learnMembers(from: string, { peerId: self, peers }: ReplicaStatus): void {
+    for (const peer of peers.slice(0, polledMembersMax)) {
+      const address = peer.peerId === self ? '' : this.addressOf(peer)
+      if (!isAddress(address) && this.routes?.isForwarded(address) !== true) continue
+      const known = this.#addresses.length
+      let at = this.#indexOf(address)
+      if (at === -1 && this.#makeRoom()) at = this.#indexOf(address)
+      else if (at < known) continue
+      this.#namedBy.set(this.#addresses[at]!, from)
+    }
+  }
+
+  /** The replica from which a poll has learned an address. */
+  namedBy(address: string): string | undefined {
+    return this.#namedBy.get(address)
+  }
+
+  /** Forgets the oldest address from the replica that has named the most, so that one replica cannot crowd out the others. */
+  #makeRoom(): boolean {
+    const { preferred } = this
+    const lists = new Map<string, string[]>()
+    for (const [address, by] of this.#namedBy)
+      if (address !== preferred) lists.set(by, [...(lists.get(by) ?? []), address])
+    const address = [...lists.values()].sort((a, b) => b.length - a.length)[0]?.[0]
+    if (address === undefined) return false
+    this.#namedBy.delete(address)
+    this.#addresses.splice(this.#addresses.indexOf(address), 1)
+    this.#preferred = this.#addresses.indexOf(preferred)
+    return true
+  }
+
+  /**
+   * The open connection to an address, or else one that lasts until the caller closes it, so that no socket is left behind. That
+   * one accepts any key, because the replica may have joined after the keys were pinned.
+   */
+  borrow(address: string): Pick<Connection, 'status' | 'close'> {
+    const open = this.#connections.get(address)
+    if (open?.isOpen === true) return { status: () => open.status(), close: () => undefined }
+    return this.#options.dial(this.#routeTo(address), () => undefined)
   }
 
   /** The index of an address, which is added if it is new. -1 if it is invalid or the list is full. */

@@ -47,6 +47,8 @@ const trailStallMsMax = 60_000
 /** Time for the others to answer before a replica is removed. An answer may need a second call with other keys. */
 const answerMsMax = 5_000
 const pollMs = 200
+/** The SDK asks for the members every five seconds. */
+const programsLearnMs = 7_000
 /** Once the root log has this many cosigners, new nodes only host groups. Five survive the loss of two. */
 const cosignersEnough = 5
 /** Number of log entries that a learner may lack and still count as caught up. The leader checks it too. */
@@ -298,6 +300,16 @@ export async function promote(
     ...leaving.map((peer) => ({ type: 'remove' as const, peer })),
   ]
   await changeWithTrail(admin, { transition: 'auto', changes, addresses: [address] }, progress)
+}
+
+/** Unless one of the first replicas stays, waits until idle programs have asked for the addresses of the newer ones. */
+export async function letProgramsLearnMembers({ view }: Cipherlog, leaving: string): Promise<void> {
+  const { cosignerSets } = (await view.refresh()).registry
+  const newest = cosignerSets.at(-1)!
+  const first = cosignerSets.find(({ generation }) => generation === newest.generation)!
+  const idsOf = ({ set }: typeof first): string[] => set.members.map(({ peerId }) => toHex(peerId))
+  const stays = (peerId: string): boolean => peerId !== leaving && idsOf(newest).includes(peerId)
+  if (!idsOf(first).some(stays)) await sleep(systemClock, programsLearnMs)
 }
 
 /** Removes a replica from the group. @param force - even if few replicas with the whole trail would remain. */

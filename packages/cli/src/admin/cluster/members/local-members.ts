@@ -28,6 +28,7 @@ import {
   isEarlier,
   isForGroupsOnly,
   isUnlisted,
+  letProgramsLearnMembers,
   listCosigner,
   removeMember,
   requireReplaceable,
@@ -308,6 +309,7 @@ export async function removeReplica(
   if (!force) await requireWithoutGroups(log, peerId)
   const waitsForGroups = !force && log.view.logs.areMany
   if (waitsForGroups) await requireGroupsWithout({ log, admin, progress }, peerId)
+  if (!force) await letProgramsLearnMembers(log, peerId)
   // In this order. Otherwise a checkpoint could for a while need the signature of a removed replica.
   progress('unlist')
   await retireNode(log, fromHex(peerId))
