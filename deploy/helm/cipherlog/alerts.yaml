@@ -124,7 +124,7 @@ groups:
           action: 'Contact its operator. Meanwhile, configure another witness: `witnesses` in node.toml.'
 
       - alert: CipherlogNodeInTrouble
-        expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|in-doubt|isolated|mirror-fails|removed|stopped|token-fails"}
+        expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|in-doubt|isolated|mirror-fails|node-cloned|node-moved|removed|stopped|token-fails"}
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -29,6 +29,8 @@ export const problemCodes = [
   'member-gone',
   // The machines and the network.
   'node-down',
+  'node-moved',
+  'node-cloned',
   'link-cut',
   'isolated',
   'clock-wrong',

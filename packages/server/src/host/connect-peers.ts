@@ -57,9 +57,9 @@ export async function connectPeers(
     apiOf: (peerId: string) => knownMembers(member, context).find((other) => other.peerId === peerId)?.api ?? '',
     send: (to: string, header: PeerMessageHeader) => void network.send(to, header),
   }
-  const clocks = new ReplicaClocks({ ...peers, metrics })
-  const reach = new PeerReach(peers)
-  findings.add(() => [...reach.problems(), ...clocks.problems()])
+  const clocks = new ReplicaClocks({ ...peers, time: clock.cluster, metrics })
+  const reach = new PeerReach({ ...peers, originOf: (peerId) => network.origins.of(peerId) })
+  findings.add(() => [...reach.problems(), ...clocks.problems(), ...network.origins.problems()])
   context.traces.connect({
     peers: () => otherMembers(peers.configuration(), selfId).filter(peers.connected),
     send: peers.send,
@@ -137,6 +137,7 @@ export async function connectPeers(
     },
     onStateChange: (peer, connected) => {
       if (!connected) forwarder.disconnect(peer)
+      else clocks.greet(peer)
       router.peerStateChanged(peer, connected)
     },
   })

@@ -1,6 +1,7 @@
 /** The settings and services that the parts of a node share. */
 import type { TimedClock } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
+import type { ClusterTime } from '../pipeline/cluster-time.ts'
 import type { NodeConfig } from './config/config.ts'
 import type { DiskDamage } from './health/disk-damage.ts'
 import type { DiskSpaceMonitor } from './health/disk-space.ts'
@@ -24,7 +25,7 @@ export interface NodeContext {
   /** The configuration. A reload replaces it, so code that uses a live setting reads it here each time. */
   config: NodeConfig
   readonly bound: BoundAddresses
-  readonly clock: TimedClock
+  readonly clock: TimedClock & { readonly cluster: ClusterTime }
   readonly logger: NodeLogger
   readonly metrics: Metrics
   /** The processor time that each group costs this node. */

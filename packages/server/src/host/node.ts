@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { findTracing } from '@cipherlog/api/tracing'
-import { CipherlogError, timed, toHex, type Clock } from '@cipherlog/core'
+import { CipherlogError, toHex, type Clock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
@@ -60,7 +60,7 @@ import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
 import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
 import { witnessMember } from './witness-member.ts'
-import { hostClock } from './clock.ts'
+import { nodeClock } from './clock.ts'
 
 /** The version of this software. */
 export const nodeVersion: string = '0.4.0'
@@ -202,7 +202,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
 async function createContext(config: NodeConfig, options: NodeOptions) {
   const logger = options.logger ?? createLogger({ ...config.log })
   const metrics = createMetrics({ process: options.processMetrics ?? false })
-  const clock = options.clock === undefined ? hostClock() : timed(options.clock)
+  const clock = nodeClock(options.clock)
   const keys = await readNodeKeys(config.keysFile, config.token)
   const signedGenesis = await readGenesis(config.genesisFile)
   const { cluster, genesis } = openGenesis(signedGenesis)

@@ -33,6 +33,16 @@ test('a clock jump is accepted once it has persisted', () => {
   expect([{ error: day }, { real: jumpLastsMs - 1 }, { real: jumpLastsMs }].map(errorAfter)).toEqual([0, 0, day])
 })
 
+test('a clock that was set back may return at once, but no further', () => {
+  const errorAfter = host()
+  expect([{ error: -day }, { real: 2 * jumpLastsMs }, { error: 0 }, { error: day }].map(errorAfter)).toEqual([
+    -day,
+    -day,
+    0,
+    0,
+  ])
+})
+
 test('a small forward step, a backward step and time spent suspended take effect at once', () => {
   expect(host()({ error: jumpMsMin })).toBe(jumpMsMin)
   expect(host()({ error: -day })).toBe(-day)

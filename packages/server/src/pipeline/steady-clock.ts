@@ -29,18 +29,22 @@ export function steadyTimeOf(clock: Clock, uptimeMs: () => number): () => number
   /** The offsets of the accepted time and of the uptime from the monotonic time. */
   let offset = clock.now() - clock.monotonic()
   let suspended = uptimeMs() - clock.monotonic()
+  /** The largest offset that was accepted. A clock that was set back may return to it at once. */
+  let highest = offset
   let jumpedAt: number | undefined
   return () => {
     const [now, monotonic] = [clock.now(), clock.monotonic()]
-    if (now - monotonic - offset > jumpMsMin && jumpedAt === undefined) {
+    if (now - monotonic - highest > jumpMsMin && jumpedAt === undefined) {
       const before = suspended
       suspended = uptimeMs() - monotonic
       offset += suspended - before
+      highest += suspended - before
       jumpedAt = monotonic
     }
-    const isAhead = now - monotonic - offset > jumpMsMin
+    const isAhead = now - monotonic - highest > jumpMsMin
     if (isAhead && monotonic - jumpedAt! < jumpLastsMs) return Math.floor(monotonic + offset)
     offset = now - monotonic
+    highest = Math.max(highest, offset)
     jumpedAt = undefined
     return now
   }

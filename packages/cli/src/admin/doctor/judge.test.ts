@@ -54,6 +54,8 @@ test('a replica that does not answer is a warning, and a lost quorum is critical
     return other
   })
   expect(codes([...others, silent('c')])).toEqual(['warning node-down: replica c'])
+  others[0]!.findings.push({ code: 'node-moved', severity: 'warning', subject: 'replica c', says: 'it has moved' })
+  expect(codes([...others, silent('c')])).toEqual(['warning node-moved: replica c'])
   const alone = answer('a', undefined, { leaderId: '' })
   expect(codes([alone, silent('b'), silent('c')])[0]).toBe('critical no-leader: cluster')
   expect(codes([silent('a')])).toEqual(['critical no-leader: cluster', 'warning node-down: https://a:7443'])

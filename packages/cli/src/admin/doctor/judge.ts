@@ -20,7 +20,7 @@ type Answering = Probe & Required<Pick<Probe, 'status'>> & { readonly status: No
 
 export function judge(observation: Observation): Finding[] {
   const answering = observation.probes.filter((each): each is Answering => each.status !== undefined)
-  return merged([
+  const findings = merged([
     ...said(answering),
     ...unreachable(observation, answering),
     ...versions(answering),
@@ -28,6 +28,9 @@ export function judge(observation: Observation): Finding[] {
     ...clocks(answering),
     ...shape(answering, observation),
   ])
+  // A replica that has moved is silent at its old address, but must not be started or replaced.
+  const moved = new Set(findings.filter(({ code }) => code === 'node-moved').map(({ subject }) => subject))
+  return findings.filter(({ code, subject }) => code !== 'node-down' || !moved.has(subject))
 }
 
 /**

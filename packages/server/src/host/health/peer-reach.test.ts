@@ -8,6 +8,7 @@ function world() {
   let ms = 0
   const cut = new Set<string>()
   const down = new Set<string>()
+  const moved = new Set<string>()
   const replicas = new Map<string, PeerReach>()
   const linked = (a: string, b: string) =>
     !cut.has(`${a} ${b}`) && !cut.has(`${b} ${a}`) && !down.has(a) && !down.has(b)
@@ -19,7 +20,8 @@ function world() {
         clock: { monotonic: () => ms },
         configuration: () => ({ voters: ids, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: true }),
         apiOf: (peerId) => `https://${peerId}.test`,
-        connected: (peerId) => linked(selfId, peerId),
+        connected: (peerId) => linked(selfId, peerId) && !moved.has(peerId),
+        originOf: (peerId) => (linked(selfId, peerId) ? 'on 10.0.0.9' : undefined),
         send: (to, header) => replicas.get(to)!.receive(selfId, header),
       }),
     )
@@ -36,8 +38,15 @@ function world() {
       .problems()
       .map(({ code, subject }) => `${code}: ${subject}`)
   pass(10)
-  return { cut, down, pass, found }
+  return { cut, down, moved, pass, found }
 }
+
+test('a replica that sends, but does not answer at its address, is reported as moved', () => {
+  const { moved, pass, found } = world()
+  moved.add('c3')
+  pass(10)
+  expect([found('a1'), found('b2')]).toEqual([['node-moved: replica c3'], ['node-moved: replica c3']])
+})
 
 test('a replica that no peer can reach is reported as down', () => {
   const { down, pass, found } = world()

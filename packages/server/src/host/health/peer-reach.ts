@@ -24,6 +24,8 @@ export interface PeerReachOptions {
   /** Base URL of a replica's API; empty if unknown. */
   readonly apiOf: (peerId: string) => string
   readonly connected: (peerId: string) => boolean
+  /** Where a replica runs, if it is sending to this one. */
+  readonly originOf: (peerId: string) => string | undefined
   readonly send: (to: string, header: ReachHeader) => void
 }
 
@@ -56,7 +58,7 @@ export class PeerReach {
   }
 
   problems(): readonly Problem[] {
-    const { selfId, apiOf, connected, clock } = this.#options
+    const { selfId, apiOf, connected, originOf, clock } = this.#options
     const others = this.#others()
     const silent = others.filter((peerId) => !connected(peerId))
     if (silent.length === 0) return []
@@ -78,6 +80,17 @@ export class PeerReach {
           subject: subjectOfTwo(selfId, peerId),
           says: `this replica cannot reach ${name}, which others reach`,
           action: 'check the network and firewalls between the two, and the address of that replica in node.toml',
+        }
+      }
+      const origin = originOf(peerId)
+      if (origin !== undefined) {
+        return {
+          code: 'node-moved',
+          severity: 'warning',
+          subject: `replica ${peerId}`,
+          says: `${name} runs ${origin}, but does not answer at the address that this replica has for it`,
+          action:
+            'if it has moved, put its new addresses into [[peers]] of every other node.toml, and reload; otherwise open its peer port',
         }
       }
       return {

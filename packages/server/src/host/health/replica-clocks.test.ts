@@ -2,6 +2,7 @@
 import { afterAll, describe, expect, test } from 'vitest'
 import { systemClock, type Clock } from '@cipherlog/core'
 import { sentenceOf } from '../../problem.ts'
+import { ClusterTime } from '../../pipeline/cluster-time.ts'
 import { until } from '../../pipeline/replica.fixture.ts'
 import { NodeCluster } from '../cluster.fixture.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
@@ -19,11 +20,13 @@ function worldOf(offsets: readonly number[]) {
   const metrics = createMetrics({ process: false })
   const replicas = new Map<string, ReplicaClocks>()
   for (const selfId of ids) {
+    const clock = { now: () => 1_700_000_000_000 + monotonic + ahead.get(selfId)!, monotonic: () => monotonic }
     replicas.set(
       selfId,
       new ReplicaClocks({
         selfId,
-        clock: { now: () => 1_700_000_000_000 + monotonic + ahead.get(selfId)!, monotonic: () => monotonic },
+        clock,
+        time: new ClusterTime(clock),
         configuration: () => ({ voters: ids, learners: [], votersOutgoing: [], learnersNext: [], autoLeave: true }),
         connected: (peerId) => !gone.has(peerId),
         apiOf: (peerId) => `https://${peerId}.test`,

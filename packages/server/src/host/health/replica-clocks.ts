@@ -1,13 +1,12 @@
 /**
  * Compares the clocks of the other replicas with this one's. Clients refuse signatures whose time is far from their
  * own. A replica with a wrong clock therefore does not count for the quorum of a checkpoint, although it votes and
- * replicates. This module finds it.
- *
- * Invariant: the clock time that a peer reports affects only findings and readiness.
+ * replicates. This module finds it, and gives its readings to the {@link ClusterTime}.
  */
 import { formatDuration, formatOffset, judgeClocks, middleOf, type Clock } from '@cipherlog/core'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import { Gauge } from 'prom-client'
+import type { ClusterTime } from '../../pipeline/cluster-time.ts'
 import { otherMembers } from '../../pipeline/membership/members.ts'
 import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
@@ -21,36 +20,34 @@ const toleranceMs = 10_000
  */
 const refusedMs = 40_000
 const askEveryMs = 5_000
+/** A smaller change of this host's clock can wait for the next round of questions. */
+const stepMsMin = 1_000
 /** A slower answer says too little about the clock. */
 const roundTripMsMax = 4_000
 
-export interface ReplicaClocksOptions extends Omit<PeerReachOptions, 'clock' | 'send'> {
+export interface ReplicaClocksOptions extends Omit<PeerReachOptions, 'clock' | 'send' | 'originOf'> {
   readonly clock: Clock
+  readonly time: ClusterTime
   readonly send: (to: string, header: ClockHeader) => void
   readonly metrics: Pick<Metrics, 'registry'>
 }
 
 type ClockHeader = Extract<PeerHeader, { readonly type: 'clockQuestion' | 'clockAnswer' }>
 
-/**
- * A peer's clock, compared with the monotonic clock of this host, so that the sample stays valid when this host's clock
- * is set.
- */
-interface Sample {
-  readonly clockMs: number
-  readonly monotonicMs: number
-}
-
 export class ReplicaClocks {
   readonly #options: ReplicaClocksOptions
-  readonly #samples = new Map<string, Sample>()
+  /** The peers that have answered since they connected. */
+  readonly #answered = new Set<string>()
+  /** The peers that get one more question when they ask. */
+  readonly #greeted = new Set<string>()
   readonly #offsets: Gauge<'peer'>
   readonly #ownOffset: Gauge
-  #sequence = 0
-  #askedAt = -Infinity
+  /** The last round of questions, and the offset of the wall clock from the monotonic one at that time. */
+  #last = { at: -Infinity, epochMs: 0 }
 
   constructor(options: ReplicaClocksOptions) {
     this.#options = options
+    options.time.setVoters(options.selfId, options.configuration().voters)
     const registers = [options.metrics.registry]
     this.#offsets = new Gauge({
       name: 'cipherlog_peer_clock_offset_seconds',
@@ -65,38 +62,44 @@ export class ReplicaClocks {
     })
   }
 
-  /** Call this often. It asks the others every few seconds. */
+  /** Call this often. It asks the others every few seconds, and at once if this host's clock was set or has slept. */
   tick(): void {
-    const { clock, connected, send } = this.#options
+    const { clock, connected, time, selfId, configuration } = this.#options
+    time.setVoters(selfId, configuration().voters)
     const now = clock.monotonic()
-    if (now - this.#askedAt < askEveryMs) return
-    this.#askedAt = now
-    this.#sequence++
-    for (const peerId of this.#others()) {
-      if (connected(peerId)) send(peerId, { type: 'clockQuestion', sequence: this.#sequence })
-    }
+    const epochMs = clock.now() - now
+    if (now - this.#last.at < askEveryMs && Math.abs(epochMs - this.#last.epochMs) < stepMsMin) return
+    this.#last = { at: now, epochMs }
+    for (const peerId of this.#others()) if (connected(peerId)) this.#ask(peerId)
     this.#report()
+  }
+
+  /** Asks a peer that has just connected, so that its clock is known before it helps to answer a read. */
+  greet(peerId: string): void {
+    this.#answered.delete(peerId)
+    this.#greeted.add(peerId)
+    this.#ask(peerId)
+  }
+
+  /** The answer repeats the sequence number, which is the monotonic time of the question. */
+  #ask(peerId: string): void {
+    const { clock, send } = this.#options
+    send(peerId, { type: 'clockQuestion', sequence: Math.floor(clock.monotonic()) })
   }
 
   receive(from: string, header: ClockHeader): void {
-    const { clock, send } = this.#options
+    const { clock, time, send } = this.#options
     if (header.type === 'clockQuestion') {
       send(from, { type: 'clockAnswer', sequence: header.sequence, clockMs: clock.now() })
+      // Each direction has its own connection. The first answer was lost if the peer has connected only now.
+      if (this.#greeted.delete(from) && !this.#answered.has(from)) this.#ask(from)
       return
     }
-    const monotonicMs = clock.monotonic()
-    const roundTripMs = monotonicMs - this.#askedAt
-    if (header.sequence !== this.#sequence || roundTripMs > roundTripMsMax) return
-    this.#samples.set(from, { clockMs: header.clockMs + roundTripMs / 2, monotonicMs })
+    const roundTripMs = clock.monotonic() - header.sequence
+    if (roundTripMs < 0 || roundTripMs > roundTripMsMax) return
+    time.record(from, header.clockMs + roundTripMs / 2, !this.#answered.has(from))
+    this.#answered.add(from)
     this.#report()
-  }
-
-  /** Milliseconds by which a peer's clock is ahead of this host's; undefined if it is unknown. */
-  offsetMs(peerId: string): number | undefined {
-    const sample = this.#samples.get(peerId)
-    if (sample === undefined) return undefined
-    const { clock } = this.#options
-    return Math.round(sample.clockMs + clock.monotonic() - sample.monotonicMs - clock.now())
   }
 
   /** Returns one problem for each replica whose clock is wrong, with its offset. */
@@ -137,7 +140,7 @@ export class ReplicaClocks {
     const { voters, votersOutgoing } = configuration()
     return [voters, votersOutgoing].some((group) => {
       const answering = group.filter((peerId) => peerId === selfId || connected(peerId))
-      const agreeing = answering.filter((peerId) => Math.abs(this.offsetMs(peerId) ?? 0) <= refusedMs)
+      const agreeing = answering.filter((peerId) => Math.abs(this.#options.time.offsetMs(peerId) ?? 0) <= refusedMs)
       return answering.length * 2 > group.length && agreeing.length * 2 <= group.length
     })
   }
@@ -151,7 +154,7 @@ export class ReplicaClocks {
     return [
       { id: this.#options.selfId, offsetMs: 0 },
       ...this.#others().flatMap((id) => {
-        const offsetMs = this.offsetMs(id)
+        const offsetMs = this.#options.time.offsetMs(id)
         return offsetMs === undefined ? [] : [{ id, offsetMs }]
       }),
     ]

@@ -83,16 +83,16 @@ export function checkGeneration(
 /** The introduction that this replica sends to peers whose logs may not list it yet. */
 export function introductionOf(
   { ledger, replicator, addresses }: GroupMember,
-  { keys, selfId, config: { advertise } }: NodeContext,
+  { keys, selfId, config, bound }: NodeContext,
 ): Introduction {
   const listing = ledger.registry.listingOf(keys.peerId)
-  const peers = advertise?.peers === undefined ? addresses.get(selfId)?.peers : formatAddress(advertise.peers)
+  const peers = advertisedPeers(config, bound, addresses.get(selfId)?.peers)
   return {
     type: 'introduction',
     generation: ledger.generation,
     commitIndex: replicator.status().commitIndex,
     ...(listing === undefined ? {} : { listing }),
-    ...(peers === undefined ? {} : { peers }),
+    ...(peers === '' ? {} : { peers }),
   }
 }
 

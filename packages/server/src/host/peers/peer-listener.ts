@@ -11,7 +11,7 @@ import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import { CipherlogError, equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
 import { encodePeerFrameHead, peerFrameBytesMax, PeerFrameReader, type PeerHeader } from '@cipherlog/format/peer-frame'
-import type { Address } from '../config/config.ts'
+import { parseAddress, type Address } from '../config/config.ts'
 import { listen } from '../net/listen.ts'
 import { forwardingProtocol } from '../net/peer-port.ts'
 import {
@@ -22,6 +22,7 @@ import {
   type PeerLinkOptions,
   type PeerMember,
 } from './peer-link.ts'
+import type { Origin, PeerOrigins } from './peer-origins.ts'
 import { peerTlsKey, peerTlsOptions } from '../net/tls.ts'
 
 /** Open sockets at one time: one for each of the other nodes, and those of unknown peers during their handshake. */
@@ -57,6 +58,7 @@ export interface PeerListenerOptions extends Pick<
   /** Called with a connection on which a member forwards requests of clients. Default: it is refused. */
   readonly onForwarding?: ((socket: TLSSocket) => void) | undefined
   readonly listen: Address
+  readonly origins: PeerOrigins
   readonly onFrame: (from: string, header: PeerMessageHeader, bodies: Uint8Array) => void
 }
 
@@ -119,8 +121,9 @@ export class PeerListener {
   }
 
   #accept(socket: TLSSocket): void {
-    const { members, listed, introduced, hello, timing, logger, onAdmin, onForwarding } = this.#options
+    const { members, listed, introduced, hello, timing, logger, onAdmin, onForwarding, origins } = this.#options
     let peerId: string | undefined
+    const origin: Origin = { host: socket.remoteAddress ?? 'an unknown host', heardAt: 0 }
     const fail = (error: CipherlogError): void => {
       logger.warn({ peer: peerId, address: socket.remoteAddress, error }, `Closed a connection: ${error.message}`)
       socket.destroy()
@@ -128,6 +131,7 @@ export class PeerListener {
     socket.on('error', (error) => logger.debug({ peer: peerId, error }, 'A connection of a peer failed.'))
     socket.on('close', () => {
       if (peerId !== undefined && this.#byPeer.get(peerId) === socket) this.#byPeer.delete(peerId)
+      if (peerId !== undefined) origins.closed(peerId, origin)
     })
     const key = peerTlsKey(socket)
     if (socket.alpnProtocol === 'h2' && key !== undefined) {
@@ -164,8 +168,11 @@ export class PeerListener {
     })
     const reader = new PeerFrameReader(shortFrameBytesMax)
     const receive = (chunk: Uint8Array): void => {
+      origin.heardAt = performance.now()
       for (const { header, bodies } of reader.push(chunk)) {
         if (socket.destroyed) return
+        if (header.type === 'introduction' && parseAddress(header.peers ?? '') !== undefined)
+          origin.peers = header.peers
         if (peerId !== undefined) {
           this.#receive(socket, peerId, header, bodies)
           continue
@@ -188,6 +195,7 @@ export class PeerListener {
         reader.frameBytesMax = peerFrameBytesMax
         this.#byPeer.get(peerId)?.destroy()
         this.#byPeer.set(peerId, socket)
+        origins.opened(peerId, origin)
         socket.write(encodePeerFrameHead(hello, 0))
       }
       if (peerId !== undefined) this.#options.metrics?.peerReceivedBytes.inc({ peer: peerId }, chunk.length)

@@ -122,6 +122,20 @@ async function startListener(options: Partial<PeerTransportOptions & PeerHandler
   return { ...listener, dial }
 }
 
+it('a replica that runs twice is reported with both addresses', async () => {
+  const listener = await start(b, () => [memberOf(a, nowhere)])
+  const startAt = (peers: string) =>
+    start(a, () => [memberOf(b, listener.address)], { introduction: () => ({ ...introduction, peers }) })
+  const { origins } = listener.transport
+  await startAt('first.test:7543')
+  await expect.poll(() => origins.of(a.peerId)).toBe('on 127.0.0.1 (peer address first.test:7543)')
+  expect(origins.problems()).toEqual([])
+  await startAt('copy.test:7543')
+  await expect
+    .poll(() => origins.problems().map(({ says }) => says))
+    .toEqual([expect.stringMatching(/runs twice, on .*copy\.test:7543\) and on .*first\.test:7543/)])
+})
+
 const frame = (header: PeerHeader, body: Uint8Array = new Uint8Array(0)) =>
   concatBytes(encodePeerFrameHead(header, body.length), body)
 const helloA = frame(helloOf(cluster, fromHex(a.peerId)))

@@ -6,7 +6,7 @@
  * The transport may lose frames (no connection, full queue, broken connection). It never reorders or repeats the frames
  * of one connection. Raft needs no more. The sender of a frame is authenticated; the content is untrusted.
  */
-import { equalBytes, fromHex, type Logger } from '@cipherlog/core'
+import { equalBytes, fromHex, systemClock, type Logger } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { Gauge, type Registry } from 'prom-client'
 import type { Address } from '../config/config.ts'
@@ -22,6 +22,7 @@ import {
   type PeerTiming,
 } from './peer-link.ts'
 import { PeerListener, type PeerMessageHeader } from './peer-listener.ts'
+import { PeerOrigins } from './peer-origins.ts'
 import { pinnedTlsIdentity } from '../net/tls.ts'
 
 export type { PeerMessageHeader } from './peer-listener.ts'
@@ -94,6 +95,7 @@ export interface PeerTransport {
    */
   send(to: string, header: PeerMessageHeader, bodies?: readonly Uint8Array[]): boolean
   connected(peerId: string): boolean
+  readonly origins: Pick<PeerOrigins, 'of' | 'problems'>
   /** Newest rules that a peer claims to support; undefined before it was connected. */
   rulesVersionMax(peerId: string): number | undefined
   /** The generation of a peer's log, as the peer claims; undefined until it has sent it. */
@@ -111,6 +113,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
   const identity = pinnedTlsIdentity(self.tlsSeed, `cipherlog-peer-${self.peerId}`)
   const hello = helloOf(cluster, fromHex(self.peerId), options.rulesVersionMax)
   const introductions = new Map<string, Introduction>()
+  const origins = new PeerOrigins(systemClock)
   const links = new Map<string, PeerLink>()
   const rulesVersions = new Map<string, number>()
   let running: { readonly listener: PeerListener; readonly handlers: PeerHandlers } | undefined
@@ -137,6 +140,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
       onAdmin: handlers.onAdmin ?? ((socket) => socket.destroy()),
       onForwarding: handlers.onForwarding,
       listen: options.listen,
+      origins,
       timing,
       onFrame: handlers.onFrame,
       logger,
@@ -185,6 +189,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
     },
     send: (to, header, bodies = []) => links.get(to)?.send(header, bodies) ?? false,
     connected: (peerId) => links.get(peerId)?.connected ?? false,
+    origins,
     rulesVersionMax: (peerId) => rulesVersions.get(peerId),
     generation: (peerId) => introductions.get(peerId)?.generation,
     listing: (peerId) => introductions.get(peerId)?.listing,
