@@ -159,7 +159,7 @@ export const transactionMutants: readonly Mutant[] = [
     patches: [
       {
         file: pipeline('transactions/lock-waits'),
-        find: 'ledger.reads.locksIn(range, steadyNow(clock))',
+        find: 'ledger.reads.locksIn(range, expiryNow(clock))',
         replace: '[]',
       },
     ],

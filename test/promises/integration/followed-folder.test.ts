@@ -7,7 +7,7 @@ import { decode, emptyBytes, encode, plainBytes } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
 import { connectCluster, cosignerMemberOf, followLeaves, followWraps, readNodeKeys } from '@cipherlog/server'
 import { bodiesOfLeaf, bundleOfLeaf, openFileTrail, zeroedInLeaf } from '@cipherlog/storage'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { readManifest } from '../../../packages/cli/src/admin/backup/backup-folder.ts'
 import { followCluster, type FollowOptions } from '../../../packages/cli/src/admin/follow/follow-cluster.ts'
 import type { FollowedNode } from '../../../packages/cli/src/admin/follow/nodes.ts'
@@ -150,6 +150,25 @@ test('replaced values and wraps stay for the period of history, and then go', as
   // A negative period stands for time that has passed.
   await follow('history', undefined, { historyMs: -3_600_000 })
   expect(await contentOf('history')).toEqual({ bodies: [false, false, false, true], wraps: 2 })
+})
+
+test('the history stays when all clocks are ahead for a moment, and clients continue afterwards', async () => {
+  const [epochMs, aheadMs] = [Date.now() - performance.now(), 40 * 86_400_000]
+  const clock = { now: () => Math.floor(epochMs + performance.now()), monotonic: () => performance.now() }
+  const orders = (await world.connect({ identity: world.identity, clock })).kv('orders')
+  for (const value of [1, 2]) await (await orders.put('ian', value)).receipt({ published: true })
+  await follow('jump')
+  const before = await contentOf('jump')
+  vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + aheadMs, shouldAdvanceTime: true })
+  onTestFinished(() => void vi.useRealTimers())
+  await orders.put('ian', 3)
+  // Only a checkpoint from the future lets a client with this clock connect.
+  const early = await world.connect()
+  await follow('jump')
+  vi.useRealTimers()
+  expect(await contentOf('jump')).toEqual({ ...before, bodies: [...before.bodies, true] })
+  expect(early.view.freshOrUndefined).toBeUndefined()
+  expect((await (await world.connect({ identity: world.identity })).kv('orders').get('ian'))?.value).toBe(3)
 })
 
 test('it refuses older nodes, a folder with other files, and the folder of another cluster', async () => {

@@ -30,6 +30,16 @@ test('an old checkpoint is shown with its age, causes a warning, and is refused 
   expect((await verify(url, '--max-age', '4d')).code).toBe(0)
 })
 
+test('a checkpoint from the future is called so, and is refused with --max-age', async () => {
+  const url = cluster.profile.endpoints[0]!
+  vi.useFakeTimers({ toFake: ['Date'], now: Date.now() - 3.2 * 86_400_000 })
+  const warned = await verify(url)
+  expect([warned.code, warned.out]).toEqual([0, expect.stringContaining('by a quorum, 3 days in the future')])
+  expect(warned.err).toContain('Check the clocks')
+  const refused = await verify(url, '--max-age', '9d', '--json')
+  expect(JSON.parse(refused.out)).toMatchObject({ valid: false, problems: [{ code: 'ERR_AUDIT_STALE' }] })
+})
+
 test('--verify-certificate refuses a self-signed certificate, and a trail that has no certificate', async () => {
   const url = cluster.profile.endpoints[0]!
   const refused = await verify(url, '--verify-certificate')

@@ -94,7 +94,7 @@ export class Upkeep {
     this.#takeSnapshot()
     const pending = this.#pending
     if (pending === undefined || replay.unreported.has(pending.count)) return
-    const isOld = log.clock.now() - this.#storedAt >= this.#keepMs / snapshotsPerRetention
+    const isOld = Math.abs(log.clock.now() - this.#storedAt) >= this.#keepMs / snapshotsPerRetention
     if (occasion !== 'close' && !isOld && !this.#passesEvery(this.#storedCount, pending.count)) return
     // The restore of one group can make the newest snapshots useless, and with a retention no replay could replace them.
     const olderMax = this.#keepMs === Infinity ? 0 : snapshotsPerRetention

@@ -21,6 +21,14 @@ interface ReplicaClock {
   readonly aheadMs: number
 }
 
+/** Whether a proven checkpoint may still be used. One from the future was proven before this machine's clock was corrected. */
+export function isRecent(
+  { cosignedAtSeconds }: { readonly cosignedAtSeconds: number },
+  { clock, registryMaxAgeMs }: { readonly clock: TimedClock; readonly registryMaxAgeMs: number },
+): boolean {
+  return Math.abs(clock.now() - cosignedAtSeconds * 1000) <= registryMaxAgeMs
+}
+
 /**
  * Adds the reason to a refusal, from the clocks of the replicas.
  * @param stale - `ERR_KEY_UNPROVEN` with `details.reason` `stale`; `details.quorum` says how many must sign.

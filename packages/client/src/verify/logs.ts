@@ -25,6 +25,7 @@ import type { Connection, Dial } from '../transport/connection.ts'
 import { BehindError, Replicas } from '../transport/replicas.ts'
 import { Directory, hasDirectory } from './directory.ts'
 import { followRescue } from './interim/rescued-tip.ts'
+import { isRecent } from './clocks.ts'
 import { GroupView } from './group-view.ts'
 import { GroupLineage, RootLineage, type Lineage } from './lineage.ts'
 import { originOf, type LogId, type LogView } from './log-view.ts'
@@ -379,8 +380,7 @@ export class Logs {
   }
 
   #isFresh({ checkpoint }: Directory): boolean {
-    const { clock, registryMaxAgeMs } = this.#options
-    return clock.now() - checkpoint.cosignedAtSeconds * 1000 <= registryMaxAgeMs
+    return isRecent(checkpoint, this.#options)
   }
 
   #open(entry: GroupEntry): Promise<OpenLog> {

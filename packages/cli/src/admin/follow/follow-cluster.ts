@@ -62,8 +62,10 @@ export async function followCluster(path: string, options: FollowOptions): Promi
     await withLock(join(path, lockName), async (requireLock) => {
       const folder = await FollowedFolder.open(path, options.cluster, options.historyMs, requireLock)
       try {
-        while ((await followUntilRestore(folder, nodes, options, warn)) === 'restored') {
-          const aside = await folder.setAside()
+        for (;;) {
+          const end = await followUntilRestore(folder, nodes, options, warn)
+          if (end === 'ended') break
+          const aside = await folder.setAside(end.restoredAt)
           if (aside !== undefined)
             warn(
               `After a restore, everything is copied again. The earlier backup stays in ${aside} for the period of --history, and no erasure reaches it.`,
@@ -79,12 +81,18 @@ export async function followCluster(path: string, options: FollowOptions): Promi
   }
 }
 
+/** The time of this host, within the minute after the newest signatures. It decides when a backup that is set aside is deleted. */
+function timeNear({ rootNote }: ClusterView): number {
+  const signedAt = rootNote.cosignedAtSeconds * 1000
+  return Math.min(Math.max(Date.now(), signedAt), signedAt + 60_000)
+}
+
 async function followUntilRestore(
   folder: FollowedFolder,
   nodes: Nodes,
   options: FollowOptions,
   warn: FollowOptions['warn'],
-): Promise<'restored' | 'ended'> {
+): Promise<{ readonly restoredAt: number } | 'ended'> {
   const { cluster, once, signal, onCurrent } = options
   const viewer = new ClusterViewer(cluster, nodes)
   const rounds = new Rounds({ folder, nodes, viewer, warn })
@@ -106,7 +114,7 @@ async function followUntilRestore(
       if (isOlder) warn('The nodes that answer are from before a restore that the backup has, so they are ignored.')
       const view = isOlder || (found && isStale(folder, found)) ? undefined : found
       if (view === undefined || lacksNode(view, nodes)) nodes.reconnect()
-      if (view !== undefined && isRestored(folder, view)) return 'restored'
+      if (view !== undefined && isRestored(folder, view)) return { restoredAt: timeNear(view) }
       if (view !== undefined && view.logs.at(-1) !== view.root && start >= publishAt) {
         publishAt = start + publishEveryMs
         for (const node of nodes.all) void nodes.request(node, '/follow/publish', { method: 'POST' })

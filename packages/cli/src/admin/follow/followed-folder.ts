@@ -134,11 +134,11 @@ export class FollowedFolder {
    * may need values that those leaves had replaced. The manifest points to the subfolder until the new backup is complete.
    * @returns the subfolder; undefined if there was no backup yet.
    */
-  async setAside(): Promise<string | undefined> {
+  async setAside(now: number): Promise<string | undefined> {
     await this.close()
     let { instead } = this.manifest.followed
     if (this.manifest.logs.length > 0) {
-      instead = `before-restore-${Date.now()}`
+      instead = `before-restore-${now}`
       await mkdir(join(this.path, instead), { mode: 0o700 })
       const aside = new BackupFolder(join(this.path, instead), [])
       for await (const path of filesBelow(this.path)) {

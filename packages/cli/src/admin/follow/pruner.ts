@@ -49,6 +49,8 @@ interface Progress {
   readonly limited: string[]
   /** The time of the newest known leaf before the period of history. An audit measures retention against such times. */
   horizon: number
+  /** The newest log time of an indexed leaf. The index of 0.3.0 lacks it. */
+  logTime?: number
 }
 
 interface Erased {
@@ -67,6 +69,8 @@ export class Pruner {
   #progress!: Progress
   /** A namespace with earlier values has got its first retention limit. */
   #mustRebuild = false
+  /** The newest log time, and the monotonic time at which this process first knew it. */
+  #newest = { logTime: 0, since: 0 }
 
   private constructor(folder: FollowedFolder) {
     this.#folder = folder
@@ -126,6 +130,7 @@ export class Pruner {
           progress.size++
         }
         if (time > 0) this.#store.mark(`time ${sortable(time)}`)
+        this.#progress.logTime = Math.max(this.#progress.logTime ?? 0, time)
         if (this.#mustRebuild)
           return this.#rebuild(this.#progress.limited).then(() => this.run(view, () => mustStop(start)))
         if ((unsaved += length) < unsavedLeavesMax) continue
@@ -207,12 +212,19 @@ export class Pruner {
     this.#mustRebuild ||= !isNew
   }
 
+  /** Log time stands still while nobody writes, so the time that has certainly passed since then is added. */
+  #logTimeNow(): number {
+    const { logTime = 0 } = this.#progress
+    if (logTime !== this.#newest.logTime) this.#newest = { logTime, since: performance.now() }
+    return logTime + Math.floor(performance.now() - this.#newest.since)
+  }
+
   /** Drops what the cluster could already drop when the period of history began. @returns true if more may be due. */
   async #dropOld(view: ClusterView, index: ContentIndex): Promise<boolean> {
     const [folder, store, progress] = [this.#folder, this.#store, this.#progress]
-    // The cosigners' time keeps a wrong clock on this host from dropping the history.
-    const since =
-      Math.min(folder.manifest.time, view.rootNote.cosignedAtSeconds * 1000) - folder.manifest.followed.historyMs
+    // A signature shows the clock of its host, which may also be this host. Only log time ignores a brief jump.
+    const now = Math.min(folder.manifest.time, view.rootNote.cosignedAtSeconds * 1000, this.#logTimeNow())
+    const since = now - folder.manifest.followed.historyMs
     await folder.removeAside(since)
     const before = progress.horizon
     for await (const [key] of store.entries('time ')) {

@@ -120,6 +120,10 @@ function silenceOf({ replicas, groups, lacksGroups }: WatchReport): CipherlogErr
   if (ageMs >= silentMsMax) {
     return new CipherlogError('ERR_NOT_PUBLISHED', `The replicas have signed nothing for ${formatDuration(ageMs)}.`)
   }
+  if (-ageMs >= silentMsMax) {
+    const what = `A checkpoint is dated ${formatDuration(ageMs)} in the future, which would hide that the replicas have stopped`
+    return new CipherlogError('ERR_NOT_PUBLISHED', `${what}; check the clocks of the nodes and of this machine.`)
+  }
   if (lacksGroups) {
     const what = 'The cluster has groups, and no replica shows their list, so their logs are not followed'
     return new CipherlogError('ERR_UNAVAILABLE', `${what}; name a node, such as https://10.0.0.1:7443.`)

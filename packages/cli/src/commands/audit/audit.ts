@@ -31,6 +31,8 @@ interface VerifyOptions {
 
 /** Replicas sign an unchanged checkpoint every 20 s, so a server that shows an older one than this is behind or lies. */
 const servedAgeMsMax = 600_000
+/** Clients accept signatures that are this far ahead of their clock. */
+const aheadMsMax = 60_000
 
 export function addAudit(program: CliCommand): void {
   const audit = program.command('audit').description('verify a trail or an export, or monitor a cluster from outside')
@@ -116,6 +118,8 @@ export function addAudit(program: CliCommand): void {
           `The server shows a checkpoint that is ${formatDuration(ageMs)} old, so the log may have newer leaves. --max-age refuses such a trail.`,
         )
       }
+      if (ageMs < 0)
+        warn(`The checkpoint is dated ${formatAge(ageMs)}. Check the clocks of the nodes and of this machine.`)
       if (options.archived !== true && existsSync(join(trail, archiveMarkerPath))) {
         output.note('The node has moved old files of this trail to its archive: add --archived to read them there.')
       }
@@ -129,16 +133,23 @@ export function addAudit(program: CliCommand): void {
 /** An old trail is as valid as the newest. Only the time in the cosignatures tells them apart. */
 function withAgeMax(report: AuditReport, ageMsMax: number | undefined): AuditReport {
   const ageMs = ageOf(report)
-  if (ageMs === undefined || ageMsMax === undefined || ageMs <= ageMsMax) return report
-  const message = `A quorum signed this checkpoint ${formatDuration(ageMs)} ago, which is more than --max-age allows. Fetch the trail from another node, and check the clock of this machine.`
+  if (ageMs === undefined || ageMsMax === undefined || (ageMs >= 0 && ageMs <= ageMsMax)) return report
+  const why = ageMs < 0 ? 'so --max-age cannot be checked' : 'which is more than --max-age allows'
+  const message = `A quorum signed this checkpoint ${formatAge(ageMs)}, ${why}. Fetch the trail from another node, and check the clock of this machine.`
   const problems = [...report.problems, problem('ERR_AUDIT_STALE', 'checkpoint', message)]
   return { ...report, valid: false, complete: false, problems }
 }
 
 const problem = (code: string, where: string, message: string): AuditRemark => ({ code, where, message })
 
-const ageOf = ({ cosignedAt }: AuditReport): number | undefined =>
-  cosignedAt === undefined ? undefined : Math.max(0, Date.now() - cosignedAt * 1000)
+/** Negative if the signatures are so far in the future that clients refuse them. */
+function ageOf({ cosignedAt }: AuditReport): number | undefined {
+  if (cosignedAt === undefined) return undefined
+  const ageMs = Date.now() - cosignedAt * 1000
+  return ageMs < -aheadMsMax ? ageMs : Math.max(0, ageMs)
+}
+
+const formatAge = (ageMs: number): string => `${formatDuration(ageMs)} ${ageMs < 0 ? 'in the future' : 'ago'}`
 
 function requireTrail(folder: string, directory: string): void {
   if (['checkpoint', 'tile', 'backup.json'].some((name) => existsSync(join(folder, name)))) return
@@ -167,7 +178,7 @@ export function formatReport(report: AuditReport): string {
   return [
     `trail     ${report.origin ?? `of cluster ${report.cluster ?? 'unknown'}, without a valid checkpoint`}`,
     `tree      ${report.treeSize} leaves, root ${report.rootHash ?? 'unknown'}`,
-    `cosigned  ${cosigned}, by a quorum${ageMs === undefined ? '' : `, ${formatDuration(ageMs)} ago`}`,
+    `cosigned  ${cosigned}, by a quorum${ageMs === undefined ? '' : `, ${formatAge(ageMs)}`}`,
     `leaves    ${counts(report.leaves)}`,
     `verdicts  ${counts(report.verdicts)}`,
     `replayed  ${report.leavesReplayed} leaves, ${report.proofsChecked} proofs checked`,

@@ -16,6 +16,7 @@ import {
 } from '@cipherlog/core'
 import type { GroupEntry } from '@cipherlog/format'
 import type { Successor } from '@cipherlog/machine'
+import { clusterNow } from '../cluster-time.ts'
 import type { JoiningMember } from './joining-member.ts'
 import { mayLeave } from './ended-group.ts'
 import type { ErasureFrame } from '../erase/earlier-logs.ts'
@@ -384,7 +385,7 @@ export class RunningGroups {
       entry,
       entries: view.entries,
       root: this.#options.root.ledger,
-      now: this.#options.clock.now(),
+      now: clusterNow(this.#options.clock),
       holdsErased: this.#trails.earlier.awaits(entry.generation),
       isToCome: (group) => isToCome(view, group),
       ask: (peers) => this.#questions.ask(entry.group, peers),

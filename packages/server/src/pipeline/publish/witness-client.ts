@@ -13,6 +13,7 @@ import type { CosignerSet } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { keyId, parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
+import { clusterNow } from '../cluster-time.ts'
 import type { Problem } from '../../problem.ts'
 import type { CosigningNames } from './cosignatures.ts'
 import { askWitness, type OfferedCheckpoint, type OutsideWitness, type SendToWitness } from './ask-witness.ts'
@@ -235,11 +236,11 @@ export class WitnessClient {
     return note === undefined ? new Map() : linesIn(note, settings().witnesses)
   }
 
-  /** Time since enough witnesses have signed. */
+  /** Time since enough witnesses have signed. A time in the future counts as that old, so that it is replaced too. */
   #ageMs(): number {
     const { settings, clock } = this.#options
     const times = [...this.#linesOut().values()].map(({ timeSeconds }) => timeSeconds).sort((a, b) => b - a)
-    return clock.now() - (times[settings().required - 1] ?? 0) * 1000
+    return Math.abs(clusterNow(clock) - (times[settings().required - 1] ?? 0) * 1000)
   }
 
   /** Copies the witnessed checkpoint of the leader. */

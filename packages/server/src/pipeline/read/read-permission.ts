@@ -13,6 +13,7 @@ import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
 import { readPolicies, readRequest, readRequestMsMax, type CommandHead, type ReadRequest } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
+import { clusterNow } from '../cluster-time.ts'
 
 /** The signed fields of a read request that the replica takes from the request itself. */
 export type ReadAsked = Omit<ReadRequest, 'version' | 'cluster' | 'client' | 'time' | 'replica'>
@@ -57,7 +58,7 @@ export class ReadPermission {
     if (reader === undefined || this.#isPublic(asked)) return anonymous
     const { clock, caughtUp, ledger } = this.#options
     const { client, time, replica, signature } = reader
-    const late = clock.now() - time
+    const late = clusterNow(clock) - time
     if (Math.abs(late) > readRequestMsMax) {
       const seconds = Math.round(Math.abs(late) / 1000)
       throw refused(
@@ -120,7 +121,7 @@ export class ReadPermission {
     if (definition === undefined || definition.readPolicy === readPolicies.public) return true
     if (client === undefined) return false
     // The log's time does not advance while nobody writes.
-    return registry.grantFor(client, namespace, operation, Math.max(logTime, clock.now())) !== undefined
+    return registry.grantFor(client, namespace, operation, Math.max(logTime, clusterNow(clock))) !== undefined
   }
 
   allIsPublic(): boolean {

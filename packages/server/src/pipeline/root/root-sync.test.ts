@@ -182,12 +182,16 @@ it('a group leaves the joint configuration of its last move before it hands over
   expect(asked).toEqual(['finish', 'hand over'])
 })
 
-it.each([true, false])(
-  'after a backup, a refused attestation triggers a new root log record only for a moving group (moving: %s)',
-  async (isMoving) => {
+it.each([
+  { role: { isMoving: true }, isRecorded: true },
+  { role: { isMoving: false, attestedAt: 3_600_000 }, isRecorded: true },
+  { role: { isMoving: false }, isRecorded: false },
+])(
+  'a refused attestation triggers a new root log record only during a move, or after one from the future: $role',
+  async ({ role, isRecorded }) => {
     const group = new Uint8Array(16)
     const signers = { sets: [{ set: { members: [] } }] }
-    const ledger = { locks, logTime: 0, role: { isMoving }, registry: { head: { number: 1 } }, signers, group }
+    const ledger = { locks, logTime: 0, role, registry: { head: { number: 1 } }, signers, group }
     const [recorded, failures]: [Uint8Array[], unknown[]] = [[], []]
     const root = {
       registryNumber: 2,
@@ -205,7 +209,7 @@ it.each([true, false])(
       logger: { ...silentLogger, debug: ({ err }) => void failures.push(err) },
     }).tick()
     await expect.poll(() => failures).toMatchObject([{ code: 'ERR_GROUP_WORD' }])
-    expect(recorded).toEqual(isMoving ? [group] : [])
+    expect(recorded).toEqual(isRecorded ? [group] : [])
   },
 )
 

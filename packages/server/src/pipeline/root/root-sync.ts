@@ -211,7 +211,9 @@ export class RootSync {
         this.#retryAt = clock.monotonic() + retryMs
         // A backup's attestation has no entry, and only a newer one can follow it. Until that ends the move, clients
         // refuse the answers of a leader that leaves. So the root log must grow now.
-        if (errorCode(error) === 'ERR_GROUP_WORD' && ledger().role.isMoving) root.recordSoon(ledger().group)
+        // It must also grow after an attestation from the future, which no later signature of the same size can follow.
+        if (errorCode(error) === 'ERR_GROUP_WORD' && (ledger().role.isMoving || age < -staleMs))
+          root.recordSoon(ledger().group)
       })
       .finally(() => {
         this.#syncing = undefined
