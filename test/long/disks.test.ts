@@ -1,5 +1,6 @@
 /** Promise 4 with a real disk that is full, while clients go on. */
 import { spawnSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
@@ -87,6 +88,39 @@ describe('a full disk', () => {
       await expect.poll(() => orders.put('c', 3).catch(errorCode)).toMatchObject({ verdict: 'applied' })
     },
   )
+
+  for (const [logs, nodes] of [
+    ['one log', 1],
+    ['groups', 3],
+  ] as const) {
+    testUnless(needs('the right to mount', canMount))(
+      `of a cluster with ${logs} takes uploads again after their files were deleted or erased (as root)`,
+      async () => {
+        cluster = await startProcesses({ nodes, prepare: async (all) => void (await Promise.all(all.map(mount))) })
+        await createKv(cluster, 'scans')
+        await cluster.operator.setRetention('scans', 0)
+        if (nodes > 1) await cluster.operator.enableGroups()
+        const files = cluster.log.files('scans')
+        const bytes = new Uint8Array(randomBytes(6_000_000))
+        const upload = (name: string) => files.put(name, bytes).then(() => 'stored', errorCode)
+        for (const remove of ['delete', 'erase'] as const) {
+          let count = 0
+          while ((await upload(`${remove}-${count}`)) === 'stored') count++
+          expect(count).toBeGreaterThan(4)
+          expect(await upload('refused')).toBe('ERR_DISK_FULL')
+          for (let at = 0; at <= count; at++) await files[remove](`${remove}-${at}`)
+          // No write helps: the nodes must free the space by themselves.
+          const freeBytes = () => Promise.all(cluster.nodes.map((node) => freeBytesIn(dataOf(node))))
+          await expect.poll(async () => Math.min(...(await freeBytes())), { timeout: 120_000 }).toBeGreaterThan(100e6)
+          await expect.poll(() => upload('again')).toBe('stored')
+        }
+        expect((await files.get('again'))?.size).toBe(bytes.length)
+        await expectCleanAudits(cluster)
+      },
+    )
+  }
+
+  const freeBytesIn = (folder: string): Promise<number> => statfs(folder).then(({ bsize, bavail }) => bsize * bavail)
 
   /** Takes every byte that is left, and whatever becomes free. */
   async function fill(file: string): Promise<void> {

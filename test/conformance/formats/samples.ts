@@ -24,6 +24,7 @@ import { pollSamples } from './poll-samples.ts'
 import { ownCircuitSamples } from './own-circuit-samples.ts'
 import { rekeySamples } from './rekey-samples.ts'
 import { rescueSamples } from './rescue-samples.ts'
+import { sweepSamples } from './sweep-samples.ts'
 import { transactionSamples } from './transaction-samples.ts'
 import { caseOf, sample, type Sample } from './sample.ts'
 import * as world from './world.ts'
@@ -620,6 +621,7 @@ export const samples: readonly Sample[] = [
   sample(format.backedUpEnvelopes, [{ id: world.envelopeId, wraps: world.wrapsBody }]),
   sample(format.stoppedEntry, stoppedEntry),
   sample(format.applyNote, { version: 1, from: 1_040, ended: false, entry: stoppedEntry }),
+  ...sweepSamples,
 
   sample(format.applied, appliedValue),
   ...confirmationSamples,

@@ -1,29 +1,20 @@
 /** Marker files: small files in the folder of a log that each hold one CBOR value, and are replaced as a whole. */
-import {
-  array,
-  bytes as byteString,
-  decode,
-  DecodeError,
-  encode,
-  equalBytes,
-  refine,
-  text,
-  tuple,
-  type Codec,
-  type Logger,
-} from '@cipherlog/core'
+import { array, decode, DecodeError, encode, equalBytes, refine, text, type Codec, type Logger } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { applyNote, storedErasure } from '@cipherlog/format'
+import {
+  sweepProgress,
+  sweepProgressBytesMax,
+  sweepProgressFile,
+  type SweepProgress,
+} from '@cipherlog/format/sweep-progress'
 import { readIfThere, replaceFile } from './replace-file.ts'
-import { storedSweeps, type StoredSweeps } from '../../pipeline/erase/sweep-progress.ts'
 import type { Marker } from '../../pipeline/marker.ts'
 import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
 
 const joinNotes = array(text(65_536), 256)
 const joinNotesBytesMax = 17_000_000
-const sweepsBytesMax = 2 ** 30
-/** A flipped bit could make a pack count as swept. */
-const checkedSweeps = refine(tuple(byteString(1, sweepsBytesMax), byteString(32)), ([content, digest]) =>
+const checkedSweeps = refine(sweepProgressFile, ([content, digest]) =>
   equalBytes(sha256(content), digest) ? undefined : 'its digest is wrong',
 )
 
@@ -48,15 +39,15 @@ export function openErasureMarker(file: string, logger: Logger) {
 }
 
 /** Records the packs that retention has swept. A damaged file is ignored: the node then scans its trails again. */
-export async function openSweepMarker(file: string, logger: Logger): Promise<Marker<StoredSweeps>> {
+export async function openSweepMarker(file: string, logger: Logger): Promise<Marker<SweepProgress>> {
   const onDamage = (err: DecodeError): void =>
     logger.warn({ file, err }, 'the marker file of retention is damaged and is ignored')
-  const marker = await openMarkerFile(file, checkedSweeps, { bytesMax: sweepsBytesMax, onDamage })
+  const marker = await openMarkerFile(file, checkedSweeps, { bytesMax: sweepProgressBytesMax, onDamage })
   return {
     read() {
       const [content] = marker.read() ?? []
       try {
-        return content && decode(storedSweeps, content, sweepsBytesMax)
+        return content && decode(sweepProgress, content, sweepProgressBytesMax)
       } catch (error) {
         // A later release may have written another version.
         if (!(error instanceof DecodeError)) throw error
@@ -64,7 +55,7 @@ export async function openSweepMarker(file: string, logger: Logger): Promise<Mar
       }
     },
     write(value) {
-      const content = encode(storedSweeps, value)
+      const content = encode(sweepProgress, value)
       return marker.write([content, sha256(content)])
     },
   }

@@ -4,44 +4,16 @@
  *
  * Invariant: progress is stored only after the bodies that it covers are gone. Losing it only repeats work.
  */
-import { array, record, text, tuple, uint, constant, type Clock, type Logger, type TypeOf } from '@cipherlog/core'
+import type { Clock, Logger } from '@cipherlog/core'
+import type { SweepProgress as StoredSweeps, SweptLog, SweptTrail } from '@cipherlog/format/sweep-progress'
 import type { Marker } from '../marker.ts'
 import { PackRanges } from './pack-ranges.ts'
 
 export const packLeaves = 256
 /** The least time between two writes of the marker. Each stored entry adds a millisecond, so a large one is written rarely. */
 const saveMs = 10_000
-const entriesMax = 2 ** 26
 
-const ranges = array(tuple(uint(), uint()), entriesMax)
-const storedTrail = record('swept-trail', {
-  generation: [1, uint()],
-  size: [2, uint()],
-  periods: [3, array(tuple(text(255), uint()), entriesMax)],
-  scanned: [4, ranges],
-  kept: [5, array(tuple(uint(), uint(), uint(32)), entriesMax)],
-  keptAfterRound: [6, uint()],
-  roundAt: [7, uint()],
-  roundEnd: [8, uint()],
-  deletions: [9, uint()],
-  emptied: [10, ranges],
-})
-const storedValueRound = record('value-round', {
-  conditions: [1, text(2 ** 24)],
-  logTime: [2, uint()],
-  publishedSize: [3, uint()],
-  nextPacks: [4, uint()],
-})
-const storedLog = record('swept-log', {
-  origin: [1, text(1024)],
-  trails: [2, array(storedTrail, entriesMax)],
-  valueRound: [3, storedValueRound],
-})
-export const storedSweeps = record('sweep-progress', {
-  version: [0, constant(1)],
-  logs: [1, array(storedLog, entriesMax)],
-})
-export type StoredSweeps = TypeOf<typeof storedSweeps>
+export type { StoredSweeps }
 
 /** The bodies of a pack that may expire later. */
 export interface KeptBodies {
@@ -72,7 +44,7 @@ export class TrailProgress {
   /** The packs in which value-sweep.ts has left no value. */
   readonly emptied: PackRanges
 
-  constructor(stored?: TypeOf<typeof storedTrail>) {
+  constructor(stored?: SweptTrail) {
     this.scanned = new PackRanges(stored?.scanned)
     this.emptied = new PackRanges(stored?.emptied)
     if (stored === undefined) return
@@ -128,7 +100,7 @@ export class TrailProgress {
     this.#bytesByClass[kept.sizeClass]! += kept.bytes
   }
 
-  stored(generation: number): TypeOf<typeof storedTrail> {
+  stored(generation: number): SweptTrail {
     const { size, keptAfterRound, roundAt, roundEnd, deletions } = this
     return {
       generation,
@@ -151,11 +123,11 @@ export class LogProgress {
   readonly changed: () => void
   readonly #trails: Map<number, TrailProgress>
   /** The last round of value-sweep.ts. */
-  valueRound: TypeOf<typeof storedValueRound>
+  valueRound: SweptLog['valueRound']
   /** Counts the calls of {@link invalidate}, so that a round notices one. */
   invalidations = 0
 
-  constructor(changed: () => void = () => {}, stored?: TypeOf<typeof storedLog>) {
+  constructor(changed: () => void = () => {}, stored?: SweptLog) {
     this.changed = changed
     this.#trails = new Map(stored?.trails.map((trail) => [trail.generation, new TrailProgress(trail)]))
     this.valueRound = stored?.valueRound ?? { conditions: '', logTime: 0, publishedSize: 0, nextPacks: 0 }
@@ -187,7 +159,7 @@ export class LogProgress {
     return later.map(([other, { emptied }]) => emptied.remove(other === generation ? pack : 0, Infinity)).includes(true)
   }
 
-  stored(origin: string): TypeOf<typeof storedLog> {
+  stored(origin: string): SweptLog {
     const trails = Array.from(this.#trails, ([generation, trail]) => trail.stored(generation))
     return { origin, trails, valueRound: this.valueRound }
   }

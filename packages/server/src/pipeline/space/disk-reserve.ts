@@ -5,8 +5,10 @@
 
 /** Enough for a snapshot and the log of a busy minute. */
 const reservedBytesMax = 512 * 1024 * 1024
-/** On a small disk, the reserve is at most this share of it. */
+/** On a small disk, the reserve is this share of it. */
 const reservedShare = 0.02
+/** A tiny disk still needs room for a few of the largest bundles, up to a quarter of its size. */
+const reservedBytesMin = 64 * 1024 * 1024
 /** A shortage ends only above this multiple of the reserve, so that the node does not flap. */
 const regainedShare = 1.25
 /** Large files leave this share of the reserve to the write-ahead log, whose writes cannot wait. */
@@ -45,10 +47,22 @@ export class DiskReserve {
     if (space === this.#space) return space
     this.#space = space
     this.#claimedBytes = 0
-    const wasShort = this.#isShort
-    this.#isShort = space !== undefined && space.freeBytes < reservedBytesOf(space) * (wasShort ? regainedShare : 1)
-    if (this.#isShort && !wasShort) this.#shortages++
+    this.#judge()
     return space
+  }
+
+  #judge(): void {
+    const [space, wasShort] = [this.#space, this.#isShort]
+    const limit = space === undefined ? 0 : reservedBytesOf(space) * (wasShort ? regainedShare : 1)
+    this.#isShort = space !== undefined && space.freeBytes - this.#claimedBytes < limit
+    if (this.#isShort && !wasShort) this.#shortages++
+  }
+
+  /** Counts bytes that are about to be written. A second of uploads, between two measurements, could use up the reserve. */
+  claim(bytes: number): void {
+    this.#update()
+    this.#claimedBytes += bytes
+    this.#judge()
   }
 
   /** Whether ordinary writes have reached the reserve. */
@@ -83,12 +97,13 @@ export class DiskReserve {
     const leftBytes = Math.min(this.reservedBytes * logShare, this.freeBytes / 2)
     return (bytes) => {
       if (this.freeBytes - this.#claimedBytes - bytes < leftBytes) return false
-      this.#claimedBytes += bytes
+      this.claim(bytes)
       return true
     }
   }
 }
 
-const reservedBytesOf = ({ sizeBytes }: DiskSpace): number => Math.min(reservedBytesMax, sizeBytes * reservedShare)
+const reservedBytesOf = ({ sizeBytes }: DiskSpace): number =>
+  Math.max(Math.min(reservedBytesMax, sizeBytes * reservedShare), Math.min(reservedBytesMin, sizeBytes / 4))
 
 export const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1_000_000)} MB`

@@ -45,7 +45,7 @@ it.each([
     for (const put of [...puts, bob.put('stays', large(9))]) await send(bob.bundle(put))
     await (await leader()).ownSnapshots.request(true)
     await until(() => nodes.every(({ groups }) => groups.root.stateBytes > 1.2e6), 'a snapshot holds the values')
-    for (const node of nodes) [node.sizeBytes, node.freeBytes] = [1e9, 15e6]
+    for (const node of nodes) [node.sizeBytes, node.freeBytes] = [100e6, 15e6]
     await send(cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }))
     const deletions = puts.map((_, at) => bob.put(`${at + 1}`))
     await send(bob.bundle(...deletions.map((put) => ({ ...put, head: { ...put.head, op: 'delete' } }))))

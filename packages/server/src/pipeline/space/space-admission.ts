@@ -23,7 +23,7 @@ type Purpose = keyof typeof shares
 
 /** No client gets this share of the reserve, so that operators can always revoke one. */
 const operatorsShare = 1 / 64
-/** An entry is stored in the log and in the trail. Its leaf record, its hashes and a batch record add this much. */
+/** The leaf record of an entry, its hashes and a batch record take at most this much. */
 const leafBytes = 1024
 /** The largest value that may accompany a removal. The deletion of a file writes a record that names its parts. */
 const companionBytesMax = 1024
@@ -54,9 +54,10 @@ export class SpaceAdmission {
         reserve(work)
       }
       const admitted = await others(ledger, verifier, proposal, noteOwner, context)
-      if (admitted.outcome === 'admitted' && owner !== 'operators' && this.#reserve.isShort) {
-        this.#charge(ledger, owner, proposal, admitted.admitted?.opened?.bundle)
-      }
+      if (admitted.outcome === 'duplicate' || owner === 'operators') return admitted
+      const bundle = admitted.admitted?.opened?.bundle
+      if (this.#reserve.isShort) this.#charge(ledger, owner, proposal, bundle)
+      this.#reserve.claim(storedBytes(proposal, bundle))
       return admitted
     }
   }
@@ -67,8 +68,7 @@ export class SpaceAdmission {
       new RefusedError('ERR_DISK_FULL', `The disk of the leader has ${inMegabytes(freeBytes)} left, ${what}.`, {
         details: { freeBytes },
       })
-    const { kind, signed, body } = proposal
-    const purpose = bundle ? purposeOf(bundle) : kind === entryKinds.sessionOpening ? 'session' : 'preparation'
+    const purpose = bundle ? purposeOf(bundle) : proposal.kind === entryKinds.sessionOpening ? 'session' : 'preparation'
     if (purpose === undefined || registry.client(fromHex(client))?.revoked !== undefined) {
       throw refuse(
         'so it accepts only deletions, erasures and key events; erase data, delete it in a namespace with a retention, shorten a retention with `cipherlog namespaces keep`, or enlarge the disk',
@@ -76,10 +76,8 @@ export class SpaceAdmission {
     }
     if (shortages !== this.#shortage) this.#spent.clear()
     this.#shortage = shortages
-    // The part of a transaction is stored again when the transaction commits.
-    const copies = bundle?.transaction === undefined ? 2 : 4
     const account = `${client} ${purpose}`
-    const spent = (this.#spent.get(account) ?? 0) + copies * (signed.length + body.length) + leafBytes
+    const spent = (this.#spent.get(account) ?? 0) + storedBytes(proposal, bundle)
     if (spent > (freeBytes - reservedBytes * operatorsShare) * shares[purpose]) {
       throw refuse(
         'and this client has used its share of that; wait until removed data has freed its space, remove data as another client, or enlarge the disk',
@@ -87,6 +85,11 @@ export class SpaceAdmission {
     }
     this.#spent.set(account, spent)
   }
+}
+
+/** An entry is stored in the log and in the trail. The part of a transaction is stored again when it commits. */
+function storedBytes({ signed, body }: Proposal, bundle: CommandBundle | undefined): number {
+  return (bundle?.transaction === undefined ? 2 : 4) * (signed.length + body.length) + leafBytes
 }
 
 /** Undefined for a bundle that stores data. */

@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest'
+import { DiskReserve } from './disk-reserve.ts'
+
+const mebibyte = 2 ** 20
+
+test.each([
+  [100_000, 512],
+  [10_000, 200],
+  [1_000, 64],
+  [100, 25],
+])('a disk of %i MiB has a reserve of %i MiB', (size, reserved) => {
+  expect(new DiskReserve(() => ({ sizeBytes: size * mebibyte, freeBytes: 0 })).reservedBytes).toBe(reserved * mebibyte)
+})
+
+test('writes since the last measurement make space short before the next one', () => {
+  let space = { sizeBytes: 1_000 * mebibyte, freeBytes: 100 * mebibyte }
+  const reserve = new DiskReserve(() => space)
+  reserve.claim(36 * mebibyte)
+  expect(reserve.isShort).toBe(false)
+  reserve.claim(1)
+  expect(reserve.isShort).toBe(true)
+  space = { ...space }
+  expect(reserve.isShort).toBe(false)
+})
+
+test('files that are written at the same time share the room, and leave some to the log', () => {
+  const space = { sizeBytes: 1_000 * mebibyte, freeBytes: 60 * mebibyte }
+  const reserve = new DiskReserve(() => space)
+  const [first, second] = [reserve.beginFile(), reserve.beginFile()]
+  expect([first(30 * mebibyte), second(15 * mebibyte), second(14 * mebibyte)]).toEqual([true, false, true])
+})
