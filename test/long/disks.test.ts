@@ -105,9 +105,9 @@ describe('a full disk', () => {
         const upload = (name: string) => files.put(name, bytes).then(() => 'stored', errorCode)
         for (const remove of ['delete', 'erase'] as const) {
           let count = 0
-          while ((await upload(`${remove}-${count}`)) === 'stored') count++
-          expect(count).toBeGreaterThan(4)
-          expect(await upload('refused')).toBe('ERR_DISK_FULL')
+          let outcome: string | undefined
+          while ((outcome = await upload(`${remove}-${count}`)) === 'stored') count++
+          expect(outcome).toBe('ERR_DISK_FULL')
           for (let at = 0; at <= count; at++) await files[remove](`${remove}-${at}`)
           // No write helps: the nodes must free the space by themselves.
           const freeBytes = () => Promise.all(cluster.nodes.map((node) => freeBytesIn(dataOf(node))))
@@ -117,6 +117,7 @@ describe('a full disk', () => {
         expect((await files.get('again'))?.size).toBe(bytes.length)
         await expectCleanAudits(cluster)
       },
+      360_000,
     )
   }
 

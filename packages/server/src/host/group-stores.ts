@@ -6,6 +6,7 @@ import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, equalBytes, fromHex, InvariantViolation, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import {
+  archivedDisk,
   beginFileTrail,
   createLevelStateStore,
   joinLevelStates,
@@ -231,7 +232,12 @@ function keptTrailFiles(folderOf: (group: Uint8Array) => string): KeptTrailFiles
       return openOlderTrail(trailOf(group))
     },
     begin: (group, tree, source) => beginFileTrail(trailOf(group), tree, source),
-    async remove(group) {
+    async remove(group, signal) {
+      const disk = await archivedDisk(trailOf(group))
+      const close = (): void => disk.close()
+      if (signal.aborted) close()
+      signal.addEventListener('abort', close)
+      await disk.removeArchived().finally(() => signal.removeEventListener('abort', close))
       // A partly deleted trail must not look complete.
       await rename(trailOf(group), goneOf(group))
       await rm(goneOf(group), { recursive: true, force: true })

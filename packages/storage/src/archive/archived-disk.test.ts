@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it, vi } from 'vitest'
 import { CipherlogError } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, leafHash, tilePath } from '@cipherlog/merkle/verify'
 import { replaceFile } from '../disk/disk.ts'
@@ -125,6 +125,25 @@ describe('old files of a trail in an archive', () => {
     ])
     expect(await trail.readBody(300)).toEqual(new Uint8Array(leaves[300]!.body.length))
     expect(await trail.readBody(5)).toEqual(leaves[5]!.body)
+  })
+
+  it('are found by one listing, however many must move', async () => {
+    const disk = await filled()
+    const { moving } = await opened(disk, folderArchive(createMemoryDisk(), 'the folder'))
+    const list = vi.spyOn(disk, 'list')
+    for (let tile = 0; tile < 4; tile++) expect(await moving.moveOldest(place, 1)).toBe(true)
+    expect(list.mock.calls.filter(([directory]) => directory === 'tile/body')).toHaveLength(1)
+    expect(await moving.moveOldest(place, 1)).toBe(false)
+  })
+
+  it('are removed with their trail, but only from an archive that is mounted', async () => {
+    const [disk, folder] = [await filled(), createMemoryDisk()]
+    const { moving } = await opened(disk, folderArchive(folder, 'the folder'))
+    while (await moving.moveOldest(place, 1)) continue
+    const unmounted = await ArchivedDisk.open(disk, () => folderArchive(createMemoryDisk(), 'the folder'))
+    await expect(unmounted.removeArchived()).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+    for (let attempt = 0; attempt < 2; attempt++) await moving.removeArchived()
+    expect(folder.paths()).toEqual([entriesPath(3)])
   })
 
   it('delay neither checkpoints nor closing while the archive is unresponsive', async () => {

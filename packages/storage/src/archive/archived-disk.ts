@@ -60,6 +60,8 @@ export class ArchivedDisk implements Disk {
   readonly #open = new Map<string, number>()
   /** Called when one of them is closed. */
   #onClosed = (): void => {}
+  /** The full tiles that were here at the last listing and have not moved since, the oldest last, and the newest of all. */
+  #listed: { readonly tiles: number[]; readonly newest: number } = { tiles: [], newest: 0 }
   /** Changes of old files run one after the other. */
   #working: Promise<unknown> = Promise.resolve()
 
@@ -293,10 +295,14 @@ export class ArchivedDisk implements Disk {
     return this.#serially(async () => {
       // The backfill has not finished yet.
       if ((await this.#disk.readFile(trailFromPath)) !== undefined) return false
-      const finished = await this.#tilesHere('tile/entries')
-      const oldest = [...finished, ...(await this.#tilesHere('tile/bundle')), ...(await this.#tilesHere('tile/body'))]
-      const tile = oldest.reduce((least, each) => Math.min(least, each), Infinity)
-      if (tile + keepTiles > finished.reduce((most, each) => Math.max(most, each), this.#to - 1)) return false
+      const next = (): number | undefined => {
+        const tile = this.#listed.tiles.at(-1)
+        return tile !== undefined && tile + keepTiles <= this.#listed.newest ? tile : undefined
+      }
+      // One listing serves many moves: the trail of a restored cluster can have millions of files here.
+      if (next() === undefined) await this.#list()
+      const tile = next()
+      if (tile === undefined) return false
       if (this.#location !== undefined && this.#location !== location) {
         throw unavailable(
           `Old files of the trail are in ${this.#location}; move them to ${location}, and name it in ${archiveMarkerPath}.`,
@@ -305,6 +311,7 @@ export class ArchivedDisk implements Disk {
       this.#location = location
       this.#archive ??= this.#openArchive(location, this.#closing.signal)
       await this.#move(tile)
+      this.#listed.tiles.pop()
       return true
     })
   }
@@ -321,16 +328,37 @@ export class ArchivedDisk implements Disk {
     await this.#disk.syncDirectory('')
   }
 
+  /**
+   * Removes the files in the archive, before the trail itself is deleted. No erasure would reach them afterwards. It can be
+   * repeated.
+   * @throws `ERR_UNAVAILABLE`, also after {@link close}.
+   */
+  async removeArchived(): Promise<void> {
+    await this.#checkArchive()
+    // The records of the last tile stay, because they show a later attempt that the archive is mounted.
+    const kept = this.#to > 0 && entriesPath(this.#to - 1)
+    for (let tile = 0; tile < this.#to; tile++) {
+      if (this.#closing.signal.aborted) throw unavailable(`The removal of old files in ${this.#location} was stopped.`)
+      for (const path of pathsOf(tile)) if (path !== kept) await this.#archive!.remove(path)
+    }
+  }
+
+  async #list(): Promise<void> {
+    const finished = await this.#tilesHere('tile/entries')
+    const all = new Set([...finished, ...(await this.#tilesHere('tile/bundle')), ...(await this.#tilesHere('tile/body'))])
+    const newest = finished.reduce((most, each) => Math.max(most, each), this.#to - 1)
+    this.#listed = { tiles: [...all].sort((a, b) => b - a), newest }
+  }
+
   /** Numbers of the full tiles in a local directory. */
   async #tilesHere(directory: string): Promise<number[]> {
     const found: number[] = []
     for (const { name, isDirectory } of await this.#disk.list(directory)) {
       const path = `${directory}/${name}`
-      if (isDirectory) found.push(...(name.endsWith('.p') ? [] : await this.#tilesHere(path)))
-      else {
+      if (!isDirectory) {
         const tile = tileOf(path)
         if (tile !== undefined) found.push(tile.index)
-      }
+      } else if (!name.endsWith('.p')) for (const tile of await this.#tilesHere(path)) found.push(tile)
     }
     return found
   }

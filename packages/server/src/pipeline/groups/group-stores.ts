@@ -82,5 +82,6 @@ export interface KeptTrailFiles {
   open(group: Uint8Array): Promise<TrailStore | undefined>
   /** Begins the trail of an ended log with its last leaves, which `source` has. @throws as `beginFileTrail` */
   begin(group: Uint8Array, tree: KnownTree, source: TrailSource): Promise<TrailStore>
-  remove(group: Uint8Array): Promise<void>
+  /** Also removes its files in an archive. @throws `ERR_UNAVAILABLE` if that fails or is aborted: the trail then stays. */
+  remove(group: Uint8Array, signal: AbortSignal): Promise<void>
 }

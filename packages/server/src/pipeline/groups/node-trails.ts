@@ -3,7 +3,7 @@
  *
  * Invariant: a trail is deleted only after a quorum of each group that needs it has reported a complete copy.
  */
-import { equalBytes, toHex, type Clock } from '@cipherlog/core'
+import { equalBytes, errorCode, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
 import type { Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
@@ -20,6 +20,8 @@ import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
 /** The time between two checks for trails that are missing here or no longer needed. */
 const lookMs = 1_000
+/** The pause after the archive has refused to remove a trail. */
+const removeAgainMs = 60_000
 
 export interface NodeTrailsOptions
   extends
@@ -56,6 +58,8 @@ export class NodeTrails {
   readonly #nodesSeen = new Set<string>()
   #lookAt = 0
   #removing: Promise<void> | undefined
+  #removeAt = 0
+  readonly #stopping = new AbortController()
 
   constructor(options: NodeTrailsOptions) {
     this.#options = options
@@ -67,7 +71,8 @@ export class NodeTrails {
       nodes,
       send,
       onFatal,
-      purgeLeft: async () => options.canPurge() && this.leftEntries.purge(),
+      // A trail that is being removed still has its bodies, but no erasure finds it.
+      purgeLeft: async () => this.#removing === undefined && options.canPurge() && this.leftEntries.purge(),
       trailOf: (generation) => this.#ofGeneration(generation),
       needsTrail: (generation) => running().some(({ ledger }) => this.#lineageOf(ledger.group).has(generation)),
       replicaOf: (generation) => this.#replicaOf(generation),
@@ -244,7 +249,7 @@ export class NodeTrails {
         if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue
         questions.ask(group, nodes())
         kept.reach(recorded)
-      } else if (this.find(name) !== undefined && this.#isElsewhere(entry)) {
+      } else if (this.find(name) !== undefined && clock.monotonic() >= this.#removeAt && this.#isElsewhere(entry)) {
         this.#removing ??= this.#remove(group).finally(() => (this.#removing = undefined))
       }
     }
@@ -271,21 +276,25 @@ export class NodeTrails {
   }
 
   async #remove(group: Uint8Array): Promise<void> {
-    const { files, logger, onFatal } = this.#options
+    const { files, clock, logger, onFatal } = this.#options
     const kept = this.#kept.get(toHex(group))!
     this.#kept.delete(toHex(group))
     kept.leave()
     try {
       await kept.trail.stop()
-      await files.remove(group)
+      await files.remove(group, this.#stopping.signal)
       logger.info({ group: toHex(group) }, 'the trail of a log that other nodes have was deleted here')
     } catch (error) {
-      onFatal(error)
+      if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
+      logger.warn({ err: error, group: toHex(group) }, 'a trail stays until its files in the archive can be removed')
+      this.#removeAt = clock.monotonic() + removeAgainMs
+      await this.keep(group).catch(onFatal)
     }
   }
 
   /** Resolves when all files are closed. */
   async stop(): Promise<void> {
+    this.#stopping.abort()
     await this.#removing
     for (const { trail } of this.#kept.values()) await trail.stop()
   }
