@@ -91,7 +91,8 @@ export class RetentionSweep {
   #requestedAt: number
   #ticks = 0
   #roundBegan = 0
-  #restsUntil = 0
+  /** The ticks before which deletions or a lack of space begin no round, and no look at the newest packs. */
+  readonly #restsUntil = { round: 0, newest: 0 }
   #working: Promise<void> | undefined
   #pause = 0
   #stopped = false
@@ -195,7 +196,7 @@ export class RetentionSweep {
     const { logTime, treeSize } = this.#log.ledger
     if (keptBytes === 0) return false
     if (keptBytes > 2 * keptAfterRound + keptBytesMin || logTime > roundAt + waitMs(keepMs)) return true
-    if (this.#ticks < this.#restsUntil) return false
+    if (this.#ticks < this.#restsUntil.round) return false
     if (this.#options.reserve.isShort && treeSize !== this.#sizeAt.round) return true
     return deletedBytesMax >= Math.max(keptBytesMin, keptBytes / 2)
   }
@@ -222,7 +223,7 @@ export class RetentionSweep {
    */
   get #mustSweepNewest(): boolean {
     const { ledger, isEnded } = this.#log
-    const isNews = ledger.treeSize !== this.#sizeAt.newest && this.#ticks >= this.#restsUntil
+    const isNews = ledger.treeSize !== this.#sizeAt.newest && this.#ticks >= this.#restsUntil.newest
     return isEnded !== true && this.#options.reserve.isShort && isNews && this.#log.areVotersConnected
   }
 
@@ -232,7 +233,7 @@ export class RetentionSweep {
     const [began, { treeSize }, size] = [this.#ticks, ledger, this.#publishedSize]
     await this.#look([...new PackRanges().missing(from, Math.ceil(size / packLeaves))], 'newest')
     if (size === treeSize) this.#sizeAt.newest = treeSize
-    this.#restsUntil = this.#ticks + pauseTicks + restFactor * (this.#ticks - began)
+    this.#restsUntil.newest = this.#ticks + pauseTicks + restFactor * (this.#ticks - began)
     const bytes = this.#found?.packs.reduce((sum, { outdatedBytes }) => sum + outdatedBytes, 0) ?? 0
     if (bytes <= this.#options.reserve.worthwhileBytes) this.#found = undefined
   }
@@ -284,7 +285,7 @@ export class RetentionSweep {
     progress.roundEnd = (this.#round.at(-1) ?? -1) + 1
     if (this.#round.length > 0) return
     progress.keptAfterRound = progress.keptBytes
-    this.#restsUntil = this.#ticks + restFactor * (this.#ticks - this.#roundBegan)
+    this.#restsUntil.round = this.#ticks + restFactor * (this.#ticks - this.#roundBegan)
     this.#options.logger.debug({ keptBytes: progress.keptBytes }, 'bodies whose retention has expired were dropped')
   }
 
