@@ -157,6 +157,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'interruptUpload', name: 'ada', meanwhile: 'kill' },
   { op: 'faultyFileReplica', lie: 'omits what is stored', name: 'ada' },
   ...['removeFile', 'sweepFiles', 'readFiles'].map((op) => ({ op, by, name: 'ada' })),
+  { op: 'fillDisks', namespace: 'people', name: 'ada', removes: 'deleteFile' },
   { op: 'traffic' },
   { op: 'breakIndex', how: 'records', at: 0 },
   { op: 'breakState', node: 0, at: 20 },

@@ -26,6 +26,7 @@ import { rules } from './rules.ts'
 import { schema } from './schema.ts'
 import { tenants } from './tenants.ts'
 import { stateDamage } from './state-damage.ts'
+import { fullDisks } from './full-disks.ts'
 import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { views } from './views.ts'
@@ -59,6 +60,7 @@ const ofOperators = [
   cluster,
   nodes,
   trailIndex,
+  fullDisks,
   stateDamage,
   backups,
   followedBackups,

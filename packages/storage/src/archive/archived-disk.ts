@@ -345,7 +345,11 @@ export class ArchivedDisk implements Disk {
 
   async #list(): Promise<void> {
     const finished = await this.#tilesHere('tile/entries')
-    const all = new Set([...finished, ...(await this.#tilesHere('tile/bundle')), ...(await this.#tilesHere('tile/body'))])
+    const all = new Set([
+      ...finished,
+      ...(await this.#tilesHere('tile/bundle')),
+      ...(await this.#tilesHere('tile/body')),
+    ])
     const newest = finished.reduce((most, each) => Math.max(most, each), this.#to - 1)
     this.#listed = { tiles: [...all].sort((a, b) => b - a), newest }
   }
