@@ -345,7 +345,7 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
   'an idle program knows only nodes that have left': onOneNode(
     put('veteran', 'people'),
     { op: 'addNode' },
-    { op: 'removeNode', node: 0 },
+    { op: 'removeNode', node: 1 },
     put('veteran', 'people', { op: 'get' }),
   ),
 }
