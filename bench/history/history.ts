@@ -23,8 +23,9 @@ interface Usage {
 
 interface Costs {
   readonly replacement: Usage
-  /** These two are measured only for the checkout. */
+  /** The others are measured only for the checkout. */
   readonly start?: Usage
+  readonly secondStart?: Usage
   readonly return?: Usage
 }
 
@@ -59,7 +60,7 @@ export const history: Bench = {
 
 const recentLeavesOf = ({ quick }: BenchContext): number => (quick ? 100 : 5000)
 
-/** Replaces the third node in a copy of the cluster. With `restarts`, that node is then stopped and started twice. */
+/** Replaces the third node in a copy of the cluster. With `restarts`, that node is then stopped and started three times. */
 async function measure(software: Software, original: string, restarts: boolean, context: BenchContext): Promise<Costs> {
   const { scope, say } = context
   const { cluster } = software
@@ -84,6 +85,7 @@ async function measure(software: Software, original: string, restarts: boolean, 
   const replacement = await usageOnceIdle(pid, context)
   if (!restarts) return { replacement }
 
+  say('writing the recent leaves')
   // Both histories get the same write-ahead log.
   await log.untilErased(await eraseOnTwoNodes(log), { timeoutMs: 1_800_000 })
   const notes = log.kv('notes')
@@ -101,16 +103,18 @@ async function measure(software: Software, original: string, restarts: boolean, 
   }
 
   say('starting it')
-  const started = await startThird()
-  const start = await usageOnceIdle(started.pid, context)
-  await started.stop()
+  const measureStart = async (): Promise<Usage> => {
+    const node = await startThird()
+    return usageOnceIdle(node.pid, context).finally(() => node.stop())
+  }
+  const [start, secondStart] = [await measureStart(), await measureStart()]
 
   say('letting it miss an erasure')
   const erased = await eraseOnTwoNodes(log)
   const returned = await startThird()
   await log.untilErased(erased, { timeoutMs: 1_800_000 })
   await untilWhole(log, peerId)
-  const costs = { replacement, start, return: await usageOnceIdle(returned.pid, context) }
+  const costs = { replacement, start, secondStart, return: await usageOnceIdle(returned.pid, context) }
 
   const reader = await software.client.Cipherlog.connect({
     endpoints: [returned.apiUrl],
@@ -155,7 +159,11 @@ function perMillion([few, many]: Sizes, short: Measured, long: Measured): Measur
 }
 
 function growthTable(sizes: Sizes, results: Results, context: BenchContext): Table {
-  const operations = { start: 'start', return: 'return after a missed erasure' } as const
+  const operations = {
+    start: 'start after writes',
+    secondStart: 'second start',
+    return: 'return after a missed erasure',
+  } as const
   const figures = [
     ['MB read', 'read', 1e6],
     ['MB written', 'written', 1e6],
@@ -164,7 +172,7 @@ function growthTable(sizes: Sizes, results: Results, context: BenchContext): Tab
   return {
     title: 'Costs of a node until it is idle',
     columns: ['operation', 'figure', ...sizes.map(titleOf), 'longer to shorter', 'more for a million leaves'],
-    rows: (['start', 'return'] as const).flatMap((operation) =>
+    rows: (['start', 'secondStart', 'return'] as const).flatMap((operation) =>
       figures.map(([title, figure, unit]) => {
         const [short, long] = results.map((rounds) => measured(rounds.map((costs) => costs[operation]![figure] / unit)))
         return [operations[operation], title, short, long, ratio(long!, short!), perMillion(sizes, short!, long!)]
@@ -172,6 +180,7 @@ function growthTable(sizes: Sizes, results: Results, context: BenchContext): Tab
     ),
     notes: [
       `A follower among three nodes, with scrubbing turned off. Each leaf has one value of ${valueBytes} bytes, and retention has dropped two thirds of them. Both logs have ${2 * liveNames} live values and ${recentLeavesOf(context)} recent leaves.`,
+      'A start after writes also turns the logs of LevelDB into tables. Their size depends on when they were last flushed, and not on the history.',
       'The bytes are those of all system calls of the process, so they include its program and its sockets, but no mapped file.',
     ],
   }
