@@ -27,7 +27,7 @@ spec:
   replicas: 3
   # A replica is ready only once it has a quorum, so none waits for the one before it.
   podManagementPolicy: Parallel
-  # A node is ready once it has caught up. A rollout waits this much longer, so that clients find it again.
+  # A node is ready once it has caught up and has its whole history. A rollout waits this much longer, so that clients find it again.
   minReadySeconds: 10
   selector: { matchLabels: { app: cipherlog } }
   template:
@@ -82,7 +82,7 @@ spec:
               failureThreshold: 6,
               timeoutSeconds: 5,
             }
-          readinessProbe: { httpGet: { path: /readyz, port: api, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5 }
+          readinessProbe: { httpGet: { path: '/readyz?whole', port: api, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5 }
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 4Gi }

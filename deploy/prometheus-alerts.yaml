@@ -89,7 +89,7 @@ groups:
 
       - alert: CipherlogDamagedFile
         expr: |
-          cipherlog_finding{code=~"log-damaged|disk-decays"} or (
+          cipherlog_finding{code=~"log-damaged|trail-damaged|disk-decays"} or (
             cipherlog_log_damaged_entries > 0 unless on (job, instance) cipherlog_node_info
           )
         labels: { severity: warning }

@@ -24,7 +24,7 @@ const ofEachLog = (...patterns: string[]): string[] => patterns.flatMap((each) =
 const repairable = [
   ...ofEachLog('state/*/*.ldb', 'state/*/*.log', 'state/*/{MANIFEST-*,CURRENT}'),
   '**/state/generation',
-  '**/{apply-note,erasure-note}',
+  '**/{apply-note,scrub-note,erasure-note}',
   '**/snapshots/*/manifest',
   '**/snapshots/*/stream',
   '{lock,index}/{MANIFEST-*,CURRENT,*.log,*.ldb}',

@@ -12,7 +12,7 @@ export {
   writeNodeKeys,
   type MemberDescription,
 } from './host/config/keys.ts'
-export type { ClusterApi, NodeApi, NodeStatus, RequestedChange } from './node-api.ts'
+export type { ClusterApi, NodeApi, NodeStatus, RequestedChange, TrailHealth } from './node-api.ts'
 export { freePorts, portProblem } from './host/net/listen.ts'
 export {
   connectCluster,

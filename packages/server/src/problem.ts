@@ -20,6 +20,7 @@ export const problemCodes = [
   'no-leader',
   'publishing-stalled',
   'trail-incomplete',
+  'trail-damaged',
   'log-damaged',
   'follower-behind',
   'other-root',

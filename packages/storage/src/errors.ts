@@ -143,13 +143,13 @@ export class TrailShortError extends CipherlogError {
   }
 }
 
-/** A trail file was damaged since the trail was opened (`ERR_TRAIL_DAMAGED`). */
+/** A trail file is damaged (`ERR_TRAIL_DAMAGED`). An open trail reports that as `ERR_UNAVAILABLE`, and has the file repaired. */
 export class TrailDamagedError extends CipherlogError {
   override readonly name = 'TrailDamagedError'
   constructor(path: string, reason: string) {
     super(
       'ERR_TRAIL_DAMAGED',
-      `${path} ${reason}; check the disk, move the folder \`data/trail\` away and start this node: it rebuilds its trail.`,
+      `${path} ${reason}; keep the folder of the trail, check the disk, and run \`cipherlog node fsck\`.`,
       {
         details: { path },
       },

@@ -28,7 +28,7 @@ export type {
   WalScrub,
   WalRecoveryEnd,
 } from './wal/wal.ts'
-export { contradictsCheckpoint } from './fsck/check-trail.ts'
+export { checkTrail } from './fsck/check-trail.ts'
 export { fsck } from './fsck/fsck.ts'
 export type { FsckGroup, FsckOptions, FsckProblem, FsckReport, FsckStore } from './fsck/report.ts'
 export { createLevelStateStore, joinLevelStates, stateDatabase } from './state-store/level-state-store.ts'
@@ -47,20 +47,23 @@ export {
 export { archiveMarkerPath } from './archive/archived-disk.ts'
 export { openMirror } from './archive/open-archive.ts'
 export type { MirroredLog, MirroredLogs } from './archive/trail-mirror.ts'
-export { archivedDisk, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
+export { archivedDisk, openEndedTrail, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'
 export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
 export { loggedChanges, loggedErasures, type LoggedErasures } from './trail/logged-erasures.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
 export { beginFileTrail, beginTrail, fetchFileTrail, type KnownTree } from './trail/fetch-trail.ts'
 export { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
+export { diskSource } from './trail/fill/copies.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'
 export { readTrailEdge, trailEdge, type TrailEdge } from './trail/trail-edge.ts'
 export type {
   ErasedBodies,
   ErasedCommands,
   TileHash,
+  TrailCopies,
   TrailFile,
+  TrailRepair,
   TrailLeaf,
   TrailPublication,
   TrailReader,

@@ -127,7 +127,7 @@ test('a replica that joins from a snapshot has, after backfill, the same trail a
   const audit = async (disk: MemoryDisk) => auditTrail(trailFiles(await filesOn(disk)), { trustPolicy })
   expect(trail.trailFrom).toBeGreaterThan(255)
   expect((await audit(joiner.disk)).valid).toBe(false)
-  while (trail.trailFrom > 0) await trail.backfill(original)
+  while (trail.trailFrom > 0) await trail.backfill({ sources: [original] })
 
   const [expected, found] = [await filesOn(originalDisk), await filesOn(joiner.disk)]
   expect([...found.keys()]).toEqual([...expected.keys()])

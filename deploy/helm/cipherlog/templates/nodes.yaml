@@ -34,7 +34,7 @@ spec:
   replicas: {{ .Values.nodes }}
   # A node is ready only once it has a quorum, so none waits for the one before it.
   podManagementPolicy: Parallel
-  # A node is ready once it has caught up. A rollout waits this much longer, so that clients find it again.
+  # A node is ready once it has caught up and has its whole history. A rollout waits this much longer, so that clients find it again.
   minReadySeconds: {{ dig "minReadySeconds" 10 .Values.AsMap }}
   selector:
     matchLabels: {{- include "cipherlog.labels" (list . "node") | nindent 6 }}
@@ -103,7 +103,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: api, scheme: HTTPS }
+            httpGet: { path: '/readyz?whole', port: api, scheme: HTTPS }
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}

@@ -101,7 +101,7 @@ export class Quarantines {
     }
     throw new CipherlogError(
       'ERR_QUARANTINE_APPLIED',
-      `Operators have quarantined entry ${entry.index}, which this replica had applied already. Restart it: it applies again from its last stored state. If it stops here again, that state already includes the entry: move state and trail away, so that the replica rebuilds them from its log or a snapshot before the entry.`,
+      `Operators have quarantined entry ${entry.index}, which this replica had applied already. Restart it: it applies again from its last stored state. If it stops here again, that state already includes the entry: move its folder \`state\` away and keep its trail, so that the replica continues from its log or a snapshot before the entry.`,
       { details: { index: entry.index } },
     )
   }

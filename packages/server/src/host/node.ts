@@ -56,6 +56,7 @@ import { NamespaceCounts } from './statistics/namespace-counts.ts'
 import { trailsOfNode } from './statistics/trails-of-node.ts'
 import { trailArchiver } from './data/trail-archiver.ts'
 import { openTrailIndexer } from './data/trail-indexer.ts'
+import { observeTrails, trailUpkeepOf } from './data/trail-upkeep.ts'
 import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
 import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
@@ -266,6 +267,7 @@ async function openPipeline(
     logBytesMax: () => context.config.storage.logBytesMax,
     pauseRetention: context.config.storage.pauseRetention,
     sweepMarker: await openSweepMarker(join(config.dataDir, 'sweep-progress'), logger),
+    trails: await trailUpkeepOf(context),
     hasWitnesses: () => (context.config.witnesses ?? []).length > 0,
     onStrayFrame: (from) => metrics.peerStrayFrames.inc({ peer: from }),
   })
@@ -286,6 +288,8 @@ function monitorHealth(context: NodeContext, groups: NodeGroups): Expiries {
   const { selfId, clock, metrics, findings, diskSpace, diskTimes, diskDamage } = context
   const { root: member } = groups
   findings.add(() => groups.problems())
+  findings.trails = () => groups.trailHealth
+  observeTrails(metrics, findings.trails)
   findings.add(() => diskSpace.problems())
   findings.add(() => [...diskTimes.problems(), ...diskDamage.problems()])
   findings.add(() =>

@@ -17,4 +17,6 @@ export { NodePlacement, type PlacementHeader } from './placement/node-placement.
 export { signLines } from './publish/cosignatures.ts'
 export { crossCheckTree } from './publish/cross-check.ts'
 export type { Replica, ReplicaObserver } from './replica.ts'
+export { inMemoryMarker } from './marker.ts'
+export { steadyTimeOf } from './steady-clock.ts'
 export { DiskReserve, type DiskSpace } from './space/disk-reserve.ts'

@@ -4,7 +4,7 @@ import type { NodeKeys } from '@cipherlog/format'
 import type { LedgerOptions } from '@cipherlog/machine'
 import type { RaftConfig } from '@cipherlog/raft'
 import type { Registry } from '@cipherlog/registry'
-import type { WalRetention } from '@cipherlog/storage'
+import type { TrailSource, WalRetention } from '@cipherlog/storage'
 import type { Configuration } from '../replicator.ts'
 import { toPeerHeader } from './consensus/peer-messages.ts'
 import { RaftReplicator, type RaftReplicatorOptions } from './consensus/raft-replicator.ts'
@@ -16,6 +16,7 @@ import type { ReplicaOptions } from './replica.ts'
 import type { MemberStores } from './snapshots/installation.ts'
 import type { SnapshotProblem } from './snapshots/snapshot-fetcher.ts'
 import { SnapshotInstaller, type SnapshotInstallerOptions } from './snapshots/snapshot-installer.ts'
+import type { BackfillOptions } from './repair/backfill.ts'
 import type { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 import { DiskReserve } from './space/disk-reserve.ts'
 import type { SpaceAdmission } from './space/space-admission.ts'
@@ -90,6 +91,9 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catch
   readonly canRewriteLog?: () => boolean
   /** Default: no sweep of retention runs. */
   readonly sweepProgress?: Pick<SweepProgress, 'invalidate'>
+  /** The trail with this origin in the backup that the operator has named, if a backfill may use it now. */
+  readonly seed?: (origin: string) => TrailSource | undefined
+  readonly oldestFirst?: BackfillOptions['oldestFirst']
 }
 
 /** Connects the Raft core of a log to the write-ahead log and the transport of the host. */

@@ -3,8 +3,9 @@ import type { Registry } from '@cipherlog/registry'
 import type { TrailReader, TrailStore } from '@cipherlog/storage'
 import type { Members } from './membership/members.ts'
 import type { MarksOfNode } from './propose/marks.ts'
-import { fetchedTrail, type TrailHolders } from './read/fetched-trail.ts'
+import { fetchedTrail } from './read/fetched-trail.ts'
 import { olderTreesOf, type OlderTree } from './repair/older-trails.ts'
+import type { TrailHolders } from './repair/trail-holders.ts'
 import type { RootLog } from './root/root-log.ts'
 
 export interface MemberRole {
@@ -41,7 +42,8 @@ export const rootRole: MemberRole = {
     Math.max(nameKeys.at(-1)?.eventNumber ?? 0, lastIndexEvent) || undefined,
   olderTrees: olderTreesOf,
   trailPeers: (members) => members.connected(),
-  servedTrail: (trail) => trail,
+  // A client asks another node sooner than this one could, so only the files on this disk are tried.
+  servedTrail: (trail, holders) => fetchedTrail(() => trail, { ...holders, peers: () => [] }),
 }
 
 /** The role of all groups on one node. */

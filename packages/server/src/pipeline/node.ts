@@ -35,6 +35,7 @@ export interface NodePipelineOptions {
   readonly pauseRetention?: NodeGroupsOptions['pauseRetention']
   /** Stores the progress of retention. Default: in memory only. */
   readonly sweepMarker?: Marker<StoredSweeps>
+  readonly trails?: NodeGroupsOptions['trails']
   /** Whether this node collects signatures of outside witnesses. Default: it does not. */
   readonly hasWitnesses?: () => boolean
   /** Called when a peer sends a frame for a group that does not run here. */
@@ -75,6 +76,7 @@ export class NodePipeline {
       reserve: diskReserve,
       sweepProgress,
       pauseRetention: options.pauseRetention,
+      trails: options.trails,
       router: this.router,
       send: transport.send,
       connected: transport.connected,
@@ -100,6 +102,9 @@ export class NodePipeline {
     const sweepProgress = new SweepProgress({ marker, clock: options.clock, logger })
     const spaceAdmission = new SpaceAdmission(diskReserve ?? new DiskReserve())
     const canRewriteLog = (): boolean => groups?.canRewriteLog() ?? true
+    // A backup has bodies that were erased since, and only the ledger of their group knows which.
+    const seed = (origin: string) => (groups?.runsEveryGroup === true ? options.trails?.seed?.(origin) : undefined)
+    const oldestFirst = options.trails?.oldestFirst
     const openAs =
       (role: MemberRole): OpenMember =>
       (member) =>
@@ -111,6 +116,8 @@ export class NodePipeline {
           sweepProgress,
           ledgersOfNode,
           catchUpLogs,
+          seed,
+          oldestFirst,
         })
     const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs, sweepProgress)
     groups = node.groups

@@ -9,7 +9,7 @@ import { seededRandom } from '../random.fixture.ts'
 import { openTrail } from '../trail/file-trail.ts'
 import { makeLeaves } from '../trail/leaves.fixture.ts'
 import { writeTrailFrom } from '../trail/trail-from.ts'
-import type { TrailLeaf, TrailSource, TrailStore } from '../trail/trail-store.ts'
+import type { TrailLeaf, TrailCopies, TrailStore } from '../trail/trail-store.ts'
 import { type Archive, folderArchive } from './archive.ts'
 import { ArchivedDisk } from './archived-disk.ts'
 
@@ -106,6 +106,19 @@ describe('old files of a trail in an archive', () => {
     expect(await trail.readBody(leaf + 5)).toEqual(leaves[leaf + 5]!.body)
   })
 
+  it('move during a backfill that begins with the oldest, but never across the gap', async () => {
+    const [disk, folder] = [await filled(), createMemoryDisk()]
+    await writeTrailFrom(disk, 4 * 256)
+    const { trail, moving } = await opened(disk, folderArchive(folder, 'the folder'))
+    for (const moved of [1, 2]) {
+      await trail.backfill({ sources: [] }, true)
+      while (await moving.moveOldest(place, 0)) continue
+      expect([moving.tilesMoved, trail.trailFrom]).toEqual([moved, 1024])
+    }
+    expect(await trail.readBody(300)).toEqual(leaves[300]!.body)
+    expect(disk.paths()).not.toContain(bodyPath(1))
+  })
+
   it('stay archived when the trail is backfilled after a snapshot, unless one of their bodies was erased meanwhile', async () => {
     const disk = await filled()
     const folder = createMemoryDisk()
@@ -115,7 +128,7 @@ describe('old files of a trail in an archive', () => {
     await before.trail.close()
     await writeTrailFrom(disk, 5 * 256)
     const { trail } = await opened(disk, archive)
-    const noPeer: TrailSource = { file: () => Promise.resolve(undefined), erased: (leaf) => (leaf === 300 ? [0] : []) }
+    const noPeer: TrailCopies = { sources: [], erased: (leaf) => (leaf === 300 ? [0] : []) }
     while (trail.trailFrom > 0) await trail.backfill(noPeer)
     const tilesOn = (each: MemoryDisk): number[] =>
       [0, 1, 2, 3, 4].filter((tile) => each.paths().includes(bodyPath(tile)))
@@ -176,8 +189,8 @@ describe('old files of a trail in an archive', () => {
     const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
     while (await moving.moveOldest(place, 0)) continue
     const reads: [string, () => Promise<unknown>][] = [
-      [entriesPath(1), () => trail.readEntry(300)],
       [tilePath(0, 1), () => trail.readTile(0, 1, 256)],
+      [entriesPath(1), () => trail.readEntry(300)],
       [bundlePath(1), () => trail.readSigned(300)],
       [bundlePath(1), () => trail.searchSigned(1, leaves[300]!.signed)],
       [bodyPath(1), () => trail.readBody(300)],

@@ -25,7 +25,7 @@ import {
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { tileOf } from '../trail/recover-trail.ts'
-import { trailFromPath } from '../trail/trail-from.ts'
+import { readTrailFrom, readTrailHeld } from '../trail/trail-from.ts'
 import type { ArchiveFailures } from '../trail/trail-store.ts'
 import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
 
@@ -100,8 +100,8 @@ export class ArchivedDisk implements Disk {
   }
 
   /** Counts a file whose bytes are not those that were moved. @returns the error for its reader. */
-  damaged(cause: CipherlogError): CipherlogError {
-    const message = `${this.#location} returned other bytes than were stored (${cause.message}); ask another replica.`
+  damaged(path: string, cause: Error): CipherlogError {
+    const message = `${this.#location} returned other bytes than were stored (${path}); ask another replica.`
     return this.#counted(new CipherlogError('ERR_UNAVAILABLE', message, { cause }))
   }
 
@@ -293,11 +293,12 @@ export class ArchivedDisk implements Disk {
    */
   moveOldest(location: string, keepTiles: number): Promise<boolean> {
     return this.#serially(async () => {
-      // The backfill has not finished yet.
-      if ((await this.#disk.readFile(trailFromPath)) !== undefined) return false
+      // During a backfill only the tiles before the gap can move, because the marker names all tiles up to the last one moved.
+      const end = (await readTrailFrom(this.#disk)) === 0 ? Infinity : (await readTrailHeld(this.#disk)) / tileWidthMax
+      if (end === 0) return false
       const next = (): number | undefined => {
         const tile = this.#listed.tiles.at(-1)
-        return tile !== undefined && tile + keepTiles <= this.#listed.newest ? tile : undefined
+        return tile !== undefined && tile < end && tile + keepTiles <= this.#listed.newest ? tile : undefined
       }
       // One listing serves many moves: the trail of a restored cluster can have millions of files here.
       if (next() === undefined) await this.#list()

@@ -16,9 +16,8 @@ import {
 import type { Disk } from '../disk/disk.ts'
 import { leafProblem, zeroedInLeaf } from '../trail/check-leaf.ts'
 import { PackTable, packTableBytes, readSlot } from '../trail/pack.ts'
-import { parseTile, tileOf } from '../trail/recover-trail.ts'
-import { entriesRow, firstTile, hashBytes, hashRow, type TileRowFormat } from '../trail/tile-row.ts'
-import { rootOfTile } from '../trail/trail-edge.ts'
+import { listEnd, parseTile, tileOf } from '../trail/recover-trail.ts'
+import { entriesRow, firstTile, hashBytes, hashRow, rootOfTile, type TileRowFormat } from '../trail/tile-row.ts'
 import { readTrailFrom } from '../trail/trail-from.ts'
 
 export interface CheckedTrail {
@@ -33,7 +32,7 @@ export async function checkTrail(
   report: (path: string, problem: string) => void,
   onProgress: (done: number, of: number) => void,
 ): Promise<CheckedTrail> {
-  const trailFrom = await readTrailFrom(disk as Disk)
+  const trailFrom = await readTrailFrom(disk)
   const widths = await findTiles(disk)
   const entriesTiles = widths.get('entries') ?? new Map<number, number>()
   const lastTile = Math.max(-1, ...entriesTiles.keys())
@@ -81,10 +80,16 @@ export async function checkTrail(
   return { trailFrom, treeSize, publishedSize }
 }
 
-/** Whether the tiles of a trail have another root than its checkpoint. It reads one tile of each level. */
-export async function contradictsCheckpoint(disk: Pick<Disk, 'list' | 'readFile'>): Promise<boolean> {
+/** Whether the tiles of a trail have another root than its checkpoint, which states `size`. It reads one tile of each level. */
+export async function contradictsCheckpoint(disk: Pick<Disk, 'list' | 'readFile'>, size: number): Promise<boolean> {
+  const widths = new Map<string, Map<number, number>>()
+  for (let level = 0; tileWidthMax ** level <= size; level++) {
+    const { full, partials } = await listEnd(disk, hashRow(level), size, size)
+    const widest = partials.toSorted((a, b) => a.width - b.width).map(({ index, width }) => [index, width] as const)
+    widths.set(`hashes/${level}`, new Map([...widest, ...[...full].map((index) => [index, tileWidthMax] as const)]))
+  }
   let isWrong = false
-  await checkPublished(disk, Infinity, await findTiles(disk), () => (isWrong = true))
+  await checkPublished(disk, Infinity, widths, () => (isWrong = true))
   return isWrong
 }
 

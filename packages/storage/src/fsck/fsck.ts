@@ -76,6 +76,9 @@ async function checkAgainstLog(folder: string, { firstIndex, lastIndex }: FsckGr
   if (lastIndex <= 1) return
   const problem = await signedHeadProblem(folder)
   if (problem !== undefined) report({ store: 'signed-head', path: '', offset: undefined, problem, remedy: 'replace' })
+  if (!(await exists(path.join(folder, 'trail')))) {
+    report({ store: 'trail', path: '', offset: undefined, problem: 'is missing', remedy: 'peers' })
+  }
   const snapshots = await checkSnapshots(createFileDisk(path.join(folder, 'snapshots')))
   // Only a compacted log needs a snapshot to start.
   const isNeeded = firstIndex > 2 && ![...snapshots.values()].some((index = 0) => index >= firstIndex - 1)
@@ -176,7 +179,7 @@ async function checkTrailFiles(
   report: Report,
 ): Promise<FsckReport['trail']> {
   const problem = (file: string, what: string) => {
-    report({ store: 'trail', path: file, offset: undefined, problem: what, remedy: 'remake' })
+    report({ store: 'trail', path: file, offset: undefined, problem: what, remedy: 'peers' })
   }
   try {
     return await checkTrail(await archivedDisk(directory), problem, (done, of) =>
@@ -184,7 +187,7 @@ async function checkTrailFiles(
     )
   } catch (error) {
     if (errorCode(error) !== 'ERR_TRAIL_DAMAGED') throw error
-    problem('trail-from', (error as Error).message)
+    problem(String((error as CipherlogError).details['path']), 'is damaged')
     return undefined
   }
 }

@@ -23,17 +23,23 @@ import {
 /** Bodies that a trail keeps. */
 const parts = ['ciphertext', 'proof'] as const
 
-/** The bundle of a leaf; undefined for other kinds. @throws DecodeError if the leaf record names other bytes. */
-export function bundleOfLeaf({ entry, signed }: Pick<SnapshotLeaf, 'entry' | 'signed'>): CommandBundle | undefined {
+/** @returns the kind of the leaf. @throws DecodeError if its record names other signed bytes. */
+export function checkSigned({ entry, signed }: Pick<SnapshotLeaf, 'entry' | 'signed'>): number {
   // Both formats of records begin with a small map whose first value is the kind.
   if (entry[2] === leafKinds.batchRecord) {
     decode(batchRecord, entry)
     if (signed.length > 0) throw wrong('a batch record has bytes beside it')
-    return undefined
+    return leafKinds.batchRecord
   }
   const { kind, digest } = decode(leafRecord, entry)
   if (!equalBytes(sha256(signed), digest)) throw wrong('its signed bytes do not have the digest in its record')
-  return kind === leafKinds.commandBundle ? decode(commandBundle, decode(signedCommandBundle, signed)[0]) : undefined
+  return kind
+}
+
+/** The bundle of a leaf; undefined for other kinds. @throws as {@link checkSigned} */
+export function bundleOfLeaf(leaf: Pick<SnapshotLeaf, 'entry' | 'signed'>): CommandBundle | undefined {
+  if (checkSigned(leaf) !== leafKinds.commandBundle) return undefined
+  return decode(commandBundle, decode(signedCommandBundle, leaf.signed)[0])
 }
 
 /** The verdicts in the leaf record of a bundle. */

@@ -9,11 +9,11 @@ import { copyFolderWithHoles } from '../disk/copy-files.ts'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
-import { diskSource } from './backfill.ts'
+import { diskSource } from './fill/copies.ts'
 import { beginTrail } from './fetch-trail.ts'
 import { makeLeaves } from './leaves.fixture.ts'
 import { openFileTrail, openMemoryTrail } from './open-trail.ts'
-import type { TrailLeaf, TrailSource, TrailStore } from './trail-store.ts'
+import type { TrailLeaf, TrailStore } from './trail-store.ts'
 
 // Leaves 0, 5, 10, … are bundles of one command, except each seventh from 1 on, which is a batch record.
 const { leaves, rootAt } = makeLeaves(700)
@@ -85,20 +85,18 @@ describe('TrailStore.erase()', () => {
     await original.publish({ checkpoint: note(700), size: 700, policyChain: emptyBytes })
     await original.erase([{ leaf: 5, commands: [0] }])
     const tree = { treeSize: 700, rootHash: rootAt(700) }
-    const source: TrailSource = {
-      ...diskSource(disk),
-      erased: (leaf) => (leaf === 5 || leaf === 265 ? [0] : []),
-    }
+    const source = diskSource(disk)
+    const erased = (leaf: number) => (leaf === 5 || leaf === 265 ? [0] : [])
     const target = createMemoryDisk()
     const trail = await beginTrail(target, tree, source)
-    while (trail.trailFrom > 0) await trail.backfill(source)
+    while (trail.trailFrom > 0) await trail.backfill({ sources: [source], erased })
     await expectErased(trail, [5, 265])
     expect(await holds(target, leaves[265]!.body)).toBe(false)
     await trail.close()
     // A source without a body that nobody erased is refused.
     const other = await beginTrail(createMemoryDisk(), tree, diskSource(disk))
-    await other.backfill(diskSource(disk))
-    expect(await codeOf(other.backfill(diskSource(disk)))).toBe('ERR_TRAIL_BACKFILL')
+    await other.backfill({ sources: [source] })
+    expect(await codeOf(other.backfill({ sources: [source] }))).toBe('ERR_TRAIL_BACKFILL')
     await other.close()
   })
 })
@@ -175,9 +173,9 @@ describe('on a real disk', () => {
       string,
     ]
     for (const each of [fetched, archive]) await mkdir(each)
-    const source: TrailSource = { ...diskSource(createFileDisk(folder)), erased: (leaf) => (leaf < 256 ? [0] : []) }
+    const source = diskSource(createFileDisk(folder))
     const other = await beginTrail(createFileDisk(fetched), tree, source)
-    while (other.trailFrom > 0) await other.backfill(source)
+    while (other.trailFrom > 0) await other.backfill({ sources: [source], erased: (leaf) => (leaf < 256 ? [0] : []) })
     const pack = (await source.file(bodyPath(0)))!
     await folderArchive(createFileDisk(archive), archive).write(bodyPath(0), pack.size, pack.read)
     await copyFolderWithHoles(folder, copy)

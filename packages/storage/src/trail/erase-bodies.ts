@@ -7,7 +7,8 @@
 import { keepsProof, type CommandBundle, type CommandHead } from '@cipherlog/format'
 import { type Disk, parentOf, withFile } from '../disk/disk.ts'
 import { filledParts, inPieces, writeWithHoles } from '../disk/holes.ts'
-import { packTableBytes, readSlot } from './pack.ts'
+import { TrailDamagedError } from '../errors.ts'
+import { PackTable, packTableBytes, readSlot } from './pack.ts'
 
 /** Bytes that are written at once. */
 const pieceBytes = 1024 * 1024
@@ -59,19 +60,24 @@ export function withoutBodies(
 
 /**
  * Overwrites the ranges of each slot, and syncs the file.
+ * @param leaves - the number of leaves in the pack.
  * @returns the number of erased bytes.
+ * @throws TrailDamagedError before any write, if the table could lead to the bodies of other leaves.
  */
 export async function eraseInPack(
   disk: Disk,
   path: string,
   slots: ReadonlyMap<number, readonly BodyRange[]>,
+  leaves: number,
 ): Promise<number> {
   return withFile(disk, path, async (file) => {
     const table = await file.read(0, packTableBytes)
+    const end = table.length === packTableBytes ? PackTable.prefix(table, leaves)?.end : undefined
+    if (end === undefined || end > (await file.size())) throw new TrailDamagedError(path, 'has a malformed table')
     const inFile = [...slots].flatMap(([number, ranges]) => {
       const { offset, length: slotBytes } = readSlot(table, number)
       return ranges.map(({ start, length }) => {
-        if (start + length > slotBytes) throw new RangeError(`slot ${number} of ${path} is shorter than its heads say`)
+        if (start + length > slotBytes) throw new TrailDamagedError(path, `has too few bytes in slot ${number}`)
         return { start: offset + start, length }
       })
     })

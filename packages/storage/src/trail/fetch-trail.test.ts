@@ -3,7 +3,7 @@ import { concatBytes } from '@cipherlog/core'
 import { entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
-import { diskSource } from './backfill.ts'
+import { diskSource } from './fill/copies.ts'
 import { beginTrail, fetchTrail } from './fetch-trail.ts'
 import { makeLeaves } from './leaves.fixture.ts'
 import { openMemoryTrail } from './open-trail.ts'
@@ -96,11 +96,11 @@ describe('beginTrail()', () => {
     const trail = await beginTrail(disk, treeOf(700), original)
     expect([trail.size, trail.trailFrom, trail.checkpoint()]).toEqual([700, 512, note(700)])
     expect(await trail.readEntry(699)).toEqual(leaves[699]!.entry)
-    await trail.bring(3, original)
+    await trail.bring(3, { sources: [original] })
     expect(await trail.readEntry(3)).toEqual(leaves[3]!.entry)
     await trail.close()
     const again = await openMemoryTrail(700, disk)
-    while (again.trailFrom > 0) await again.backfill(original)
+    while (again.trailFrom > 0) await again.backfill({ sources: [original] })
     await again.close()
     expect(await filesOn(disk)).toEqual(await filesOn(await publishedTrail(700)))
   })
@@ -110,12 +110,8 @@ describe('beginTrail()', () => {
     const [original, asked] = [diskSource(await publishedTrail(700)), [] as string[]]
     const trail = await beginTrail(disk, treeOf(700), original)
     while (trail.trailFrom > 0) {
-      await trail.backfill({
-        file(path) {
-          asked.push(path)
-          return original.file(path)
-        },
-      })
+      const file = (path: string) => (asked.push(path), original.file(path))
+      await trail.backfill({ sources: [{ file }] })
     }
     expect([asked.includes(entriesPath(1)), asked.includes(entriesPath(0))]).toEqual([true, false])
   })

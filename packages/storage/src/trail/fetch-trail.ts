@@ -4,7 +4,7 @@
  *
  * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint is whole.
  */
-import { equalBytes, utf8ToString } from '@cipherlog/core'
+import { DecodeError, equalBytes, utf8ToString } from '@cipherlog/core'
 import { bodiesBytesMax, signedLeafBytesMax, trailFromOf } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
@@ -20,13 +20,13 @@ import {
 import { createDirectory } from '../disk/file-disk.ts'
 import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
-import { badSource, PackParts, parse, readAll } from './backfill.ts'
 import { openTrail } from './file-trail.ts'
+import { Copy, noIntactCopy, PackCopy } from './fill/copies.ts'
 import { archivedDisk } from './open-trail.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
-import { hashBytes, hashRow } from './tile-row.ts'
-import { readTrailFrom } from './trail-from.ts'
-import type { TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
+import { hashRow, tileBytes } from './tile-row.ts'
+import { holdPublished, readTrailFrom } from './trail-from.ts'
+import type { TrailCopies, TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
 
 /** Size and root of a tree, as they were signed. */
 export interface KnownTree {
@@ -41,12 +41,19 @@ const policyChainBytesMax = 16 * 1024 * 1024
 /**
  * Fetches the trail of `tree` to `directory`, which must not be open. Existing files that fit are kept, so an
  * interrupted download continues.
+ * @param source - has the end of the trail.
+ * @param copies - have the older leaves. Default: the source.
  * @throws `ERR_TRAIL_BACKFILL`, `ERR_SNAPSHOT_TRAIL` if the source lacks a file or has another trail: ask another
  *   source. `ERR_STORAGE_FAILED`.
  */
-export async function fetchFileTrail(directory: string, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
+export async function fetchFileTrail(
+  directory: string,
+  tree: KnownTree,
+  source: TrailSource,
+  copies?: TrailCopies,
+): Promise<TrailStore> {
   await opening(`the trail in ${directory}`, () => createDirectory(directory))
-  return fetchTrail(await archivedDisk(directory), tree, source)
+  return fetchTrail(await archivedDisk(directory), tree, source, copies)
 }
 
 /** As {@link beginTrail}, in a directory that must not be open. */
@@ -56,11 +63,16 @@ export async function beginFileTrail(directory: string, tree: KnownTree, source:
 }
 
 /** As {@link fetchFileTrail}, on any disk. */
-export async function fetchTrail(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
+export async function fetchTrail(
+  disk: Disk,
+  tree: KnownTree,
+  source: TrailSource,
+  copies: TrailCopies = { sources: [source] },
+): Promise<TrailStore> {
   const publication = await publicationOf(source, tree)
   const trail = await openEnd(disk, tree, source)
   try {
-    while (trail.trailFrom > 0) await trail.backfill(source)
+    while (trail.trailFrom > 0) await trail.backfill(copies)
     await trail.publish(publication)
     return trail
   } catch (error) {
@@ -83,16 +95,19 @@ export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSourc
 
 /** The checkpoint of `tree`, and its policy chain. */
 async function publicationOf(source: TrailSource, tree: KnownTree): Promise<TrailPublication> {
-  const checkpoint = utf8ToString(await readAll(source, 'checkpoint', checkpointBytesMax))
+  const copy = new Copy(source)
+  const bytes = await readAll(copy, 'checkpoint', checkpointBytesMax)
+  const checkpoint = parse('checkpoint', () => utf8ToString(bytes))
   const { size, rootHash } = parse('checkpoint', () => parseCheckpoint(parseNote(checkpoint).text))
   if (size !== tree.treeSize || !equalBytes(rootHash, tree.rootHash)) {
-    throw badSource('checkpoint', 'belongs to another tree')
+    throw noIntactCopy('checkpoint', [], 'belongs to another tree')
   }
-  return { checkpoint, size, policyChain: await readAll(source, 'policy-chain', policyChainBytesMax) }
+  return { checkpoint, size, policyChain: await readAll(copy, 'policy-chain', policyChainBytesMax) }
 }
 
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */
 async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
+  await holdPublished(disk)
   await disk.remove('checkpoint')
   await disk.syncDirectory('')
   if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, tree)))
@@ -121,23 +136,43 @@ async function edgeOf(source: TrailSource, { treeSize, rootHash }: KnownTree) {
   const count = treeSize - from
   const widthOf = (width: number): number | undefined => (width === tileWidthMax ? undefined : width)
   const path = entriesPath(tile, widthOf(count))
-  const bytes = await readAll(source, path, count * (2 + entryBytesMax))
+  const copy = new Copy(source)
+  const bytes = await readAll(copy, path, count * (2 + entryBytesMax))
   const entries = parse(path, () => parseEntryBundle(bytes))
   const batchRecord = entries.at(-1)
   if (entries.length !== count || batchRecord === undefined)
-    throw badSource(path, 'has other leaf records than the tree')
-  const signed = await PackParts.open(source, bundlePath(tile), signedLeafBytesMax, count)
-  const bodies = await PackParts.open(source, bodyPath(tile), bodiesBytesMax, count)
+    throw noIntactCopy(path, [], 'has other leaf records than the tree')
+  const partsOf = (pack: string, bytesMax: number) => {
+    const parts = new PackCopy(copy, pack, bytesMax)
+    return async (leaf: number): Promise<Uint8Array> => {
+      const part = await parts.part(leaf - from)
+      if (part === undefined) throw noIntactCopy(pack, [copy])
+      return part
+    }
+  }
   const pairs = trailEdge(
     {
-      readTile: (level, index, width) =>
-        readAll(source, hashRow(level).path(index, widthOf(width)), tileWidthMax * hashBytes),
+      readTile: (level, index, width) => readAll(copy, hashRow(level).path(index, widthOf(width)), tileBytes),
       readEntry: (leaf) => Promise.resolve(entries[leaf - from]!),
-      // The edge needs the parts in order.
-      readSigned: () => signed.next(),
-      readBody: () => bodies.next(),
+      readSigned: partsOf(bundlePath(tile), signedLeafBytesMax),
+      readBody: partsOf(bodyPath(tile), bodiesBytesMax),
     },
     treeSize,
   )
   return [{ treeSize, rootHash, batchRecord }, pairs] as const
+}
+
+async function readAll(copy: Copy, path: string, bytesMax: number): Promise<Uint8Array> {
+  const bytes = await copy.whole(path, bytesMax)
+  if (bytes === undefined) throw noIntactCopy(path, [copy])
+  return bytes
+}
+
+/** Runs `read` on a file's bytes. An error in it becomes one that names the file. */
+function parse<T>(path: string, read: () => T): T {
+  try {
+    return read()
+  } catch (error) {
+    throw error instanceof DecodeError ? noIntactCopy(path, [], error.message) : error
+  }
 }

@@ -12,38 +12,38 @@ const writeBytes = 1024 * 1024
 
 export class PackWriter {
   readonly #files: TrailFiles
-  readonly #path: string
-  readonly #table = new PackTable()
+  readonly path: string
+  readonly table: PackTable = new PackTable()
   #parts: Uint8Array[] = []
   #waiting = 0
   #slot = 0
   #written = packTableBytes
+  #hasFile = false
 
-  private constructor(files: TrailFiles, path: string) {
+  constructor(files: TrailFiles, path: string) {
     this.#files = files
-    this.#path = path
-  }
-
-  static async begin(files: TrailFiles, path: string): Promise<PackWriter> {
-    const writer = new PackWriter(files, path)
-    await files.write(writer.#temporary, new Uint8Array(packTableBytes))
-    await files.truncate(writer.#temporary, packTableBytes)
-    return writer
+    this.path = path
   }
 
   get #temporary(): string {
-    return `${this.#path}.tmp`
+    return `${this.path}.tmp`
   }
 
-  /** Adds the part of the next leaf. */
+  /** Adds the part of the next leaf. Its bytes must not change afterwards. */
   async append(part: Uint8Array): Promise<void> {
-    this.#table.append(this.#slot++, part.length)
-    this.#parts.push(part.slice())
+    this.table.append(this.#slot++, part.length)
+    this.#parts.push(part)
     this.#waiting += part.length
     if (this.#waiting >= writeBytes) await this.#write()
   }
 
   async #write(): Promise<void> {
+    if (!this.#hasFile) {
+      this.#hasFile = true
+      await this.#files.write(this.#temporary, new Uint8Array(packTableBytes))
+      // A crash may have left this file, with other bytes where this one has holes.
+      await this.#files.truncate(this.#temporary, packTableBytes)
+    }
     for (const { bytes, position } of filledParts(concatBytes(...this.#parts), this.#written)) {
       await this.#files.write(this.#temporary, bytes, position)
     }
@@ -52,11 +52,19 @@ export class PackWriter {
     this.#waiting = 0
   }
 
+  /** The new name is durable after the next sync of the files. */
   async finish(): Promise<void> {
-    if (this.#waiting > 0) await this.#write()
+    await this.#write()
     await this.#files.truncate(this.#temporary, this.#written)
-    await this.#files.write(this.#temporary, this.#table.bytes)
+    await this.#files.write(this.#temporary, this.table.bytes)
     await this.#files.sync()
-    await this.#files.rename(this.#temporary, this.#path)
+    await this.#files.rename(this.#temporary, this.path)
+    this.#hasFile = false
+  }
+
+  /** Removes the temporary file, unless the pack was finished. */
+  async discard(): Promise<void> {
+    if (this.#hasFile) await this.#files.remove(this.#temporary)
+    this.#hasFile = false
   }
 }

@@ -52,7 +52,7 @@ export class PackTable {
     const out = new PackTable()
     for (let number = 0; number < leaves; number++) {
       const { offset, length } = readSlot(table, number)
-      if (offset !== (length === 0 ? 0 : out.end)) return undefined
+      if (offset !== (length === 0 ? 0 : out.end) || offset + length > packBytesMax) return undefined
       out.append(number, length)
     }
     return out
@@ -107,6 +107,11 @@ export class Packs {
       this.#table = next
       at += run.length
     }
+  }
+
+  /** Continues with the table of a newest pack that was written again. */
+  replaced(table: PackTable): void {
+    this.#table = table
   }
 
   /** The part of a written leaf. */

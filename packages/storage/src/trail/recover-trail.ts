@@ -1,9 +1,7 @@
 /**
- * Opens the files of a trail at the size in the database. It checks that no file below that size is missing, truncates
- * files above it, and reads the data that appending needs. A replay of the log writes the dropped leaves again, byte
- * for byte.
- *
- * If the trail began with a snapshot, files before its beginning stay, because a backfill may use them.
+ * Opens the files of a trail at the size in the database. It truncates files above that size, and reads the data that appending
+ * needs. A replay of the log writes the dropped leaves again, byte for byte. Only the end of the trail is listed, so the cost does
+ * not grow with the history: an older file that is missing is repaired when a read or the scrubber meets it.
  *
  * A partial tile is removed only after a wider one or the full file is durable. So the narrowest one that is wide
  * enough can be trusted.
@@ -15,6 +13,8 @@ import { TrailShortError } from '../errors.ts'
 import { packSlots, PackTable, packTableBytes } from './pack.ts'
 import { entriesRow, firstTile, hashRow, TileRow, type TileRowFormat } from './tile-row.ts'
 import type { TrailFiles } from './trail-files.ts'
+
+const tilesPerFolder = 1000
 
 export interface RecoveredTrail {
   readonly entries: TileRow
@@ -30,6 +30,8 @@ export interface RecoveredTrail {
 interface Found {
   readonly full: Set<number>
   readonly partials: { readonly index: number; readonly width: number }[]
+  /** Incomplete replacements that a crash has left. */
+  readonly temporaries: string[]
 }
 
 export async function recoverTrail(
@@ -39,15 +41,20 @@ export async function recoverTrail(
   publishedSize: number,
   trailFrom: number,
 ): Promise<RecoveredTrail> {
-  const found = await findTiles(disk, files)
-  const of = (key: string): Found => found.get(key) ?? { full: new Set(), partials: [] }
+  const of = async (format: Pick<TileRowFormat, 'span' | 'path'>): Promise<Found> => {
+    const found = await listEnd(disk, format, Math.min(publishedSize, treeSize), treeSize)
+    for (const path of found.temporaries) await files.remove(path)
+    return found
+  }
   const partials = new Set<string>()
 
-  async function recoverRow(format: TileRowFormat, { full, partials: widths }: Found): Promise<TileRow> {
+  async function recoverRow(format: TileRowFormat): Promise<TileRow> {
+    const { full, partials: widths } = await of(format)
     const count = Math.floor(treeSize / format.span)
     const fullCount = Math.floor(count / tileWidthMax)
-    for (let index = firstTile(format, trailFrom); index < fullCount; index++) {
-      if (!full.has(index)) throw new TrailShortError(format.path(index), treeSize, 'is missing')
+    // The newest items are in this file if no partial tile follows it.
+    if (fullCount > firstTile(format, trailFrom) && count % tileWidthMax === 0 && !full.has(fullCount - 1)) {
+      throw new TrailShortError(format.path(fullCount - 1), treeSize, 'is missing')
     }
     const width = count % tileWidthMax
     const items = width === 0 ? [] : await readTail(format, fullCount, width, full, widths)
@@ -105,12 +112,12 @@ export async function recoverTrail(
     if ((await disk.list(parentOf(path))).length === 0) await files.removeDirectory(parentOf(path))
   }
 
-  async function recoverPack(pathOf: (index: number) => string, { full: packs }: Found): Promise<PackTable> {
+  async function recoverPack(pathOf: (index: number) => string): Promise<PackTable> {
+    const { full: packs } = await of({ span: 1, path: pathOf })
     const fullCount = Math.floor(treeSize / packSlots)
     const leaves = treeSize % packSlots
-    for (let index = trailFrom / packSlots; index < Math.ceil(treeSize / packSlots); index++) {
-      if (!packs.has(index)) throw new TrailShortError(pathOf(index), treeSize, 'is missing')
-    }
+    const last = Math.ceil(treeSize / packSlots) - 1
+    if (last >= 0 && !packs.has(last)) throw new TrailShortError(pathOf(last), treeSize, 'is missing')
     for (const index of packs) if (index * packSlots >= treeSize) await files.remove(pathOf(index))
     return leaves === 0 ? new PackTable() : cutPack(pathOf(fullCount), leaves)
   }
@@ -125,11 +132,11 @@ export async function recoverTrail(
     return table
   }
 
-  const entries = await recoverRow(entriesRow, of('entries'))
+  const entries = await recoverRow(entriesRow)
   const hashes: TileRow[] = []
-  const levels = [...found.keys()].flatMap((key) => (key.startsWith('hashes/') ? [Number(key.slice(7))] : []))
+  const levels = (await disk.list('tile')).flatMap(({ name }) => (/^\d$/.test(name) ? Number(name) : []))
   for (let level = 0; level <= Math.max(0, ...levels) || tileWidthMax ** level <= treeSize; level++) {
-    const row = await recoverRow(hashRow(level), of(`hashes/${level}`))
+    const row = await recoverRow(hashRow(level))
     if (row.count > 0) hashes.push(row)
   }
   for (let number = entries.first; number < treeSize; number++) {
@@ -141,8 +148,8 @@ export async function recoverTrail(
       )
     }
   }
-  const bundle = await recoverPack(bundlePath, of('bundle'))
-  const body = await recoverPack(bodyPath, of('body'))
+  const bundle = await recoverPack(bundlePath)
+  const body = await recoverPack(bodyPath)
   await files.sync()
   return { entries, hashes, bundle, body, partials }
 }
@@ -157,28 +164,34 @@ export function parseTile(format: TileRowFormat, bytes: Uint8Array): Uint8Array[
   }
 }
 
-/** All tile files below `tile/`, by row. Removes incomplete replacements that a crash left, and no other file. */
-async function findTiles(disk: Disk, files: TrailFiles): Promise<Map<string, Found>> {
-  const found = new Map<string, Found>()
-  async function walk(directory: string): Promise<void> {
-    for (const { name, isDirectory } of await disk.list(directory)) {
+/** The files of a row from just before leaf `from` on: up to leaf `to`, and further until a folder is empty. */
+export async function listEnd(
+  disk: Pick<Disk, 'list'>,
+  format: Pick<TileRowFormat, 'span' | 'path'>,
+  from: number,
+  to: number,
+): Promise<Found> {
+  const found: Found = { full: new Set(), partials: [], temporaries: [] }
+  async function walk(directory: string): Promise<number> {
+    // A folder that begins with `x` holds other thousands.
+    const names = (await disk.list(directory)).filter(({ name }) => !name.startsWith('x'))
+    for (const { name, isDirectory } of names) {
       const path = `${directory}/${name}`
+      const tile = isDirectory ? undefined : tileOf(path)
       if (isDirectory) await walk(path)
-      else if (path.endsWith('.tmp')) await files.remove(path)
-      else record(path)
+      else if (path.endsWith('.tmp')) found.temporaries.push(path)
+      else if (tile === undefined) continue
+      else if ('width' in tile && tile.width < tileWidthMax)
+        found.partials.push({ index: tile.index, width: tile.width })
+      else found.full.add(tile.index)
     }
+    return names.length
   }
-  function record(path: string): void {
-    const tile = tileOf(path)
-    if (tile === undefined) return
-    const key = tile.kind === 'hashes' ? `hashes/${tile.level}` : tile.kind
-    const row = found.get(key) ?? { full: new Set(), partials: [] }
-    found.set(key, row)
-    if ('width' in tile && tile.width < tileWidthMax) row.partials.push({ index: tile.index, width: tile.width })
-    else row.full.add(tile.index)
+  const tileAt = (leaf: number): number => Math.floor(leaf / (format.span * tileWidthMax))
+  const first = Math.max(0, tileAt(from) - 1)
+  for (let index = first - (first % tilesPerFolder); ; index += tilesPerFolder) {
+    if ((await walk(parentOf(format.path(index)))) === 0 && index >= tileAt(to)) return found
   }
-  await walk('tile')
-  return found
 }
 
 /** The tile that a path names, or undefined if it names none. */

@@ -4,9 +4,12 @@
  * Invariant: `first` is a multiple of 256, and every item below it is in a full tile that has been written.
  */
 import { concatBytes } from '@cipherlog/core'
+import { CompactRange } from '@cipherlog/merkle/tree'
 import { entriesPath, formatEntryBundle, parseEntryBundle, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 
 export const hashBytes = 32
+/** The size of a full tile of hashes. */
+export const tileBytes = tileWidthMax * hashBytes
 
 export interface TileRowFormat {
   /** Leaves that one item covers. */
@@ -36,6 +39,13 @@ export function hashRow(level: number): TileRowFormat {
       )
     },
   }
+}
+
+/** The hash of a full tile, as it is stored in the level above. */
+export function rootOfTile(hashes: Uint8Array): Uint8Array {
+  const range = new CompactRange()
+  for (const hash of hashRow(0).parse(hashes)) range.append(hash)
+  return range.root()
 }
 
 /** The leaf records. */

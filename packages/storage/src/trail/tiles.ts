@@ -1,14 +1,21 @@
-/** The tiles of a trail: leaf records, and hashes of each level. The newest are in memory, full ones are on disk. */
-import { BoundedCache } from '@cipherlog/core'
-import { tileWidthMax } from '@cipherlog/merkle/verify'
+/**
+ * The tiles of a trail: leaf records, and hashes of each level. The newest are in memory, full ones are on disk.
+ *
+ * Invariant: whatever comes from the disk is verified against the level above it. So no rotten bit reaches a proof, a signature
+ * or the cache of a reader.
+ */
+import { BoundedCache, equalBytes } from '@cipherlog/core'
+import { leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { Disk } from '../disk/disk.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { parseTile } from './recover-trail.ts'
-import { hashBytes, hashRow, TileRow } from './tile-row.ts'
+import { hashBytes, hashRow, rootOfTile, tileBytes, TileRow, type TileRowFormat } from './tile-row.ts'
 import type { TileHash } from './trail-store.ts'
 
 /** Parsed tiles of leaf records, by their size in memory. All trails share the limit, because a node may have hundreds. */
 const parsedTiles = new BoundedCache<string, Uint8Array[]>(16 * 1024 * 1024)
+/** Verified tiles of hashes. They take 16 MiB. */
+const verifiedTiles = new BoundedCache<string, Uint8Array>(2048)
 /** The memory that the view of one record takes. */
 const viewBytes = 100
 let trailCount = 0
@@ -18,14 +25,24 @@ export class Tiles {
   readonly entries: TileRow
   /** By level. */
   readonly hashes: TileRow[]
+  readonly #checkHere: (row: TileRowFormat, index: number) => void
   readonly #number = trailCount++
-  /** Concurrent readers of a tile share one read. */
-  readonly #parsing = new Map<number, Promise<Uint8Array[]>>()
+  /** Concurrent readers of a file share one read. */
+  readonly #reading = new Map<string, Promise<Uint8Array | undefined>>()
+  /** Full tiles of hashes that are known to be right. */
+  readonly verified = {
+    get: (level: number, index: number): Uint8Array | undefined =>
+      verifiedTiles.get(`${this.#number}/${level}/${index}`),
+    set: (level: number, index: number, hashes: Uint8Array): void =>
+      verifiedTiles.set(`${this.#number}/${level}/${index}`, hashes),
+  }
 
-  constructor(disk: Disk, entries: TileRow, hashes: TileRow[]) {
+  /** @param checkHere - throws if a tile is in the gap of the trail. */
+  constructor(disk: Disk, entries: TileRow, hashes: TileRow[], checkHere: (row: TileRowFormat, index: number) => void) {
     this.#disk = disk
     this.entries = entries
     this.hashes = hashes
+    this.#checkHere = checkHere
   }
 
   rows(): TileRow[] {
@@ -44,47 +61,75 @@ export class Tiles {
   /** The first `width` items of a tile, as its file holds them. */
   async read(row: TileRow, index: number, width: number): Promise<Uint8Array> {
     if (index * tileWidthMax >= row.first) return row.tile(index, width)
-    const full = await this.#fullTile(row, index)
-    if (width === tileWidthMax) return full
-    if (row !== this.entries) return full.subarray(0, width * hashBytes)
-    return row.format.format(itemsOf(row, index, full).slice(0, width))
+    if (row !== this.entries) return (await this.#hashesOf(this.hashes.indexOf(row), index)).slice(0, width * hashBytes)
+    const [entries, hashes] = [await this.#entriesOf(index), await this.#hashesOf(0, index)]
+    return row.format.format(entries.slice(0, width).map((entry, at) => this.#checked(entry, hashes, index, at)))
   }
 
   /** The record of leaf `index`. */
   async entry(index: number): Promise<Uint8Array> {
-    return this.entries.item(index) ?? (await this.#entriesOf(Math.floor(index / tileWidthMax)))[index % tileWidthMax]!
+    const newest = this.entries.item(index)
+    if (newest !== undefined) return newest
+    const [tile, at] = [Math.floor(index / tileWidthMax), index % tileWidthMax]
+    return this.#checked((await this.#entriesOf(tile))[at]!, await this.#hashesOf(0, tile), tile, at)
   }
 
-  async #fullTile(row: TileRow, index: number): Promise<Uint8Array> {
-    const path = row.format.path(index)
-    const bytes = await this.#disk.readFile(path)
-    if (bytes === undefined) throw new TrailDamagedError(path, 'is missing')
-    if (row !== this.entries && bytes.length !== tileWidthMax * hashBytes) {
-      throw new TrailDamagedError(path, `has ${bytes.length} bytes`)
+  /** Drops the parsed records of a tile, whose file is damaged or was replaced. */
+  forget(tile: number): void {
+    parsedTiles.delete(`${this.#number}/${tile}`)
+  }
+
+  #checked(entry: Uint8Array, hashes: Uint8Array, tile: number, at: number): Uint8Array {
+    if (equalBytes(leafHash(entry), hashAt(hashes, at))) return entry
+    this.forget(tile)
+    throw new TrailDamagedError(this.entries.format.path(tile), 'has a record that is not in the tree')
+  }
+
+  async #file({ format }: TileRow, index: number): Promise<Uint8Array> {
+    this.#checkHere(format, index)
+    const path = format.path(index)
+    let reading = this.#reading.get(path)
+    if (reading === undefined) {
+      this.#reading.set(path, (reading = this.#disk.readFile(path).finally(() => this.#reading.delete(path))))
     }
+    const bytes = await reading
+    if (bytes === undefined) throw new TrailDamagedError(path, 'is missing')
     return bytes
   }
 
-  /** The records of a full tile. They stay parsed for the next reads. */
+  /** A full tile of hashes on disk. */
+  #hashesOf(level: number, index: number): Uint8Array | Promise<Uint8Array> {
+    return this.verified.get(level, index) ?? this.#readHashes(level, index)
+  }
+
+  async #readHashes(level: number, index: number): Promise<Uint8Array> {
+    const row = this.hashes[level]!
+    const root =
+      this.hashes[level + 1]!.item(index) ??
+      hashAt(await this.#hashesOf(level + 1, Math.floor(index / tileWidthMax)), index % tileWidthMax)
+    const hashes = await this.#file(row, index)
+    if (this.verified.get(level, index) === hashes) return hashes
+    if (hashes.length !== tileBytes || !equalBytes(rootOfTile(hashes), root)) {
+      throw new TrailDamagedError(row.format.path(index), 'has other hashes than the tree')
+    }
+    this.verified.set(level, index, hashes)
+    return hashes
+  }
+
+  /** The unverified records of a full tile. They stay parsed for the next reads. */
   #entriesOf(index: number): Uint8Array[] | Promise<Uint8Array[]> {
     const name = `${this.#number}/${index}`
-    const known = parsedTiles.get(name) ?? this.#parsing.get(index)
-    if (known !== undefined) return known
-    const parsing = this.#fullTile(this.entries, index)
-      .then((bytes) => {
-        const entries = itemsOf(this.entries, index, bytes)
+    return (
+      parsedTiles.get(name) ??
+      this.#file(this.entries, index).then((bytes) => {
+        const entries = parsedTiles.get(name) ?? parseTile(this.entries.format, bytes)
+        if (entries?.length !== tileWidthMax)
+          throw new TrailDamagedError(this.entries.format.path(index), 'is malformed')
         parsedTiles.set(name, entries, bytes.length + entries.length * viewBytes)
         return entries
       })
-      .finally(() => this.#parsing.delete(index))
-    this.#parsing.set(index, parsing)
-    return parsing
+    )
   }
 }
 
-/** The items of a full tile. */
-function itemsOf({ format }: TileRow, index: number, bytes: Uint8Array): Uint8Array[] {
-  const items = parseTile(format, bytes)
-  if (items?.length !== tileWidthMax) throw new TrailDamagedError(format.path(index), 'is malformed')
-  return items
-}
+const hashAt = (hashes: Uint8Array, at: number): Uint8Array => hashes.subarray(at * hashBytes, (at + 1) * hashBytes)

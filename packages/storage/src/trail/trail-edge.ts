@@ -13,10 +13,10 @@ import {
   type SnapshotManifest,
   type SnapshotPair,
 } from '@cipherlog/format'
-import { CompactRange, rootFromTiles } from '@cipherlog/merkle/tree'
+import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { bodyPath, bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import { leafProblem, zeroedInLeaf } from './check-leaf.ts'
-import { entriesRow, hashBytes, hashRow } from './tile-row.ts'
+import { entriesRow, hashBytes, hashRow, rootOfTile } from './tile-row.ts'
 import type { TrailStore } from './trail-store.ts'
 import type { Disk } from '../disk/disk.ts'
 import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
@@ -24,7 +24,7 @@ import type { MemoryDisk } from '../disk/memory-disk.ts'
 import { opening, StorageFailedError } from '../errors.ts'
 import { PackWriter } from './pack-writer.ts'
 import { TrailFiles } from './trail-files.ts'
-import { writeTrailFrom } from './trail-from.ts'
+import { holdPublished, writeTrailFrom } from './trail-from.ts'
 
 /** A tile of the edge, with the hashes that the tree has so far. */
 interface EdgeTile {
@@ -129,13 +129,6 @@ async function verifyTiles(tiles: TrailEdge['tiles'], treeSize: number, rootHash
   if (!equalBytes(root, rootHash)) throw bad('does not have the root of the manifest')
 }
 
-/** The hash of a full tile, as it is stored in the level above. */
-export function rootOfTile(hashes: Uint8Array): Uint8Array {
-  const range = new CompactRange()
-  for (const hash of hashRow(0).parse(hashes)) range.append(hash)
-  return range.root()
-}
-
 function decodeLeaf(bytes: Uint8Array): SnapshotLeaf {
   try {
     return decode(snapshotLeaf, bytes)
@@ -155,7 +148,7 @@ function bad(reason: string): VerificationError {
 
 /**
  * Begins the trail in `directory`, which must not be open, with a snapshot: writes the files of its edge, and
- * `trail-from`. Open it afterwards with the snapshot's tree size. Older files stay, and `backfill` uses those that fit.
+ * `trail-from`. Open it afterwards with the snapshot's tree size. Older files stay, so `backfill` fetches only the gap.
  * After a crash this must be called again.
  * @param pairs - the stream of the snapshot.
  * @throws `ERR_SNAPSHOT_TRAIL`, `ERR_STORAGE_FAILED`, and the errors of `pairs`.
@@ -185,13 +178,14 @@ export async function installTrail(
   pairs: AsyncIterable<SnapshotPair>,
 ): Promise<void> {
   try {
+    await holdPublished(disk)
     const files = new TrailFiles(disk)
     const tile = Math.floor((manifest.treeSize - 1) / tileWidthMax)
-    const bundle = await PackWriter.begin(files, bundlePath(tile))
-    const body = await PackWriter.begin(files, bodyPath(tile))
+    const bundle = new PackWriter(files, bundlePath(tile))
+    const body = new PackWriter(files, bodyPath(tile))
     const edge = await readTrailEdge(manifest, pairs, async (leaf) => {
-      await bundle.append(leaf.signed)
-      await body.append(leaf.body)
+      await bundle.append(leaf.signed.slice())
+      await body.append(leaf.body.slice())
     })
     await bundle.finish()
     await body.finish()

@@ -9,6 +9,7 @@
  * a leaf are durable before a published checkpoint covers it.
  */
 
+import type { CipherlogError } from '@cipherlog/core'
 import type { CommandBundle } from '@cipherlog/format'
 
 /** The hash of a perfect subtree: number `index`, from 0, among the hashes of tile level `level`. */
@@ -67,20 +68,35 @@ export interface TrailFile {
 /** A source of older files: another trail, a peer or a mirror. */
 export interface TrailSource {
   /**
-   * A file of the trail by its path, such as `tile/entries/005`; undefined if the source lacks it. It is read in order,
-   * in pieces of at most 1 MiB.
+   * A file of the trail by its path, such as `tile/entries/005`; undefined if the source lacks it. It is read in pieces
+   * of at most 1 MiB.
    */
   file(path: string): Promise<Pick<TrailFile, 'size' | 'read'> | undefined>
+}
+
+/** The copies from which missing or damaged files are fetched. Each leaf comes from this disk, or from the first that has it intact. */
+export interface TrailCopies {
+  readonly sources: readonly TrailSource[]
   /** Default: none. */
   readonly erased?: ErasedCommands | undefined
+  /**
+   * Set it if other logs may have erased bodies, which `erased` does not know. A body then comes from a source only after all
+   * were asked for it, none had zeros, and this holds for those that answered.
+   */
+  readonly isEnough?: ((answered: readonly TrailSource[]) => boolean) | undefined
+}
+
+export interface TrailScrubbing extends Pick<TrailCopies, 'erased'> {
+  /** Sets the pace: the read of this many bytes waits for it. */
+  readonly beforeRead: (bytes: number) => void | Promise<void>
 }
 
 export interface TrailReader {
   /** Number of leaves. */
   readonly size: number
   /**
-   * First leaf of the trail, a multiple of 256. It is 0 unless the trail began with a snapshot and is not backfilled
-   * yet. Earlier leaves have no files and cannot be read (`ERR_TRAIL_NOT_HERE`).
+   * The leaf from which the trail is complete, a multiple of 256. It is 0 unless the trail began with a snapshot and is not
+   * backfilled yet. Earlier leaves may be missing (`ERR_TRAIL_NOT_HERE`).
    */
   readonly trailFrom: number
   /** Whether the files of a leaf can be in the archive. */
@@ -91,7 +107,8 @@ export interface TrailReader {
   witnessed(): string | undefined
   /**
    * The first `width` hashes (1 to 256) of a tile, buffered ones included. The methods below throw the same errors.
-   * @throws RangeError if the tree has no such hashes yet; `ERR_TRAIL_NOT_HERE`, `ERR_TRAIL_DAMAGED`.
+   * @throws RangeError if the tree has no such hashes yet; `ERR_TRAIL_NOT_HERE`; `ERR_UNAVAILABLE` if a file is damaged, which
+   *   {@link TrailRepair.takeDamage} then names. Hashes, records and signed bytes are verified, but bodies are not.
    */
   readTile(level: number, index: number, width: number): Promise<Uint8Array>
   /** A leaf record. */
@@ -113,6 +130,27 @@ export interface TrailReader {
    * not stored is derived from a wider one.
    */
   file(path: string): Promise<TrailFile | undefined>
+  /** Records that a caller has found wrong bodies in a leaf. @returns `ERR_UNAVAILABLE`, for its reader. */
+  damaged(leaf: number, cause: Error): CipherlogError
+}
+
+/** Finds and repairs damage. A tile here means 256 leaves with their records, hashes and packs, and the tiles above them. */
+export interface TrailRepair {
+  /** The leaves before this one are here although `trailFrom` is not 0: the trail had them before its snapshot. */
+  readonly held: number
+  /** By tile, a file in which a read or {@link scrub} has met damage since the last call. */
+  takeDamage(): ReadonlyMap<number, string>
+  /** Verifies a tile, up to the one that the next leaf would be in. It skips tiles that are missing or in the archive. */
+  scrub(tile: number, scrubbing: TrailScrubbing): Promise<void>
+  /**
+   * Verifies a tile again, and replaces its damaged files. Durable when it resolves.
+   * @param onMended - called for each file that was damaged and has been replaced.
+   * @throws `ERR_TRAIL_BACKFILL` if a leaf has no intact copy; the other leaves are repaired. `ERR_UNAVAILABLE` if the disk is full
+   *   or the archive fails. `ERR_STORAGE_FAILED`.
+   */
+  repair(tile: number, copies: TrailCopies, onMended: (path: string) => void): Promise<void>
+  /** As {@link TrailReader.file}, for a peer that verifies it: the file may be damaged, or be left from before a snapshot. */
+  storedFile(path: string): ReturnType<TrailSource['file']>
 }
 
 export interface TrailWriter {
@@ -133,25 +171,28 @@ export interface TrailWriter {
    * @param note - a checkpoint of a published size. @throws as {@link publish}.
    */
   publishWitnessed(note: string): Promise<void>
+  /** Removes a `checkpoint` whose signatures the disk has damaged. */
+  unpublish(): Promise<void>
   /**
-   * Fetches the 256 leaves before `trailFrom` from `source`, verifies them against the tree, makes them durable,
-   * and lowers `trailFrom`. Does nothing at 0. Calls run one after the other; appending, flushing and publishing
-   * continue meanwhile. Call it until `trailFrom` is 0.
-   * @throws `ERR_TRAIL_BACKFILL` if the source fails, lacks a file, or has a file that does not match the tree: ask
-   *   another source. `ERR_STORAGE_FAILED`.
+   * Fetches the 256 leaves before `trailFrom`, verifies them against the tree, makes them durable, and lowers `trailFrom`. It
+   * becomes 0 when it reaches `held`. Calls run one after the other; appending, flushing and publishing continue meanwhile.
+   * Call it until `trailFrom` is 0.
+   * @param oldestFirst - fetches the leaves after `held` instead, and raises that.
+   * @throws `ERR_TRAIL_BACKFILL` if no source has an intact copy of a leaf or a tile. `ERR_UNAVAILABLE` if the disk is full or the
+   *   archive fails. `ERR_STORAGE_FAILED`.
    */
-  backfill(source: TrailSource): Promise<void>
+  backfill(copies: TrailCopies, oldestFirst?: boolean): Promise<void>
   /**
    * Fetches the 256 leaves around `leaf`, as {@link backfill} does, so that they can be read before the backfill
    * reaches them. `trailFrom` stays as it is. Does nothing if they are here.
    * @throws as {@link backfill}; RangeError if the tree has no such leaf.
    */
-  bring(leaf: number, source: TrailSource): Promise<void>
+  bring(leaf: number, copies: TrailCopies): Promise<void>
   /**
    * Overwrites bodies with zeros, and frees their space if enough of a pack is erased. Durable when it resolves.
    * Everything else in the trail stays as it is. It can be repeated. Calls run one after the other, pack by pack, so
    * many bodies of 256 leaves should come in one call.
-   * @throws RangeError if a leaf is not a bundle; `ERR_TRAIL_NOT_HERE`, `ERR_STORAGE_FAILED`.
+   * @throws RangeError if a leaf is not a bundle; `ERR_TRAIL_NOT_HERE`, `ERR_UNAVAILABLE`, `ERR_STORAGE_FAILED`.
    */
   erase(bodies: readonly ErasedBodies[]): Promise<void>
   /**
@@ -168,7 +209,7 @@ export interface TrailWriter {
   close(): Promise<void>
 }
 
-export interface TrailStore extends TrailReader, TrailWriter {}
+export interface TrailStore extends TrailReader, TrailWriter, TrailRepair {}
 
 export interface ArchiveFailures {
   readonly count: number

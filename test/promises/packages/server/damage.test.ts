@@ -131,13 +131,18 @@ test('a group rebuilds its state from its snapshot or its peers, and worse damag
   await cluster.halt(place)
   expect([await problemsOf(place), existsSync(at('state.damaged'))]).toEqual([[], false])
 
+  writeFileSync(at('trail/checkpoint'), Uint8Array.of(0xff))
+  expect((await problemsOf(place)).at(-1)).toMatchObject({ store: 'trail', group })
+  await expectServing(await cluster.start(place), groups)
+  await cluster.halt(place)
+  expect(await problemsOf(place)).toEqual([])
+
   for (const [store, damage] of [
-    ['trail', () => writeFileSync(at('trail/checkpoint'), Uint8Array.of(0xff))],
     ['signed-head', () => flip(at('signed-head'))],
     ['signed-head', () => rmSync(at(''), { recursive: true })],
   ] as const) {
     damage()
-    expect((await problemsOf(place)).at(-1)).toMatchObject({ store, group })
+    expect(await problemsOf(place)).toContainEqual(expect.objectContaining({ store, group }))
     node = await cluster.start(place)
     await expectServing(node, [other])
     expect(memberOf(node, group)).toBeUndefined()
@@ -172,5 +177,6 @@ test('a node whose disk was set back recovers all its logs before it takes part 
   expect(recovering.map(({ group }) => group)).toEqual(expect.arrayContaining(['0'.repeat(32), ...groups]))
   await cluster.startAll()
   await expectServing(cluster.running.get(place.id)!, groups)
-  expect(cluster.faults).toHaveLength(1)
+  // The leaders of several groups may bring the evidence at once.
+  expect(new Set(cluster.faults.map(errorCode))).toEqual(new Set(['ERR_WAL_SET_BACK']))
 })

@@ -565,7 +565,7 @@ describe('Replica, its disk', () => {
     ['tile/body/000', (): Promise<unknown> => bench.replica.leaf(255)],
     ['tile/body/000', (): Promise<unknown> => valueOf('leaf 255')],
     ['tile/0/000', (): Promise<unknown> => bench.replica.receipt(254, 1000)],
-  ])('stops when a read finds a bit flipped in %s', async (file, read) => {
+  ])('refuses a read that finds a bit flipped in %s, and continues to write', async (file, read) => {
     // No batch is closed because time has passed: its record would replace a leaf that is counted on.
     await start({ idleMarkMs: 600_000 })
     const writer = await setUp()
@@ -575,9 +575,9 @@ describe('Replica, its disk', () => {
     await until(() => bench.replica.status().publishedSize > 256, 'a tile is full')
     await restart()
     disk.trail.damage(file, (bytes) => bytes.with(-1, bytes.at(-1)! ^ 1))
-    expect(await codeOf(read())).toMatch(/ERR_TRAIL_DAMAGED|ERR_INVARIANT/)
-    expect(bench.faults).toHaveLength(1)
-    expect(await codeOf(propose(writer.bundle(writer.put('a'))))).toBe('ERR_UNAVAILABLE')
+    expect(await codeOf(read())).toBe('ERR_UNAVAILABLE')
+    expect(appliedOf(await propose(writer.bundle(writer.put('a')))).verdicts).toEqual([0])
+    expect(bench.faults).toEqual([])
   })
   const valueOf = (name: string): Promise<unknown> =>
     bench.replica.value({ namespace: 'orders', key: opaque(`key ${name}`, 33), linearizable: true })

@@ -3,7 +3,9 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { byForm } from '@cipherlog/testkit/long-form'
 import { beforeAll, describe, expect, it, vi } from 'vitest'
-import { concatBytes, equalBytes, utf8, utf8ToString, writeU32 } from '@cipherlog/core'
+import { concatBytes, encode, equalBytes, utf8, utf8ToString, writeU32 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { leafKinds, leafRecord } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import {
   bodyPath,
@@ -29,12 +31,13 @@ const leaves: TrailLeaf[] = []
 beforeAll(() => {
   const tree = new CompactRange()
   for (let index = 0; index < leavesMax; index++) {
-    const entry = utf8(`record ${index}`)
+    const signed = index % 5 === 0 ? new Uint8Array(0) : utf8(`signed ${index} `.repeat(index % 4))
+    const place = { group: new Uint8Array(16), logIndex: index, logTime: index }
+    const entry = encode(leafRecord, { kind: leafKinds.sessionOpening, ...place, digest: sha256(signed) })
     const tiles: TileHash[] = []
     tree.append(leafHash(entry), (level, at, hash) => {
       if (level % 8 === 0) tiles.push({ level: level / 8, index: at, hash })
     })
-    const signed = index % 5 === 0 ? new Uint8Array(0) : utf8(`signed ${index} `.repeat(index % 4))
     const body = index % 3 === 0 ? utf8(`body ${index} `.repeat(index % 7)) : new Uint8Array(0)
     leaves.push({ index, entry, signed, body, tiles })
   }
@@ -213,9 +216,11 @@ describe('the trail', () => {
       expect(() => trail.append(wrong)).toThrow(/Leaves must|A leaf must/)
     }
     expect(() => trail.append({ ...last, entry: new Uint8Array(65_536) })).toThrow(RangeError)
-    trail.append({ ...last, entry: new Uint8Array(65_535) })
+    trail.append(last)
+    const entry = new Uint8Array(65_535)
+    trail.append({ ...leaves[256]!, entry, tiles: [{ level: 0, index: 256, hash: leafHash(entry) }] })
     await trail.flush({ sync: true })
-    expect((await trail.readEntry(255)).length).toBe(65_535)
+    expect((await trail.readEntry(256)).length).toBe(65_535)
   })
 
   it('reaches the third level of tiles', async () => {
@@ -311,7 +316,7 @@ describe('the trail after a restart', () => {
     },
   )
 
-  it('refuses a trail that is shorter than the database says, or has a gap, whatever file it is in', async () => {
+  it('refuses a trail that is shorter than the database says, and opens one that lacks an older file', async () => {
     const size = 530
     const complete = createMemoryDisk()
     const trail = await openMemoryTrail(0, complete)
@@ -321,7 +326,10 @@ describe('the trail after a restart', () => {
     for (const one of complete.paths()) {
       const bytes = (await complete.readFile(one))!
       await complete.remove(one)
-      expect(await codeOf(openMemoryTrail(size, complete)), `without ${one}`).toBe('ERR_TRAIL_SHORT')
+      const isAtEnd = /002|\.p/.test(one)
+      expect(await codeOf(openMemoryTrail(size, complete)), `without ${one}`).toBe(
+        isAtEnd ? 'ERR_TRAIL_SHORT' : undefined,
+      )
       const file = await complete.open(one)
       await file.write(bytes, 0)
     }
@@ -492,20 +500,21 @@ describe('the trail on a failing disk', () => {
     await trail.flush({ sync: true })
     disk.damage(tilePath(0, 0), (bytes) => bytes.slice(1))
     disk.damage(bundlePath(0), (bytes) => bytes.slice(0, 2047))
-    await expect(trail.readTile(0, 0, 256)).rejects.toMatchObject({
-      code: 'ERR_TRAIL_DAMAGED',
-      details: { path: tilePath(0, 0) },
-    })
-    expect(await codeOf(trail.readSigned(255))).toBe('ERR_TRAIL_DAMAGED')
+    const expectDamaged = async (read: Promise<unknown>, file: string): Promise<void> => {
+      await expect(read).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', message: expect.stringContaining(file) })
+      expect(trail.takeDamage()).toEqual(new Map([[0, file]]))
+    }
+    await expectDamaged(trail.readTile(0, 0, 256), tilePath(0, 0))
+    await expectDamaged(trail.readSigned(255), bundlePath(0))
     disk.damage(bodyPath(0), (bytes) => {
       writeU32(bytes, 3 * 8 + 4, 0xffff_ffff)
       return bytes
     })
-    expect(await codeOf(trail.readBody(3))).toBe('ERR_TRAIL_DAMAGED')
+    await expectDamaged(trail.readBody(3), bodyPath(0))
     for (const damaged of [new Uint8Array(1), new Uint8Array(600), new Uint8Array(513).fill(1)]) {
       disk.damage(entriesPath(0), () => damaged)
-      expect(await codeOf(trail.readEntry(3))).toBe('ERR_TRAIL_DAMAGED')
-      expect(await codeOf(trail.file(entriesPath(0, 5)))).toBe('ERR_TRAIL_DAMAGED')
+      await expectDamaged(trail.readEntry(3), entriesPath(0))
+      await expectDamaged(trail.file(entriesPath(0, 5)), entriesPath(0))
     }
   })
 })

@@ -173,7 +173,7 @@ describe('fsck()', () => {
   ])('finds damage to %s', async (_what, file, at, expected) => {
     const { problems } = await check((directory) => flip(path.join(directory, 'trail', file), at))
     expect(problems.map((one) => one.path).sort()).toEqual([...expected].sort())
-    for (const one of problems) expect(one).toMatchObject({ store: 'trail', remedy: 'remake' })
+    for (const one of problems) expect(one).toMatchObject({ store: 'trail', remedy: 'peers' })
   })
 
   it('does not report an erased body as damage, but reports a partly zeroed body', async () => {

@@ -17,6 +17,7 @@ import {
 } from '../../../../packages/storage/src/trail/trail-edge.ts'
 import { openFileTrail, openMemoryTrail } from '../../../../packages/storage/src/trail/open-trail.ts'
 import { makeLeaves, none } from '../../../../packages/storage/src/trail/leaves.fixture.ts'
+import { readSlot } from '../../../../packages/storage/src/trail/pack.ts'
 import type { TrailSource, TrailStore } from '../../../../packages/storage/src/trail/trail-store.ts'
 
 const { leaves, rootAt } = makeLeaves(1400)
@@ -68,7 +69,7 @@ async function expectSameFiles(disk: MemoryDisk, original: MemoryDisk): Promise<
 }
 
 async function fillAll(trail: TrailStore, source: TrailSource): Promise<void> {
-  while (trail.trailFrom > 0) await trail.backfill(source)
+  while (trail.trailFrom > 0) await trail.backfill({ sources: [source] })
 }
 
 const sizes = [1, 2, 255, 256, 257, 300, 511, 512, 513, 768, 1000]
@@ -124,7 +125,7 @@ describe('a trail that begins with a snapshot', () => {
       let steps = 0
       while (trail.trailFrom > 0) {
         const before = trail.trailFrom
-        const filling = trail.backfill(original.trail)
+        const filling = trail.backfill({ sources: [original.trail] })
         if (steps++ === 1) await trail.flush({ sync: true })
         await filling
         expect(trail.trailFrom).toBe(before - 256)
@@ -136,7 +137,7 @@ describe('a trail that begins with a snapshot', () => {
       }
       await trail.flush({ sync: true })
       await expectSameFiles(disk, original.disk)
-      await trail.backfill(original.trail)
+      await trail.backfill({ sources: [original.trail] })
       // It can fill another one.
       const third = createMemoryDisk()
       await installMemoryTrail(third, manifestAt(size), from(await edgeOf(trail, size)))
@@ -165,7 +166,7 @@ describe('a trail that begins with a snapshot', () => {
       await trail.close()
       const again = await openMemoryTrail(66_100, disk)
       expect(await codeOf(again.readTile(1, 0, 1))).toBe(size === 65_536 ? undefined : 'ERR_TRAIL_NOT_HERE')
-      while (again.trailFrom > 65_024) await again.backfill(whole)
+      while (again.trailFrom > 65_024) await again.backfill({ sources: [whole] })
       expect(await again.readTile(1, 0, 256)).toEqual(await whole.readTile(1, 0, 256))
     }
   })
@@ -185,7 +186,7 @@ describe('a trail that begins with a snapshot', () => {
       },
     })
     // 1: own and good. 0: own and damaged. 2 was not full.
-    expect([3, 2, 1, 0].map((tile) => asked.has(entriesPath(tile)))).toEqual([true, true, false, true])
+    expect([3, 2, 1, 0].map((tile) => asked.has(bundlePath(tile)))).toEqual([true, true, false, true])
     appendTo(trail, 1300)
     await trail.flush({ sync: true })
     await expectSameFiles(disk, original.disk)
@@ -210,7 +211,11 @@ describe('a trail that begins with a snapshot', () => {
     }
     const isHere = async (leaf: number): Promise<boolean> => (await codeOf(trail.readBody(leaf))) === undefined
     // Calls side by side, also with a backfill, take turns.
-    await Promise.all([trail.bring(300, source), trail.bring(700, source), trail.backfill(source)])
+    await Promise.all([
+      trail.bring(300, { sources: [source] }),
+      trail.bring(700, { sources: [source] }),
+      trail.backfill({ sources: [source] }),
+    ])
     expect(trail.trailFrom).toBe(65_536)
     expect(await Promise.all([255, 256, 511, 512, 767, 768].map(isHere))).toEqual([
       false,
@@ -235,23 +240,24 @@ describe('a trail that begins with a snapshot', () => {
     expect(await trail.file(bundlePath(1))).toBeDefined()
     expect(await trail.file(entriesPath(0))).toBeUndefined()
     asked.length = 0
-    await trail.bring(301, source)
-    await trail.bring(66_000, source)
+    await trail.bring(301, { sources: [source] })
+    await trail.bring(66_000, { sources: [source] })
     expect(asked).toEqual([])
-    expect(await codeOf(trail.bring(0, { file: () => Promise.resolve(undefined) }))).toBe('ERR_TRAIL_BACKFILL')
-    await expect(trail.bring(66_048, source)).rejects.toThrow(RangeError)
+    expect(await codeOf(trail.bring(0, { sources: [] }))).toBe('ERR_TRAIL_BACKFILL')
+    await expect(trail.bring(66_048, { sources: [source] })).rejects.toThrow(RangeError)
     await trail.close()
-    expect(await codeOf(trail.bring(0, source))).toBe('ERR_STORAGE_CLOSED')
+    expect(await codeOf(trail.bring(0, { sources: [source] }))).toBe('ERR_STORAGE_CLOSED')
     // After a restart they count again when their turn comes, without the source.
     const again = await openMemoryTrail(66_048, disk)
     expect(await codeOf(again.readBody(300))).toBe('ERR_TRAIL_NOT_HERE')
   })
 
-  it('refuses any file of a source that is missing or differs, and continues with another source', async () => {
+  it('takes no byte of a source that is missing or differs, and continues with another source', async () => {
     const original = await wholeTrail(800)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))
     const trail = await openMemoryTrail(600, disk)
+    const edge = await edgeOf(original.trail, 600)
     const paths = [entriesPath(1), bundlePath(1), bodyPath(1)]
     for (const one of paths) {
       const bytes = (await original.disk.readFile(one))!
@@ -277,17 +283,27 @@ describe('a trail that begins with a snapshot', () => {
                   read: async (start, length) => changed.slice(start, start + length),
                 },
         }
-        await expect(trail.backfill(liar)).rejects.toMatchObject({ code: 'ERR_TRAIL_BACKFILL' })
-        expect(trail.trailFrom).toBe(512)
+        const target = createMemoryDisk()
+        await installMemoryTrail(target, manifestAt(600), from(edge))
+        const filled = await openMemoryTrail(600, target)
+        const code = await codeOf(filled.backfill({ sources: [liar] }))
+        // Bytes after the last leaf are never read, nor are the slots of leaves without a part.
+        const at = bytes.findIndex((byte, i) => byte !== changed?.[i])
+        const isInTable = one !== entriesPath(1) && at < 2048 && changed?.length === bytes.length
+        const isHarmless = at === -1 || (isInTable && readSlot(bytes, at >> 3).length === 0 && code === undefined)
+        expect([code, filled.trailFrom]).toEqual(isHarmless ? [undefined, 256] : ['ERR_TRAIL_BACKFILL', 512])
+        if (!isHarmless) await filled.backfill({ sources: [liar, original.trail] })
+        for (const each of paths)
+          expect(equalBytes((await target.readFile(each))!, (await original.disk.readFile(each))!)).toBe(true)
       }
     }
     const broken: TrailSource = { file: () => Promise.reject(new Error('connection lost')) }
-    await expect(trail.backfill(broken)).rejects.toMatchObject({
+    await expect(trail.backfill({ sources: [broken] })).rejects.toMatchObject({
       code: 'ERR_TRAIL_BACKFILL',
       cause: new Error('connection lost'),
     })
     const huge: TrailSource = { file: async () => ({ size: 2 ** 40, read: () => Promise.reject(new Error('read')) }) }
-    await expect(trail.backfill(huge)).rejects.toThrow(/more than it can/)
+    await expect(trail.backfill({ sources: [huge] })).rejects.toThrow(/has no intact copy/)
     await fillAll(trail, original.trail)
     appendTo(trail, 800)
     await trail.flush({ sync: true })
@@ -310,7 +326,7 @@ describe('a trail that begins with a snapshot', () => {
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))
     const trail = await openMemoryTrail(600, disk)
-    const filling = codeOf(trail.backfill(original.trail))
+    const filling = codeOf(trail.backfill({ sources: [original.trail] }))
     await trail.close()
     expect(await filling).toBe('ERR_STORAGE_CLOSED')
     const again = await openMemoryTrail(600, disk)
@@ -332,7 +348,7 @@ describe('a trail that begins with a snapshot', () => {
           isInstalled = true
           const trail = await openMemoryTrail(260, disk)
           appendTo(trail, 280)
-          await trail.backfill(original.trail)
+          await trail.backfill({ sources: [original.trail] })
           await trail.flush({ sync: true })
           appendTo(trail, 300)
           await trail.flush({ sync: true })

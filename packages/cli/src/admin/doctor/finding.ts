@@ -20,6 +20,8 @@ export interface Finding {
   readonly evidence?: readonly string[] | undefined
 }
 
+const count = z.number().nonnegative()
+
 /** The answer of a node. Newer ones may say more. */
 export const findingsSchema = z.object({
   peerId: z.string(),
@@ -37,6 +39,18 @@ export const findingsSchema = z.object({
     )
     .max(10_000),
   settings: z.record(z.string().max(100), z.number()).optional(),
+  trails: z
+    .object({
+      leaves: count,
+      missingLeaves: count,
+      scrubbedLeaves: count,
+      // The last time that a date can have.
+      scrubbedAt: count.max(8.64e15).optional(),
+      scrubbedBytes: count,
+      repairedFiles: count,
+      damagedTiles: count,
+    })
+    .optional(),
 })
 
 /** Merges duplicate findings, keeping the worst severity and the earliest time. The worst come first. */

@@ -6,7 +6,8 @@ import { request } from 'node:https'
 import { connect } from 'node:net'
 import { fromJson, type JsonValue } from '@bufbuild/protobuf'
 import { StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
-import { parseAddress } from '@cipherlog/server'
+import { parseAddress, type TrailHealth } from '@cipherlog/server'
+import { z } from 'zod'
 import { findingsSchema, type Finding } from './finding.ts'
 
 const answerMsMax = 5_000
@@ -22,6 +23,8 @@ export interface Probe {
   readonly findings?: readonly Finding[] | undefined
   /** Settings that should be the same on all replicas. */
   readonly settings?: Readonly<Record<string, number>> | undefined
+  /** Undefined if its version does not scrub trails. */
+  readonly trails?: TrailHealth | undefined
   /** Its clock minus that of this machine, with an error of at most half the time of the call. */
   readonly clockOffsetMs?: number | undefined
 }
@@ -48,6 +51,28 @@ export async function probe(api: string): Promise<Probe> {
     }
   } catch (error) {
     return { api, failure: reasonOf(error) }
+  }
+}
+
+const readinessSchema = z.object({
+  ok: z.boolean(),
+  reasons: z.array(z.string().max(10_000)).max(10_000),
+  whole: z.boolean().optional(),
+  missingLeaves: z.number().optional(),
+})
+
+/** Asks whether a replica is ready and lacks nothing. @returns why it is not, as a part of a sentence, and its missing leaves. */
+export async function probeWhole(api: string): Promise<{ readonly obstacle?: string; readonly missing: number }> {
+  try {
+    const { ok, reasons, whole, missingLeaves } = readinessSchema.parse(
+      JSON.parse((await ask(`${api}/readyz?whole`)).text),
+    )
+    // Releases up to 0.3.0 say only in words what they lack.
+    if (whole ?? (ok && !reasons.some((reason) => /lacks|damaged/.test(reason)))) return { missing: 0 }
+    const [, from = 0] = /the trail begins at leaf (\d+)/.exec(reasons.join()) ?? []
+    return { obstacle: `reports that ${reasons.slice(0, 3).join(', and ')}`, missing: missingLeaves ?? Number(from) }
+  } catch (error) {
+    return { obstacle: reasonOf(error), missing: 0 }
   }
 }
 

@@ -13,6 +13,7 @@ import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
 import { table } from '../../terminal/table.ts'
+import { trailHealthText } from '../../terminal/trail-health.ts'
 import { warningLines } from '../../terminal/warnings.ts'
 import { withAnonymousAdmin, changeCluster } from '../../admin/cluster/members/admin-session.ts'
 import { addClusterGroups } from '../groups/groups.ts'
@@ -41,7 +42,15 @@ export function addCluster(program: CliCommand): void {
   cluster
     .command('status')
     .description('show the Raft state and disk health of each replica')
-    .handle(async (context) => {
+    .option('--wait', 'first wait until every replica is ready and has its whole history, so that one can be stopped')
+    .handle(async (context, { wait }: { wait?: boolean }) => {
+      if (wait === true) {
+        const { untilWhole } = await import('../../admin/doctor/until-whole.ts')
+        const { replicas } = await withAnonymousAdmin(context, readStatus)
+        const apis = replicas.map(({ api }) => api)
+        await untilWhole(apis, (obstacle) => context.output.progress(`Waiting: ${obstacle} …`))
+        context.output.progress(undefined)
+      }
       const status = await withAnonymousAdmin(context, readStatus)
       context.output.result(status, formatClusterStatus(status))
     })
@@ -246,6 +255,9 @@ function formatClusterStatus({ leader, replicas }: { leader: ClusterStatus; repl
       own === undefined ? [] : [{ peerId: own.peerId, api, warnings: own.warnings ?? [] }],
     ),
   )
+  const trails = replicas.flatMap(({ peerId, own }) =>
+    own?.trails === undefined ? [] : `trails of ${peerId}: ${trailHealthText(own.trails)}`,
+  )
   return [
     `term ${term}, ${commitIndex} entries committed, ${configuration.voters.length} voters and ${configuration.learners.length} learners${joint}`,
     '',
@@ -253,12 +265,13 @@ function formatClusterStatus({ leader, replicas }: { leader: ClusterStatus; repl
       ['replica', 'api', 'part', 'role', 'state', 'match', 'applied', 'snapshot', 'trail from', 'disk', 'software'],
       rows,
     ),
-    ...(warnings.length === 0 ? [] : ['', ...warnings]),
+    ...[trails, warnings].flatMap((lines) => (lines.length === 0 ? [] : ['', ...lines])),
   ].join('\n')
 }
 
 function diskOf(own: ClusterStatus | undefined): string {
   if (own === undefined) return ''
   if (own.inDoubt) return 'recovering'
-  return own.damagedEntries > 0 ? `${own.damagedEntries} damaged` : 'good'
+  const damaged = own.damagedEntries + (own.trails?.damagedTiles ?? 0)
+  return damaged > 0 ? `${damaged} damaged` : 'good'
 }

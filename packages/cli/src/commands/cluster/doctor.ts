@@ -10,6 +10,7 @@ import type { Probe } from '../../admin/doctor/probe.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { unlessMissing } from '../../files.ts'
 import { style } from '../../terminal/output.ts'
+import { trailHealthText } from '../../terminal/trail-health.ts'
 import { withAnonymousClient } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
@@ -22,9 +23,17 @@ export function addDoctor(program: CliCommand): void {
     )
     .option('--node <folder>', 'diagnose only the node on this host: the folder with its node.toml')
     .handle(async (context, { node }: { node?: string }) => {
-      const findings = merged(await (node === undefined ? examineCluster(context) : examineNode(context, node)))
+      const probes: Probe[] = []
+      const findings = merged(
+        await (node === undefined ? examineCluster(context, probes) : examineNode(context, node, probes)),
+      )
+      const trails = probes.flatMap(({ api, trails: health }) => (health === undefined ? [] : { api, ...health }))
+      const lines = trails.map((health) => `\nTrails of ${health.api}: ${trailHealthText(health)}.`)
       context.output.progress(undefined)
-      context.output.result({ findings }, formatFindings(context, findings))
+      context.output.result(
+        { findings, trails },
+        [formatFindings(context, findings), lines.join('')].join('\n').trimEnd(),
+      )
       throw new CommandEnded(exitCodeOf(findings))
     })
 }
@@ -35,12 +44,13 @@ function exitCodeOf(findings: readonly Finding[]) {
   return findings.some(({ severity }) => severity === 'warning') ? exitCodes.refused : exitCodes.done
 }
 
-async function examineCluster(context: Context): Promise<Finding[]> {
+/** @param probes - receives the answers of the replicas. */
+async function examineCluster(context: Context, probes: Probe[]): Promise<Finding[]> {
   const profile = await readProfile(context.directory)
   const { judge, peerPorts, unasked } = await import('../../admin/doctor/judge.ts')
   const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
   context.output.progress('Asking the replicas …')
-  const probes: Probe[] = await Promise.all(profile.endpoints.map(probe))
+  probes.push(...(await Promise.all(profile.endpoints.map(probe))))
   probes.push(...(await Promise.all(unasked(probes).map(probe))))
   const closedPorts = await findClosedPorts(peerPorts(probes))
   const nodes = (await listNodes(context.directory)).map(({ directory }) => examineFiles(directory))
@@ -169,7 +179,7 @@ async function examineFiles(folder: string): Promise<Finding[]> {
 }
 
 /** Checks the node on this host: its files, its own findings, and its connections to its peers. */
-async function examineNode({ output }: Context, folder: string): Promise<Finding[]> {
+async function examineNode({ output }: Context, folder: string, probes: Probe[]): Promise<Finding[]> {
   const findings = await examineFiles(folder)
   const { configuredAddresses, loadConfig } = await import('@cipherlog/server')
   const { findClosedPorts, probe } = await import('../../admin/doctor/probe.ts')
@@ -179,7 +189,8 @@ async function examineNode({ output }: Context, folder: string): Promise<Finding
   if (loaded === undefined) return findings
   output.progress('Asking the node …')
   const { localApi } = configuredAddresses(loaded.config)
-  const { failure, findings: said = [] } = await probe(localApi)
+  probes.push(await probe(localApi))
+  const { failure, findings: said = [] } = probes[0]!
   if (failure !== undefined) {
     findings.push({
       code: 'node-down',

@@ -102,7 +102,11 @@ function advice({ problems }: FsckReport): string {
   const folders = problems.flatMap(({ store, group, remedy }) =>
     remedy === 'remake' ? [`\`${join('data', ...(group === undefined ? [] : ['groups', group]), store)}\``] : [],
   )
-  return folders.length === 0
-    ? 'Start the node: it repairs itself from its own files or the other replicas.'
-    : `Move ${[...new Set(folders)].join(' and ')} away, then start the node: it rebuilds that data from the other replicas.`
+  if (folders.length > 0) {
+    return `Move ${[...new Set(folders)].join(' and ')} away, then start the node: it rebuilds that data from the other replicas.`
+  }
+  const start = 'Start the node: it repairs itself from its own files or the other replicas.'
+  return problems.some(({ store }) => store === 'trail')
+    ? `${start} Keep its trail, which may have the only copy of other leaves. If no other replica has the damaged ones, name a backup in \`storage.seed\`.`
+    : start
 }

@@ -258,12 +258,18 @@ export class Routes {
         reply(request, response, 200, 'text/plain', 'ok\n')
         return
       case '/readyz': {
-        const readiness = node.ready()
+        const readiness =
+          (request.url?.endsWith('?whole') === true ? node.readyForRollout?.() : undefined) ?? node.ready()
         reply(request, response, readiness.ok ? 200 : 503, 'application/json', JSON.stringify(readiness))
         return
       }
       case '/findings': {
-        const answer = { peerId: node.status().peerId, findings: node.findings?.() ?? [], settings }
+        const answer = {
+          peerId: node.status().peerId,
+          findings: node.findings?.() ?? [],
+          settings,
+          trails: node.trails?.(),
+        }
         reply(request, response, 200, 'application/json', JSON.stringify(answer))
         return
       }

@@ -1,11 +1,11 @@
 /** Converts the status of a node to its Protobuf message. A field with the same name and type in both is copied as it is. */
 import { create } from '@bufbuild/protobuf'
 import { ConfigurationSchema, StatusResponseSchema, type StatusResponse } from '@cipherlog/api'
-import type { DiskStatus, NodePeerStatus, NodeStatus } from '../../node-api.ts'
+import type { DiskStatus, NodePeerStatus, NodeStatus, TrailHealth } from '../../node-api.ts'
 import type { Configuration } from '../../replicator.ts'
 
 export function statusMessage(status: NodeStatus): StatusResponse {
-  const { paused, disk } = status
+  const { paused, disk, trails } = status
   return create(StatusResponseSchema, {
     ...status,
     generation: BigInt(status.generation),
@@ -33,6 +33,7 @@ export function statusMessage(status: NodeStatus): StatusResponse {
       ended,
     })),
     disk: disk && diskMessage(disk),
+    trails: trails && trailsMessage(trails),
     paused: paused && { ...paused, index: BigInt(paused.index) },
   })
 }
@@ -43,6 +44,18 @@ function diskMessage({ sizeBytes, freeBytes, growthPerDay, fullAt }: DiskStatus)
     freeBytes: BigInt(freeBytes),
     growthPerDay: optionalBigInt(growthPerDay),
     fullAt: fullAt === undefined ? undefined : BigInt(Math.round(fullAt)),
+  }
+}
+
+function trailsMessage(trails: TrailHealth) {
+  return {
+    leaves: BigInt(trails.leaves),
+    missingLeaves: BigInt(trails.missingLeaves),
+    scrubbedLeaves: BigInt(trails.scrubbedLeaves),
+    scrubbedAt: optionalBigInt(trails.scrubbedAt),
+    scrubbedBytes: BigInt(trails.scrubbedBytes),
+    repairedFiles: BigInt(trails.repairedFiles),
+    damagedTiles: BigInt(trails.damagedTiles),
   }
 }
 

@@ -17,9 +17,10 @@
  */
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { concatBytes, encode, errorCode, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
+import { BoundedCache, concatBytes, encode, errorCode, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
 import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
 import { groupsAtBackupPoint, readBackupPoint, storedEnvelopes } from '@cipherlog/machine'
+import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
 import type { GroupMember } from '../../pipeline/group-member.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
@@ -29,6 +30,8 @@ import { publicationAt, publishedOf, type Publication } from './group-backups.ts
 import { readNamedFile } from './named-files.ts'
 import { olderTrailName } from '../data/older-trails.ts'
 import { bodyOf, chunks, type TrailResponse } from '../api/trail-http.ts'
+
+const [checksMax, checkMsMax] = [1024, 10_000]
 
 /** A log of a backup. */
 export interface PlannedLog {
@@ -70,7 +73,7 @@ export interface BackupSourceOptions {
   readonly dataDir: string
   readonly machinesDir?: string | undefined
   readonly replica: string
-  readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf'>
+  readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf' | 'mendTile'>
   /** @param time - when a complete backup was made, in milliseconds. */
   readonly onDone: (time: number) => Promise<void>
   readonly onLag: (lagMs: number) => Promise<void>
@@ -80,6 +83,8 @@ type Answer = Pick<TrailResponse, 'status'> & Partial<TrailResponse>
 
 export class BackupSource {
   readonly #options: BackupSourceOptions
+  /** The checks of the tiles that were requested last, with their times. A backup asks for the files of a tile together. */
+  readonly #checks = new BoundedCache<string, { readonly at: number; readonly done: Promise<void> }>(checksMax)
 
   constructor(options: BackupSourceOptions) {
     this.#options = options
@@ -206,14 +211,29 @@ export class BackupSource {
   }
 
   async #file(folder: string, path: string, tag: string | undefined): Promise<Answer> {
-    const etag = path.startsWith('tile/body/')
-      ? await this.#tagOf(join(this.#options.dataDir, folder, path))
-      : undefined
-    if (etag !== undefined && etag === tag) return { status: 304 }
-    const file = await this.#trailOf(folder)?.file(path)
+    const tagNow = async () =>
+      path.startsWith('tile/body/') ? this.#tagOf(join(this.#options.dataDir, folder, path)) : undefined
+    if (tag !== undefined && tag === (await tagNow())) return { status: 304 }
+    const trail = this.#trailOf(folder)
+    if (trail !== undefined && path.startsWith('tile/')) await this.#mend(trail, path)
+    const etag = await tagNow()
+    const file = await trail?.file(path)
     if (file === undefined) return notFound
     const headers = { 'content-length': String(file.size), ...(etag && { etag }) }
     return { status: 200, headers, body: chunks(file, 0, file.size) }
+  }
+
+  /** Repairs the tile of a file first, because all replicas may have damage that their scrubbers have not reached. */
+  #mend(trail: TrailReader, path: string): Promise<void> {
+    const origin = trail.checkpoint()?.split('\n', 1)[0] ?? ''
+    const file = parseTilePath(path)
+    const tile = file.index * tileWidthMax ** (file.kind === 'hashes' ? file.level : 0)
+    const [name, now] = [`${origin} ${tile}`, performance.now()]
+    let check = this.#checks.get(name)
+    if (check === undefined || now > check.at + checkMsMax) {
+      this.#checks.set(name, (check = { at: now, done: this.#options.groups.mendTile(origin, tile) }))
+    }
+    return check.done
   }
 
   /**

@@ -13,7 +13,8 @@ import { group0, type SnapshotLeaf } from '@cipherlog/format'
 import { storedEnvelopeOf } from '@cipherlog/machine'
 import { consistencyProof, inclusionProof } from '@cipherlog/merkle/tree'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import type { TrailReader } from '@cipherlog/storage'
+import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf, type TrailReader } from '@cipherlog/storage'
+import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import { olderTrailName } from '../data/older-trails.ts'
@@ -81,6 +82,10 @@ async function readLeaves(trail: TrailReader | undefined, from: number, size: nu
       trail.readSigned(index),
       trail.readBody(index),
     ])
+    const bundle = bundleOfLeaf({ entry, signed })
+    // The follower would refuse a damaged body too, but this replica would not learn of it.
+    if (bundle !== undefined)
+      unlessDamaged(trail, index, () => bodiesOfLeaf(bundle, body, undefined, zeroedInLeaf(bundle, body)))
     return { entry, signed, body }
   }
   const leaves: SnapshotLeaf[] = []

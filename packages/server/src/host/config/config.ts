@@ -127,6 +127,7 @@ const schema = z.strictObject({
       log_bytes_max: count(1, 1_099_511_627_776).default(268_435_456),
       snapshot_bytes_per_second: count(65_536, 10_737_418_240).default(67_108_864),
       scrub_bytes_per_second: count(0, 10_737_418_240).default(1_048_576),
+      seed: z.string().min(1).optional(),
       pause_retention: z.boolean().default(false),
     })
     .readonly()
@@ -225,8 +226,10 @@ export interface NodeConfig {
     readonly logBytesMax: number
     /** Bound for fetching a snapshot. */
     readonly snapshotBytesPerSecond: number
-    /** Speed at which the log is read again, so that damage is found while peers can still repair it. 0: never. */
+    /** Speed at which the log, the state and the trails are each read again, so that damage is found while peers can still repair it. 0: never. */
     readonly scrubBytesPerSecond: number
+    /** The folder of a backup, from which the node takes leaves that no replica has intact. */
+    readonly seed?: string | undefined
     /** Keeps the data whose retention has expired. Erasures are still carried out. */
     readonly pauseRetention?: boolean
   }
@@ -305,8 +308,9 @@ export const configKeys: readonly ConfigKey[] = [
     'storage.scrub_bytes_per_second',
     'integer',
     '<bytes>',
-    'how fast log and state are reread to find damage; 0: never',
+    'how fast log, state and trails are reread to find damage; 0: never',
   ),
+  key('storage.seed', 'path', '<folder>', 'a backup from which to take leaves that no replica has intact'),
   key('storage.pause_retention', 'boolean', '<true|false>', 'keep data whose retention has expired'),
   key('archive.place', 'text', '<place>', 'deprecated name of archive.location'),
   key('archive.location', 'text', '<folder|url>', 'folder or bucket to which old files of the trail move'),
@@ -616,6 +620,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
       logBytesMax: data.storage.log_bytes_max,
       snapshotBytesPerSecond: data.storage.snapshot_bytes_per_second,
       scrubBytesPerSecond: data.storage.scrub_bytes_per_second,
+      ...(data.storage.seed !== undefined && { seed: data.storage.seed }),
       pauseRetention: data.storage.pause_retention,
     },
     ...(data.archive && {

@@ -1,5 +1,17 @@
 /** Marker files: small files in the folder of a log that each hold one CBOR value, and are replaced as a whole. */
-import { array, decode, DecodeError, encode, equalBytes, refine, text, type Codec, type Logger } from '@cipherlog/core'
+import {
+  array,
+  decode,
+  DecodeError,
+  encode,
+  equalBytes,
+  record,
+  refine,
+  text,
+  uint,
+  type Codec,
+  type Logger,
+} from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { applyNote, storedErasure } from '@cipherlog/format'
 import {
@@ -10,6 +22,8 @@ import {
 } from '@cipherlog/format/sweep-progress'
 import { readIfThere, replaceFile } from './replace-file.ts'
 import type { Marker } from '../../pipeline/marker.ts'
+import { damagedTilesMax } from '../../pipeline/repair/trail-repairs.ts'
+import type { ScrubPosition } from '../../pipeline/repair/trail-scrubber.ts'
 import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
 
 const joinNotes = array(text(65_536), 256)
@@ -17,6 +31,13 @@ const joinNotesBytesMax = 17_000_000
 const checkedSweeps = refine(sweepProgressFile, ([content, digest]) =>
   equalBytes(sha256(content), digest) ? undefined : 'its digest is wrong',
 )
+const tileOfLog = { origin: [1, text(1024)], tile: [2, uint()] } as const
+const damagedTile = record('a damaged tile', { ...tileOfLog, path: [3, text(256)] })
+const scrubNote = record('a scrub note', {
+  ...tileOfLog,
+  passedAt: [3, uint()],
+  damaged: [4, array(damagedTile, damagedTilesMax)],
+})
 
 /**
  * Records where the replica stopped while it applied an entry (docs/reference/formats/apply-note.md). Nothing that is
@@ -59,6 +80,13 @@ export async function openSweepMarker(file: string, logger: Logger): Promise<Mar
       return marker.write([content, sha256(content)])
     },
   }
+}
+
+/** Records where the scrubber of the trails is, and the damage that is not repaired yet. A damaged file begins a new pass. */
+export function openScrubMarker(file: string, logger: Logger): Promise<Marker<ScrubPosition>> {
+  return openMarkerFile(file, scrubNote, {
+    onDamage: (err) => logger.warn({ file, err }, 'the marker file of the trail scrubber is damaged and is ignored'),
+  })
 }
 
 /**

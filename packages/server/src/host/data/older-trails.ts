@@ -5,10 +5,10 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
-  contradictsCheckpoint,
-  createFileDisk,
+  archivedDisk,
   fetchFileTrail,
-  openFileTrail,
+  openEndedTrail,
+  type TrailCopies,
   type TrailSource,
   type TrailStore,
 } from '@cipherlog/storage'
@@ -55,13 +55,10 @@ export async function openOlderTrails(dataDir: string): Promise<OlderTrailFiles>
 /** Opens the trail of a log that gets no leaves here any more. Undefined if it is missing or damaged. */
 export async function openOlderTrail(directory: string): Promise<TrailStore | undefined> {
   try {
-    const size = await publishedSizeOf(directory)
-    // Opening deletes the leaves after that size, so it must not be a damaged one.
-    if (size === undefined || (await contradictsCheckpoint(createFileDisk(directory)))) return undefined
-    return await openFileTrail(directory, size)
+    return await openEndedTrail(await archivedDisk(directory))
   } catch (error) {
-    const code = errorCode(error) ?? ''
-    if (!['ERR_TRAIL_SHORT', 'ERR_TRAIL_DAMAGED'].includes(code) && !code.startsWith('ERR_DECODE_')) throw error
+    // The marker file of the archive is damaged.
+    if (errorCode(error) !== 'ERR_TRAIL_DAMAGED') throw error
     return undefined
   }
 }
@@ -74,7 +71,14 @@ class OlderTrailFiles extends Map<number, TrailStore> implements OlderTrails {
     this.#dataDir = dataDir
   }
 
-  async bring(tree: OlderTree, source: TrailSource): Promise<void> {
-    this.set(tree.generation, await fetchFileTrail(join(this.#dataDir, olderTrailName(tree.generation)), tree, source))
+  storeOf(generation: number): TrailStore | undefined {
+    return this.get(generation)
+  }
+
+  async bring(tree: OlderTree, source: TrailSource, copies: TrailCopies): Promise<void> {
+    this.set(
+      tree.generation,
+      await fetchFileTrail(join(this.#dataDir, olderTrailName(tree.generation)), tree, source, copies),
+    )
   }
 }

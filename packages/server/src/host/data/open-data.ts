@@ -4,6 +4,7 @@ import { CipherlogError } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { Ledger } from '@cipherlog/machine'
 import {
+  createFileDisk,
   createFileWal,
   installFileTrail,
   openDataDirectory,
@@ -98,7 +99,7 @@ export async function openData(
 
 /** Opens the stores in the folder of a group. Their names are the same for every group. */
 export async function openFolder(
-  { logger, diskTimes, diskDamage }: NodeContext,
+  { config, logger, diskTimes, diskDamage }: NodeContext,
   { wal, contents }: NodeDisk,
   opened: Disposables,
   parts: {
@@ -125,6 +126,7 @@ export async function openFolder(
       state,
       snapshots,
       trail: {
+        isLost: config.storage.seed === undefined && (await createFileDisk(at('trail')).list('tile')).length === 0,
         async open(treeSize) {
           const trail = await openFileTrail(at('trail'), treeSize)
           trail.flush = diskTimes.timed('trail', trail.flush.bind(trail))

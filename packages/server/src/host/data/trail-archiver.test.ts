@@ -9,7 +9,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest'
 import { erasable } from '../../pipeline/erase/erasable-trail.ts'
 import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import { trailBefore } from '../../pipeline/read/trails-before.ts'
-import { unlessArchived } from '../../pipeline/read/trail-leaves.ts'
+import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
 import { TrailArchiver } from './trail-archiver.ts'
 
 const group = new Uint8Array(16).fill(7)
@@ -73,11 +73,11 @@ it('moves old files to its own folder in the archive, once the archive disk is m
   const ledger = { hasEnded: true, successors: [], origin: '', treeSize: count }
   for (const served of [trail, ofGroup, trailBefore({ ledger, wholeTrail: erasable(ofGroup, () => trail) })]) {
     const withZeros = (leaf: number) => () =>
-      unlessArchived(served, leaf, () => {
+      unlessDamaged(served, leaf, () => {
         throw new DecodeError('ERR_DECODE_BODY', 'zeros')
       })
-    expect(withZeros(767), 'in the archive').toThrow(expect.objectContaining({ code: 'ERR_UNAVAILABLE' }))
-    expect(withZeros(768), 'on this disk').toThrow(DecodeError)
+    expect(withZeros(767)).toThrow(/returned other bytes than were stored/)
+    expect(withZeros(768)).toThrow(/tile\/body\/003 of this replica's trail is damaged/)
   }
 
   await rename(mount, join(folder, 'elsewhere'))
@@ -86,7 +86,7 @@ it('moves old files to its own folder in the archive, once the archive disk is m
   await rename(join(folder, 'elsewhere'), mount)
   expect(await trail.readEntry(700)).toEqual(utf8('record 700'))
   await look()
-  expect(failures).toBe(3)
+  expect(failures).toBe(6)
   expect(archiver.problems()).toMatchObject([{ says: expect.stringContaining('lacks tile/entries/002') }])
   now += 120_000
   expect(archiver.problems()).toEqual([])

@@ -4,8 +4,9 @@
  */
 import type { Clock, Logger } from '@cipherlog/core'
 import { Gauge, type Registry } from 'prom-client'
-import type { ClusterApi, DiskStatus, NodeApi, NodeStatus, Readiness } from '../../node-api.ts'
+import type { ClusterApi, DiskStatus, NodeApi, NodeStatus, Readiness, TrailHealth } from '../../node-api.ts'
 import { readinessOf, sentenceOf, type Finding, type Problem, type ProblemCode, type Severity } from '../../problem.ts'
+import { RolloutGate } from './rollout-gate.ts'
 
 const refreshEveryMs = 1_000
 /** A problem becomes a finding only after this time, so that elections and reconnections raise no alarm. Default: 0. */
@@ -19,6 +20,8 @@ const shortMs: Partial<Record<ProblemCode, number>> = {
   // Every move passes through these states.
   'state-missing': 10_000,
   'history-missing': 10_000,
+  // A node that has just started may not know yet who has a trail.
+  'trail-damaged': 5_000,
   'member-gone': 10_000,
 }
 /** Many groups may have the same problem. The worst are first. */
@@ -41,12 +44,16 @@ interface Known {
 export class Findings {
   readonly #options: FindingsOptions
   readonly #sources: (() => readonly Problem[])[] = []
+  readonly #gate: RolloutGate
   /** By code and subject. */
   #known = new Map<string, Known>()
   #refreshedAt = -Infinity
+  /** Set once the logs are open. */
+  trails: (() => TrailHealth) | undefined
 
   constructor(options: FindingsOptions) {
     this.#options = options
+    this.#gate = new RolloutGate(options.clock)
   }
 
   /** @param source - is called about once a second, and must be fast. */
@@ -77,8 +84,12 @@ export class Findings {
 
   /** The answer of `/readyz`. It includes problems that have only just begun. */
   ready(): Readiness {
+    return readinessOf(this.#present())
+  }
+
+  #present(): Problem[] {
     this.#refresh()
-    return readinessOf([...this.#known.values()].map(({ problem }) => problem))
+    return [...this.#known.values()].map(({ problem }) => problem)
   }
 
   /** Adds the findings of the host to the status and the readiness of a node. */
@@ -92,13 +103,15 @@ export class Findings {
       status: (query) => this.#inStatus(node.status(query)),
       ready: () => this.ready(),
       findings: () => this.list(),
+      trails: () => this.trails?.(),
+      readyForRollout: () => this.#gate.answer(this.#present(), this.trails?.().missingLeaves ?? 0),
     }
   }
 
   /** Adds the findings of the host to the status that administrators see. */
   watchedCluster(cluster: ClusterApi): ClusterApi {
     return {
-      status: () => this.#inStatus(cluster.status()),
+      status: () => ({ ...this.#inStatus(cluster.status()), trails: this.trails?.() }),
       changeMembership: (change) => cluster.changeMembership(change),
       transferLeadership: (to) => cluster.transferLeadership(to),
       stepDown: () => cluster.stepDown(),

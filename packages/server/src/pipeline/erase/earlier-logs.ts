@@ -9,15 +9,15 @@
 import { equalBytes, errorCode, toHex } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
-import { zeroedInLeaf, type ErasedBodies } from '@cipherlog/storage'
+import type { ErasedBodies } from '@cipherlog/storage'
 import type { GroupMember } from '../group-member.ts'
-import { readLeaf } from '../read/trail-leaves.ts'
+import { readLeaf, readZeroed } from '../read/trail-leaves.ts'
 import { packLeaves } from './erased-leaves.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
 
 /** The number of packs that are named to a node at a time. */
 const packsAtOnce = 64
-/** Transient errors: the trail is being replaced, or its last part has not arrived yet. */
+/** Transient errors: the trail is being replaced, lacks a part, or waits for a repair. */
 export const transientCodes = ['ERR_STORAGE_CLOSED', 'ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER']
 
 export type ErasureFrame = Extract<PeerHeader, { readonly type: 'erasedBodies' | 'bodiesGone' }>
@@ -207,7 +207,7 @@ async function notZeroed(trail: ErasableTrail, bodies: readonly ErasedBodies[]):
   for (const { leaf, commands } of bodies) {
     const { bundle } = await readLeaf(trail, leaf)
     if (bundle === undefined) continue
-    const zeroed = zeroedInLeaf(bundle, await trail.readBody(leaf))
+    const zeroed = await readZeroed(trail, leaf, bundle)
     const rest = commands.filter(
       (command) => bundle.heads[command]?.ciphertext !== undefined && !zeroed.includes(command),
     )

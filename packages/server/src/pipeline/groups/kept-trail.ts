@@ -3,12 +3,13 @@
  * node has left. It fetches missing files from other nodes, and serves its own files to them.
  */
 import { errorCode, toHex, type Logger } from '@cipherlog/core'
-import { zeroedInLeaf, type KnownTree, type TrailStore } from '@cipherlog/storage'
+import type { ErasedCommands, KnownTree, TrailStore } from '@cipherlog/storage'
 import { erasable, type ErasableTrail } from '../erase/erasable-trail.ts'
 import type { KeptTrailFiles } from './group-stores.ts'
 import type { GroupAnswer } from './group-questions.ts'
 import type { GroupEndpoint, GroupHeader } from './group-router.ts'
-import { fetchedTrail, type TrailHolders } from '../read/fetched-trail.ts'
+import { fetchedTrail } from '../read/fetched-trail.ts'
+import type { TrailHolders } from '../repair/trail-holders.ts'
 import { TrailExchange, type TrailExchangeOptions } from '../repair/trail-exchange.ts'
 import { Backfill } from '../repair/backfill.ts'
 
@@ -20,6 +21,8 @@ export interface KeptTrailOptions {
   readonly files: KeptTrailFiles
   /** The answers of other nodes about this log, by peer id. */
   readonly answers: () => ReadonlyMap<string, GroupAnswer>
+  readonly erased: ErasedCommands
+  readonly oldestFirst?: boolean | undefined
   readonly send: TrailExchangeOptions['send']
   /** Called with the leaves that came from a peer. `to` is exclusive. */
   readonly onFetched: (from: number, to: number) => void
@@ -38,28 +41,29 @@ export class KeptTrail implements GroupEndpoint {
   #stopped = false
   /** Missing leaves are fetched as they are read. */
   readonly trail: ErasableTrail
+  readonly holders: TrailHolders
 
   constructor(options: KeptTrailOptions) {
     this.#options = options
-    const { group, answers, send, logger, onFatal } = options
+    const { group, answers, erased, oldestFirst, send, logger, onFatal } = options
     this.#exchange = new TrailExchange({
       group,
       send,
       logger,
       trail: (older) => (older === undefined ? this.#store : undefined),
-      // The state that says what was erased may be on other nodes only.
-      erased: (_leaf, bundle, body) => zeroedInLeaf(bundle, body),
     })
-    const holders: TrailHolders = {
+    const holders = (this.holders = {
       peers: () => [...answers().keys()],
       trailFromOf: (peer) => answers().get(peer)?.trailFrom,
       source: (peer) => this.#exchange.source(peer),
-    }
+      erased,
+    })
     const store = (): TrailStore => this.#store ?? this.#closed!
     this.trail = erasable(fetchedTrail(store, holders), store)
     this.#backfill = new Backfill({
       ...holders,
       trail: store,
+      oldestFirst,
       olderTrails: undefined,
       olderTrees: () => [],
       logger,
@@ -72,6 +76,16 @@ export class KeptTrail implements GroupEndpoint {
   /** The number of leaves; 0 if nothing can be read here yet. */
   get size(): number {
     return this.#store?.size ?? 0
+  }
+
+  /** Undefined until the trail has begun, and while a longer one replaces it. */
+  get store(): TrailStore | undefined {
+    return this.#store
+  }
+
+  /** As {@link Backfill.lacking}. */
+  get lacking(): string | undefined {
+    return this.#store && this.#backfill.lacking
   }
 
   get trailFrom(): number {

@@ -6,13 +6,16 @@ import { RefusedError, errorCode, toHex } from '@cipherlog/core'
 import type { OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
-import type { Readiness } from '../../node-api.ts'
+import type { Readiness, TrailHealth } from '../../node-api.ts'
 import { readinessOf, type Problem, type ProblemCode } from '../../problem.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { GroupHeader, GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
+import { packLeaves } from '../erase/erased-leaves.ts'
 import { RetentionSweeps } from '../erase/retention-sweeps.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
+import { inMemoryMarker } from '../marker.ts'
+import { TrailScrubber, type ScrubPosition, type TrailScrubberOptions } from '../repair/trail-scrubber.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
@@ -21,12 +24,21 @@ import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './run
 /** The frames between nodes that are not addressed to a member of a group. */
 export type NodeFrame = CheckpointFrame | GroupFrame
 
+/** How a node scrubs, repairs and backfills its trails. */
+export interface TrailUpkeep
+  extends Pick<TrailScrubberOptions, 'bytesPerSecond' | 'marker'>, Pick<RunningGroupsOptions, 'seed' | 'oldestFirst'> {
+  /** Called with the number of damaged files that were replaced. */
+  readonly onRepaired?: (files: number) => void
+}
+
 export interface NodeGroupsOptions
-  extends Omit<RunningGroupsOptions, 'router' | 'send'>, Pick<LogLengthOptions, 'bytesMax'> {
+  extends Omit<RunningGroupsOptions, 'router' | 'send' | 'seed' | 'oldestFirst'>, Pick<LogLengthOptions, 'bytesMax'> {
   readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
   readonly reserve: DiskReserve
   readonly sweepProgress: SweepProgress
+  /** Default: damage that reads meet is repaired, and nothing is scrubbed. */
+  readonly trails?: TrailUpkeep | undefined
   /** Keeps the bodies whose retention has expired. */
   readonly pauseRetention?: boolean | undefined
   /** @returns false if the frame was dropped. */
@@ -39,6 +51,7 @@ export class NodeGroups {
   readonly #recorder: CheckpointRecorder
   readonly #logLength: LogLength
   readonly #reclaimer: Reclaimer
+  readonly #scrubber: TrailScrubber
   readonly #sweeps = new Map<GroupMember, RetentionSweeps>()
 
   constructor(options: NodeGroupsOptions) {
@@ -46,6 +59,13 @@ export class NodeGroups {
     const { selfId, root, stores, router, wal, bytesMax, send, connected, clock, logger, onFatal } = options
     const find = (group: string) => this.find(group)
     const { sweepProgress } = options
+    const {
+      bytesPerSecond = 0,
+      marker = inMemoryMarker<ScrubPosition>(),
+      seed,
+      oldestFirst,
+      onRepaired,
+    } = options.trails ?? {}
     this.#running = new RunningGroups({
       selfId,
       root,
@@ -55,8 +75,23 @@ export class NodeGroups {
       send,
       wal,
       sweepProgress,
+      seed,
+      oldestFirst,
       clock,
       logger,
+      onFatal,
+    })
+    this.#scrubber = new TrailScrubber({
+      trails: () => this.#running.trails?.all(),
+      bytesPerSecond,
+      marker,
+      clock,
+      logger,
+      onRepaired: ({ origin }, tile, files) => {
+        // The repaired pack may have bodies again that retention had dropped.
+        void sweepProgress.invalidate(Number(origin.split('/').at(-1)), tile * packLeaves, (tile + 1) * packLeaves)
+        onRepaired?.(files)
+      },
       onFatal,
     })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
@@ -88,6 +123,23 @@ export class NodeGroups {
     return this.#running.trailOf(group)
   }
 
+  /** Whether the ledgers on this node know every erasure. */
+  get runsEveryGroup(): boolean {
+    return this.#running.trails?.runsEveryGroup ?? false
+  }
+
+  /** As {@link TrailScrubber.mend}. */
+  mendTile(origin: string, tile: number): Promise<void> {
+    return this.#scrubber.mend(origin, tile)
+  }
+
+  get trailHealth(): TrailHealth {
+    const stores = this.#running.trails?.all().map(({ store }) => store) ?? this.members.map(({ trail }) => trail)
+    const gaps = stores.map(({ trailFrom, held }) => trailFrom - held)
+    const missing = [...gaps, ...this.root.backfill.missingTrees.map(({ treeSize }) => treeSize)]
+    return { ...this.#scrubber.health, missingLeaves: missing.reduce((sum, leaves) => sum + leaves, 0) }
+  }
+
   /** Asks the root log to record the newest checkpoint of a group within seconds. @param group - its id in hex. */
   recordSoon(group: string): void {
     this.#recorder.request(group)
@@ -117,7 +169,24 @@ export class NodeGroups {
     })
     const isNew = ({ code, subject }: Problem): boolean =>
       !own.some((each) => each.code === code && each.subject === subject)
-    return [...own, ...this.#withoutMajority().filter(isNew), ...this.#missingCopies()]
+    return [...own, ...this.#withoutMajority().filter(isNew), ...this.#missingCopies(), ...this.#lostFiles()]
+  }
+
+  /** The files of trails that are damaged or missing here, and that no other replica has supplied. */
+  #lostFiles(): Problem[] {
+    const inGaps = [
+      ...this.members.flatMap(({ ledger, backfill: { lacking } }) => (lacking ? [[toHex(ledger.group), lacking]] : [])),
+      ...(this.#running.trails?.lacking() ?? []),
+    ]
+    const files = [
+      ...this.#scrubber.unrepaired.map(({ origin, path }) => `${path} of ${origin}`),
+      ...inGaps.map(([group, path]) => `${path} of group ${group}`),
+    ]
+    if (files.length === 0) return []
+    const others = files.length === 1 ? '' : `, and of ${files.length - 1} more`
+    const says = `no replica has supplied an intact copy of the trail file ${files[0]}${others}`
+    const action = 'start the nodes that are down and replace none; if all are up, name a backup in `storage.seed`'
+    return [{ code: 'trail-damaged', severity: 'warning', subject: `replica ${this.#options.selfId}`, says, action }]
   }
 
   /** The logs that have fewer copies than members, and so bear fewer failures than their size suggests. */
@@ -129,7 +198,7 @@ export class NodeGroups {
     const action = 'stop or replace no other node until this has ended'
     const warn = (code: ProblemCode, subject: string, says: string, advice = action): void =>
       void problems.push({ code, severity: 'warning', subject, says, action: advice })
-    if (root.trail.trailFrom > 0)
+    if (root.trail.trailFrom > 0 || root.backfill.missingTrees.length > 0)
       warn('history-missing', `replica ${selfId}`, 'this replica lacks a part of the history')
     const { damaged } = this.#running
     for (const group of damaged) {
@@ -187,6 +256,7 @@ export class NodeGroups {
     this.#recorder.tick()
     this.#logLength.tick()
     if (this.#options.stores.readOnly !== true) this.#reclaimer.tick()
+    this.#scrubber.tick()
     if (this.#options.pauseRetention !== true) this.#sweep()
   }
 
@@ -280,11 +350,13 @@ export class NodeGroups {
 
   /** Stops all members at once, after a fault in one of them. */
   halt(): void {
+    this.#scrubber.halt()
     this.#running.halt()
   }
 
   /** Stops all members but the root log's. Resolves when no write is in progress. */
   async stop(): Promise<void> {
+    await this.#scrubber.stop()
     await this.#logLength.idle()
     await this.#reclaimer.idle()
     // An erasure may be queued behind a fetch from a peer, which ends with the member. Closing a trail waits for both.

@@ -3,9 +3,10 @@
  *
  * Invariant: a trail is deleted only after a quorum of each group that needs it has reported a complete copy.
  */
-import { equalBytes, errorCode, toHex, type Clock } from '@cipherlog/core'
+import { equalBytes, errorCode, fromHex, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
-import type { Wal } from '@cipherlog/storage'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
+import type { TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
@@ -15,6 +16,9 @@ import type { GroupRouter } from './group-router.ts'
 import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
+import { goneBodies } from '../repair/gone-bodies.ts'
+import { copiesOf, type TrailHolders } from '../repair/trail-holders.ts'
+import type { LocalTrail } from '../repair/trail-repairs.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
@@ -25,7 +29,7 @@ const removeAgainMs = 60_000
 
 export interface NodeTrailsOptions
   extends
-    Pick<KeptTrailOptions, 'files' | 'logger' | 'onFatal'>,
+    Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'logger' | 'onFatal'>,
     Pick<EarlierLogsOptions, 'selfId' | 'entries' | 'nodes'> {
   readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send']
   readonly questions: GroupQuestions
@@ -40,6 +44,8 @@ export interface NodeTrailsOptions
    */
   readonly canPurge: () => boolean
   readonly sweepProgress: Pick<SweepProgress, 'invalidate'>
+  /** The trail with this origin in the backup that the operator has named. */
+  readonly seed?: ((origin: string) => TrailSource) | undefined
   readonly wal: Pick<Wal, 'purge'>
   readonly clock: Pick<Clock, 'monotonic'>
 }
@@ -56,6 +62,7 @@ export class NodeTrails {
   readonly earlier: EarlierLogs
   readonly leftEntries: LeftEntries
   readonly #nodesSeen = new Set<string>()
+  readonly #ledgers = () => this.#options.running().map(({ ledger }) => ledger)
   #lookAt = 0
   #removing: Promise<void> | undefined
   #removeAt = 0
@@ -120,13 +127,13 @@ export class NodeTrails {
   #keptOf(group: Uint8Array): KeptTrail {
     const found = this.#kept.get(toHex(group))
     if (found !== undefined) return found.trail
-    const { files, questions, router, send, logger, onFatal } = this.#options
-    const answers = () => questions.answers(group)
+    const { files, oldestFirst, questions, router, send, logger, onFatal } = this.#options
+    const [answers, erased] = [() => questions.answers(group), goneBodies({ ledgersOfNode: this.#ledgers })]
     const onFetched = (from: number, to: number): void => {
       const entry = this.#options.entries().find((each) => equalBytes(each.group, group))
       if (entry !== undefined) void this.#options.sweepProgress.invalidate(entry.generation, from, to)
     }
-    const trail = new KeptTrail({ group, files, answers, send, onFetched, logger, onFatal })
+    const trail = new KeptTrail({ group, files, answers, erased, oldestFirst, send, onFetched, logger, onFatal })
     this.#kept.set(toHex(group), { trail, leave: router.add(group, trail) })
     return trail
   }
@@ -135,6 +142,76 @@ export class NodeTrails {
   find(group: string): KeptTrail | undefined {
     const kept = this.#kept.get(group)?.trail
     return kept !== undefined && kept.size > 0 ? kept : undefined
+  }
+
+  /** Every trail on this disk, for its scrubbing and repair. */
+  all(): LocalTrail[] {
+    const members = this.#options.running()
+    const { olderTrails, holders } = members[0]!
+    const older = [...olderTrails.keys()].flatMap((generation) => {
+      const ofGeneration = { ...holders, source: (peer: string) => holders.source(peer, generation) }
+      return this.#local(undefined, olderTrails.storeOf?.(generation), ofGeneration)
+    })
+    return [
+      ...members.flatMap((member) => this.#local(toHex(member.ledger.group), member.trail, member.holders, member)),
+      ...[...this.#kept].flatMap(([group, { trail }]) => this.#local(group, trail.store, trail.holders)),
+      ...older,
+    ]
+  }
+
+  /** The files that hold up the backfills of trails without a replica, by the ids of their groups in hex. */
+  lacking(): [group: string, path: string][] {
+    return [...this.#kept].flatMap(([group, { trail }]) =>
+      trail.lacking === undefined ? [] : [[group, trail.lacking]],
+    )
+  }
+
+  /** @param group - its id in hex; undefined for a generation before a restore. */
+  #local(
+    group: string | undefined,
+    store: TrailStore | undefined,
+    holders: TrailHolders,
+    member?: GroupMember,
+  ): LocalTrail[] {
+    // The origin is the first line of a checkpoint.
+    const origin = member?.ledger.origin ?? store?.checkpoint()?.split('\n', 1)[0]
+    if (store === undefined || origin === undefined) return []
+    const { questions, nodes, seed } = this.#options
+    const erased = goneBodies({ own: member && (() => member.ledger), ledgersOfNode: this.#ledgers, isStrict: true })
+    const copies = (tile: number): TrailCopies => {
+      // Nodes that have the trail without being members are known only from their answers, which the next attempt has.
+      if (group !== undefined && group !== toHex(group0)) questions.ask(fromHex(group), nodes())
+      const peerOf = new Map<TrailSource, string>()
+      const source = (peer: string): TrailSource => {
+        const made = holders.source(peer)
+        peerOf.set(made, peer)
+        return made
+      }
+      const { sources } = copiesOf({ ...holders, source, seed: () => seed?.(origin) }, tile * tileWidthMax)
+      const erasers = this.#erasersElsewhere(group)
+      // A node confirms an erasure only once a quorum of the group has overwritten the body, and so shows zeros.
+      const isEnough = (answered: readonly TrailSource[]): boolean =>
+        erasers.every(({ members: { members, quorum } }) => {
+          const peers = answered.map((each) => peerOf.get(each))
+          return members.filter(({ peerId }) => peers.includes(toHex(peerId))).length >= quorum
+        })
+      return { sources, erased, isEnough: erasers.length > 0 ? isEnough : undefined }
+    }
+    return [{ origin, store, erased, copies }]
+  }
+
+  /** The serving groups that can erase bodies in a trail, and have no ledger on this node that would say so. */
+  #erasersElsewhere(log: string | undefined): GroupEntry[] {
+    const { entries, find } = this.#options
+    return entries().filter(({ group, successors }) => {
+      if (successors !== undefined || find(toHex(group)) !== undefined) return false
+      return log === undefined || log === toHex(group) || [...this.#lineageOf(group).values()].includes(log)
+    })
+  }
+
+  /** Whether the ledgers on this node know every erasure. */
+  get runsEveryGroup(): boolean {
+    return this.#erasersElsewhere(undefined).length === 0
   }
 
   /** The trails of a group's predecessors. */

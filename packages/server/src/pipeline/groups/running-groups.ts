@@ -40,7 +40,7 @@ const ticksAsleep = 10
 
 export type GroupFrame = GroupQuestion | GroupAnswer | TrailRequest | TrailPiece | ErasureFrame
 
-export interface RunningGroupsOptions {
+export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | 'oldestFirst'> {
   /** Peer id of this replica, in hex. */
   readonly selfId: string
   readonly root: GroupMember
@@ -89,6 +89,8 @@ export class RunningGroups {
     this.#trails = new NodeTrails({
       selfId,
       files: stores.trails,
+      seed: options.seed,
+      oldestFirst: options.oldestFirst,
       router,
       send,
       wal,
@@ -119,6 +121,11 @@ export class RunningGroups {
   /** The trail of a log, also if this node has no replica of it. @param group - its id in hex. */
   trailOf(group: string): TrailReader | undefined {
     return this.#members.get(group)?.trail ?? this.#trails.find(group)?.trail
+  }
+
+  /** Undefined until all groups are open, and while a ledger is older than the trail and may not know what is erased in it. */
+  get trails(): Pick<NodeTrails, 'all' | 'lacking' | 'runsEveryGroup'> | undefined {
+    return this.#isKnown && !this.members.some(({ isRebuilding }) => isRebuilding) ? this.#trails : undefined
   }
 
   get #view(): NodeView<GroupMember> {

@@ -2,7 +2,7 @@
  * Writes the checkpoint and the policy chain to the trail, with the checkpoints of transition sizes that the chain
  * needs.
  */
-import { BoundedCache, decode, type Clock } from '@cipherlog/core'
+import { BoundedCache, decode, DecodeError, type Clock } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { TrailReader, TrailWriter } from '@cipherlog/storage'
@@ -23,7 +23,14 @@ export interface Resumed {
 export async function resumedFrom(trail: TrailReader): Promise<Resumed> {
   const file = await trail.file('policy-chain')
   const chain = await file?.read(0, file.size)
-  return { checkpoint: trail.checkpoint(), transitions: chain === undefined ? [] : transitionNotesIn(chain) }
+  const checkpoint = trail.checkpoint()
+  try {
+    return { checkpoint, transitions: chain === undefined ? [] : transitionNotesIn(chain) }
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error
+    // The replica has copies of these notes, and the next checkpoint replaces the damaged file.
+    return { checkpoint, transitions: [] }
+  }
 }
 
 /** The checkpoints of transition sizes in a policy chain. */

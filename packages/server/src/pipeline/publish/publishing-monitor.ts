@@ -114,9 +114,9 @@ export class PublishingMonitor {
 
   /** Writes the notes of these sizes, and drops that of an earlier backup point. */
   async #write(origin: string, sizes: readonly number[]): Promise<void> {
-    const { trail, joinNotes, replica } = this.#options
+    const { trail, ledger, joinNotes, replica } = this.#options
     const before = joinNotes.read()
-    const { transitions } = await resumedWith(trail(), origin, before)
+    const { transitions } = await resumedWith(trail(), ledger(), before)
     const notes = new Map(
       [...transitions, replica().backupPointNote()].filter(isSet).map((note) => [checkpointIn(note).size, note]),
     )

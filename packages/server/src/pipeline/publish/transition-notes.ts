@@ -11,12 +11,15 @@ import type { TrailSource, TrailReader } from '@cipherlog/storage'
 import type { MemberStores } from '../snapshots/installation.ts'
 import { resumedFrom, transitionNotesIn, type Resumed } from './publication.ts'
 import { checkpointIn } from './notes.ts'
+import { isIntactNote } from './stored-notes.ts'
 
 /** The published state that a restart found, with the notes that this replica received when it joined. */
-export async function resumedWith(trail: TrailReader, origin: string, notes: readonly string[]): Promise<Resumed> {
+export async function resumedWith(trail: TrailReader, ledger: Ledger, notes: readonly string[]): Promise<Resumed> {
   const { checkpoint, transitions } = await resumedFrom(trail)
   // The policy chain also contains notes of older generations. Their sizes belong to other trees.
-  const all = [...new Set([...notes, ...transitions])].filter((note) => checkpointIn(note).origin === origin)
+  const all = [...new Set([...notes, ...transitions])].filter(
+    (note) => note.startsWith(`${ledger.origin}\n`) && isIntactNote(note, ledger),
+  )
   return { checkpoint, transitions: all }
 }
 

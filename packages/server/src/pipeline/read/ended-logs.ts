@@ -9,7 +9,10 @@ import type { OlderTrails } from '../repair/older-trails.ts'
 import { checkpointIn } from '../publish/notes.ts'
 
 /** The trails of predecessors. More may be added later. */
-export type TrailsByGeneration = Pick<OlderTrails, 'get' | 'keys' | 'areWhole' | 'areKnown' | 'copyCount' | 'forget'>
+export type TrailsByGeneration = Pick<
+  OlderTrails,
+  'get' | 'keys' | 'storeOf' | 'areWhole' | 'areKnown' | 'copyCount' | 'forget'
+>
 
 export interface EndedLog {
   readonly generation: number

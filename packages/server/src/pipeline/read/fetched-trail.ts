@@ -1,34 +1,34 @@
 /**
- * A trail whose missing leaves come from other nodes when they are read. The backfill of its own files may take long,
- * and readers do not wait for it.
+ * A trail whose missing leaves are fetched when they are read, from older files on this disk or from other nodes. The backfill
+ * may take long, and readers do not wait for it.
  */
 import { errorCode } from '@cipherlog/core'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import type { TrailReader, TrailSource, TrailWriter } from '@cipherlog/storage'
+import type { TrailReader, TrailWriter } from '@cipherlog/storage'
+import { copiesOf, type TrailHolders } from '../repair/trail-holders.ts'
 import { isTrailPath } from '../repair/trail-path.ts'
-
-/** The nodes that can be asked. */
-export interface TrailHolders {
-  /** Peer ids. */
-  peers(): readonly string[]
-  /** First leaf of a peer's trail, as the peer claims; undefined: it has none, or has not said so. */
-  trailFromOf(peer: string): number | undefined
-  /** @param generation - the generation of an older trail; default: the current one. */
-  source(peer: string, generation?: number): TrailSource
-}
 
 type FillableTrail = TrailReader & Pick<TrailWriter, 'bring'>
 
 /** @param trail - returns the current trail, which every read uses. */
 export function fetchedTrail(trail: () => FillableTrail, holders: TrailHolders): TrailReader {
-  /** Fetches a missing leaf and reads again. If no peer has the leaf, the caller gets the error of the first read. */
-  async function readOrFetch<T>(leaf: number, read: () => Promise<T>): Promise<T> {
+  /** @returns false if nobody has the leaf. */
+  async function fetchTile(leaf: number): Promise<boolean> {
     try {
-      return await read()
+      await trail().bring(leaf, copiesOf(holders, leaf))
+      return true
     } catch (error) {
-      if (errorCode(error) !== 'ERR_TRAIL_NOT_HERE' || !(await fetchTile(trail(), leaf, holders))) throw error
-      return read()
+      if (errorCode(error) !== 'ERR_TRAIL_BACKFILL') throw error
+      return false
     }
+  }
+  /** Fetches a missing leaf and reads again. If nobody has the leaf, the caller gets the error of the first read. */
+  function readOrFetch<T>(leaf: number, read: () => Promise<T>): Promise<T> {
+    if (leaf >= trail().trailFrom) return read()
+    return read().catch(async (error: unknown) => {
+      if (errorCode(error) !== 'ERR_TRAIL_NOT_HERE' || !(await fetchTile(leaf))) throw error
+      return read()
+    })
   }
   return {
     get size() {
@@ -50,29 +50,11 @@ export function fetchedTrail(trail: () => FillableTrail, holders: TrailHolders):
       const file = await trail().file(path)
       const leaf = firstLeafOf(path)
       if (file !== undefined || leaf === undefined || leaf >= trail().trailFrom) return file
-      return (await fetchTile(trail(), leaf, holders)) ? trail().file(path) : undefined
+      return (await fetchTile(leaf)) ? trail().file(path) : undefined
     },
     isArchived: (leaf) => trail().isArchived(leaf),
+    damaged: (leaf, cause) => trail().damaged(leaf, cause),
   }
-}
-
-/** @returns false if no peer has the leaf. */
-async function fetchTile(
-  trail: FillableTrail,
-  leaf: number,
-  { peers, trailFromOf, source }: TrailHolders,
-): Promise<boolean> {
-  for (const peer of peers()) {
-    if ((trailFromOf(peer) ?? Infinity) > leaf) continue
-    try {
-      await trail.bring(leaf, source(peer))
-      return true
-    } catch (error) {
-      // The peer has no such file now, or a wrong one.
-      if (errorCode(error) !== 'ERR_TRAIL_BACKFILL') throw error
-    }
-  }
-  return false
 }
 
 /** The first leaf under a tile or pack; undefined for other files. */

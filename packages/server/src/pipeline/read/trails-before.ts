@@ -35,5 +35,6 @@ export function trailBefore(
     file: (path) => log.wholeTrail.file(path),
     erase: (bodies) => log.wholeTrail.erase(bodies),
     isArchived: (leaf) => log.wholeTrail.isArchived(leaf),
+    damaged: (leaf, cause) => log.wholeTrail.damaged(leaf, cause),
   }
 }

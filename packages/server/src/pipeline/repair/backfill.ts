@@ -1,15 +1,17 @@
 /**
- * Fetches missing parts of trails from other replicas: the leaves before the snapshot that the current trail began
- * with, and the whole trails of generations before a restore. It fetches one part at a time, and asks one peer after
- * the other.
+ * Fetches missing parts of trails, one at a time: the gap before the snapshot that the current trail began with, and the whole
+ * trails of generations before a restore. Files on this disk are tried first, so it also works without a peer.
  */
-import { errorCode, type Logger } from '@cipherlog/core'
+import { errorCode, type CipherlogError, type Logger } from '@cipherlog/core'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailStore } from '@cipherlog/storage'
 import type { OlderTrails, OlderTree } from './older-trails.ts'
-import type { TrailHolders } from '../read/fetched-trail.ts'
+import { copiesOf, type TrailHolders } from './trail-holders.ts'
 
-/** Ticks between attempts to backfill the trail from another peer, after one has failed. */
-const retryTicks = 10
+/** Ticks until the next attempt, after nobody had the next leaves. The pause doubles while the peers stay the same. */
+const [retryTicksMin, retryTicksMax] = [10, 160]
+/** A backfill of the oldest leaves fetches the newest once in this many ticks. */
+const newestTicks = 100
 /** Ticks before all peers are asked again for an older trail that none of them had. */
 const olderRetryTicks = 600
 
@@ -19,7 +21,9 @@ export interface BackfillOptions extends TrailHolders {
   readonly olderTrails: OlderTrails | undefined
   /** Generations before the current one. */
   readonly olderTrees: () => readonly OlderTree[]
-  /** Called when the trail begins earlier than before. */
+  /** Fetches the oldest leaves first, which an archive then takes off the disk. Default: the newest, which are read most. */
+  readonly oldestFirst?: boolean | undefined
+  /** Called when the gap has become smaller. */
   readonly onFilled: (trailFrom: number) => void
   /** Called with the leaves that came from a peer. `to` is exclusive. Default generation: that of the current trail. */
   readonly onFetched: (from: number, to: number, generation?: number) => void
@@ -31,7 +35,9 @@ export class Backfill {
   readonly #options: BackfillOptions
   #working: Promise<void> | undefined
   #pause = 0
-  #asked = 0
+  /** The attempts that have failed in a row, the peers of the last one, and the file that nobody had. */
+  #failed: { readonly count: number; readonly peers: string; readonly path: string | undefined } | undefined
+  #newestIn = 0
   #olderPause = 0
   /** Peers that do not have the missing older trail. */
   #without = new Set<string>()
@@ -43,9 +49,23 @@ export class Backfill {
     this.#options = options
   }
 
+  /** The file that holds up the backfill, because nobody who was asked has it intact. */
+  get lacking(): string | undefined {
+    return this.#options.trail().trailFrom > 0 ? this.#failed?.path : undefined
+  }
+
+  /** The generations before a restore whose trails are not here. */
+  get missingTrees(): readonly OlderTree[] {
+    const { olderTrails, olderTrees } = this.#options
+    if (olderTrails === undefined || this.#olderPause === Infinity) return []
+    return olderTrees().filter(({ generation }) => !olderTrails.has(generation))
+  }
+
   tick(): void {
+    if (this.#failed !== undefined && this.#failed.peers !== this.#options.peers().join()) this.#pause = 0
     if (this.#pause > 0) this.#pause--
     if (this.#olderPause > 0) this.#olderPause--
+    this.#newestIn--
     this.#start()
   }
 
@@ -69,34 +89,44 @@ export class Backfill {
     })
   }
 
-  /** Fetches the leaves just before the first one here. Undefined: there is nothing to do now. */
+  /** Fetches the next leaves of the gap. Undefined: there is nothing to do now. */
   #leaves(): Promise<void> | undefined {
-    const { trail: present, peers, trailFromOf, source, logger, onFilled } = this.#options
+    const { trail: present, peers, logger, onFilled } = this.#options
     const trail = present()
-    const from = trail.trailFrom
-    if (from === 0 || this.#pause > 0 || trail === this.#left) return undefined
-    const able = peers().filter((peer) => (trailFromOf(peer) ?? from) < from)
-    const peer = able[this.#asked++ % Math.max(1, able.length)]
-    if (peer === undefined) return undefined
+    if (trail.trailFrom === 0 || this.#pause > 0 || trail === this.#left) return undefined
+    const asked = peers().join()
+    // Commands that wait for a backfill give up unless `trailFrom` falls, so it does from time to time.
+    const oldestFirst = this.#options.oldestFirst === true && this.#newestIn > 0
+    if (!oldestFirst) this.#newestIn = newestTicks
     return this.#guarded(
       async () => {
-        await trail.backfill(source(peer))
-        this.#options.onFetched(trail.trailFrom, from)
+        const first = oldestFirst ? trail.held : trail.trailFrom - tileWidthMax
+        await trail.backfill(copiesOf(this.#options, first), oldestFirst)
+        this.#options.onFetched(first, first + tileWidthMax)
+        this.#failed = undefined
         onFilled(trail.trailFrom)
         if (trail.trailFrom === 0) logger.info({}, 'the trail is whole')
       },
       (error) => {
-        logger.warn({ err: error, peer }, 'the trail is fetched from another peer')
-        this.#pause = retryTicks
+        const count = this.#failed?.peers === asked ? this.#failed.count + 1 : 1
+        // Peers that were only just connected, or are still starting, get a second chance before anybody is alarmed.
+        const isLacking = count > 1 && errorCode(error) === 'ERR_TRAIL_BACKFILL'
+        this.#failed = {
+          count,
+          peers: asked,
+          path: isLacking ? String((error as CipherlogError).details['path']) : undefined,
+        }
+        if (count === 2) logger.warn({ err: error }, 'the next leaves of the trail cannot be fetched yet')
+        this.#pause = Math.min(retryTicksMax, retryTicksMin * 2 ** (count - 1))
       },
     )
   }
 
   /** Fetches a trail of an earlier generation that this disk has lost. */
   #older(): Promise<void> | undefined {
-    const { olderTrails, olderTrees, peers, source, logger } = this.#options
+    const { olderTrails, peers, source, erased, logger } = this.#options
     if (olderTrails === undefined || this.#olderPause > 0) return undefined
-    const missing = olderTrees().find(({ generation }) => !olderTrails.has(generation))
+    const missing = this.missingTrees[0]
     if (missing === undefined) {
       // Only a restore adds older trails, and it creates new replicas.
       this.#olderPause = Infinity
@@ -115,7 +145,8 @@ export class Backfill {
     }
     return this.#guarded(
       async () => {
-        await olderTrails.bring(missing, source(peer, generation))
+        const sources = peers().map((each) => source(each, generation))
+        await olderTrails.bring(missing, source(peer, generation), { sources, erased })
         this.#options.onFetched(0, Infinity, generation)
         this.#without.clear()
         logger.info({ generation, peer }, 'the trail of an earlier generation is whole again')

@@ -6,7 +6,7 @@
 import { decode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { openGroupStart, type Registry } from '@cipherlog/registry'
-import type { KnownTree, TrailSource } from '@cipherlog/storage'
+import type { KnownTree, TrailCopies, TrailSource, TrailStore } from '@cipherlog/storage'
 import type { EarlierErasures } from '../erase/earlier-logs.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
 
@@ -19,9 +19,12 @@ export interface OlderTrails extends Pick<ReadonlyMap<number, ErasableTrail>, 'g
   keys(): Iterable<number>
   /**
    * Fetches a missing trail from a replica that has it, and adds it to the others.
+   * @param source - has its end. @param copies - have its older leaves.
    * @throws `ERR_TRAIL_BACKFILL`, `ERR_SNAPSHOT_TRAIL`, `ERR_UNAVAILABLE`: ask another replica. `ERR_STORAGE_FAILED`.
    */
-  bring(tree: OlderTree, source: TrailSource): Promise<void>
+  bring(tree: OlderTree, source: TrailSource, copies: TrailCopies): Promise<void>
+  /** For the root log: the files of a generation. */
+  storeOf?(generation: number): TrailStore | undefined
   /** For a group: whether the trails of all its predecessors are complete here. */
   readonly areWhole?: () => boolean
   /** False for a restored group until the root log on this node has named its predecessor. */

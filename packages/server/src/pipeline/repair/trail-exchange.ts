@@ -1,11 +1,11 @@
 /**
- * Sends files of the trail to other replicas, in pieces. A replica whose trail begins with a snapshot fills it with
- * them. The asking replica verifies every file against its tree. The answering one only checks that the path belongs to
+ * Sends files of the trail to other replicas, in pieces. A replica fills the gap before its snapshot with
+ * them, and repairs damage. The asking replica verifies every file against its tree. The answering one only checks that the path belongs to
  * a trail.
  */
 import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { pieceBytesMax, type PeerHeader } from '@cipherlog/format/peer-frame'
-import type { ErasedCommands, TrailSource, TrailReader } from '@cipherlog/storage'
+import type { TrailRepair, TrailSource } from '@cipherlog/storage'
 import { isTrailPath } from './trail-path.ts'
 
 /** Ticks without an answer after which a request has failed. */
@@ -22,12 +22,10 @@ export interface TrailExchangeOptions {
    * Undefined while a snapshot replaces the trail, or if there is none.
    * @param generation - a generation before a restore; undefined: the current one.
    */
-  readonly trail: (generation?: number) => Pick<TrailReader, 'file'> | undefined
+  readonly trail: (generation?: number) => Pick<TrailRepair, 'storedFile'> | undefined
   /** @returns false if it was not sent. */
   readonly send: (to: string, header: TrailRequest | TrailPiece, body: readonly Uint8Array[]) => boolean
   readonly logger: Logger
-  /** The commands that were erased in this log and its predecessors. */
-  readonly erased?: ErasedCommands
 }
 
 interface Waiting {
@@ -55,7 +53,6 @@ export class TrailExchange {
    */
   source(peer: string, generation?: number): TrailSource {
     return {
-      erased: this.#options.erased,
       file: async (name) => {
         const path = generation === undefined ? name : `older/${generation}/${name}`
         const { size, bytes: first } = await this.#ask(peer, path, 0, pieceBytesMax)
@@ -117,13 +114,13 @@ export class TrailExchange {
     let piece: Uint8Array = new Uint8Array(0)
     try {
       const { generation, name } = splitGeneration(path)
-      const file = isTrailPath(name) ? await trail(generation)?.file(name) : undefined
+      const file = isTrailPath(name) ? await trail(generation)?.storedFile(name) : undefined
       if (file !== undefined && offset < file.size) {
         size = file.size
         piece = await file.read(offset, Math.min(bytes, file.size - offset))
       }
     } catch (error) {
-      // This replica finds damage in its trail when it reads the trail itself. The peer asks another replica.
+      // The peer asks another replica.
       logger.warn({ err: error, code: errorCode(error), path }, 'could not read a file of the trail for a peer')
       size = 0
       piece = new Uint8Array(0)

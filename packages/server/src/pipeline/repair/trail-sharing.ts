@@ -3,15 +3,15 @@ import type { AppliedState } from '../applied-state.ts'
 import type { GroupHeader } from '../groups/group-router.ts'
 import type { MemberRole } from '../member-role.ts'
 import type { Members } from '../membership/members.ts'
-import type { TrailHolders } from '../read/fetched-trail.ts'
-import { droppedIn } from '../read/trail-leaves.ts'
 import { Backfill, type BackfillOptions } from './backfill.ts'
+import { goneBodies, type GoneBodiesOptions } from './gone-bodies.ts'
 import { TrailExchange } from './trail-exchange.ts'
+import type { TrailHolders } from './trail-holders.ts'
 
-export interface TrailSharingOptions extends Pick<
-  BackfillOptions,
-  'olderTrails' | 'onFilled' | 'onFetched' | 'logger' | 'onFatal'
-> {
+export interface TrailSharingOptions
+  extends
+    Pick<BackfillOptions, 'olderTrails' | 'oldestFirst' | 'seed' | 'onFetched' | 'onFilled' | 'logger' | 'onFatal'>,
+    Pick<GoneBodiesOptions, 'ledgersOfNode'> {
   readonly applied: () => AppliedState
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
   readonly members: Members
@@ -31,13 +31,7 @@ export class TrailSharing {
     const { applied, olderTrails, role, members, send, logger, onFilled, onFatal } = options
     this.exchange = new TrailExchange({
       group: applied().ledger.group,
-      trail: (generation) => (generation === undefined ? applied().trail : olderTrails?.get(generation)),
-      // An erased body is left out whether the peer has overwritten it or not. The peer may also have dropped expired ones.
-      erased: (leaf, bundle, body) => {
-        const { ledger } = applied()
-        const gone = new Set([...ledger.erasures.of(leaf, bundle), ...droppedIn(ledger, leaf, bundle, body)])
-        return [...gone].sort((a, b) => a - b)
-      },
+      trail: (generation) => (generation === undefined ? applied().trail : olderTrails?.storeOf?.(generation)),
       send,
       logger,
     })
@@ -45,10 +39,13 @@ export class TrailSharing {
       peers: () => role.trailPeers(members),
       trailFromOf: (peer) => members.trailFromOf(peer),
       source: (peer, generation) => this.exchange.source(peer, generation),
+      erased: goneBodies({ own: () => applied().ledger, ledgersOfNode: options.ledgersOfNode }),
+      seed: options.seed,
     }
     this.backfill = new Backfill({
       ...this.holders,
       trail: () => applied().trail,
+      oldestFirst: options.oldestFirst,
       olderTrails,
       olderTrees: () => role.olderTrees(applied().ledger.registry),
       logger,

@@ -7,10 +7,12 @@ import {
   fromStoredConfState,
   group0,
   isSnapshotEdge,
+  trailFromOf,
   type SnapshotManifest,
   type SnapshotPair,
 } from '@cipherlog/format'
 import { Ledger, openSnapshot, type LedgerOptions } from '@cipherlog/machine'
+import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
   readTrailEdge,
   TrailShortError,
@@ -26,6 +28,7 @@ import type { ErasureMarker } from '../erase/eraser.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { InterimHead } from '../interim/interim-signer.ts'
 import type { SignedHead } from '../publish/publisher.ts'
+import { isIntactNote } from '../publish/stored-notes.ts'
 import type { RaftState } from '../consensus/raft-state.ts'
 
 /** The stores on the disk of a replica. */
@@ -38,6 +41,8 @@ export interface MemberStores {
   readonly state: StateStore
   readonly snapshots: SnapshotStore
   readonly trail: {
+    /** Its folder was gone when the node started, and no backup is named from which the leaves could come. */
+    readonly isLost?: boolean
     open(treeSize: number): Promise<TrailStore>
     /** Replaces the closed trail by one that begins with this snapshot. */
     install(manifest: SnapshotManifest, pairs: AsyncIterable<SnapshotPair>): Promise<void>
@@ -154,6 +159,11 @@ export async function openStores(stores: MemberStores, source: LedgerSource): Pr
     created === undefined
       ? await openTrail({ ...stores, state }, contents, ledger, source)
       : { state, ledger, created, trail: await stores.trail.open(0) }
+  const note = opened.trail.checkpoint()
+  if (note !== undefined && !isIntactNote(note, opened.ledger)) {
+    source.logger.warn({}, 'the checkpoint in the trail is damaged: the replicas sign another')
+    await opened.trail.unpublish()
+  }
   return { ...opened, contents, isCertain }
 }
 
@@ -195,9 +205,9 @@ async function stateOf(
 }
 
 /**
- * Opens the trail that belongs to `ledger`. Its files may be missing or truncated, by damage or by a crash during an
+ * Opens the trail that belongs to `ledger`. Its newest files may be missing or wrong, by damage or by a crash during an
  * installation. State and trail are then recreated from the newest snapshot in the log, or else from the genesis. The
- * log is applied from there, and peers send the earlier leaves.
+ * log is applied from there. The earlier leaves come from this disk, or from peers.
  * @throws as `stores.trail.open`; `ERR_TRAIL_SHORT` if the log reaches back to neither.
  */
 async function openTrail(
@@ -208,10 +218,10 @@ async function openTrail(
 ): Promise<OpenedState & Pick<OpenedStores, 'trail'>> {
   const { state, snapshots, trail } = stores
   try {
-    return { state, ledger, trail: await trail.open(ledger.treeSize), created: undefined }
+    return { state, ledger, trail: await openEnd(trail, ledger), created: undefined }
   } catch (error) {
     const { appliedIndex } = ledger
-    if (errorCode(error) !== 'ERR_TRAIL_SHORT') throw error
+    if (!(error instanceof TrailShortError) && !isDamagedMarker(error)) throw error
     // After a restore a log does not continue from the genesis.
     const fromGenesis = baseIndex === 0 && ledger.generation === 0
     // No other replica has the leaves before a snapshot.
@@ -229,6 +239,10 @@ async function openTrail(
       const remedy = 'replace this replica by one with new keys (`cipherlog cluster replace`)'
       throw new TrailShortError('The trail', ledger.treeSize, reason, remedy)
     }
+    if (isAlone && trail.isLost === true && snapshot !== undefined && trailFromOf(snapshot.manifest.treeSize) > 0) {
+      const remedy = 'put its folder back, or name a backup in `storage.seed` and start this node again'
+      throw new TrailShortError('The trail', ledger.treeSize, 'is gone, and no other replica has its leaves', remedy)
+    }
     logger.warn({ err: error, from: snapshot?.manifest.index ?? 0 }, 'the trail is damaged: it is being rebuilt')
     if (snapshot === undefined) {
       const replacement = await state.prepareReplacement(noPairs())
@@ -241,6 +255,26 @@ async function openTrail(
     return { ...restored, trail: await trail.open(restored.ledger.treeSize), created: undefined }
   }
 }
+
+/** Opens the trail, and verifies its newest tiles, on which all others rest. @throws `ERR_TRAIL_SHORT` if they are damaged. */
+async function openEnd(files: MemberStores['trail'], ledger: Ledger): Promise<TrailStore> {
+  const { treeSize } = ledger
+  // Opening would create the folder, and so get in the way of an operator who puts it back.
+  if (files.isLost === true) throw new TrailShortError('The trail', treeSize, 'is gone')
+  const trail = await files.open(treeSize)
+  try {
+    const root = await rootFromTiles(treeSize, (level, index, width) => trail.readTile(level, index, width))
+    if (equalBytes(root, ledger.newestBatch(await trail.readEntry(treeSize - 1)).rootHash)) return trail
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+  }
+  await trail.close()
+  throw new TrailShortError('The trail', treeSize, 'has damaged tiles at its end')
+}
+
+/** A snapshot writes this file again. */
+const isDamagedMarker = (error: unknown): boolean =>
+  errorCode(error) === 'ERR_TRAIL_DAMAGED' && (error as CipherlogError).details['path'] === 'trail-from'
 
 /**
  * The newest snapshot with which a trail can begin. Damaged snapshots are removed.

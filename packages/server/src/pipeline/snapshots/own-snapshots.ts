@@ -9,7 +9,6 @@
 import {
   Batched,
   batchesOf,
-  CipherlogError,
   concatenated,
   encode,
   errorCode,
@@ -122,6 +121,8 @@ export class OwnSnapshots {
   #isOutdated = false
   /** Set while the newest snapshot that fell due did not fit. */
   #postponed: { readonly until: number; readonly waitMs: number; readonly freeBytes: number } | undefined
+  /** Set if damaged leaves spoilt the newest snapshot. A lagging peer needs one of a majority, so it is repeated. */
+  #failed: { readonly until: number; readonly waitMs: number } | undefined
   #stopped = false
   /** Callers that wait for the end of the current write. */
   #waiting = 0
@@ -136,7 +137,10 @@ export class OwnSnapshots {
       write: (due) => this.#write(due),
       leaveOut: ({ taken }) => release(taken.pairs),
       onError: (error) => {
-        if (!this.#stopped && errorCode(error) !== 'ERR_UNAVAILABLE') onFatal(error)
+        if (this.#stopped) return
+        if (errorCode(error) !== 'ERR_UNAVAILABLE') return onFatal(error)
+        const waitMs = Math.min(postponedMsMax, 2 * (this.#failed?.waitMs ?? requestMs / 2))
+        this.#failed = { until: options.clock.monotonic() + waitMs, waitMs }
       },
     })
   }
@@ -146,9 +150,11 @@ export class OwnSnapshots {
     this.#server.receive(from, request)
   }
 
-  /** Asks again for a snapshot that did not fit, or that must be renewed. */
+  /** Asks again for a snapshot that did not fit, has failed, or must be renewed. */
   tick(): void {
-    if (this.#postponed !== undefined || this.#isOutdated) this.request(true).catch(this.#options.onFatal)
+    const isFailedDue = this.#failed !== undefined && this.#options.clock.monotonic() >= this.#failed.until
+    if (this.#postponed !== undefined || this.#isOutdated || isFailedDue)
+      this.request(true).catch(this.#options.onFatal)
   }
 
   /** Takes a snapshot soon, because the newest one holds bodies that were dropped from the trail. */
@@ -229,8 +235,8 @@ export class OwnSnapshots {
       const files = await Promise.all([bundlePath(tile), bodyPath(tile)].map((path) => trail.file(path)))
       return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
     } catch (error) {
-      // The snapshot of a peer is replacing the trail and the log. So none is wanted now.
-      if (errorCode(error) === 'ERR_STORAGE_CLOSED') return Infinity
+      // The snapshot of a peer is replacing the trail and the log, or a repair comes first. So none is wanted now.
+      if (['ERR_STORAGE_CLOSED', 'ERR_UNAVAILABLE'].includes(errorCode(error) ?? '')) return Infinity
       throw error
     }
   }
@@ -294,6 +300,7 @@ export class OwnSnapshots {
     const { digest, manifest } = written
     if (expired.count === 0) this.#indexWithoutExpired = head.index
     await this.#check(manifest, digest)
+    this.#failed = undefined
     const durationMs = clock.monotonic() - start
     this.#restsUntil = clock.monotonic() + restFactor * durationMs
     logger.info({ index: head.index, digest: toHex(digest), bytes: manifest.bytes, durationMs }, 'a snapshot was taken')
@@ -340,9 +347,7 @@ export class OwnSnapshots {
     } catch (cause) {
       if (!(cause instanceof VerificationError)) throw cause
       await snapshots.remove(digest)
-      throw new CipherlogError('ERR_TRAIL_DAMAGED', 'The trail is damaged; remove its folder and start again.', {
-        cause,
-      })
+      throw this.#options.applied().trail.damaged(manifest.treeSize - 1, cause)
     }
   }
 

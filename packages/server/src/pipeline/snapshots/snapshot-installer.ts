@@ -125,7 +125,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
     if (this.#prepared !== undefined && !equalBytes(this.#prepared.snapshot.digest, digest)) {
       await this.#forgetPrepared()
     }
-    const { state, trail, ledger } = applied()
+    const { state, trail } = applied()
     if (this.#prepared === undefined) {
       let holeBytes = 0
       await readTrailEdge(manifest, stores.snapshots.pairs(digest), ({ body }) => {
@@ -151,7 +151,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
     const since = voters.filter((peer) => peer !== members.selfId && connected(peer))
     return learnTransitions({
       ledger: this.#prepared.ledger,
-      known: await resumedWith(trail, ledger.origin, stores.joinNotes.read()),
+      known: await resumedWith(trail, this.#prepared.ledger, stores.joinNotes.read()),
       joinNotes: stores.joinNotes,
       sources: [...new Set([...members.connected(), ...since])].map((peer) => ({ peer, trail: trailOf(peer) })),
       logger,

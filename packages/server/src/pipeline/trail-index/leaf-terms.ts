@@ -1,14 +1,14 @@
 /**
  * The input of the trail index: the names of spans, and the terms of leaves.
  *
- * Invariant: terms come from a bundle that has the digest in its leaf record, and the record has its hash in the tree. So a
+ * Invariant: terms come from a bundle that has the digest in its leaf record, and the trail has verified that record. So a
  * damaged trail gives an error, and never a table that lacks a command.
  */
 import { BoundedCache, decode, equalBytes, toHex } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { leafRecord, type CommandHead } from '@cipherlog/format'
-import { bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
-import { bundleOfLeaf, packTableBytes, readSlot, TrailDamagedError, type TrailReader } from '@cipherlog/storage'
+import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { bundleOfLeaf, packTableBytes, readSlot, type TrailReader } from '@cipherlog/storage'
 import { isBundle, numberOf, readLeaf } from '../read/trail-leaves.ts'
 import { fanOut, leavesAt, type Span } from './span.ts'
 import { termsOf, termsVersion } from './terms.ts'
@@ -61,7 +61,7 @@ export class LeafTerms {
     return (
       this.#terms.get(name) ??
       shared(this.#readingTerms, name, async () => {
-        const record = verified(leaf, await trail.readEntry(leaf), await this.#hashes(trail, 0, leaf, 1))
+        const record = await trail.readEntry(leaf)
         return this.#keep(name, this.#known(record) ?? termsOf(await readHeads(trail, leaf)))
       })
     )
@@ -69,16 +69,11 @@ export class LeafTerms {
 
   /** The terms of each leaf of a span of level 1. */
   async ofSpan({ trail, first }: Span, pace: Pace): Promise<Uint32Array[]> {
-    const hashes = await this.#hashes(trail, 0, first, fanOut)
     const archived = trail.isArchived(first) ? await readArchived(trail, first) : []
     const terms: Uint32Array[] = []
     for (let child = 0; child < fanOut; child++) {
       const leaf = first + child
-      const entry = verified(
-        leaf,
-        await trail.readEntry(leaf),
-        hashes.subarray(child * hashBytes, (child + 1) * hashBytes),
-      )
+      const entry = await trail.readEntry(leaf)
       const signed = archived[child]
       const read = async () =>
         signed !== undefined && equalBytes(sha256(signed), decode(leafRecord, entry).digest)
@@ -112,11 +107,6 @@ export class LeafTerms {
   }
 }
 
-function verified(leaf: number, record: Uint8Array, hash: Uint8Array): Uint8Array {
-  if (equalBytes(leafHash(record), hash)) return record
-  throw new TrailDamagedError(`leaf ${leaf}`, 'does not have its hash in the tree')
-}
-
 async function readHeads(trail: TrailReader, leaf: number): Promise<readonly CommandHead[]> {
   return (await readLeaf(trail, leaf)).bundle!.heads
 }
@@ -125,17 +115,11 @@ async function readHeads(trail: TrailReader, leaf: number): Promise<readonly Com
 async function readArchived(trail: TrailReader, first: number): Promise<Uint8Array[]> {
   const file = await trail.file(bundlePath(Math.floor(first / tileWidthMax)))
   if (file === undefined || file.size < packTableBytes) return []
-  try {
-    const table = await file.read(0, packTableBytes)
-    const slots = Array.from({ length: fanOut }, (_, child) => readSlot(table, (first % tileWidthMax) + child))
-    const start = slots.find(({ length }) => length > 0)?.offset ?? file.size
-    const total = slots.reduce((sum, { length }) => sum + length, 0)
-    if (total === 0 || total > Math.min(archivedBytesMax, file.size - start)) return []
-    const bytes = await file.read(start, total)
-    return slots.map(({ offset, length }) => bytes.subarray(offset - start, offset - start + length))
-  } catch (error) {
-    // This error would stop the replica. The reads of single leaves blame the archive instead.
-    if (error instanceof TrailDamagedError) return []
-    throw error
-  }
+  const table = await file.read(0, packTableBytes)
+  const slots = Array.from({ length: fanOut }, (_, child) => readSlot(table, (first % tileWidthMax) + child))
+  const start = slots.find(({ length }) => length > 0)?.offset ?? file.size
+  const total = slots.reduce((sum, { length }) => sum + length, 0)
+  if (total === 0 || total > Math.min(archivedBytesMax, file.size - start)) return []
+  const bytes = await file.read(start, total)
+  return slots.map(({ offset, length }) => bytes.subarray(offset - start, offset - start + length))
 }

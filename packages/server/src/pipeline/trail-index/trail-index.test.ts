@@ -102,9 +102,10 @@ test('a trail that begins at a snapshot is indexed from there, and the rest afte
 })
 
 test.each([
-  ['a namespace', 'tile/bundle/000', (bytes: Buffer) => bytes.indexOf('flags'), 'ERR_DECODE_BODY'],
-  ['the kind of a leaf', 'tile/entries/000', () => 4, 'ERR_TRAIL_DAMAGED'],
-])('damage in %s fails the build and the search, instead of hiding the leaf', async (_what, path, offsetIn, code) => {
+  ['a namespace', 'tile/bundle/000', (bytes: Buffer) => bytes.indexOf('flags')],
+  ['the kind of a leaf', 'tile/entries/000', () => 4],
+])('damage in %s fails the build and the search, instead of hiding the leaf', async (_what, path, offsetIn) => {
+  const code = 'ERR_UNAVAILABLE'
   const disk = createMemoryDisk()
   const trail = await fill(await openMemoryTrail(0, disk), flagsAt(300, [0]))
   const bytes = Buffer.from((await disk.readFile(path))!)
@@ -130,5 +131,8 @@ test('archived packs are indexed, so a search without matches in them does not n
   expect(await find(records.openIndex(), trail, old)).toEqual([100])
   await rename(archive, join(folder, 'away'))
   expect(await find(records.openIndex(), trail, flags)).toEqual([2000])
-  await expect(find(records.openIndex(), trail, old)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  // A new trail has no tile in memory.
+  const again = await openFileTrail(join(folder, 'trail'), trail.size)
+  onTestFinished(() => again.close())
+  await expect(find(records.openIndex(), again, old)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
 }, 60_000)

@@ -4,7 +4,7 @@
  *
  * Every step follows from the group's state alone, because the client and the previous leader may both be gone.
  */
-import { DecodeError, errorCode, type Logger, type TimedClock } from '@cipherlog/core'
+import { DecodeError, type Logger, type TimedClock } from '@cipherlog/core'
 import type { DecisionsLeaf } from '@cipherlog/format/decisions'
 import { transactionMsMax } from '@cipherlog/format/transaction'
 import { decisionsProposal, isTooLate, type Ledger, type Lock, type Proposal } from '@cipherlog/machine'
@@ -50,9 +50,8 @@ export class Unlocker {
     this.#isWorking = true
     void this.#work()
       .catch((error: unknown) => {
-        // This node's copy of the root log is damaged. Another leader must end the locks.
-        if (error instanceof DecodeError || errorCode(error) === 'ERR_TRAIL_DAMAGED') return onFatal(error)
-        // The root log may not be published here yet, or this replica may have lost its leadership.
+        if (error instanceof DecodeError) return onFatal(error)
+        // The root log may not be published here yet or wait for a repair, or this replica may have lost its leadership.
         logger.debug({ err: error }, 'the group could not end its locks')
         this.#retryAt = clock.monotonic() + retryMs
       })

@@ -9,7 +9,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse, StatusResponse } from '@cipherlog/api'
 import { CipherlogError, errorCode, pollUntil, systemClock } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
-import { connectCluster, parseAddress, type ClusterClient, type ClusterClientOptions } from '@cipherlog/server'
+import {
+  connectCluster,
+  parseAddress,
+  type ClusterClient,
+  type ClusterClientOptions,
+  type TrailHealth,
+} from '@cipherlog/server'
 
 /** Time to wait for a leader: longer than an election. */
 const leaderMsMax = 30_000
@@ -29,6 +35,8 @@ export interface ClusterStatus {
   readonly damagedEntries: number
   readonly inDoubt: boolean
   readonly trailFrom: number
+  /** Undefined if the replica's version does not report it. */
+  readonly trails?: TrailHealth | undefined
   readonly treeSize: number
   readonly publishedSize: number
   readonly rulesVersion: number
@@ -290,6 +298,15 @@ function statusOf(status: StatusResponse): ClusterStatus {
     damagedEntries: Number(status.damagedEntries),
     inDoubt: status.inDoubt,
     trailFrom: Number(status.trailFrom),
+    trails: status.trails && {
+      leaves: Number(status.trails.leaves),
+      missingLeaves: Number(status.trails.missingLeaves),
+      scrubbedLeaves: Number(status.trails.scrubbedLeaves),
+      scrubbedAt: optional(status.trails.scrubbedAt),
+      scrubbedBytes: Number(status.trails.scrubbedBytes),
+      repairedFiles: Number(status.trails.repairedFiles),
+      damagedTiles: Number(status.trails.damagedTiles),
+    },
     treeSize: Number(status.treeSize),
     publishedSize: Number(status.publishedSize),
     rulesVersion: status.rulesVersion,

@@ -1,0 +1,135 @@
+/**
+ * Repairs the tiles of a node's trails in which a read or the scrubber has met damage, one at a time. A tile for which nobody has
+ * an intact copy is tried again for as long as it is damaged.
+ */
+import { errorCode, type Clock, type Logger } from '@cipherlog/core'
+import type { ErasedCommands, TrailCopies, TrailStore } from '@cipherlog/storage'
+
+/** More damaged tiles are forgotten, and found again by the next reader or pass. */
+export const damagedTilesMax = 1000
+const [retryMsMin, retryMsMax] = [1_000, 30_000]
+/** The pause after a failed attempt is at least this many times its duration, because a pack can have gigabytes. */
+const pausePerWork = 4
+
+/** A trail on this node: of a replica, of an ended group, or of a generation before a restore. */
+export interface LocalTrail {
+  readonly origin: string
+  readonly store: TrailStore
+  /** Zeros in other bodies are damage. */
+  readonly erased: ErasedCommands
+  readonly copies: (tile: number) => TrailCopies
+}
+
+export interface DamagedTile {
+  readonly origin: string
+  readonly tile: number
+  /** The file in which the damage was met. */
+  readonly path: string
+}
+
+interface Known extends DamagedTile {
+  failures: number
+  dueAt: number
+}
+
+export interface TrailRepairsOptions {
+  readonly clock: Pick<Clock, 'monotonic'>
+  readonly logger: Logger
+  /** Called when files of a tile were damaged, and have been replaced. */
+  readonly onRepaired: (trail: LocalTrail, tile: number, files: number) => void
+  readonly onFatal: (error: unknown) => void
+}
+
+export class TrailRepairs {
+  readonly #options: TrailRepairsOptions
+  readonly #known = new Map<string, Known>()
+  #working: Promise<void> | undefined
+  #stopped = false
+
+  /** @param earlier - the damage that an earlier run has left. */
+  constructor(options: TrailRepairsOptions, earlier: readonly DamagedTile[]) {
+    this.#options = options
+    for (const damaged of earlier) this.#add(damaged)
+  }
+
+  /** The tiles that are not repaired yet. */
+  get pending(): readonly DamagedTile[] {
+    return [...this.#known.values()]
+  }
+
+  /** Those of them for which a repair has failed. */
+  get failed(): readonly DamagedTile[] {
+    return [...this.#known.values()].filter(({ failures }) => failures > 0)
+  }
+
+  get isWorking(): boolean {
+    return this.#working !== undefined
+  }
+
+  #add({ origin, tile, path }: DamagedTile): void {
+    const name = `${origin} ${tile}`
+    if (this.#known.has(name) || this.#known.size >= damagedTilesMax) return
+    this.#known.set(name, { origin, tile, path, failures: 0, dueAt: -Infinity })
+  }
+
+  /** Collects new damage, and begins a repair that is due. @param trails - all trails that can be repaired now. */
+  look(trails: () => readonly LocalTrail[]): void {
+    if (this.#stopped) return
+    const byOrigin = new Map(trails().map((trail) => [trail.origin, trail]))
+    for (const trail of byOrigin.values()) this.#collect(trail)
+    if (this.#working !== undefined) return
+    const now = this.#options.clock.monotonic()
+    const due = [...this.#known.values()].filter(({ origin, dueAt }) => dueAt <= now && byOrigin.has(origin))
+    const [next] = due.sort((a, b) => a.failures - b.failures)
+    if (next === undefined) return
+    this.#working = this.#repair(byOrigin.get(next.origin)!, next).then(() => {
+      this.#working = undefined
+      this.look(trails)
+    })
+  }
+
+  #collect({ origin, store }: LocalTrail): void {
+    for (const [tile, path] of store.takeDamage()) this.#add({ origin, tile, path })
+  }
+
+  /** Makes a first attempt at a tile, if it is damaged, ahead of the others. */
+  async hurry(trail: LocalTrail, tile: number): Promise<void> {
+    this.#collect(trail)
+    const known = this.#known.get(`${trail.origin} ${tile}`)
+    if (known?.failures === 0 && !this.#stopped) await this.#repair(trail, known)
+  }
+
+  /** Forgets the damage of trails that this node no longer has. */
+  keepOnly(origins: ReadonlySet<string>): void {
+    for (const [name, { origin }] of this.#known) if (!origins.has(origin)) this.#known.delete(name)
+  }
+
+  async #repair(trail: LocalTrail, known: Known): Promise<void> {
+    const { clock, logger, onRepaired, onFatal } = this.#options
+    const { origin, tile } = known
+    const start = clock.monotonic()
+    const files: string[] = []
+    try {
+      await trail.store.repair(tile, trail.copies(tile), (path) => files.push(path))
+      this.#known.delete(`${origin} ${tile}`)
+    } catch (error) {
+      const code = errorCode(error)
+      const backoffMs = Math.min(retryMsMax, retryMsMin * 2 ** known.failures)
+      known.dueAt = clock.monotonic() + Math.max(backoffMs, pausePerWork * (clock.monotonic() - start))
+      if (this.#stopped || code === 'ERR_STORAGE_CLOSED') return
+      if (code !== 'ERR_TRAIL_BACKFILL' && code !== 'ERR_UNAVAILABLE') return onFatal(error)
+      if (known.failures++ === 0)
+        logger.warn({ err: error, origin }, 'a damaged file of a trail cannot be repaired yet')
+    } finally {
+      if (files.length > 0) {
+        logger.warn({ origin, files }, 'damaged files of a trail were repaired')
+        onRepaired(trail, tile, files.length)
+      }
+    }
+  }
+
+  /** Begins no further repair. Closing a trail waits for the one in progress. */
+  stop(): void {
+    this.#stopped = true
+  }
+}

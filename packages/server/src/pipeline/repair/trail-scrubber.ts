@@ -1,0 +1,186 @@
+/**
+ * Rereads all trails of a node at a bounded rate, so that damage is found while other nodes still have intact copies, and has it
+ * repaired. A marker keeps the position and the unrepaired damage across a restart, because one pass can take weeks.
+ */
+import { errorCode, type Clock } from '@cipherlog/core'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
+import type { TrailHealth } from '../../node-api.ts'
+import type { Marker } from '../marker.ts'
+import { TrailRepairs, type DamagedTile, type LocalTrail, type TrailRepairsOptions } from './trail-repairs.ts'
+
+/** The time between two checks for new damage. */
+const lookMs = 250
+// Pauses last as long as reading these bytes would: by default a minute after a start, and an hour between two passes.
+const [startBytes, pauseBytes] = [60 * 1024 * 1024, 3600 * 1024 * 1024]
+/** Small reads cost system calls rather than bytes. */
+const readBytesMin = 4096
+/** The position is stored this often. */
+const markMs = 60_000
+
+export interface ScrubPosition {
+  /** Trails are scrubbed in the order of their origins. Empty before the first of a pass. */
+  readonly origin: string
+  readonly tile: number
+  /** When the last pass ended, in milliseconds since the Unix epoch; 0: none has. It decides nothing. */
+  readonly passedAt: number
+  readonly damaged: DamagedTile[]
+}
+
+const firstPosition: ScrubPosition = { origin: '', tile: 0, passedAt: 0, damaged: [] }
+
+export interface TrailScrubberOptions extends TrailRepairsOptions {
+  /** Undefined while the node has not opened all its logs, or a ledger does not yet know what its trail has erased. */
+  readonly trails: () => readonly LocalTrail[] | undefined
+  /** 0 turns scrubbing off. Damage that reads meet is still repaired. */
+  readonly bytesPerSecond: number
+  readonly marker: Marker<ScrubPosition>
+  readonly clock: Pick<Clock, 'monotonic' | 'now'>
+}
+
+export class TrailScrubber {
+  readonly #options: TrailScrubberOptions
+  readonly #repairs: TrailRepairs
+  #position: Omit<ScrubPosition, 'damaged'>
+  #dueAt: number
+  #lookAt = -Infinity
+  #marked = { at: -Infinity, damaged: '' }
+  #marking: Promise<void> | undefined
+  #working: Promise<void> | undefined
+  /** Lets the read that waits for its turn continue. */
+  #resume: (() => void) | undefined
+  #counts = { scrubbedBytes: 0, repairedFiles: 0 }
+  #stopped = false
+
+  constructor(options: TrailScrubberOptions) {
+    this.#options = options
+    const { marker, clock, logger, onRepaired, onFatal } = options
+    const { damaged, ...position } = marker.read() ?? firstPosition
+    const counted: typeof onRepaired = (trail, tile, files) => {
+      this.#counts.repairedFiles += files
+      onRepaired(trail, tile, files)
+    }
+    this.#repairs = new TrailRepairs({ clock, logger, onRepaired: counted, onFatal }, damaged)
+    this.#position = position
+    this.#marked = { at: clock.monotonic(), damaged: namesOf(damaged) }
+    this.#dueAt = clock.monotonic() + this.#msOf(startBytes)
+  }
+
+  /** The damaged tiles that no source could supply. */
+  get unrepaired(): readonly DamagedTile[] {
+    return this.#repairs.failed
+  }
+
+  get health(): Omit<TrailHealth, 'missingLeaves'> {
+    const { origin, tile, passedAt } = this.#position
+    let [leaves, scrubbedLeaves] = [0, 0]
+    for (const trail of this.#options.trails() ?? []) {
+      const { size } = trail.store
+      leaves += size
+      scrubbedLeaves += trail.origin < origin ? size : trail.origin === origin ? Math.min(size, tile * tileWidthMax) : 0
+    }
+    const damagedTiles = this.#repairs.pending.length
+    return { ...this.#counts, leaves, scrubbedLeaves, scrubbedAt: passedAt || undefined, damagedTiles }
+  }
+
+  /** Verifies a tile at full speed, and tries to repair it. A backup needs that, because it takes whole files from one replica. */
+  async mend(origin: string, tile: number): Promise<void> {
+    const trail = this.#options.trails()?.find((each) => each.origin === origin)
+    if (trail === undefined) return
+    await trail.store.scrub(tile, { erased: trail.erased, beforeRead: () => {} })
+    await this.#repairs.hurry(trail, tile)
+  }
+
+  tick(): void {
+    const { trails, clock, bytesPerSecond, onFatal } = this.#options
+    const now = clock.monotonic()
+    if (this.#stopped) return
+    if (now >= this.#lookAt) {
+      this.#lookAt = now + lookMs
+      this.#repairs.look(() => trails() ?? [])
+      this.#mark(now)
+    }
+    // A repair reads the disk too, and comes first.
+    if (bytesPerSecond === 0 || now < this.#dueAt || this.#repairs.isWorking) return
+    this.#resume?.()
+    this.#working ??= this.#scrub()
+      .catch((error: unknown) => {
+        // A snapshot has replaced the trail, or its group has left. The position stays.
+        if (!this.#stopped && errorCode(error) !== 'ERR_STORAGE_CLOSED') onFatal(error)
+      })
+      .finally(() => (this.#working = undefined))
+  }
+
+  /** Continues to the end of the pass, or until the trails cannot be judged. */
+  async #scrub(): Promise<void> {
+    const { trails, clock, logger } = this.#options
+    for (let all = trails(); all !== undefined && !this.#stopped; all = trails()) {
+      const { origin, tile, passedAt } = this.#position
+      const isLeft = (each: LocalTrail): boolean =>
+        each.origin > origin || (each.origin === origin && tile * tileWidthMax <= each.store.size)
+      const [trail] = all.filter(isLeft).sort((a, b) => (a.origin < b.origin ? -1 : 1))
+      if (trail === undefined) {
+        // A finished pass must not be reported before the damage that it has found.
+        this.#repairs.look(() => trails() ?? [])
+        this.#repairs.keepOnly(new Set(all.map((each) => each.origin)))
+        this.#position = { origin: '', tile: 0, passedAt: Math.max(0, Math.floor(clock.now())) }
+        this.#dueAt = clock.monotonic() + this.#msOf(pauseBytes)
+        logger.debug({}, 'all trails were scrubbed')
+        return
+      }
+      const next = trail.origin === origin ? tile : 0
+      await trail.store.scrub(next, { erased: trail.erased, beforeRead: (bytes) => this.#turn(bytes) })
+      this.#position = { origin: trail.origin, tile: next + 1, passedAt }
+      // Tiles in an archive are skipped without a read, and must not hold up the event loop.
+      await this.#turn(0)
+    }
+  }
+
+  /** Waits until the bytes before this read have had their time. A tick can be late, so up to a second is made up for. */
+  #turn(bytes: number): void | Promise<void> {
+    const now = this.#options.clock.monotonic()
+    const isDue = this.#stopped || this.#dueAt <= now
+    this.#dueAt = Math.max(this.#dueAt, now - 1000) + this.#msOf(Math.max(bytes, readBytesMin))
+    this.#counts.scrubbedBytes += bytes
+    if (isDue) return undefined
+    return new Promise((resolve) => (this.#resume = resolve))
+  }
+
+  #msOf(bytes: number): number {
+    return (1000 * bytes) / Math.max(1, this.#options.bytesPerSecond)
+  }
+
+  /** Stores new unrepaired damage at once, and the position from time to time. */
+  #mark(now: number, isLast = false): void {
+    const { marker, logger } = this.#options
+    const damaged = this.#repairs.pending.map(({ origin, tile, path }) => ({ origin, tile, path }))
+    const stored = marker.read() ?? firstPosition
+    const hasMoved = (['origin', 'tile', 'passedAt'] as const).some((field) => stored[field] !== this.#position[field])
+    const isDue = namesOf(damaged) !== this.#marked.damaged || (hasMoved && (isLast || now >= this.#marked.at + markMs))
+    if (!isDue || this.#marking !== undefined) return
+    this.#marked = { at: now, damaged: namesOf(damaged) }
+    this.#marking = marker
+      .write({ ...this.#position, damaged })
+      // Losing the marker only repeats work, so a full disk must not stop the node here.
+      .catch((error: unknown) => logger.warn({ err: error }, 'the position of the trail scrubber could not be stored'))
+      .finally(() => (this.#marking = undefined))
+  }
+
+  /** Begins no further work. */
+  halt(): void {
+    this.#stopped = true
+    this.#repairs.stop()
+    this.#resume?.()
+  }
+
+  /** Resolves when the position is stored. A read in progress ends when its trail is closed. */
+  async stop(): Promise<void> {
+    const wasHalted = this.#stopped
+    this.halt()
+    await this.#marking
+    if (!wasHalted) this.#mark(this.#options.clock.monotonic(), true)
+    await this.#marking
+  }
+}
+
+const namesOf = (damaged: readonly DamagedTile[]): string =>
+  damaged.map(({ origin, tile }) => `${origin} ${tile}`).join()
