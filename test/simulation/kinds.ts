@@ -136,6 +136,26 @@ export const manyLogsKinds: readonly string[] = [
   'client revoked',
 ]
 
+/** The kinds that must occur in a set of seeds with wear. */
+export const wearKinds: readonly string[] = [
+  ...['body', 'bundle', 'entries', 'hashes', 'end'].map((file) => `rot (${file})`),
+  ...['bit', 'sector', 'cut', 'file'].map((damage) => `rot by ${damage}`),
+  'rot in an ended log',
+  'rot in an erased body',
+  'trail file repaired',
+  'restarted during a backfill',
+  'snapshot installed',
+  'write refused by a full disk',
+  'removal accepted by a full disk',
+  'clocks of all jumped',
+  'one clock jumped',
+  'value read from one replica',
+  'erased body found gone',
+  'group split',
+  'power lost',
+  'trail audited',
+]
+
 /** Kinds that `counts` lacks. */
 export function missingKinds(counts: Readonly<Record<string, number>>, wanted = kinds): string[] {
   return wanted.filter((kind) => !((counts[kind] ?? 0) > 0))

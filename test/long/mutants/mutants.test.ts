@@ -15,6 +15,7 @@ const scripts = {
   core: ['core.ts'],
   system: ['run.ts'],
   'many logs': ['run.ts', '--many-logs'],
+  wear: ['run.ts', '--wear'],
   placement: ['placement.ts'],
 }
 

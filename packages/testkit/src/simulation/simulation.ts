@@ -33,6 +33,8 @@ import { olderSoftware, presentSoftware, type Software } from './world/software.
 import { Tellers, type Mishap } from './actors/tellers.ts'
 import type { AppliedWrite } from './checkers/transaction-history.ts'
 import { Upgrade } from './actors/upgrade.ts'
+import { Wear } from './actors/wear.ts'
+import { awaitHealing } from './checkers/healing-check.ts'
 import { WireCheck } from './checkers/wire-check.ts'
 import { canaryText, SimulatedClient, type WorkloadWorld, type OperatorWorld } from './actors/workload.ts'
 
@@ -66,6 +68,8 @@ export interface SimulationOptions {
   readonly manyLogs?: boolean
   /** The faults last longer, so that they hit more work. */
   readonly long?: boolean
+  /** The cluster gets a long history, and then wears: see actors/wear.ts. The seed decides whether it gets many logs. */
+  readonly wear?: boolean
 }
 
 /** Longer than every time limit after which a replica or client forgets something. */
@@ -86,18 +90,27 @@ const lastMishaps: readonly (Mishap | undefined)[] = [
 /** How much longer the faults last in long runs. */
 const longer = 4
 
+/** Each snapshot has up to 256 leaves, which a long history always fills. */
+const wearSnapshotLeaves = 60
+
 /** Runs one seed. */
 export async function runSimulation(
   seed: number,
-  { manyLogs = false, long = false }: SimulationOptions = {},
+  { wear = false, manyLogs = wear && seed % 3 === 0, long = false }: SimulationOptions = {},
 ): Promise<SimulationResult> {
   const prng = new Prng(seed)
-  const size = drawSize(prng, manyLogs)
+  const size = Math.min(drawSize(prng, manyLogs), wear ? 5 : Infinity)
   // Some clusters begin with rules 1 and with the software of that time.
-  const software = prng.chance(0.25) && !manyLogs ? await olderSoftware() : presentSoftware
-  const blueprint = await blueprintOf(size, software.rulesVersionMax, manyLogs)
+  const software = prng.chance(0.25) && !manyLogs && !wear ? await olderSoftware() : presentSoftware
+  const blueprint = await blueprintOf(
+    size,
+    software.rulesVersionMax,
+    manyLogs,
+    wear ? wearSnapshotLeaves : undefined,
+    wear,
+  )
   const scheduler = new Scheduler()
-  const world = new SimulationWorld({ seed, prng, manyLogs, long }, scheduler, blueprint, software)
+  const world = new SimulationWorld({ seed, prng, manyLogs, long, wear }, scheduler, blueprint, software)
   const onUnhandled = (error: unknown): void => world.fail(error)
   process.on('unhandledRejection', onUnhandled)
   let failure: SimulationResult['failure']
@@ -145,11 +158,12 @@ class SimulationWorld {
   readonly #stormMs: number
   /** Only in a cluster that gets many logs. */
   readonly #tellers: Tellers | undefined
+  readonly #wear: Wear | undefined
   /** Whether the clients are working. */
   #busy = false
 
   constructor(
-    { seed, prng, manyLogs, long }: Required<SimulationOptions> & { readonly seed: number; readonly prng: Prng },
+    { seed, prng, manyLogs, long, wear }: Required<SimulationOptions> & { readonly seed: number; readonly prng: Prng },
     scheduler: Scheduler,
     blueprint: Blueprint,
     software: Software,
@@ -160,7 +174,7 @@ class SimulationWorld {
     this.#scheduler = scheduler
     this.#blueprint = blueprint
     scheduler.record(`seed ${seed}\n`)
-    this.#expectations = new Expectations(scheduler, manyLogs ? pollMs : 0)
+    this.#expectations = new Expectations(scheduler, manyLogs || wear ? pollMs : 0)
     const fail = (error: unknown): void => this.fail(error)
     const { counts } = this
     const wire = new WireCheck([textCanary('a planted name or value', canaryText)])
@@ -187,7 +201,8 @@ class SimulationWorld {
         leaseMs: prng.chance(0.5) ? 0 : tickMs * 6,
         // Chosen by the seed's number, so that all random numbers of a seed stay the same.
         quiesceTicks: seed % 4 === 0 ? 5 : 0,
-        hasPageCache: manyLogs,
+        hasPageCache: manyLogs || wear,
+        wear,
       },
       software,
       prng,
@@ -232,7 +247,9 @@ class SimulationWorld {
     // The operator may revoke the identity of the last writer. The last identity belongs to no writer.
     const spawn = (name: string, mayBeRevoked = false): SimulatedClient =>
       Object.assign(this.#client(name, (mayBeRevoked ? clientCount : blueprint.clients.length) - 1), { mayBeRevoked })
-    this.#tellers = manyLogs ? new Tellers({ ...this.#workload, fleet: this.#fleet }, this.#fork(), spawn) : undefined
+    this.#tellers =
+      manyLogs && !wear ? new Tellers({ ...this.#workload, fleet: this.#fleet }, this.#fork(), spawn) : undefined
+    this.#wear = wear ? new Wear(this.#operatorWorld(), this.#expectations, (name) => this.#client(name, 0)) : undefined
   }
 
   #fork(): Prng {
@@ -254,6 +271,7 @@ class SimulationWorld {
   async run(): Promise<void> {
     for (const replica of this.#fleet.replicas) replica.start()
     await this.#setUp()
+    if (this.#wear !== undefined) return this.#runWear(this.#wear)
 
     const writers = [...this.#clients]
     const { manyLogs } = this.#workload
@@ -287,7 +305,36 @@ class SimulationWorld {
     if (this.#tellers !== undefined) await this.#endLocks(this.#tellers)
     this.#expectations.observe = undefined
     await this.#settle()
+    await awaitHealing(
+      this.#fleet,
+      this.#expectations,
+      this.#fleet.living.filter(({ damaged }) => damaged),
+    )
     await this.#finale()
+  }
+
+  /** Trails rot on every node, during the usual faults and the faults of wear. No disk loses its log, so each leaf keeps a copy. */
+  async #runWear(wear: Wear): Promise<void> {
+    const writers = [...this.#clients]
+    await wear.age()
+    const groups = this.#workload.manyLogs ? await this.#prepareGroups() : undefined
+    this.#faults.sparesDisks = true
+    this.#busy = true
+    for (const client of writers) client.start((each) => each.write())
+    groups?.start()
+    wear.rot.begin()
+    this.#faults.begin()
+    await this.#expectations.until(() => false, this.#scheduler.now + this.#stormMs / 2)
+    this.#faults.calm()
+    for (const replica of this.#fleet.replicas) replica.clockErrorMs = 0
+    this.#busy = false
+    await this.#clientsFinish()
+    await wear.strike()
+    this.#expectations.calm = true
+    await this.#settle()
+    await awaitHealing(this.#fleet, this.#expectations, this.#fleet.living)
+    await wear.check()
+    await auditDisk(this.prng.pick(this.#fleet.living), this.#fleet, this.#workload)
   }
 
   #clientsFinish(): Promise<void> {

@@ -370,6 +370,16 @@ export class FaultInjector {
     })
   }
 
+  #loseFolders(replica: SimulatedReplica): void {
+    const { counts, onDamaged } = this.#world
+    onDamaged(replica)
+    counts.add('trail removed')
+    replica.disk.removeTrail()
+    if (!this.#laterPrng.chance(0.5)) return
+    counts.add('state removed')
+    replica.disk.removeState()
+  }
+
   #crash(replica: SimulatedReplica, how: 'kill' | 'power'): void {
     const { counts, onDamaged } = this.#world
     counts.add(how === 'kill' ? 'process killed' : 'power lost')
@@ -387,6 +397,7 @@ export class FaultInjector {
         counts.add('last records lost in a power loss')
         onDamaged(replica)
       }
+      if (damages && this.#laterPrng.chance(0.2)) this.#loseFolders(replica)
     }
     replica.startAfter(this.#prng.float() * this.#profile.downMsMax)
   }

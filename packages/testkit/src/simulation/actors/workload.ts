@@ -150,7 +150,7 @@ export class SimulatedClient {
   }
 
   /** One attempt at a handle of its own. */
-  connect(own: Partial<Pick<ConnectOptions, 'endpoints' | 'identity' | 'dial'>> = {}): Promise<Cipherlog> {
+  connect(own: Partial<Pick<ConnectOptions, 'endpoints' | 'identity' | 'dial' | 'memory'>> = {}): Promise<Cipherlog> {
     const { blueprint, keyring } = this.#world
     return Cipherlog.connect({
       endpoints: blueprint.names.map((name) => `https://${name}.simulation:7001`),

@@ -38,12 +38,8 @@ export async function auditDisk(
     verifier: oracleVerifier,
     ...(groups.length === 0
       ? {}
-      : { groups: await Promise.all(groups.map(async ({ trail }) => trailFiles(await filesOf(trail)))) }),
+      : { groups: await Promise.all(groups.map(async (trail) => trailFiles(await filesOf(trail)))) }),
   })
-  if (!report.valid && [replica, ...groups].some(({ damaged }) => damaged)) {
-    counts.add('damage found by an audit')
-    return
-  }
   invariant(report.valid && report.complete, 'The audit of a trail found a problem.', {
     replica: name,
     problems: report.problems.slice(0, 3),
@@ -58,7 +54,7 @@ export async function auditDisk(
 function groupsBeside(
   replica: SimulatedReplica,
   fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
-): { readonly damaged: boolean; readonly trail: MemoryDisk }[] {
+): MemoryDisk[] {
   return fleet.directory.entries.slice(1).map((entry) => {
     const trailOf = ({ disk }: SimulatedReplica) => disk.groups.get(toHex(entry.group))?.stores.trail
     const has = (each: SimulatedReplica): boolean => trailOf(each)?.paths().includes('checkpoint') === true
@@ -66,7 +62,7 @@ function groupsBeside(
     // The trail of a group that has ended may be only with the members of its successors.
     const members = own.length > 0 || entry.successors === undefined ? own : fleet.living.filter(has)
     const holder = members.includes(replica) ? replica : (members.find(({ damaged }) => !damaged) ?? members[0]!)
-    return { damaged: holder.damaged, trail: trailOf(holder)! }
+    return trailOf(holder)!
   })
 }
 

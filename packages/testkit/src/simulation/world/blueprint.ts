@@ -40,6 +40,8 @@ import { epochMs } from './scheduler.ts'
 export const namespaces = { kv: 'orders', log: 'events', counter: 'revenue' } as const
 /** Further `kv` namespaces of a cluster that gets many logs. They sort before, between and after the others. */
 export const tellersNamespaces: readonly string[] = ['accounts', 'fees', 'stock']
+/** A `kv` namespace without a retention, in which runs with wear build a long history. */
+export const wearNamespace = 'archive'
 const circuit = 'sealed-amount-32'
 const eventMsMax = 3_600_000
 /** Low, so that there are many snapshots. */
@@ -116,16 +118,19 @@ const made = new Map<string, Promise<Blueprint>>()
  * The blueprint of a cluster of `size` replicas that begins under these rules.
  * @param manyLogs - the cluster will get many logs, and clients will run transactions.
  * @param snapshotLeaves - the leaves between two snapshots.
+ * @param wear - the cluster has {@link wearNamespace}, and its clients may erase.
  */
 export function blueprintOf(
   size: number,
   rulesVersion: number,
   manyLogs = false,
   snapshotLeaves = snapshotEveryLeaves[manyLogs ? 'manyLogs' : 'oneLog'],
+  wear = false,
 ): Promise<Blueprint> {
-  const key = `${size} ${rulesVersion} ${manyLogs} ${snapshotLeaves}`
+  const key = `${size} ${rulesVersion} ${manyLogs} ${snapshotLeaves} ${wear}`
   let blueprint = made.get(key)
-  if (blueprint === undefined) made.set(key, (blueprint = makeBlueprint(size, rulesVersion, manyLogs, snapshotLeaves)))
+  if (blueprint === undefined)
+    made.set(key, (blueprint = makeBlueprint(size, rulesVersion, manyLogs, snapshotLeaves, wear)))
   return blueprint
 }
 
@@ -143,6 +148,7 @@ async function makeBlueprint(
   rulesVersion: number,
   manyLogs: boolean,
   snapshotLeaves: number,
+  wear: boolean,
 ): Promise<Blueprint> {
   const random = randomOf(new Prng(size))
   const names = Array.from({ length: size }, (_, i) => `r${i + 1}`)
@@ -206,7 +212,16 @@ async function makeBlueprint(
     circuit,
   })
   for (const name of manyLogs ? tellersNamespaces : []) add({ type: 'createNamespace', name, machine: 'kv', ...sealed })
-  const operations = ['envelope', 'append', 'put', 'delete', 'add', ...(manyLogs ? ['transact'] : [])]
+  if (wear) add({ type: 'createNamespace', name: wearNamespace, machine: 'kv', ...sealed })
+  const operations = [
+    'envelope',
+    'append',
+    'put',
+    'delete',
+    'add',
+    ...(manyLogs ? ['transact'] : []),
+    ...(wear ? ['erase'] : []),
+  ]
   const clients = Array.from({ length: clientsMax }, (): Identity => {
     const [client, secretKey] = [random.bytes(16), random.bytes(32)]
     const possession = possessionOf(secretKey, roles.client, cluster)

@@ -1,6 +1,6 @@
 /**
  * The replicas of a run, and the software that each one runs. A replica may stop by itself only for a fault of its
- * disk, because its software is too old, or at the entry at which every replica stops. It is then repaired and
+ * disk, because its software is too old, or at the entry at which every replica stops. It is then
  * restarted.
  */
 import { errorCode, InvariantViolation, toHex } from '@cipherlog/core'
@@ -52,7 +52,7 @@ export class Fleet {
       },
       onTrailShort: (replica) => {
         world.counts.add('trail made anew')
-        if (replica.damaged) return
+        if (replica.damaged || replica.rotted) return
         fail(new InvariantViolation(`${replica.name} lost part of its trail for no damage of its disk.`))
       },
     }
@@ -249,14 +249,8 @@ export class Fleet {
       replica.lost = true
       return
     }
-    if (!disk.failed) {
-      counts.add('trail removed')
-      disk.removeTrail()
-      if (this.#prng.chance(0.5)) {
-        counts.add('state removed')
-        disk.removeState()
-      }
-    }
+    if (!disk.failed)
+      return this.#fail(new InvariantViolation(`${name} stopped for damage that it can repair: ${messageOf(error)}`))
     replica.startAfter(500)
   }
 }

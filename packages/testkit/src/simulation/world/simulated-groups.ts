@@ -1,6 +1,5 @@
 /** The stores of groups on the disk of a simulated replica. */
-import { CipherlogError, fromHex, toHex, utf8ToString } from '@cipherlog/core'
-import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import {
   JoiningMember,
   beginGroup,
@@ -12,7 +11,14 @@ import {
   type GroupStores,
   type LeftGroup,
 } from '@cipherlog/server/pipeline'
-import { beginTrail, createMemoryStateStore, openMemoryTrail, type Wal, type WalContents } from '@cipherlog/storage'
+import {
+  beginTrail,
+  createMemoryStateStore,
+  openEndedTrail,
+  openMemoryTrail,
+  type Wal,
+  type WalContents,
+} from '@cipherlog/storage'
 import { ledgerOptions } from './blueprint.ts'
 import type { Checkers } from '../checkers/checkers.ts'
 import type { Counts } from './counts.ts'
@@ -106,9 +112,7 @@ export function simulatedGroupStores(world: GroupStoresWorld): GroupStores {
     trails: {
       async open(group) {
         const files = folderOf(group)?.files(process, 'trail')
-        const note = await files?.readFile('checkpoint')
-        if (files === undefined || note === undefined) return undefined
-        return openMemoryTrail(parseCheckpoint(parseNote(utf8ToString(note)).text).size, files)
+        return files && openEndedTrail(files)
       },
       begin: async (group, tree, source) => beginTrail((await madeFolder(group)).files(process, 'trail'), tree, source),
       remove(group) {

@@ -8,6 +8,10 @@ import { encodePeerFrameHead, PeerFrameReader } from '@cipherlog/format/peer-fra
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
 import {
   crossCheckTree,
+  DiskReserve,
+  inMemoryMarker,
+  steadyTimeOf,
+  type DiskSpace,
   NodeLoad,
   NodePlacement,
   toRaftMessage,
@@ -69,6 +73,8 @@ export interface ReplicaWorld {
   readonly hasPageCache: boolean
   /** Nodes run the placement driver, and have the {@link productionSettings} instead of limits that provoke rare paths. */
   readonly asInProduction?: boolean
+  /** All nodes scrub their trails, and ignore brief jumps of their clocks as a real host does. */
+  readonly wear?: boolean
   /** All replicas, by peer id in hex. */
   readonly replicas: () => ReadonlyMap<string, SimulatedReplica>
   /** The replica stopped by itself. `error` is undefined if it does not start. */
@@ -100,6 +106,8 @@ const logBytesMax = 64 * 1024
 const retainedEntriesMax = 10
 const retainedBytesMax = 8 * 1024
 const snapshotBytesPerSecond = 1024 * 1024
+/** A pass over the trails begins a second after a start, and then once a minute. */
+const scrubBytesPerSecond = 60 * 1024 * 1024
 const productionSettings = { logBytesMax: 256 * 1024 * 1024, groupQuiesceTicks: 50 }
 const ignore = (): void => {}
 const observer: ReplicaObserver = {
@@ -130,6 +138,7 @@ interface Shared {
   readonly wal: Wal
   readonly contents: WalContents
   readonly claimedRules: Map<string, number>
+  readonly diskReserve: DiskReserve
   readonly fatal: (error: unknown) => void
 }
 
@@ -151,6 +160,12 @@ export class SimulatedReplica {
   clockErrorMs = 0
   /** Its disk was damaged, so it may stop. */
   damaged = false
+  /** Only its trails were damaged. That must neither stop it nor reach a client. */
+  rotted = false
+  /** What its disk reports; undefined: nothing. */
+  space: DiskSpace | undefined
+  /** While it lacks leaves, its requests for tiles and packs are lost. */
+  isBackfillHeld = false
   /** Its memory is faulty, so it signs other roots than it computes. */
   signsWrongRoots = false
   /** It will not start again. The data that its disk lost must come from other replicas. */
@@ -254,7 +269,9 @@ export class SimulatedReplica {
     const { scheduler, blueprint, tickMs, checkers, asInProduction = false, counts } = this.#world
     const { keys, disk, name, software } = this
     const identity = { cluster: blueprint.cluster, peerId: keys.peerId }
-    const clock = scheduler.clockOf(process, () => this.clockErrorMs)
+    const wallClock = scheduler.clockOf(process, () => this.clockErrorMs)
+    const steadyNow = steadyTimeOf(wallClock, () => scheduler.now)
+    const clock = this.#world.wear === true ? { ...wallClock, steadyNow } : wallClock
     const wal = this.#watched(createMemoryWal({ identity, segmentBytes, clock }, disk.files(process, 'wal')))
     const contents = await wal.open()
     checkers.opened(this.id, contents)
@@ -262,7 +279,15 @@ export class SimulatedReplica {
       // The process finishes this tick of the event loop and then exits.
       scheduler.after(0, undefined, 'exit', () => this.#stopped(process, error))
     }
-    const shared: Shared = { process, clock, wal, contents, claimedRules: new Map(), fatal }
+    const shared: Shared = {
+      process,
+      clock,
+      wal,
+      contents,
+      claimedRules: new Map(),
+      diskReserve: new DiskReserve(() => this.space),
+      fatal,
+    }
     const optionsOf = (group: Uint8Array, folder: SimulatedDisk, olderTrails?: MemberSource['olderTrails']) =>
       this.#optionsOf(shared, { group, folder, olderTrails })
     const node = await software.NodePipeline.open({
@@ -290,6 +315,12 @@ export class SimulatedReplica {
       },
       clock,
       logBytesMax: () => (asInProduction ? productionSettings.logBytesMax : logBytesMax),
+      trails: {
+        // Undamaged disks are left alone, which saves most events of a run.
+        bytesPerSecond: this.#world.wear === true || this.damaged ? scrubBytesPerSecond : 0,
+        marker: inMemoryMarker(),
+        onRepaired: (files) => counts.add('trail file repaired', files),
+      },
     })
     const { root, groups, router } = node
     this.#watchApplied(root.replicator, group0)
@@ -324,7 +355,7 @@ export class SimulatedReplica {
   }
 
   async #optionsOf(
-    { process, clock, wal, contents, claimedRules, fatal }: Shared,
+    { process, clock, wal, contents, claimedRules, diskReserve, fatal }: Shared,
     { group, folder, olderTrails }: MemberSource,
   ): Promise<GroupMemberOptions> {
     const { blueprint, tickMs, leaseMs, asInProduction = false, counts } = this.#world
@@ -389,6 +420,7 @@ export class SimulatedReplica {
         return this.#sendFrame(to, withWrongRoot(header, keys, blueprint, Math.floor(clock.now() / 1000)), bodies)
       },
       connected: (peerId) => this.#isLinkedTo(peerId),
+      diskReserve,
       snapshotBytesPerSecond,
       retention: { entriesMax: retainedEntriesMax, bytesMax: retainedBytesMax },
       verifier: this.#verifier(process),
@@ -508,6 +540,8 @@ export class SimulatedReplica {
   #sendFrame(to: string, header: PeerMessage | PlacementHeader, bodies: readonly Uint8Array[]): boolean {
     const target = this.#world.replicas().get(to)
     if (target === undefined || !this.#isLinkedTo(to)) return false
+    const isHeld = this.isBackfillHeld && header.type === 'trailRequest' && header.path.startsWith('tile/')
+    if (isHeld && this.#running?.groups.trailHealth.missingLeaves !== 0) return true
     const body = concatBytes(...bodies)
     const frame = concatBytes(encodePeerFrameHead(header, body.length), body)
     this.#world.wire.see(frame, `${this.name} to ${target.name}`)

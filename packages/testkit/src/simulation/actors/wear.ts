@@ -1,0 +1,248 @@
+/**
+ * Ordinary wear of a cluster with a long history: its trails rot, its nodes restart in turn while they still backfill, its disks
+ * fill up, and its clocks jump and return. Afterwards each replica alone must give a new client every live value, and no erased one.
+ */
+import { errorCode, invariant, toHex } from '@cipherlog/core'
+import { inMemory, type Cipherlog, type Dial } from '@cipherlog/client'
+import { group0 } from '@cipherlog/format'
+import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { readSlot } from '@cipherlog/storage'
+import type { Expectations } from '../checkers/expectations.ts'
+import { trailsOf } from '../checkers/healing-check.ts'
+import { wearNamespace } from '../world/blueprint.ts'
+import { simulatedDial } from '../world/client-link.ts'
+import type { SimulatedReplica } from '../world/simulated-replica.ts'
+import { Rot } from './rot.ts'
+import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'
+
+/** The history has a full tile before the faults begin. In half of the runs the second one fills up during them. */
+const agedLeaves = [tileWidthMax + 10, 2 * tileWidthMax - 80]
+/** Each has a leaf under way at a time. */
+const writerCount = 8
+/** Longer than the time after which replicas sign an unchanged checkpoint again. */
+const jumpMs = 25_000
+const missedWritesMax = 150
+const workMsMax = 600_000
+/** A new client reads this soon after the clocks are right again. */
+const serviceMsMax = 60_000
+const diskBytes = 10 ** 10
+
+interface Written {
+  readonly value: string
+  readonly position: string
+}
+
+export class Wear {
+  readonly #world: OperatorWorld
+  readonly #expectations: Expectations
+  readonly #spawn: (name: string) => SimulatedClient
+  readonly rot: Rot
+  readonly #live = new Map<string, Written>()
+  readonly #erased = new Map<string, Written>()
+  readonly #deleted = new Set<string>()
+  readonly #writers: SimulatedClient[] = []
+  #writes = 0
+
+  constructor(world: OperatorWorld, expectations: Expectations, spawn: (name: string) => SimulatedClient) {
+    this.#world = world
+    this.#expectations = expectations
+    this.#spawn = spawn
+    this.rot = new Rot(world)
+  }
+
+  age(): Promise<void> {
+    const [{ running }] = this.#world.fleet.replicas as [SimulatedReplica]
+    const leaves = this.#world.prng.pick(agedLeaves)
+    return this.#write('long history', () => running!.member.ledger.treeSize < leaves)
+  }
+
+  /** Most writes replace a value, so that the live ones are few, and spread over the history. */
+  #write(what: string, goesOn: () => boolean): Promise<void> {
+    return this.#work(
+      what,
+      async (client) => {
+        while (goesOn()) await this.#put(client, this.#world.prng.chance(0.85) ? client.process.name : undefined)
+      },
+      writerCount,
+    )
+  }
+
+  /** The faults of wear, one after the other, in the order of the seed. The rot ends with them. */
+  async strike(): Promise<void> {
+    const faults = [() => this.#restartInTurn(), () => this.#fillDisks(), () => this.#jumpClocks()]
+    for (const fault of this.#world.prng.shuffle(faults)) await fault()
+    this.rot.end()
+  }
+
+  async #work(what: string, work: (client: SimulatedClient) => Promise<void>, count = 1): Promise<void> {
+    while (this.#writers.length < count) this.#writers.push(this.#spawn(`writer ${this.#writers.length}`))
+    const clients = this.#writers.slice(0, count)
+    for (const client of clients) client.start(work)
+    await this.#expectations.expect(() => clients.every(({ finished }) => finished), what, workMsMax)
+  }
+
+  /** Repeats a call until it has an answer. */
+  async #persist<T>(client: SimulatedClient, call: (log: Cipherlog) => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await call(await client.log())
+      } catch (error) {
+        if (errorCode(error) === 'ERR_DISK_FULL') throw error
+        client.expected(error)
+        await client.sleep(200)
+      }
+    }
+  }
+
+  async #put(client: SimulatedClient, name = `old ${this.#writes}`): Promise<void> {
+    const value = `${canaryText} ${this.#writes++}`
+    const { position } = await this.#persist(client, (log) => log.kv(wearNamespace).put(name, value))
+    this.#live.set(name, { value, position })
+  }
+
+  async #erase(client: SimulatedClient): Promise<void> {
+    const [name, written] = this.#world.prng.pick([...this.#live].filter(([each]) => each.startsWith('old')))
+    await this.#persist(client, (log) => log.kv(wearNamespace).erase(name))
+    this.#live.delete(name)
+    this.#erased.set(name, written)
+  }
+
+  /** Each node misses an erasure, and so much that it needs a snapshot. The next one stops as soon as it is ready, although it cannot fetch. */
+  async #restartInTurn(): Promise<void> {
+    const { fleet, prng, counts, scheduler } = this.#world
+    const replicas = prng.shuffle(fleet.replicas).slice(0, 3)
+    const isReady = ({ running }: SimulatedReplica): boolean => running?.groups.ready().ok === true
+    await this.#expectations.expect(() => fleet.replicas.every(isReady), 'readiness of all replicas')
+    const release = (): void => replicas.forEach((replica) => (replica.isBackfillHeld = false))
+    for (const replica of replicas) {
+      if (replicas.some(({ running }) => running!.groups.trailHealth.missingLeaves > 0))
+        counts.add('restarted during a backfill')
+      const applied = replica.running!.groups.members.map(
+        ({ ledger }) => [toHex(ledger.group), ledger.appliedIndex] as const,
+      )
+      const others = fleet.replicas.filter((each) => each !== replica)
+      const needsSnapshot = (): boolean =>
+        applied.some(([group, index]) => {
+          const members = others.flatMap(({ running }) => running?.groups.find(group) ?? [])
+          return members.length > 0 && members.every(({ replicator }) => replicator.status().compactedIndex > index + 5)
+        })
+      replica.isBackfillHeld = true
+      replica.kill()
+      await this.#work('erasure while a node is down', (client) => this.#erase(client))
+      const last = this.#writes + missedWritesMax
+      await this.#write('writes while a node is down', () => this.#writes < last && !needsSnapshot())
+      replica.start()
+      // The snapshot that it needs may wait for a repair, which is held too.
+      if (!(await this.#expectations.until(() => isReady(replica), scheduler.now + 10_000))) release()
+      await this.#expectations.expect(() => isReady(replica), 'readiness after a restart')
+      // A peer that lags still has this body, and a repair must not take it.
+      const { group, leaf } = this.#placeOf(prng.pick([...this.#erased.values()]))
+      if (this.rot.flipBody(prng.pick(fleet.replicas), group, leaf)) counts.add('rot in an erased body')
+    }
+    release()
+  }
+
+  /** All disks report less than their reserve. Removals must pass, and writes again once there is space. */
+  async #fillDisks(): Promise<void> {
+    const { fleet, prng, counts } = this.#world
+    for (const replica of fleet.replicas)
+      replica.space = { sizeBytes: diskBytes, freeBytes: prng.between(20, 150) * 10 ** 6 }
+    await this.#work('removal on full disks', async (client) => {
+      const refusal = await this.#put(client).then(() => undefined, errorCode)
+      invariant(refusal === 'ERR_DISK_FULL', 'A full cluster has not refused a write.', { refusal })
+      counts.add('write refused by a full disk')
+      const name = prng.pick([...this.#live.keys()].filter((each) => each.startsWith('old')))
+      await this.#persist(client, (log) => log.kv(wearNamespace).delete(name))
+      this.#live.delete(name)
+      this.#deleted.add(name)
+      await this.#erase(client)
+      counts.add('removal accepted by a full disk')
+      await client.sleep(prng.float() * 3000)
+      for (const replica of fleet.replicas) replica.space = { sizeBytes: diskBytes, freeBytes: diskBytes / 2 }
+      await this.#put(client)
+    })
+  }
+
+  /** One clock or all are wrong for a while. Nobody writes afterwards, because a new leaf would bring a new checkpoint. */
+  async #jumpClocks(): Promise<void> {
+    const { fleet, prng, counts, scheduler } = this.#world
+    await this.#expectations.expect(() => fleet.isPublished, 'agreement before the clocks jump')
+    const areAll = prng.chance(0.6)
+    counts.add(areAll ? 'clocks of all jumped' : 'one clock jumped')
+    const errorMs = (areAll || prng.chance(0.5) ? 1 : -1) * 10 ** (5 + 5.5 * prng.float())
+    const wrong = areAll ? fleet.replicas : [prng.pick(fleet.replicas)]
+    for (const replica of wrong) replica.clockErrorMs = errorMs
+    if (!areAll) await this.#readFrom(wrong[0]!, 5, 'while one clock is wrong', true)
+    await this.#expectations.until(() => false, scheduler.now + jumpMs)
+    for (const replica of wrong) replica.clockErrorMs = 0
+    await this.#readFrom(prng.pick(fleet.replicas), 1, 'after the clocks were corrected', true)
+  }
+
+  async check(): Promise<void> {
+    const { fleet, counts } = this.#world
+    for (const replica of fleet.living) await this.#readFrom(replica, Infinity, 'from one replica alone')
+    const isErased = ({ running }: SimulatedReplica): boolean =>
+      running!.groups.members.every((member) => member.erasures().step === undefined)
+    await this.#expectations.expect(() => fleet.living.every(isErased), 'end of all erasures')
+    for (const written of this.#erased.values()) {
+      const { group, leaf } = this.#placeOf(written)
+      for (const replica of fleet.living) {
+        const [, files] = trailsOf(replica).find(([each]) => each === group) ?? []
+        const pack = await files?.readFile(bodyPath(Math.floor(leaf / tileWidthMax)))
+        if (pack === undefined) continue
+        const { offset, length } = readSlot(pack, leaf % tileWidthMax)
+        const isGone = pack.subarray(offset, offset + length).every((byte) => byte === 0)
+        invariant(isGone, 'An erased body is in a trail.', { replica: replica.name, group, leaf })
+        counts.add('erased body found gone')
+      }
+    }
+  }
+
+  #placeOf({ position }: Written): { readonly group: string; readonly leaf: number } {
+    const [generation, leaf] = /\/(\d+)#(\d+)\.\d+$/.exec(position)!.slice(1).map(Number) as [number, number]
+    const entry = this.#world.fleet.directory.entries.find((each) => each.generation === generation)
+    return { group: toHex(entry?.group ?? group0), leaf }
+  }
+
+  /** A new client reads some values. @param mayAskOthers - otherwise only groups that the replica does not run come from others. */
+  async #readFrom(replica: SimulatedReplica, most: number, when: string, mayAskOthers = false): Promise<void> {
+    const { fleet, prng, counts } = this.#world
+    const names = prng.shuffle([...this.#live.keys(), ...this.#erased.keys(), ...this.#deleted]).slice(0, most)
+    const client = this.#spawn(`new client of ${replica.name}`)
+    const [everybody, alone] = [
+      this.#world,
+      { ...this.#world, at: (address: string) => (address === replica.address ? replica : undefined) },
+    ].map((world) => simulatedDial(world, client.process, { readsMany: true })) as [Dial, Dial]
+    const dial: Dial = (...to) => ({
+      ...alone(...to),
+      inGroup: (group) => (replica.running?.groups.find(toHex(group)) ? alone : everybody)(...to).inGroup!(group),
+    })
+    const endpoints = mayAskOthers ? fleet.replicas.map(({ address }) => address) : [replica.address]
+    client.start(async () => {
+      for (;;) {
+        try {
+          await using log = await client.connect({
+            endpoints,
+            dial: mayAskOthers ? everybody : dial,
+            memory: inMemory(),
+          })
+          const found = await Promise.all(names.map((name) => log.kv(wearNamespace).get(name)))
+          for (const [at, name] of names.entries()) {
+            const [value, expected] = [found[at]?.value, this.#live.get(name)?.value]
+            invariant(value === expected, `A client read a wrong value ${when}.`, {
+              replica: replica.name,
+              value,
+              expected,
+            })
+          }
+          if (!mayAskOthers) counts.add('value read from one replica', names.length)
+          return
+        } catch (error) {
+          client.expected(error)
+          await client.sleep(500)
+        }
+      }
+    })
+    await this.#expectations.expect(() => client.finished, `read by a new client ${when}`, serviceMsMax)
+  }
+}

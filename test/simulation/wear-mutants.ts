@@ -1,0 +1,73 @@
+/** Faults of 0.3.0 that ordinary wear brings out. The simulator must notice each with `--wear`; see mutants.ts. */
+import type { Mutant } from './mutants.ts'
+
+export const wearMutants: readonly Mutant[] = [
+  {
+    name: 'own-trail-forgotten',
+    about:
+      'a replica that installs a snapshot forgets its leaves, and looks at its files only if a peer claims earlier ones',
+    source: '0.3.0: after a rolling restart no node had the old leaves, although no file was lost',
+    patches: [
+      {
+        file: 'packages/storage/src/trail/trail-from.ts',
+        find: '  if (size >= tileWidthMax) await writeTrailHeld(',
+        replace: '  if (size < 0) await writeTrailHeld(',
+      },
+      {
+        file: 'packages/server/src/pipeline/repair/backfill.ts',
+        find: '    const asked = peers().join()\n',
+        replace:
+          '    if (!peers().some((peer) => (this.#options.trailFromOf(peer) ?? Infinity) < trail.trailFrom)) return undefined\n' +
+          '    const asked = peers().join()\n',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 15,
+    says: /no whole trail on every replica|no (removal|erasure|read by a new client)/,
+  },
+  {
+    name: 'future-note-kept',
+    about: 'a published note gives way only to a later time',
+    source: '0.3.0: clocks that were ahead for 23 seconds locked all clients out',
+    patches: [
+      {
+        file: 'packages/server/src/pipeline/publish/publisher.ts',
+        find: '    if (quorumTimeOf(times, secondsMax) > quorumTimeOf(published.times, secondsMax)) return true\n',
+        replace: '    void secondsMax\n',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 10,
+    says: /no read by a new client after the clocks were corrected/,
+  },
+  {
+    name: 'rot-stops-replica',
+    about: 'a replica that reads a damaged leaf stops',
+    source: '0.3.0: with one rotten bit on each of two nodes, an export stopped both',
+    patches: [
+      {
+        file: 'packages/storage/src/trail/file-trail.ts',
+        find: "    return new CipherlogError('ERR_UNAVAILABLE', message, { cause })\n",
+        replace: '    return new InvariantViolation(message)\n',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 10,
+    says: /stopped for no fault of its disk/,
+  },
+  {
+    name: 'trails-not-scrubbed',
+    about: 'the scrubber reports nothing that it finds',
+    source: '0.3.0: rot stayed until a backup or a reader met it',
+    patches: [
+      {
+        file: 'packages/storage/src/trail/file-trail.ts',
+        find: '    if (wrong !== undefined) this.#damage.set(tile, wrong)\n',
+        replace: '    void wrong\n',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 5,
+    says: /A trail stays damaged/,
+  },
+]
