@@ -161,6 +161,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'traffic' },
   { op: 'breakIndex', how: 'records', at: 0 },
   { op: 'breakState', node: 0, at: 20 },
+  { op: 'rotTrails', packs: 'body', at: 3 },
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },

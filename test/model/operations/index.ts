@@ -27,6 +27,7 @@ import { schema } from './schema.ts'
 import { tenants } from './tenants.ts'
 import { stateDamage } from './state-damage.ts'
 import { fullDisks } from './full-disks.ts'
+import { trailDamage } from './trail-damage.ts'
 import { trailIndex } from './trail-index.ts'
 import { transactions } from './transactions.ts'
 import { views } from './views.ts'
@@ -62,6 +63,7 @@ const ofOperators = [
   trailIndex,
   fullDisks,
   stateDamage,
+  trailDamage,
   backups,
   followedBackups,
 ]
