@@ -8,7 +8,7 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { openTrail } from '../trail/file-trail.ts'
 import { makeLeaves } from '../trail/leaves.fixture.ts'
-import { writeTrailFrom } from '../trail/trail-from.ts'
+import { writeTrailFrom, writeTrailHeld } from '../trail/trail-from.ts'
 import type { TrailLeaf, TrailCopies, TrailStore } from '../trail/trail-store.ts'
 import { type Archive, folderArchive } from './archive.ts'
 import { ArchivedDisk } from './archived-disk.ts'
@@ -138,6 +138,21 @@ describe('old files of a trail in an archive', () => {
     ])
     expect(await trail.readBody(300)).toEqual(new Uint8Array(leaves[300]!.body.length))
     expect(await trail.readBody(5)).toEqual(leaves[5]!.body)
+  })
+
+  it('move during a backfill, as far as they are before its gap', async () => {
+    const [disk, folder] = [await filled(), createMemoryDisk()]
+    await writeTrailFrom(disk, 4 * 256)
+    await writeTrailHeld(disk, 256)
+    const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
+    const moved: number[] = []
+    do {
+      while (await moving.moveOldest(place, 0)) continue
+      moved.push(moving.tilesMoved)
+      await trail.backfill({ sources: [] }, true)
+    } while (moved.length < 4)
+    expect([moved, trail.trailFrom]).toEqual([[1, 2, 3, 5], 0])
+    await expectWhole(trail)
   })
 
   it('are found by one listing, however many must move', async () => {

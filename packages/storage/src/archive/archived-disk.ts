@@ -301,7 +301,7 @@ export class ArchivedDisk implements Disk {
         return tile !== undefined && tile < end && tile + keepTiles <= this.#listed.newest ? tile : undefined
       }
       // One listing serves many moves: the trail of a restored cluster can have millions of files here.
-      if (next() === undefined) await this.#list()
+      if (next() === undefined) await this.#list(end)
       const tile = next()
       if (tile === undefined) return false
       if (this.#location !== undefined && this.#location !== location) {
@@ -344,7 +344,8 @@ export class ArchivedDisk implements Disk {
     }
   }
 
-  async #list(): Promise<void> {
+  /** @param end - tiles from this one on are left out: the backfill may still add older ones. */
+  async #list(end: number): Promise<void> {
     const finished = await this.#tilesHere('tile/entries')
     const all = new Set([
       ...finished,
@@ -352,7 +353,7 @@ export class ArchivedDisk implements Disk {
       ...(await this.#tilesHere('tile/body')),
     ])
     const newest = finished.reduce((most, each) => Math.max(most, each), this.#to - 1)
-    this.#listed = { tiles: [...all].sort((a, b) => b - a), newest }
+    this.#listed = { tiles: [...all].filter((tile) => tile < end).sort((a, b) => b - a), newest }
   }
 
   /** Numbers of the full tiles in a local directory. */

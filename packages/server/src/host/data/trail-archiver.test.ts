@@ -4,13 +4,15 @@ import { join } from 'node:path'
 import { DecodeError, toHex, utf8 } from '@cipherlog/core'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
+import { routingKeyOf } from '@cipherlog/registry'
 import { openFileTrail, type TrailStore } from '@cipherlog/storage'
-import { afterEach, beforeEach, expect, it } from 'vitest'
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { erasable } from '../../pipeline/erase/erasable-trail.ts'
+import { keyOf, ManyLogs } from '../../pipeline/fixtures/many-logs.fixture.ts'
 import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import { trailBefore } from '../../pipeline/read/trails-before.ts'
 import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
-import { TrailArchiver } from './trail-archiver.ts'
+import { archivedTrails, TrailArchiver } from './trail-archiver.ts'
 
 const group = new Uint8Array(16).fill(7)
 const count = 4096 + 3 * 256
@@ -36,6 +38,20 @@ afterEach(async () => {
   await rm(folder, { recursive: true })
 })
 
+it('takes an ended group under its own name, and counts the leaves of its successors among those that stay', async () => {
+  const many = await ManyLogs.start(['r1'])
+  const { groups } = many.nodes[0]!
+  onTestFinished(() => many.stop())
+  const ended = (await many.group()).ledger.group
+  await many.write(await many.writer(), 'a')
+  await groups.split(ended, routingKeyOf('orders', keyOf('a').subarray(0, 8)))
+  await expect.poll(() => groups.members.length).toBe(4)
+  const found = archivedTrails(groups)
+  expect(found.map(({ folder }) => folder)).toEqual(groups.members.map(({ ledger }) => toHex(ledger.group)))
+  const largest = Math.max(...groups.members.slice(2).map(({ ledger }) => ledger.treeSize))
+  expect(found.map(({ laterLeaves }) => laterLeaves)).toEqual([0, largest, 0, 0])
+})
+
 it('moves old files to its own folder in the archive, once the archive disk is mounted', async () => {
   const lines: string[] = []
   const log = (_fields: object, message: string): void => void lines.push(message)
@@ -47,7 +63,7 @@ it('moves old files to its own folder in the archive, once the archive disk is m
     location: join(mount, 'archive'),
     keepLeaves: 0,
     selfId: 'aa',
-    trails: () => [{ group, trail }],
+    trails: () => [{ folder: toHex(group), trail, laterLeaves: 0 }],
     clock: { monotonic: () => now },
     logger: { debug: log, info: log, warn: log, error: log },
     onFailures: (count) => void (failures += count),

@@ -1,10 +1,10 @@
 /**
- * Moves old files of the trails on this node to an archive, one after the other. Each node has its own folder there,
- * with a subfolder for each log, so no node overwrites another one's files.
+ * Moves old files of the trails on this node to an archive, one after the other, also those of ended logs. Each node has its own
+ * folder there, with a subfolder for each log, so no node overwrites another one's files.
  */
 import { mkdir } from 'node:fs/promises'
 import { isAbsolute, join } from 'node:path'
-import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
+import { CipherlogError, errorCode, type Clock, type Logger } from '@cipherlog/core'
 import type { TrailStore } from '@cipherlog/storage'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { Problem } from '../../problem.ts'
@@ -12,13 +12,20 @@ import type { NodeContext } from '../node-context.ts'
 
 /** The pause after all old files have moved, or after an error. */
 const pauseMs = 60_000
+const lookMs = 1_000
 /**
  * A failed read or removal is reported for this long. It needs a time limit, because no later request may come to show
  * that the archive works again.
  */
 const failureShownMs = 120_000
 
-type ArchivedTrail = Pick<TrailStore, 'moveOldest' | 'takeArchiveFailures'>
+interface ArchivedTrail {
+  /** The name of its subfolder in the archive. */
+  readonly folder: string
+  readonly trail: Pick<TrailStore, 'moveOldest' | 'takeArchiveFailures'>
+  /** For an ended log, the leaves of a successor. They count among the newest ones, which stay on the disk. */
+  readonly laterLeaves: number
+}
 
 export interface TrailArchiverOptions {
   /** The absolute path of a folder, or the URL of a bucket. */
@@ -26,7 +33,7 @@ export interface TrailArchiverOptions {
   readonly keepLeaves: number
   /** Peer id of this node, in hex. */
   readonly selfId: string
-  readonly trails: () => readonly { readonly group: Uint8Array; readonly trail: ArchivedTrail }[]
+  readonly trails: () => readonly ArchivedTrail[]
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
   /** Counts operations on the archive that have failed. */
@@ -37,22 +44,41 @@ export interface TrailArchiverOptions {
 /** Undefined if the settings name no archive. */
 export function trailArchiver(
   { config, selfId, clock, logger, metrics, findings }: NodeContext,
-  groups: Pick<NodeGroups, 'members'>,
+  groups: Pick<NodeGroups, 'root' | 'members' | 'localTrails'>,
   onFatal: (error: unknown) => void,
 ): TrailArchiver | undefined {
   if (config.archive === undefined) return undefined
   const { place: location, keepLeaves } = config.archive
-  const trails = () => groups.members.map(({ ledger, trail }) => ({ group: ledger.group, trail }))
+  const trails = () => archivedTrails(groups)
   const onFailures = (count: number): void => metrics.archiveFailures.inc(count)
   const archiver = new TrailArchiver({ location, keepLeaves, selfId, trails, clock, logger, onFailures, onFatal })
   findings.add(() => archiver.problems())
   return archiver
 }
 
+export function archivedTrails({
+  root,
+  members,
+  localTrails,
+}: Pick<NodeGroups, 'root' | 'members' | 'localTrails'>): ArchivedTrail[] {
+  const serving = members.filter(({ ledger }) => !ledger.hasEnded)
+  const growing = new Set([root, ...serving].map(({ ledger }) => ledger.origin))
+  const rootGroup = root.ledger.origin.split('/').at(-2)
+  return localTrails.map(({ origin, store: trail }) => {
+    const [group, generation] = origin.split('/').slice(-2) as [string, string]
+    if (growing.has(origin)) return { folder: group, trail, laterLeaves: 0 }
+    const successors = serving.filter(({ olderTrails }) => olderTrails.get(Number(generation)) !== undefined)
+    const laterLeaves = Math.max(0, ...successors.map(({ ledger }) => ledger.treeSize))
+    // A group keeps its folder when it ends. All generations of the root log have the same group id.
+    return { folder: group === rootGroup ? `${group}-${generation}` : group, trail, laterLeaves }
+  })
+}
+
 export class TrailArchiver {
   readonly #options: TrailArchiverOptions
   readonly #made = new Set<string>()
   #nextMoveAt = 0
+  #nextLookAt = 0
   #working: Promise<void> | undefined
   /** The error of the last move, if it failed. */
   #moveError: Error | undefined
@@ -66,13 +92,8 @@ export class TrailArchiver {
 
   /** Call this often. It moves files in the background when that is due. */
   tick(): void {
-    const { clock, logger, trails, onFailures, onFatal } = this.#options
-    for (const { trail } of trails()) {
-      const failures = trail.takeArchiveFailures()
-      if (failures === undefined) continue
-      onFailures(failures.count)
-      this.#failure = { error: failures.last, at: clock.monotonic() }
-    }
+    const { clock, logger, onFailures, onFatal } = this.#options
+    this.#takeFailures()
     if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#nextMoveAt) return
     this.#working = this.#move()
       .then(() => {
@@ -90,6 +111,19 @@ export class TrailArchiver {
         this.#working = undefined
         this.#nextMoveAt = clock.monotonic() + pauseMs
       })
+  }
+
+  #takeFailures(): void {
+    const { clock, trails, onFailures } = this.#options
+    // A node can have hundreds of trails.
+    if (clock.monotonic() < this.#nextLookAt) return
+    this.#nextLookAt = clock.monotonic() + lookMs
+    for (const { trail } of trails()) {
+      const failures = trail.takeArchiveFailures()
+      if (failures === undefined) continue
+      onFailures(failures.count)
+      this.#failure = { error: failures.last, at: clock.monotonic() }
+    }
   }
 
   problems(): readonly Problem[] {
@@ -111,16 +145,16 @@ export class TrailArchiver {
 
   async #move(): Promise<void> {
     const { trails, keepLeaves } = this.#options
-    for (const { group, trail } of trails()) {
-      const location = await this.#locationOf(toHex(group))
-      while (!this.#stopped && (await trail.moveOldest(location, keepLeaves))) continue
+    for (const { folder, trail, laterLeaves } of trails()) {
+      const location = await this.#locationOf(folder)
+      while (!this.#stopped && (await trail.moveOldest(location, keepLeaves - laterLeaves))) continue
     }
   }
 
-  async #locationOf(group: string): Promise<string> {
+  async #locationOf(name: string): Promise<string> {
     const { location, selfId } = this.#options
-    if (!isAbsolute(location)) return `${location.replace(/\/+$/, '')}/${selfId}/${group}`
-    const folder = join(location, selfId, group)
+    if (!isAbsolute(location)) return `${location.replace(/\/+$/, '')}/${selfId}/${name}`
+    const folder = join(location, selfId, name)
     // The top folder is never created, because it can be on a disk that is not mounted.
     for (const each of [join(location, selfId), folder]) if (!this.#made.has(each)) await makeFolder(each)
     this.#made.add(folder)

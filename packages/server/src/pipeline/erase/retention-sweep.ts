@@ -15,7 +15,7 @@
 import type { Logger } from '@cipherlog/core'
 import { trailFromOf } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import { zeroedInLeaf, type ErasedBodies } from '@cipherlog/storage'
+import { zeroedInLeaf, type ErasedBodies, type TrailStore } from '@cipherlog/storage'
 import type { OwnSnapshots } from '../snapshots/own-snapshots.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
@@ -41,7 +41,7 @@ export const restFactor = 4
 
 export interface SweptLog {
   readonly ledger: Pick<Ledger, 'retention' | 'erasures' | 'treeSize' | 'logTime' | 'successors' | 'generation'>
-  readonly trail: ErasableTrail
+  readonly trail: ErasableTrail & Partial<Pick<TrailStore, 'held'>>
   /** The trail is that of an earlier log, whose last pack never fills. */
   readonly isEnded?: boolean
   readonly replica: { readonly deletions: number; status(): { readonly publishedSize: number } }
@@ -179,13 +179,19 @@ export class RetentionSweep {
     this.#options.progress.changed()
   }
 
-  /** The next packs that were never scanned. Older ones than the trail has may still be on their way here. */
+  /** The next packs that were never scanned. Those in the gap of the trail are still on their way here. */
   #unscanned(end: number): number[] {
     const failed = this.#failed
     if (this.#ticks < failed.scanAt) return []
     const packs: number[] = []
-    for (const pack of this.#progress.scanned.missing(this.#log.trail.trailFrom / packLeaves, end)) {
-      if (!failed.packs.has(pack) && packs.push(pack) === packsAtOnce) break
+    const [{ trailFrom, held = 0 }, { scanned }] = [this.#log.trail, this.#progress]
+    for (const missing of [
+      scanned.missing(trailFrom / packLeaves, end),
+      scanned.missing(0, Math.min(end, held / packLeaves)),
+    ]) {
+      for (const pack of missing) {
+        if (!failed.packs.has(pack) && packs.push(pack) === packsAtOnce) return packs
+      }
     }
     if (packs.length === 0 && this.#ticks >= failed.retryAt) failed.packs.remove(0, Infinity)
     return packs
@@ -261,7 +267,8 @@ export class RetentionSweep {
     for (const pack of numbers) {
       if (this.#stopped) return
       if (purpose !== 'newest') this.#progress.scanning.add(pack)
-      if (pack * packLeaves < this.#log.trail.trailFrom) this.#progress.forget(pack, pack + 1)
+      const { trailFrom, held = 0 } = this.#log.trail
+      if (held <= pack * packLeaves && pack * packLeaves < trailFrom) this.#progress.forget(pack, pack + 1)
       else await this.#unlessUnreadable(pack, async () => void packs.push(await this.#lookAt(pack, size)))
     }
     // An archive that is down fails every pack. The rounds must still get their turn.

@@ -15,6 +15,7 @@ import { packLeaves } from '../erase/erased-leaves.ts'
 import { RetentionSweeps } from '../erase/retention-sweeps.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
 import { inMemoryMarker } from '../marker.ts'
+import type { LocalTrail } from '../repair/trail-repairs.ts'
 import { TrailScrubber, type ScrubPosition, type TrailScrubberOptions } from '../repair/trail-scrubber.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
@@ -121,6 +122,11 @@ export class NodeGroups {
   /** The trail of a log, also of one that has no replica here. @param group - its id in hex. */
   trailOf(group: string): TrailReader | undefined {
     return this.#running.trailOf(group)
+  }
+
+  /** Every trail on this disk; none until all groups are open. */
+  get localTrails(): readonly Pick<LocalTrail, 'origin' | 'store'>[] {
+    return this.#running.trails?.all() ?? []
   }
 
   /** Whether the ledgers on this node know every erasure. */
