@@ -281,6 +281,10 @@ export class ArchivedDisk implements Disk {
     return this.#disk.removeDirectory(path)
   }
 
+  async freeBytes(): Promise<number> {
+    return (await this.#disk.freeBytes?.()) ?? Infinity
+  }
+
   syncDirectory(path: string): Promise<void> {
     return this.#disk.syncDirectory(path)
   }

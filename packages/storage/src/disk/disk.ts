@@ -47,6 +47,8 @@ export interface Disk {
   removeDirectory(path: string): Promise<void>
   /** Makes the names in a directory durable. */
   syncDirectory(path: string): Promise<void>
+  /** The bytes that can still be written; infinite if the disk does not say. */
+  freeBytes?(): Promise<number>
 }
 
 /** Writes a new or existing file so that after a crash it holds the old bytes or all the new ones. */

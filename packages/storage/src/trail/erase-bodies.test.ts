@@ -139,6 +139,38 @@ describe('on a real disk', () => {
   }
   const roomIn = async (folder: string): Promise<number> => (await stat(path.join(folder, bodyPath(0)))).blocks
 
+  it('frees the space of erased bodies in the growing pack, which then grows on', async () => {
+    const { leaves: large } = makeLeaves(250, undefined, 2000)
+    const folder = path.join(root, 'growing')
+    const trail = await openFileTrail(folder, 0)
+    for (const leaf of large.slice(0, 240)) trail.append(leaf)
+    await trail.flush({ sync: true })
+    const full = await roomIn(folder)
+    const bundles = large.filter((leaf) => leaf.index < 240 && isBundle(leaf))
+    await trail.erase(bundles.map(({ index }) => ({ leaf: index, commands: [0] })))
+    expect(await roomIn(folder)).toBeLessThan(full / 10)
+    for (const leaf of large.slice(240)) trail.append(leaf)
+    await trail.flush({ sync: true })
+    expect(Buffer.from(large[245]!.body).equals(await trail.readBody(245))).toBe(true)
+    await trail.close()
+  })
+
+  it.each(['reports', 'finds'])('erases without a copy of the pack if the disk %s no room for it', async (how) => {
+    const { leaves: large } = makeLeaves(260, undefined, 2000)
+    const disk = createMemoryDisk()
+    const trail = await openMemoryTrail(0, disk)
+    for (const leaf of large) trail.append(leaf)
+    await trail.flush({ sync: true })
+    if (how === 'reports') disk.freeBytes = () => Promise.resolve(100_000)
+    disk.fault = ({ kind, path: file }) =>
+      kind === 'write' && file.endsWith('.tmp') ? (how === 'finds' ? 'full' : 'fail') : undefined
+    const bundles = large.filter((leaf) => leaf.index < 200 && isBundle(leaf))
+    await trail.erase(bundles.map(({ index }) => ({ leaf: index, commands: [0] })))
+    expect(await holds(disk, large[5]!.body)).toBe(false)
+    expect(disk.paths().filter((file) => file.endsWith('.tmp'))).toEqual([])
+    await trail.flush({ sync: true })
+  })
+
   it('also frees the space if bodies are erased one by one', async () => {
     const { folder, trail, bodies, full } = await largeTrail('one by one')
     for (const body of bodies) await trail.erase([body])

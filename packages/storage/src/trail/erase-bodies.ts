@@ -2,16 +2,18 @@
  * Overwrites bodies of a pack with zeros. Offsets and lengths stay, so the pack keeps its table and every other body.
  * No digest of a leaf covers a body, so all roots and signatures hold.
  *
- * A full pack from which much is erased is rewritten with holes where blocks are zero, so that they take no space.
+ * A pack from which much is erased is rewritten with holes where blocks are zero, so that they take no space.
  */
 import { keepsProof, type CommandBundle, type CommandHead } from '@cipherlog/format'
 import { type Disk, parentOf, withFile } from '../disk/disk.ts'
 import { filledParts, inPieces, writeWithHoles } from '../disk/holes.ts'
-import { TrailDamagedError } from '../errors.ts'
+import { StorageFailedError, TrailDamagedError } from '../errors.ts'
 import { PackTable, packTableBytes, readSlot } from './pack.ts'
 
 /** Bytes that are written at once. */
 const pieceBytes = 1024 * 1024
+/** The copy of a pack takes at most this share of the free space. */
+const copyShareMax = 0.9
 const zeros = Buffer.alloc(pieceBytes)
 
 /** A part of the bodies of a leaf. */
@@ -105,8 +107,9 @@ function joined(ranges: readonly BodyRange[]): BodyRange[] {
 }
 
 /**
- * Rewrites a full pack without its blocks of zeros, if that is worth it: each time that its bodies have shrunk by three
- * tenths, whether at once or in many erasures. After a crash the old or the new file is there.
+ * Rewrites a pack without its blocks of zeros, if that is worth it: each time that its bodies have shrunk by three
+ * tenths, whether at once or in many erasures. After a crash the old or the new file is there. The pack stays as it is if
+ * the disk has no room for its copy.
  * @param erased - bytes that have just become zeros.
  */
 export async function reclaimSpace(disk: Disk, path: string, erased: number): Promise<void> {
@@ -118,11 +121,19 @@ export async function reclaimSpace(disk: Disk, path: string, erased: number): Pr
     for await (const piece of content()) for (const { bytes } of filledParts(piece, 0)) left += bytes.length
     const stepOf = (bytes: number): number => Math.floor(2 * Math.log2(bytes))
     if (left === size || stepOf(left + erased) === stepOf(left)) return false
-    await withFile(disk, temporary, async (to) => {
-      await writeWithHoles(to, content())
-      await to.datasync()
-    })
-    return true
+    // The write-ahead log must never find the disk full.
+    if (left > ((await disk.freeBytes?.()) ?? Infinity) * copyShareMax) return false
+    try {
+      await withFile(disk, temporary, async (to) => {
+        await writeWithHoles(to, content())
+        await to.datasync()
+      })
+      return true
+    } catch (error) {
+      if (new StorageFailedError('the trail', error).problem !== 'full') throw error
+      await disk.remove(temporary)
+      return false
+    }
   })
   if (!isWritten) return
   await disk.rename(temporary, path)
