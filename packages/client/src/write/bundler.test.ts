@@ -145,6 +145,25 @@ describe('bundles', () => {
     expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled'])
     expect(seen).toBe(1)
   })
+
+  test('a full disk fails only the writes of a bundle, and costs no session', async () => {
+    const { testLog } = world
+    await connect()
+    const orders = log.kv('orders')
+    await orders.put('old', 'value')
+    const kinds = new Set<number>()
+    testLog.intercept = (call, next) => {
+      if (call.method !== 'propose') return next()
+      const proposal = call.args[0] as Proposal
+      kinds.add(proposal.kind)
+      const stores = proposal.kind === 3 && bundleOf(proposal).heads.some(({ op }) => op === 'put')
+      return stores ? Promise.reject(new RefusedError('ERR_DISK_FULL', 'The disk is full.')) : next()
+    }
+    await expect(orders.put('a', 'value')).rejects.toMatchObject({ code: 'ERR_DISK_FULL' })
+    const outcomes = await Promise.allSettled([orders.put('b', 'value'), orders.delete('old')])
+    expect(outcomes.map(({ status }) => status)).toEqual(['rejected', 'fulfilled'])
+    expect([await orders.get('old'), [...kinds]]).toEqual([undefined, [3]])
+  })
 })
 
 describe('exactly once', () => {

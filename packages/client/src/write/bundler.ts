@@ -344,6 +344,13 @@ export class Bundler {
         return
       }
     }
+    // A full disk takes removals, and only a few new sessions.
+    if (errorCode(error) === 'ERR_DISK_FULL') {
+      const removals = units.every(isRemoval) ? [] : units.filter(isRemoval)
+      for (const unit of units) if (!removals.includes(unit)) unit.reject(error)
+      if (removals.length === 0) this.#attempts.pop()
+      return this.#sendAgain(removals)
+    }
     // The sequence may be used up, or the session may be gone. The next bundle starts a new session.
     this.#end()
     let first = 0
@@ -471,6 +478,9 @@ export class Bundler {
 
 /** Refusals that one command of a bundle causes. */
 export const ofOneCommand: ReadonlySet<string> = new Set(['ERR_PROOF', 'ERR_GATE', 'ERR_BODY_DIGEST'])
+
+const isRemoval = ({ commands }: Unit): boolean =>
+  commands.some((command) => 'head' in command && ['delete', 'erase'].includes(command.head.op))
 
 /** Keeps the commands sealed as they were sent, so that another bundle contains the same commands. */
 function keepSealed({ units, bundle: { signed, body } }: Attempt): void {

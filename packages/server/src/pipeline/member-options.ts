@@ -1,6 +1,6 @@
 /** The inputs of a member, and the two parts that both a full and a joining member build from them. */
 import { toHex, type Logger, type TimedClock } from '@cipherlog/core'
-import type { NodeKeys } from '@cipherlog/format'
+import type { GroupEntry, NodeKeys } from '@cipherlog/format'
 import type { LedgerOptions } from '@cipherlog/machine'
 import type { RaftConfig } from '@cipherlog/raft'
 import type { Registry } from '@cipherlog/registry'
@@ -93,6 +93,8 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catch
   readonly sweepProgress?: Pick<SweepProgress, 'invalidate'>
   /** The trail with this origin in the backup that the operator has named, if a backfill may use it now. */
   readonly seed?: (origin: string) => TrailSource | undefined
+  /** The groups that can erase in the trail of a log, and do not run here. */
+  readonly erasersElsewhere?: (log: Uint8Array) => readonly GroupEntry[]
   readonly oldestFirst?: BackfillOptions['oldestFirst']
 }
 

@@ -117,6 +117,7 @@ export class NodePipeline {
           ledgersOfNode,
           catchUpLogs,
           seed,
+          erasersElsewhere: (log) => groups?.erasersElsewhere(log) ?? [],
           oldestFirst,
         })
     const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs, sweepProgress)

@@ -87,6 +87,18 @@ describe('old files of a trail in an archive', () => {
     await expectWhole(mended.trail)
   })
 
+  it('are repaired if the archive has lost one, but not if it is not mounted', async () => {
+    const [disk, folder, peer] = [await filled(), createMemoryDisk(), await openTrail(await filled(), count)]
+    const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
+    while (await moving.moveOldest(place, 0)) continue
+    const { trail: unmounted } = await opened(disk, folderArchive(createMemoryDisk(), 'the folder'))
+    await folder.remove(bodyPath(1))
+    for (const each of [unmounted, trail]) await expect(each.readBody(300)).rejects.toThrow('lacks')
+    expect([unmounted.takeDamage(), trail.takeDamage()]).toEqual([new Map(), new Map([[1, bodyPath(1)]])])
+    await trail.repair(1, { sources: [peer] }, () => {})
+    await expectWhole(trail)
+  })
+
   it('are fetched back for a partial erasure, and their archived copies are deleted', async () => {
     const disk = await filled()
     const folder = createMemoryDisk()

@@ -145,8 +145,10 @@ export class ArchivedDisk implements Disk {
 
   async #size(path: string): Promise<number> {
     const size = (await this.#here(path, (file) => file.size())) ?? (await this.#ask((archive) => archive.size(path)))
-    if (size === undefined) throw this.#counted(this.#lacks(path))
-    return size
+    if (size !== undefined) return size
+    // An archive that is not mounted lacks every file, and has lost none.
+    await this.#ask(() => this.#checkArchive())
+    throw this.#counted(this.#lacks(path, new TrailDamagedError(path, 'is missing in the archive')))
   }
 
   async #read(path: string, start: number, length: number): Promise<Uint8Array> {
@@ -405,8 +407,8 @@ export class ArchivedDisk implements Disk {
     throw this.#lacks(last)
   }
 
-  #lacks(path: string): CipherlogError {
-    return unavailable(`${this.#location} lacks ${path}; is it the right archive, and mounted?`)
+  #lacks(path: string, cause?: TrailDamagedError): CipherlogError {
+    return unavailable(`${this.#location} lacks ${path}; is it the right archive, and mounted?`, cause)
   }
 
   async #copy(path: string, file: DiskFile): Promise<void> {
@@ -431,7 +433,8 @@ function parseMarker(bytes: Uint8Array): ArchiveMarker {
   throw new TrailDamagedError(archiveMarkerPath, 'does not contain a valid archive location')
 }
 
-const unavailable = (message: string): CipherlogError => new CipherlogError('ERR_UNAVAILABLE', message)
+const unavailable = (message: string, cause?: Error): CipherlogError =>
+  new CipherlogError('ERR_UNAVAILABLE', message, { cause })
 
 /** The directories above a file, outermost first. */
 const ancestorsOf = (path: string): string[] =>

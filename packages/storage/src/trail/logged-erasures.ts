@@ -20,7 +20,7 @@ import {
   type ListedErasures,
 } from '@cipherlog/format'
 import { settleLeaf } from '@cipherlog/format/rescue'
-import { bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { bundlePath, entriesPath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { Disk, DiskFile } from '../disk/disk.ts'
 import { packTableBytes, readSlot, searchPack } from './pack.ts'
 import { parseTile, tileOf } from './recover-trail.ts'
@@ -74,12 +74,12 @@ export async function loggedChanges(
   { erasures = true } = {},
 ): Promise<LoggedChanges | undefined> {
   const disk = await archivedDisk(directory)
-  const files = await entryFiles(disk, 'tile/entries')
+  const newest = await newestEntries(disk, 'tile/entries')
   const found: Found = { erasures: [], keyEvents: [] }
-  const end = Math.max(0, ...files.keys())
+  const end = Math.floor(Math.max(0, newest.size - 1) / tileWidthMax)
   let last = { size: 0, logTime: 0 }
   for (let tile = Math.min(end, Math.floor(from / tileWidthMax)); tile <= end; tile++) {
-    const path = files.get(tile)?.path
+    const path = tile === end ? newest.path : entriesPath(tile)
     const bytes = path === undefined ? undefined : await disk.readFile(path)
     const entries = bytes && parseTile(entriesRow, bytes)
     if (entries === undefined || entries.length === 0) return undefined
@@ -108,17 +108,20 @@ type Found = Pick<LoggedChanges, 'erasures' | 'keyEvents'>
 const timeOf = (record: Uint8Array): number =>
   (record[2] === leafKinds.batchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).logTime
 
-/** The widest file of leaf records of each tile. */
-async function entryFiles(disk: Disk, directory: string): Promise<Map<number, { path: string; width: number }>> {
-  const found = new Map<number, { path: string; width: number }>()
+/** The file with the last leaf record, and the number of leaves up to that one. */
+async function newestEntries(
+  disk: Disk,
+  directory: string,
+): Promise<{ readonly path?: string; readonly size: number }> {
+  let newest: { readonly path?: string; readonly size: number } = { size: 0 }
   for (const { name, isDirectory } of await disk.list(directory)) {
     const path = `${directory}/${name}`
     const tile = isDirectory ? undefined : tileOf(path)
-    const inner = isDirectory ? await entryFiles(disk, path) : new Map<number, { path: string; width: number }>()
-    if (tile !== undefined) inner.set(tile.index, { path, width: 'width' in tile ? tile.width : tileWidthMax })
-    for (const [index, file] of inner) if (file.width > (found.get(index)?.width ?? 0)) found.set(index, file)
+    const size = tile === undefined ? 0 : tile.index * tileWidthMax + ('width' in tile ? tile.width : tileWidthMax)
+    const found = isDirectory ? await newestEntries(disk, path) : { path, size }
+    if (found.size > newest.size) newest = found
   }
-  return found
+  return newest
 }
 
 async function searchTile(

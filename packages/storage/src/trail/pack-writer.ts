@@ -2,13 +2,16 @@
  * Writes a pack from another source, leaf by leaf, to a temporary file, which is renamed once it is durable. Erased
  * bodies take no space in it.
  */
-import { concatBytes } from '@cipherlog/core'
+import { CipherlogError, concatBytes } from '@cipherlog/core'
 import { filledParts } from '../disk/holes.ts'
 import { PackTable, packTableBytes } from './pack.ts'
 import type { TrailFiles } from './trail-files.ts'
 
 /** Bytes collected before a write. */
 const writeBytes = 1024 * 1024
+
+export const noRoom = (cause?: unknown): CipherlogError =>
+  new CipherlogError('ERR_UNAVAILABLE', 'There is no space to fetch files of the trail; free some.', { cause })
 
 export class PackWriter {
   readonly #files: TrailFiles
@@ -19,8 +22,10 @@ export class PackWriter {
   #slot = 0
   #written = packTableBytes
   #hasFile = false
+  readonly #claimRoom: ((bytes: number) => boolean) | undefined
 
-  constructor(files: TrailFiles, path: string) {
+  constructor(files: TrailFiles, path: string, claimRoom?: (bytes: number) => boolean) {
+    this.#claimRoom = claimRoom
     this.#files = files
     this.path = path
   }
@@ -45,6 +50,7 @@ export class PackWriter {
       await this.#files.truncate(this.#temporary, packTableBytes)
     }
     for (const { bytes, position } of filledParts(concatBytes(...this.#parts), this.#written)) {
+      if (this.#claimRoom?.(bytes.length) === false) throw noRoom()
       await this.#files.write(this.#temporary, bytes, position)
     }
     this.#written += this.#waiting
@@ -52,12 +58,16 @@ export class PackWriter {
     this.#waiting = 0
   }
 
-  /** The new name is durable after the next sync of the files. */
-  async finish(): Promise<void> {
+  /** Makes the temporary file complete and durable. */
+  async seal(): Promise<void> {
     await this.#write()
     await this.#files.truncate(this.#temporary, this.#written)
     await this.#files.write(this.#temporary, this.table.bytes)
     await this.#files.sync()
+  }
+
+  /** Puts the sealed file in place. The new name is durable after the next sync of the files. */
+  async finish(): Promise<void> {
     await this.#files.rename(this.#temporary, this.path)
     this.#hasFile = false
   }

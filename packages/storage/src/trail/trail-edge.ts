@@ -187,6 +187,8 @@ export async function installTrail(
       await bundle.append(leaf.signed.slice())
       await body.append(leaf.body.slice())
     })
+    await bundle.seal()
+    await body.seal()
     await bundle.finish()
     await body.finish()
     const width = (count: number): number | undefined => (count === tileWidthMax ? undefined : count)

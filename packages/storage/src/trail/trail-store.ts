@@ -46,8 +46,14 @@ export interface TrailPublication {
  * Numbers of the commands of a bundle whose bodies are erased. A backfill stores no bodies for them, whether the
  * source still has them or not.
  * @param body - the bodies of the leaf, as the source has them.
+ * @param writtenAt - the log time of the leaf. If it is given, zeros count only where today's retention explains them.
  */
-export type ErasedCommands = (leaf: number, bundle: CommandBundle, body: Uint8Array) => readonly number[]
+export type ErasedCommands = (
+  leaf: number,
+  bundle: CommandBundle,
+  body: Uint8Array,
+  writtenAt?: number,
+) => readonly number[]
 
 /** Bodies of some commands of a leaf. */
 export interface ErasedBodies {
@@ -80,10 +86,13 @@ export interface TrailCopies {
   /** Default: none. */
   readonly erased?: ErasedCommands | undefined
   /**
-   * Set it if other logs may have erased bodies, which `erased` does not know. A body then comes from a source only after all
-   * were asked for it, none had zeros, and this holds for those that answered.
+   * Set it if other logs may have erased bodies, which `erased` does not know. Sources are then asked for a body until this
+   * holds for those that answered, and the zeros of any of them win. If it never holds, a repair fails. A backfill takes the
+   * body, because the nodes that it would wait for may be waiting for this one.
    */
   readonly isEnough?: ((answered: readonly TrailSource[]) => boolean) | undefined
+  /** Claims space for a part of a pack. If it returns false, the fetch fails with `ERR_UNAVAILABLE`. */
+  readonly claimRoom?: ((bytes: number) => boolean) | undefined
 }
 
 export interface TrailScrubbing extends Pick<TrailCopies, 'erased'> {

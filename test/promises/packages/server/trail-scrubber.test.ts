@@ -27,6 +27,7 @@ async function trailNamed(origin: string) {
 
 function nodeWith(trails: readonly LocalTrail[], marker = inMemoryMarker<ScrubPosition>(), rate = bytesPerSecond) {
   let now = 0
+  let changing = ''
   const repairs: string[] = []
   const scrubber = new TrailScrubber({
     trails: () => trails,
@@ -34,7 +35,8 @@ function nodeWith(trails: readonly LocalTrail[], marker = inMemoryMarker<ScrubPo
     marker,
     clock: { monotonic: () => now, now: () => 1_000_000 + now },
     logger: silentLogger,
-    onRepaired: ({ origin }, tile) => void repairs.push(`${origin} ${tile}`),
+    onChange: async ({ origin }, tile) => void (changing = `${origin} ${tile}`),
+    onRepaired: () => void repairs.push(changing),
     onFatal: (error) => expect.unreachable(String(error)),
   })
   async function run(ms: number, stepMs = 100): Promise<void> {

@@ -163,8 +163,7 @@ export class EarlierLogs {
     const trail = trailOf(generation)
     if (trail === undefined && needsTrail(generation)) return
     if (trail !== undefined) {
-      // Parts of the trail that are still missing may arrive with these bodies.
-      if (trail.trailFrom > 0 || bodies.some((each) => each.leaf >= trail.size)) return
+      if (bodies.some((each) => each.leaf >= trail.size)) return
       // Members of different releases list the leaves of a pack in different orders.
       const name = `${toHex(by)} ${generation} ${Math.floor(leaf / packLeaves)}`
       const order = this.#orders.get(name) ?? { named: new Map(), isBusy: false }
@@ -176,7 +175,8 @@ export class EarlierLogs {
         const left = await notZeroed(trail, bodies)
         const agreed = left.flatMap((each) => agreedOf(each, [...order.named.values()], members.quorum))
         if (agreed.length > 0) await trail.erase(agreed)
-        if (countOf(agreed) < countOf(left)) return
+        // A pack in the gap of a trail may be fetched again.
+        if (countOf(agreed) < countOf(left) || trail.trailFrom > 0) return
         if (!(await this.#isForgotten(by, generation, lastLeafOf(bodies)))) return
         this.#orders.delete(name)
       } finally {

@@ -39,7 +39,13 @@ export function edgeAsOf(
 function dropped({ retention }: Pick<Ledger, 'retention'>, { leaf, bundle }: BundleOfLeaf, body: Uint8Array): number[] {
   const commands = [...bundle.heads.keys()].filter((command) => retention.mayLack(leaf, bundle, command))
   const bodies = commands.length === 0 ? [] : splitBodies(bundle.heads, body, ['ciphertext', 'proof'])
-  return commands.filter((command) => findWrongBody(bundle.heads, bodies, command)?.part === 'ciphertext')
+  // A wrong body without a run of zeros is damaged. The check of the snapshot finds it.
+  const hasZeros = (bytes: Uint8Array = new Uint8Array(0)) =>
+    Buffer.from(bytes).includes(Buffer.alloc(Math.min(8, bytes.length)))
+  return commands.filter(
+    (command) =>
+      findWrongBody(bundle.heads, bodies, command)?.part === 'ciphertext' && hasZeros(bodies[command]!.ciphertext),
+  )
 }
 
 /** Reads only the heads of the bundles, because bodies may be large. */

@@ -1,7 +1,7 @@
 import { encode, sleep, systemClock, utf8 } from '@cipherlog/core'
 import { commandArguments, group0, suites } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
-import { createMemoryDisk, createMemoryWal, type MemoryDisk } from '@cipherlog/storage'
+import { createMemoryDisk, createMemoryWal, replaceFile, type MemoryDisk } from '@cipherlog/storage'
 import { Writer } from '@cipherlog/testkit/paper-cluster'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, it } from 'vitest'
@@ -98,5 +98,32 @@ it("no byte of an erased body or wrap stays on a replica's disk, and everything 
   expect(names.map((value) => value !== undefined)).toEqual([false, true, false])
   await second.propose(alice.bundle([put('a', opaque('again', 80))]))
   for (const gone of [bodies.old, bodies.new, bodies.ada, wrap]) expect(await disks.holding(gone)).toEqual([])
+  await second.stop()
+})
+
+it('a backfill that a lost leaf holds up still takes the older leaves, and an erasure reaches them', async () => {
+  const cluster = await TestCluster.build(['r1'], 'values')
+  const disks = new Disks(cluster)
+  const first = await disks.start()
+  for (const event of cluster.setup) await first.propose(event)
+  await first.propose(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }])))
+  const [alice, dpo] = [new Writer(cluster.fixture), new Writer(cluster.fixture, 'dpo')]
+  for (const writer of [alice, dpo]) await first.propose(writer.open())
+  const envelope = alice.envelope()
+  await first.propose(alice.bundle([envelope]))
+  const body = opaque('old', 700)
+  await first.propose(alice.bundle([alice.put('a', envelope.id, {}, body)]))
+  while (first.member.ledger.treeSize < 520)
+    await first.member.replica.propose({ ...alice.bundle([alice.put('b', envelope.id)]), receipt: false })
+  await first.propose(alice.bundle([alice.put('b', envelope.id)]))
+  await first.stop()
+  const { trail } = disks.member
+  trail.damage('tile/bundle/001', (bytes) => bytes.with(5000, bytes[5000]! ^ 1))
+  await replaceFile(trail, 'trail-from', utf8('512\n'))
+
+  const second = await disks.start()
+  await second.propose(dpo.bundle([dpo.command({ ...head, key: opaque('key a', 33) }, {})]))
+  await expect.poll(() => disks.holding(body), { timeout: 30_000 }).not.toContain('trail')
+  expect([second.member.trail.trailFrom, second.member.erasures().step]).toEqual([512, 'trail'])
   await second.stop()
 })

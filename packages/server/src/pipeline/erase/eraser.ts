@@ -19,7 +19,13 @@
 import { equalBytes, errorCode, type Logger } from '@cipherlog/core'
 import { trailFromOf, type StoredErasure } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
-import { readTrailEdge, type SnapshotStore, type StateStore, type StoredSnapshot } from '@cipherlog/storage'
+import {
+  readTrailEdge,
+  type SnapshotStore,
+  type StateStore,
+  type StoredSnapshot,
+  type TrailStore,
+} from '@cipherlog/storage'
 import type { TrailsByGeneration } from '../read/ended-logs.ts'
 import { transientCodes, type EarlierErasures, type ErasedPack } from './earlier-logs.ts'
 import { termsErasedAtStart } from './erased-leaves.ts'
@@ -30,6 +36,8 @@ import type { ErasableTrail } from './erasable-trail.ts'
 
 /** Ticks until a step that has to wait is tried again. */
 const waitTicks = 10
+/** A backfill that has not moved during this many tries is stalled. */
+const stalledTries = 10
 
 /** The step that an erasure waits for on this replica. */
 export type ErasingStep = 'checkpoint' | 'trail' | 'snapshot' | 'log' | 'state' | 'earlier logs'
@@ -51,7 +59,7 @@ export interface EraserOptions {
   /** The current ledger and stores. They change when a snapshot is installed. */
   readonly applied: () => {
     readonly ledger: Pick<Ledger, 'erasures' | 'generation' | 'group' | 'treeSize'>
-    readonly trail: ErasableTrail
+    readonly trail: ErasableTrail & Partial<Pick<TrailStore, 'held'>>
     readonly state: Pick<StateStore, 'purge' | 'iterate' | 'get'>
   }
   readonly olderTrails: () => TrailsByGeneration
@@ -80,6 +88,8 @@ export class Eraser {
   #pass: OverwritePass | undefined
   /** Bodies in the trails are overwritten up to this erasure. */
   #overwritten: { readonly upTo: StoredErasure; readonly earlier: EarlierErasures } | undefined
+  /** While a trail has a gap: its extent, the tries that found it so, and the newest erasure that was done outside it. */
+  #gap: { readonly extent: string; tries: number; doneAround?: StoredErasure } | undefined
   /** The newest erasure that is complete in this log's own files. */
   #cleared: StoredErasure | undefined
   /** Leaves before this one remain only in the trail ({@link Eraser.forget}). */
@@ -160,8 +170,9 @@ export class Eraser {
     if (applied().trail.trailFrom > 0 || olderTrails().areWhole?.() === false || olderTrails().areKnown?.() === false) {
       // Packs that are fetched again may have bodies that an interrupted pass had overwritten.
       this.#pass = undefined
-      return
+      return this.#overwriteAroundGap(newest)
     }
+    this.#gap = undefined
     if (this.#overwritten === undefined || isBehind(newest, this.#overwritten.upTo)) {
       const packs = await this.#overwrite(newest)
       if (this.#stopped) return
@@ -240,8 +251,22 @@ export class Eraser {
     return cleared !== undefined
   }
 
+  /**
+   * A backfill may wait for a lost leaf, or for the space that this erasure would free. So a stalled one does not keep the bodies
+   * in the other packs. The erasure is not done by that, and is repeated when the trails are whole.
+   */
+  async #overwriteAroundGap(newest: StoredErasure): Promise<void> {
+    const { applied, olderTrails } = this.#options
+    const trails = [applied().trail, ...[...olderTrails().keys()].map((generation) => olderTrails().get(generation))]
+    const extent = [applied().trail.held, ...trails.map((trail) => trail?.trailFrom)].join()
+    const gap = this.#gap?.extent === extent ? this.#gap : (this.#gap = { extent, tries: 0 })
+    if (++gap.tries < stalledTries || !isBehind(newest, gap.doneAround) || olderTrails().areKnown?.() === false) return
+    await this.#overwrite(newest, true).finally(() => (this.#pass = undefined))
+    gap.doneAround = newest
+  }
+
   /** @returns the packs of earlier logs that have erased bodies. */
-  async #overwrite(upTo: StoredErasure): Promise<ErasedPack[]> {
+  async #overwrite(upTo: StoredErasure, skipsUnreadable = false): Promise<ErasedPack[]> {
     const { applied, olderTrails, marker } = this.#options
     const { ledger, trail, state } = applied()
     const done = marker.read()
@@ -258,8 +283,13 @@ export class Eraser {
       this.#pass = new OverwritePass(upTo, trails, terms, this.#options.index ?? new TrailIndex())
     }
     const pass = this.#pass
+    const skip = (error: unknown): true => {
+      if (!skipsUnreadable || !['ERR_TRAIL_NOT_HERE', 'ERR_UNAVAILABLE'].includes(errorCode(error) ?? '')) throw error
+      pass.skip()
+      return true
+    }
     do this.#leaves = pass.leaves
-    while (!this.#stopped && (await pass.step(ledger, trails)))
+    while (!this.#stopped && (await pass.step(ledger, trails).catch(skip)))
     this.#pass = undefined
     return pass.earlier
   }

@@ -5,7 +5,7 @@
 import type { StoredErasure } from '@cipherlog/format'
 import type { Ledger } from '@cipherlog/machine'
 import type { ErasedPack } from './earlier-logs.ts'
-import { erasedBodiesIn, searchPack, termsErasedBy } from './erased-leaves.ts'
+import { erasedBodiesIn, packLeaves, searchPack, termsErasedBy } from './erased-leaves.ts'
 import { erasureTerm } from '../trail-index/terms.ts'
 import type { TrailSearch } from '../trail-index/trail-search.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
@@ -59,6 +59,14 @@ export class OverwritePass {
   isFor(trails: readonly SearchedTrail[]): boolean {
     const shapeOf = (each: readonly SearchedTrail[]) => each.map(({ generation, end }) => `${generation} ${end}`).join()
     return trails[0]!.trail === this.#trails[0]!.trail && shapeOf(trails) === shapeOf(this.#trails)
+  }
+
+  /** Leaves out the pack at which the last step has failed. */
+  skip(): void {
+    for (const kind of ['erasures', 'bodies'] as const) {
+      const next = this.#next.find((each, at) => each[kind] < this.#trails[at]!.end)
+      if (next !== undefined) return void (next[kind] += packLeaves - (next[kind] % packLeaves))
+    }
   }
 
   /**

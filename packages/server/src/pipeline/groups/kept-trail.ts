@@ -16,7 +16,7 @@ import { Backfill } from '../repair/backfill.ts'
 /** The errors after which another peer is asked. */
 const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
 
-export interface KeptTrailOptions {
+export interface KeptTrailOptions extends Pick<TrailHolders, 'erasersElsewhere' | 'claimRoom'> {
   readonly group: Uint8Array
   readonly files: KeptTrailFiles
   /** The answers of other nodes about this log, by peer id. */
@@ -57,6 +57,8 @@ export class KeptTrail implements GroupEndpoint {
       trailFromOf: (peer) => answers().get(peer)?.trailFrom,
       source: (peer) => this.#exchange.source(peer),
       erased,
+      erasersElsewhere: options.erasersElsewhere,
+      claimRoom: options.claimRoom,
     })
     const store = (): TrailStore => this.#store ?? this.#closed!
     this.trail = erasable(fetchedTrail(store, holders), store)

@@ -3,7 +3,7 @@
  * leaders do for each other, and the orders that operators give.
  */
 import { RefusedError, errorCode, toHex } from '@cipherlog/core'
-import type { OrderedChange } from '@cipherlog/format'
+import type { GroupEntry, OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
 import type { Readiness, TrailHealth } from '../../node-api.ts'
@@ -33,7 +33,9 @@ export interface TrailUpkeep
 }
 
 export interface NodeGroupsOptions
-  extends Omit<RunningGroupsOptions, 'router' | 'send' | 'seed' | 'oldestFirst'>, Pick<LogLengthOptions, 'bytesMax'> {
+  extends
+    Omit<RunningGroupsOptions, 'router' | 'send' | 'seed' | 'oldestFirst' | 'claimRoom'>,
+    Pick<LogLengthOptions, 'bytesMax'> {
   readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
   readonly reserve: DiskReserve
@@ -78,6 +80,7 @@ export class NodeGroups {
       sweepProgress,
       seed,
       oldestFirst,
+      claimRoom: options.reserve.claimForTrail,
       clock,
       logger,
       onFatal,
@@ -88,16 +91,20 @@ export class NodeGroups {
       marker,
       clock,
       logger,
-      onRepaired: ({ origin }, tile, files) => {
-        // The repaired pack may have bodies again that retention had dropped.
-        void sweepProgress.invalidate(Number(origin.split('/').at(-1)), tile * packLeaves, (tile + 1) * packLeaves)
-        onRepaired?.(files)
-      },
+      // The repaired pack may have bodies again that retention had dropped.
+      onChange: ({ origin }, tile) =>
+        sweepProgress.invalidate(Number(origin.split('/').at(-1)), tile * packLeaves, (tile + 1) * packLeaves),
+      onRepaired: (files) => onRepaired?.(files),
       onFatal,
     })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
     this.#logLength = new LogLength({ wal, bytesMax, members: () => this.members, clock, onFatal })
     this.#reclaimer = new Reclaimer({ reserve: options.reserve, wal, members: () => this.members, clock, onFatal })
+  }
+
+  /** The groups that can erase in the trail of a log, and do not run here. */
+  erasersElsewhere(log: Uint8Array): GroupEntry[] {
+    return this.#running.erasersElsewhere(toHex(log))
   }
 
   get root(): GroupMember {

@@ -29,7 +29,7 @@ const removeAgainMs = 60_000
 
 export interface NodeTrailsOptions
   extends
-    Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'logger' | 'onFatal'>,
+    Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'logger' | 'onFatal'>,
     Pick<EarlierLogsOptions, 'selfId' | 'entries' | 'nodes'> {
   readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send']
   readonly questions: GroupQuestions
@@ -127,13 +127,26 @@ export class NodeTrails {
   #keptOf(group: Uint8Array): KeptTrail {
     const found = this.#kept.get(toHex(group))
     if (found !== undefined) return found.trail
-    const { files, oldestFirst, questions, router, send, logger, onFatal } = this.#options
+    const { files, oldestFirst, claimRoom, questions, router, send, logger, onFatal } = this.#options
     const [answers, erased] = [() => questions.answers(group), goneBodies({ ledgersOfNode: this.#ledgers })]
     const onFetched = (from: number, to: number): void => {
       const entry = this.#options.entries().find((each) => equalBytes(each.group, group))
       if (entry !== undefined) void this.#options.sweepProgress.invalidate(entry.generation, from, to)
     }
-    const trail = new KeptTrail({ group, files, answers, erased, oldestFirst, send, onFetched, logger, onFatal })
+    const erasersElsewhere = () => this.erasersElsewhere(toHex(group))
+    const trail = new KeptTrail({
+      group,
+      files,
+      answers,
+      erased,
+      erasersElsewhere,
+      claimRoom,
+      oldestFirst,
+      send,
+      onFetched,
+      logger,
+      onFatal,
+    })
     this.#kept.set(toHex(group), { trail, leave: router.add(group, trail) })
     return trail
   }
@@ -181,27 +194,14 @@ export class NodeTrails {
     const copies = (tile: number): TrailCopies => {
       // Nodes that have the trail without being members are known only from their answers, which the next attempt has.
       if (group !== undefined && group !== toHex(group0)) questions.ask(fromHex(group), nodes())
-      const peerOf = new Map<TrailSource, string>()
-      const source = (peer: string): TrailSource => {
-        const made = holders.source(peer)
-        peerOf.set(made, peer)
-        return made
-      }
-      const { sources } = copiesOf({ ...holders, source, seed: () => seed?.(origin) }, tile * tileWidthMax)
-      const erasers = this.#erasersElsewhere(group)
-      // A node confirms an erasure only once a quorum of the group has overwritten the body, and so shows zeros.
-      const isEnough = (answered: readonly TrailSource[]): boolean =>
-        erasers.every(({ members: { members, quorum } }) => {
-          const peers = answered.map((each) => peerOf.get(each))
-          return members.filter(({ peerId }) => peers.includes(toHex(peerId))).length >= quorum
-        })
-      return { sources, erased, isEnough: erasers.length > 0 ? isEnough : undefined }
+      const erasersElsewhere = () => this.erasersElsewhere(group)
+      return copiesOf({ ...holders, erased, erasersElsewhere, seed: () => seed?.(origin) }, tile * tileWidthMax)
     }
     return [{ origin, store, erased, copies }]
   }
 
   /** The serving groups that can erase bodies in a trail, and have no ledger on this node that would say so. */
-  #erasersElsewhere(log: string | undefined): GroupEntry[] {
+  erasersElsewhere(log: string | undefined): GroupEntry[] {
     const { entries, find } = this.#options
     return entries().filter(({ group, successors }) => {
       if (successors !== undefined || find(toHex(group)) !== undefined) return false
@@ -211,7 +211,7 @@ export class NodeTrails {
 
   /** Whether the ledgers on this node know every erasure. */
   get runsEveryGroup(): boolean {
-    return this.#erasersElsewhere(undefined).length === 0
+    return this.erasersElsewhere(undefined).length === 0
   }
 
   /** The trails of a group's predecessors. */

@@ -40,7 +40,7 @@ const ticksAsleep = 10
 
 export type GroupFrame = GroupQuestion | GroupAnswer | TrailRequest | TrailPiece | ErasureFrame
 
-export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | 'oldestFirst'> {
+export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | 'oldestFirst' | 'claimRoom'> {
   /** Peer id of this replica, in hex. */
   readonly selfId: string
   readonly root: GroupMember
@@ -91,6 +91,7 @@ export class RunningGroups {
       files: stores.trails,
       seed: options.seed,
       oldestFirst: options.oldestFirst,
+      claimRoom: options.claimRoom,
       router,
       send,
       wal,
@@ -121,6 +122,11 @@ export class RunningGroups {
   /** The trail of a log, also if this node has no replica of it. @param group - its id in hex. */
   trailOf(group: string): TrailReader | undefined {
     return this.#members.get(group)?.trail ?? this.#trails.find(group)?.trail
+  }
+
+  /** As {@link NodeTrails.erasersElsewhere}. */
+  erasersElsewhere(log: string): GroupEntry[] {
+    return this.#trails.erasersElsewhere(log)
   }
 
   /** Undefined until all groups are open, and while a ledger is older than the trail and may not know what is erased in it. */

@@ -37,6 +37,8 @@ export class Backfill {
   #pause = 0
   /** The attempts that have failed in a row, the peers of the last one, and the file that nobody had. */
   #failed: { readonly count: number; readonly peers: string; readonly path: string | undefined } | undefined
+  /** While a tile holds up the backfill: the tiles before this leaf are still to be tried, and whether the last try failed. */
+  #beyond: { end: number; isPaused: boolean } | undefined
   #newestIn = 0
   #olderPause = 0
   /** Peers that do not have the missing older trail. */
@@ -82,7 +84,7 @@ export class Backfill {
 
   #start(): void {
     if (this.#working !== undefined || this.#stopped) return
-    const work = this.#leaves() ?? this.#older()
+    const work = this.#leaves() ?? this.#others() ?? this.#older()
     this.#working = work?.finally(() => {
       this.#working = undefined
       this.#start()
@@ -103,7 +105,7 @@ export class Backfill {
         const first = oldestFirst ? trail.held : trail.trailFrom - tileWidthMax
         await trail.backfill(copiesOf(this.#options, first), oldestFirst)
         this.#options.onFetched(first, first + tileWidthMax)
-        this.#failed = undefined
+        this.#failed = this.#beyond = undefined
         onFilled(trail.trailFrom)
         if (trail.trailFrom === 0) logger.info({}, 'the trail is whole')
       },
@@ -116,15 +118,29 @@ export class Backfill {
           peers: asked,
           path: isLacking ? String((error as CipherlogError).details['path']) : undefined,
         }
+        this.#beyond = isLacking ? { end: this.#beyond?.end ?? trail.trailFrom, isPaused: false } : undefined
         if (count === 2) logger.warn({ err: error }, 'the next leaves of the trail cannot be fetched yet')
         this.#pause = Math.min(retryTicksMax, retryTicksMin * 2 ** (count - 1))
       },
     )
   }
 
+  /** Fetches the rest of the gap meanwhile, so that one lost leaf does not leave all older ones with a copy less. */
+  #others(): Promise<void> | undefined {
+    const [beyond, trail] = [this.#beyond, this.#options.trail()]
+    if (beyond?.isPaused !== false || trail === this.#left) return undefined
+    const leaf = Math.min(beyond.end, trail.trailFrom) - tileWidthMax
+    if (leaf < trail.held) return undefined
+    beyond.end = leaf
+    return this.#guarded(
+      () => trail.bring(leaf, copiesOf(this.#options, leaf)),
+      () => (beyond.isPaused = true),
+    )
+  }
+
   /** Fetches a trail of an earlier generation that this disk has lost. */
   #older(): Promise<void> | undefined {
-    const { olderTrails, peers, source, erased, logger } = this.#options
+    const { olderTrails, peers, source, logger } = this.#options
     if (olderTrails === undefined || this.#olderPause > 0) return undefined
     const missing = this.missingTrees[0]
     if (missing === undefined) {
@@ -145,8 +161,8 @@ export class Backfill {
     }
     return this.#guarded(
       async () => {
-        const sources = peers().map((each) => source(each, generation))
-        await olderTrails.bring(missing, source(peer, generation), { sources, erased })
+        const holders = { ...this.#options, source: (each: string) => source(each, generation), seed: undefined }
+        await olderTrails.bring(missing, source(peer, generation), copiesOf(holders, 0))
         this.#options.onFetched(0, Infinity, generation)
         this.#without.clear()
         logger.info({ generation, peer }, 'the trail of an earlier generation is whole again')

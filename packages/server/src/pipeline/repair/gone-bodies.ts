@@ -1,7 +1,7 @@
 /** Decides which bodies of a fetched or scrubbed leaf must be zeros, from all ledgers on this node. */
 import type { Ledger } from '@cipherlog/machine'
 import { zeroedInLeaf, type ErasedCommands } from '@cipherlog/storage'
-import { damagedIn, droppedIn, erasedIn } from '../read/trail-leaves.ts'
+import { damagedIn, droppedIn, erasedIn, isShared } from '../read/trail-leaves.ts'
 
 export interface GoneBodiesOptions {
   /** The ledger of the trail's own log; undefined if that has no replica here. */
@@ -13,11 +13,15 @@ export interface GoneBodiesOptions {
 
 /** An erased body is zeros whether the copy has overwritten it or not. Zeros in the copy stay if retention or another log may have written them. */
 export function goneBodies({ own, ledgersOfNode, isStrict = false }: GoneBodiesOptions): ErasedCommands {
-  return (leaf, bundle, body) => {
+  return (leaf, bundle, body, writtenAt) => {
     const ledger = own?.() ?? ledgersOfNode?.().findLast(({ generation }) => generation > bundle.generation)
     if (ledger === undefined) return zeroedInLeaf(bundle, body)
     const logs = { ledger, ledgersOfNode }
-    const dropped = droppedIn(ledger, leaf, bundle, body)
+    const isYoung = (command: number): boolean =>
+      writtenAt !== undefined &&
+      !isShared(ledger, bundle) &&
+      ledger.logTime - writtenAt < (ledger.retention.periods.get(bundle.heads[command]!.namespace) ?? Infinity)
+    const dropped = droppedIn(ledger, leaf, bundle, body).filter((command) => !isYoung(command))
     const damaged = isStrict ? damagedIn(logs, leaf, bundle, dropped) : []
     return [...new Set([...erasedIn(logs, leaf, bundle), ...dropped.filter((command) => !damaged.includes(command))])]
   }

@@ -35,8 +35,10 @@ interface Known extends DamagedTile {
 export interface TrailRepairsOptions {
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
-  /** Called when files of a tile were damaged, and have been replaced. */
-  readonly onRepaired: (trail: LocalTrail, tile: number, files: number) => void
+  /** Called before files of a tile may change, because a crash may follow, and again afterwards. */
+  readonly onChange: (trail: LocalTrail, tile: number) => Promise<void>
+  /** Called when damaged files have been replaced. */
+  readonly onRepaired: (files: number) => void
   readonly onFatal: (error: unknown) => void
 }
 
@@ -105,11 +107,12 @@ export class TrailRepairs {
   }
 
   async #repair(trail: LocalTrail, known: Known): Promise<void> {
-    const { clock, logger, onRepaired, onFatal } = this.#options
+    const { clock, logger, onChange, onRepaired, onFatal } = this.#options
     const { origin, tile } = known
     const start = clock.monotonic()
     const files: string[] = []
     try {
+      await onChange(trail, tile)
       await trail.store.repair(tile, trail.copies(tile), (path) => files.push(path))
       this.#known.delete(`${origin} ${tile}`)
     } catch (error) {
@@ -123,7 +126,8 @@ export class TrailRepairs {
     } finally {
       if (files.length > 0) {
         logger.warn({ origin, files }, 'damaged files of a trail were repaired')
-        onRepaired(trail, tile, files.length)
+        onRepaired(files.length)
+        await onChange(trail, tile).catch(onFatal)
       }
     }
   }

@@ -53,13 +53,13 @@ export class TrailScrubber {
 
   constructor(options: TrailScrubberOptions) {
     this.#options = options
-    const { marker, clock, logger, onRepaired, onFatal } = options
+    const { marker, clock, logger, onChange, onRepaired, onFatal } = options
     const { damaged, ...position } = marker.read() ?? firstPosition
-    const counted: typeof onRepaired = (trail, tile, files) => {
+    const counted: typeof onRepaired = (files) => {
       this.#counts.repairedFiles += files
-      onRepaired(trail, tile, files)
+      onRepaired(files)
     }
-    this.#repairs = new TrailRepairs({ clock, logger, onRepaired: counted, onFatal }, damaged)
+    this.#repairs = new TrailRepairs({ clock, logger, onChange, onRepaired: counted, onFatal }, damaged)
     this.#position = position
     this.#marked = { at: clock.monotonic(), damaged: namesOf(damaged) }
     this.#dueAt = clock.monotonic() + this.#msOf(startBytes)

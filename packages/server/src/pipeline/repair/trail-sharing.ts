@@ -11,6 +11,7 @@ import type { TrailHolders } from './trail-holders.ts'
 export interface TrailSharingOptions
   extends
     Pick<BackfillOptions, 'olderTrails' | 'oldestFirst' | 'seed' | 'onFetched' | 'onFilled' | 'logger' | 'onFatal'>,
+    Pick<TrailHolders, 'erasersElsewhere' | 'claimRoom'>,
     Pick<GoneBodiesOptions, 'ledgersOfNode'> {
   readonly applied: () => AppliedState
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
@@ -41,6 +42,8 @@ export class TrailSharing {
       source: (peer, generation) => this.exchange.source(peer, generation),
       erased: goneBodies({ own: () => applied().ledger, ledgersOfNode: options.ledgersOfNode }),
       seed: options.seed,
+      erasersElsewhere: options.erasersElsewhere,
+      claimRoom: options.claimRoom,
     }
     this.backfill = new Backfill({
       ...this.holders,

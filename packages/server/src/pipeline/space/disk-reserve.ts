@@ -92,6 +92,13 @@ export class DiskReserve {
     return this.reservedBytes * worthwhileShare
   }
 
+  /** Claims room for files of a trail that come from a peer. A history could fill any disk, so it leaves half of the reserve. */
+  readonly claimForTrail: ClaimRoom = (bytes) => {
+    if (this.freeBytes - this.#claimedBytes - bytes < this.reservedBytes / 2) return false
+    this.claim(bytes)
+    return true
+  }
+
   /** Begins a large file. Even on a disk that something else has filled, the file may take half of the free space. */
   beginFile(): ClaimRoom {
     const leftBytes = Math.min(this.reservedBytes * logShare, this.freeBytes / 2)

@@ -5,10 +5,10 @@
  * Invariant: a body is zeros if it is erased, or if a copy that was read has zeros that `erased` accepts. Only a body that is
  * intact on this disk outweighs the zeros of another copy.
  */
-import { DecodeError, emptyBytes, equalBytes } from '@cipherlog/core'
-import { bodiesBytesMax, signedLeafBytesMax, type CommandBundle } from '@cipherlog/format'
+import { decode, DecodeError, emptyBytes, equalBytes } from '@cipherlog/core'
+import { bodiesBytesMax, leafRecord, signedLeafBytesMax, type CommandBundle } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from '../check-leaf.ts'
+import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from '../check-leaf.ts'
 import { rangesOf, withZeros } from '../erase-bodies.ts'
 import { packSlots } from '../pack.ts'
 import type { TrailCopies, TrailSource } from '../trail-store.ts'
@@ -28,14 +28,18 @@ export interface ChosenPart {
   readonly outcome: Outcome
 }
 
+interface ChoiceRules extends Pick<TrailCopies, 'erased' | 'isEnough'> {
+  readonly isRepair?: boolean
+}
+
 export class LeafChooser {
   readonly #tile: number
-  readonly #rules: Omit<TrailCopies, 'sources'>
+  readonly #rules: ChoiceRules
   /** This disk comes first. */
   readonly bundles: readonly PackCopy[]
   readonly bodies: readonly PackCopy[]
 
-  constructor(tile: number, copies: readonly Copy[], rules: Omit<TrailCopies, 'sources'>) {
+  constructor(tile: number, copies: readonly Copy[], rules: ChoiceRules) {
     this.#tile = tile
     this.#rules = rules
     this.bundles = copies.map((copy) => new PackCopy(copy, bundlePath(tile), signedLeafBytesMax))
@@ -49,23 +53,34 @@ export class LeafChooser {
       const found = bytes && ifIntact(() => ({ bundle: bundleOfLeaf({ entry, signed: bytes }) }))
       if (bytes === undefined || found === undefined) continue
       const signed = { bytes, outcome: pack === this.bundles[0] ? 'own' : 'mended' } as const
-      if (found.bundle !== undefined)
-        return { signed, body: await this.#body(slot, found.bundle, verdictsOfLeaf(entry)) }
+      if (found.bundle !== undefined) return { signed, body: await this.#bestBody(slot, found.bundle, entry) }
       const isOwn = (await this.bodies[0]!.part(slot))?.length === 0
       return { signed, body: { bytes: emptyBytes, outcome: isOwn ? 'own' : 'mended' } }
     }
     return { signed: await lost(this.bundles, slot), body: await lost(this.bodies, slot) }
   }
 
-  async #body(slot: number, bundle: CommandBundle, decided: readonly number[]): Promise<ChosenPart> {
-    const { erased, isEnough } = this.#rules
+  /** A lost sector looks like a body that a shorter retention has once dropped. So another copy is preferred to such zeros. */
+  async #bestBody(slot: number, bundle: CommandBundle, entry: Uint8Array): Promise<ChosenPart> {
+    const { verdicts = [], logTime } = decode(leafRecord, entry)
+    const best = this.bodies.length > 1 ? await this.#body(slot, bundle, verdicts, logTime) : undefined
+    return best === undefined || best.outcome === 'lost' ? this.#body(slot, bundle, verdicts) : best
+  }
+
+  async #body(
+    slot: number,
+    bundle: CommandBundle,
+    decided: readonly number[],
+    writtenAt?: number,
+  ): Promise<ChosenPart> {
+    const { erased, isEnough, isRepair } = this.#rules
     const { heads } = bundle
     const length = heads.reduce((sum, { ciphertext, proof }) => sum + (ciphertext?.bytes ?? 0) + (proof?.bytes ?? 0), 0)
     const zeroed = (body: Uint8Array, commands: Iterable<number>) =>
       withZeros(body, rangesOf(heads, decided, [...commands]))
     const isIntact = (body: Uint8Array, command?: number, gone: Iterable<number> = []): boolean =>
       ifIntact(() => bodiesOfLeaf(bundle, body, command, [...gone], decided)) !== undefined
-    const erasedIn = (body: Uint8Array) => erased?.(this.#tile * packSlots + slot, bundle, body) ?? []
+    const erasedIn = (body: Uint8Array) => erased?.(this.#tile * packSlots + slot, bundle, body, writtenAt) ?? []
 
     const stored = await this.bodies[0]!.part(slot)
     const own = stored?.length === length ? stored : undefined
@@ -91,9 +106,9 @@ export class LeafChooser {
       found.push(other)
       answered.push(pack.copy.source)
       body = isEnough?.(answered) === false ? undefined : intact()
-      // Where another log may have erased the body, every source is asked whether it has zeros.
-      if (body !== undefined && isEnough === undefined) break
+      if (body !== undefined) break
     }
+    if (isRepair !== true) body ??= intact()
     return body === undefined ? lost(this.bodies, slot) : { bytes: zeroed(body, gone), outcome: 'mended' }
   }
 }

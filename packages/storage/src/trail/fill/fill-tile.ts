@@ -88,9 +88,10 @@ async function wrongPack(
 
 /** @param wrong - the pack in which the first fault was found. */
 async function rewritePacks(filling: TileFilling, entries: readonly Uint8Array[], wrong: string): Promise<void> {
-  const { files, tile, copies, isRepair, finish, onMended } = filling
+  const { files, tile, copies, isRepair, claimRoom, finish, onMended } = filling
   const chooser = new LeafChooser(tile, copies, filling)
-  const [bundle, body] = [new PackWriter(files, bundlePath(tile)), new PackWriter(files, bodyPath(tile))]
+  const bundle = new PackWriter(files, bundlePath(tile), claimRoom)
+  const body = new PackWriter(files, bodyPath(tile), claimRoom)
   const mended = new Set<string>()
   let lost: Error | undefined
   try {

@@ -150,13 +150,18 @@ describe('a damaged trail', () => {
 
   it('waits with a repair while its disk is full, and stays writable', async () => {
     const [node, peer] = [await nodeWith(700), await nodeWith(700)]
-    flip(node, bodyPath(0), inLeaf(100))
-    node.disk.fault = ({ kind }) => (kind === 'write' ? 'full' : undefined)
-    expect(await codeOf(repaired(node, 0, { sources: [sourceOf(peer)] }))).toBe('ERR_UNAVAILABLE')
-    expect(await differences(node, peer)).toEqual([bodyPath(0)])
-    node.disk.fault = () => undefined
-    await repaired(node, 0, { sources: [sourceOf(peer)] })
-    expect(await differences(node, peer)).toEqual([])
+    const sources = [sourceOf(peer)]
+    for (const leaf of [100, 600]) {
+      const tile = leaf >> 8
+      flip(node, bodyPath(tile), inLeaf(leaf))
+      expect(await codeOf(repaired(node, tile, { sources, claimRoom: () => false }))).toBe('ERR_UNAVAILABLE')
+      node.disk.fault = ({ kind }) => (kind === 'write' ? 'full' : undefined)
+      expect(await codeOf(repaired(node, tile, { sources }))).toBe('ERR_UNAVAILABLE')
+      expect(await differences(node, peer)).toEqual([bodyPath(tile)])
+      node.disk.fault = () => undefined
+      await repaired(node, tile, { sources })
+      expect(await differences(node, peer)).toEqual([])
+    }
   })
 
   it('overwrites no body for an erasure while the table of its pack is damaged', async () => {
@@ -218,6 +223,20 @@ describe('a repair brings no erased body back', () => {
     expect(await differences(node, await erasedNode())).toEqual([])
   })
 
+  it('but prefers a copy to zeros that are too young for retention, and keeps them if there is none', async () => {
+    const erased: ErasedCommands = (leaf, bundle, body, writtenAt) =>
+      writtenAt === undefined ? anyZeros(leaf, bundle, body) : []
+    const [node, zeroed, whole] = [await erasedNode(), await erasedNode(), await nodeWith(700)]
+    for (const [sources, right] of [
+      [[zeroed], zeroed],
+      [[zeroed, whole], whole],
+    ] as const) {
+      flip(node, bodyPath(1), inLeaf(310))
+      await repaired(node, 1, { sources: sources.map((each) => sourceOf(each)), erased })
+      expect(await differences(node, right)).toEqual([])
+    }
+  })
+
   it('and replaces zeros that nothing explains', async () => {
     const node = await erasedNode()
     expect(await scrubbed(node, anyZeros)).toEqual(new Map())
@@ -266,6 +285,32 @@ describe('a trail that installs a snapshot', () => {
     await node.trail.backfill({ sources: [] })
     expect(node.trail.trailFrom).toBe(1024)
   })
+
+  it('gives up only the last of them if its hashes are damaged', async () => {
+    const peer = await nodeWith(1300)
+    const node = await withSnapshot(await nodeWith(600), peer)
+    flip(node, tilePath(0, 1), () => 5)
+    await node.trail.backfill({ sources: [sourceOf(peer)] })
+    expect(node.trail.held).toBe(256)
+    while (node.trail.trailFrom > 0) await node.trail.backfill({ sources: [sourceOf(peer)] })
+    expect(await differences(node, peer)).toEqual([])
+  })
+
+  it.each([2, 3])(
+    'takes the zeros of a later source where other logs erase (%i sources are enough)',
+    async (enough) => {
+      const [lagging, done] = [await nodeWith(1300), await nodeWith(1300)]
+      await done.trail.erase([{ leaf: 1000, commands: [0] }])
+      const node = await withSnapshot(await nodeWith(600), done)
+      const copies: TrailCopies = {
+        sources: [sourceOf(lagging), sourceOf(done)],
+        erased: (_leaf, bundle, body) => zeroedInLeaf(bundle, body),
+        isEnough: (answered) => answered.length >= enough,
+      }
+      while (node.trail.trailFrom > 0) await node.trail.backfill(copies)
+      expect([await differences(node, done), await differences(node, lagging)]).toEqual([[], [bodyPath(3)]])
+    },
+  )
 
   it('replaces old leaves that belong to another tree', async () => {
     const peer = await nodeWith(1300)

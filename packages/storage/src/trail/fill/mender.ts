@@ -2,7 +2,7 @@
  * Knows which leaves a trail lacks, and fetches those and damaged ones. The trail runs the methods that write one after the other,
  * and never beside an erasure.
  */
-import { equalBytes } from '@cipherlog/core'
+import { equalBytes, errorCode } from '@cipherlog/core'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { ifThere } from '../../archive/archive.ts'
 import type { Disk } from '../../disk/disk.ts'
@@ -27,7 +27,7 @@ export interface TrailEnd {
   readonly writtenSize: () => number
   /** Throws if the trail has been closed meanwhile. */
   readonly checkOpen: () => void
-  /** Adds the leaves that were written after the first `leaves` of their tile, and calls `finish` between two flushes. */
+  /** Adds the leaves that were written after the first `leaves` of their tile, seals the packs and calls `finish`, between two flushes. */
   readonly replacePacks: (packs: NewPacks, tile: number, leaves: number, finish: () => Promise<void>) => Promise<void>
   /** The partial tiles and notes whose files differ from memory. @param rewrite - replaces them. */
   readonly wrongFiles: (rewrite: boolean) => Promise<string[]>
@@ -87,20 +87,24 @@ export class Mender {
 
   /**
    * The leaves before the gap stay unread if the last of them are in this tree, because each batch record continues the leaves
-   * before it. Otherwise the backfill verifies them all. This also fetches the tiles above them that reach into the gap.
+   * before it. Tiles that are not join the gap. This also fetches the tiles above them that reach into the gap.
    */
   async #checkHeld(copies: TrailCopies): Promise<void> {
-    const tile = this.#held / packSlots - 1
-    const [files, all] = [new TrailFiles(this.#disk), this.#copiesOf(copies)]
+    const files = new TrailFiles(this.#disk)
     const onWrong = (path: string, bytes: Uint8Array) => files.replace(path, bytes)
-    const root = await hashOfTile({ tiles: this.#tiles, copies: all, onWrong }, 0, tile)
-    await files.sync()
-    const hashes = await all[0]!.whole(hashRow(0).path(tile), tileBytes)
-    if (hashes?.length === tileBytes && equalBytes(rootOfTile(hashes), root)) this.#markBrought(tile)
-    else {
-      await writeTrailHeld(this.#disk, 0)
-      this.#held = 0
+    let tile = this.#held / packSlots - 1
+    for (; tile >= 0; tile--) {
+      const all = this.#copiesOf(copies)
+      const root = await hashOfTile({ tiles: this.#tiles, copies: all, onWrong }, 0, tile)
+      const hashes = await all[0]!.whole(hashRow(0).path(tile), tileBytes)
+      // An archive that does not answer says nothing about its files.
+      if (errorCode(all[0]!.fault) === 'ERR_UNAVAILABLE') throw all[0]!.fault
+      if (hashes?.length === tileBytes && equalBytes(rootOfTile(hashes), root)) break
     }
+    await files.sync()
+    if ((tile + 1) * packSlots < this.#held) await writeTrailHeld(this.#disk, (tile + 1) * packSlots)
+    this.#held = (tile + 1) * packSlots
+    if (tile >= 0) this.#markBrought(tile)
     this.#isHeldChecked = true
   }
 
@@ -151,16 +155,19 @@ export class Mender {
     // A separate object, so that a sync for the newest leaves does not wait for these files.
     const files = new TrailFiles(this.#disk)
     const leaves = this.#leavesOf(tile)
-    const { erased, isEnough } = copies
-    const finish = (packs: NewPacks): Promise<void> => {
+    const { erased, isEnough, claimRoom } = copies
+    const finish = async (packs: NewPacks): Promise<void> => {
       const rename = async (): Promise<void> => {
         await packs.bundle.finish()
         await packs.body.finish()
         await files.sync()
       }
-      return leaves === packSlots ? rename() : this.#end.replacePacks(packs, tile, leaves, rename)
+      if (leaves < packSlots) return this.#end.replacePacks(packs, tile, leaves, rename)
+      await packs.bundle.seal()
+      await packs.body.seal()
+      await rename()
     }
-    const work = { tiles: this.#tiles, tile, leaves, copies: this.#copiesOf(copies), erased, isEnough }
+    const work = { tiles: this.#tiles, tile, leaves, copies: this.#copiesOf(copies), erased, isEnough, claimRoom }
     await fillTile({ ...work, files, isRepair, finish, onMended }).finally(() => this.#tiles.forget(tile))
   }
 
