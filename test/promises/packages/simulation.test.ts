@@ -40,6 +40,18 @@ describe('the whole system on virtual time', () => {
   }, 120_000)
 })
 
+describe('clusters with a long history under wear', () => {
+  // In these two, the snapshots of the running replicas differ when the third returns.
+  const few = [6, 16]
+  const pool = new SimulationPool(0, { wear: true })
+  afterAll(() => pool.close())
+
+  it(`become whole again under ${few.length} seeds`, async () => {
+    const results = await Promise.all(few.map((seed) => pool.run(seed)))
+    expect(results.flatMap(({ seed, failure }) => (failure ? `seed ${seed}: ${failure.message}` : []))).toEqual([])
+  }, 600_000)
+})
+
 describe('clusters that switch to many logs under faults', () => {
   // Few and short, and together they meet every kind.
   const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14]

@@ -86,9 +86,9 @@ export interface TrailCopies {
   /** Default: none. */
   readonly erased?: ErasedCommands | undefined
   /**
-   * Set it if other logs may have erased bodies, which `erased` does not know. Sources are then asked for a body until this
-   * holds for those that answered, and the zeros of any of them win. If it never holds, a repair fails. A backfill takes the
-   * body, because the nodes that it would wait for may be waiting for this one.
+   * Set it if other logs may have erased bodies, which `erased` does not know. The zeros of any source that is asked then win. A
+   * repair asks all, and fails unless this holds for those that answered. A backfill asks until it holds. It takes the body
+   * also if it never does, because the nodes that it would wait for may be waiting for this one.
    */
   readonly isEnough?: ((answered: readonly TrailSource[]) => boolean) | undefined
   /** Claims space for a part of a pack. If it returns false, the fetch fails with `ERR_UNAVAILABLE`. */

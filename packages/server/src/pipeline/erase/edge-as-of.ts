@@ -12,13 +12,19 @@ import { bundleOfLeaf, withoutBodies, type TrailReader } from '@cipherlog/storag
 
 export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
 
-/** @param treeSize - the size of the tree at the batch record. The ledger may have advanced since. */
+/**
+ * @param treeSize - the size of the tree at the batch record. The ledger may have advanced since.
+ * @param isDisputed - the replicas' snapshots differ, perhaps because only some have dropped bodies. All that retention may drop
+ *   are then zeros. Snapshots of 0.3.0 keep them, so this is not the rule.
+ */
 export function edgeAsOf(
   trail: EdgeTrail,
-  ledger: Pick<Ledger, 'erasures' | 'retention'>,
+  ledger: Pick<Ledger, 'erasures' | 'retention' | 'logTime' | 'successors'>,
   treeSize: number,
+  isDisputed = false,
 ): EdgeTrail {
   if (ledger.erasures.newest === undefined && !ledger.retention.wasEverLimited) return trail
+  const { logTime } = ledger
   let bundles: Promise<ReadonlyMap<number, BundleOfLeaf>> | undefined
   let erased: ((leaf: number) => readonly number[]) | undefined
   return {
@@ -31,7 +37,14 @@ export function edgeAsOf(
       const last = await (bundles ??= lastBundles(trail, treeSize))
       erased ??= ledger.erasures.among([...last.values()], treeSize)
       const found = last.get(leaf)
-      return found === undefined ? body : withoutBodies(found, body, [...erased(leaf), ...dropped(ledger, found, body)])
+      if (found === undefined) return body
+      const gone = [...erased(leaf), ...dropped(ledger, found, body)]
+      if (isDisputed) {
+        const ageMs = logTime - decode(leafRecord, await trail.readEntry(leaf)).logTime
+        // The newest values of an ended log are in the state of its successors.
+        if (ledger.successors.length === 0) gone.push(...ledger.retention.outdated(leaf, found.bundle, ageMs))
+      }
+      return withoutBodies(found, body, gone)
     },
   }
 }

@@ -102,7 +102,7 @@ it("no byte of an erased body or wrap stays on a replica's disk, and everything 
 })
 
 it('a backfill that a lost leaf holds up still takes the older leaves, and an erasure reaches them', async () => {
-  const cluster = await TestCluster.build(['r1'], 'values')
+  const cluster = await TestCluster.build(['r1'], 'values', 3)
   const disks = new Disks(cluster)
   const first = await disks.start()
   for (const event of cluster.setup) await first.propose(event)

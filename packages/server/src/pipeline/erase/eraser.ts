@@ -260,7 +260,9 @@ export class Eraser {
     const trails = [applied().trail, ...[...olderTrails().keys()].map((generation) => olderTrails().get(generation))]
     const extent = [applied().trail.held, ...trails.map((trail) => trail?.trailFrom)].join()
     const gap = this.#gap?.extent === extent ? this.#gap : (this.#gap = { extent, tries: 0 })
-    if (++gap.tries < stalledTries || !isBehind(newest, gap.doneAround) || olderTrails().areKnown?.() === false) return
+    if (++gap.tries < stalledTries || olderTrails().areKnown?.() === false) return
+    // Packs of the gap may arrive meanwhile, so the pass is repeated at growing intervals.
+    if (!isBehind(newest, gap.doneAround) && !Number.isInteger(Math.log2(gap.tries))) return
     await this.#overwrite(newest, true).finally(() => (this.#pass = undefined))
     gap.doneAround = newest
   }

@@ -225,7 +225,7 @@ export class RetentionSweep {
   /**
    * The newest packs may hold the upload that has filled the disk, and a log that takes no writes never passes them. Dropping
    * their bodies is the last resort: until the pack is full, this replica's snapshots then differ from those of replicas that
-   * kept the bodies. So no voter may be away, which would need equal snapshots to return.
+   * kept the bodies. So no voter may be away, whose return that would delay (edge-as-of.ts).
    */
   get #mustSweepNewest(): boolean {
     const { ledger, isEnded } = this.#log

@@ -70,6 +70,8 @@ const edgeBytesMin = 1024 * 1024
 const [postponedMsMin, postponedMsMax] = [10_000, 240_000]
 /** While space is short, a log waits this many times as long as its last snapshot took, before it asks for another. */
 const restFactor = 4
+/** A peer asks every second until a majority names one digest. After this many questions, the digests probably differ. */
+const disputeQueries = 20
 
 /** The frame with which a follower requests a snapshot from the leader. */
 export type NewSnapshotRequest = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
@@ -123,6 +125,8 @@ export class OwnSnapshots {
   #postponed: { readonly until: number; readonly waitMs: number; readonly freeBytes: number } | undefined
   /** Set if damaged leaves spoilt the newest snapshot. A lagging peer needs one of a majority, so it is repeated. */
   #failed: { readonly until: number; readonly waitMs: number } | undefined
+  /** The questions for digests since the last download, and the first leaf of the edge at that time. */
+  #queries = { count: 0, edgeFrom: 0 }
   #stopped = false
   /** Callers that wait for the end of the current write. */
   #waiting = 0
@@ -147,6 +151,9 @@ export class OwnSnapshots {
 
   /** A peer asks for a snapshot. */
   receive(from: string, request: SnapshotRequest): void {
+    const edgeFrom = trailFromOf(this.#options.applied().ledger.treeSize)
+    const count = edgeFrom === this.#queries.edgeFrom ? this.#queries.count : 0
+    this.#queries = { count: request.type === 'snapshotQuery' ? count + 1 : 0, edgeFrom }
     this.#server.receive(from, request)
   }
 
@@ -267,10 +274,11 @@ export class OwnSnapshots {
     // The first batch of a restored cluster comes before all entries, but a snapshot must name an entry. So the next
     // batch takes it.
     if (taken.index === 0) return void release(taken.pairs)
+    const isDisputed = this.#queries.count >= disputeQueries && this.#queries.edgeFrom === trailFromOf(taken.treeSize)
     this.#queue.add({
       taken,
       expired,
-      trail: edgeAsOf(trail, ledger, taken.treeSize),
+      trail: edgeAsOf(trail, ledger, taken.treeSize, isDisputed),
       raft: replicator.configurationAt(taken.index),
     })
   }

@@ -106,7 +106,7 @@ export class LeafChooser {
       found.push(other)
       answered.push(pack.copy.source)
       body = isEnough?.(answered) === false ? undefined : intact()
-      if (body !== undefined) break
+      if (body !== undefined && (isEnough === undefined || isRepair !== true)) break
     }
     if (isRepair !== true) body ??= intact()
     return body === undefined ? lost(this.bodies, slot) : { bytes: zeroed(body, gone), outcome: 'mended' }
