@@ -82,7 +82,8 @@ spec:
               failureThreshold: 6,
               timeoutSeconds: 5,
             }
-          readinessProbe: { httpGet: { path: '/readyz?whole', port: api, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5 }
+          readinessProbe:
+            { httpGet: { path: '/readyz?whole', port: api, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5 }
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 4Gi }
