@@ -61,6 +61,9 @@ test.each(['one log', 'groups'])('a restore to a time before the jump sets log t
   await cards.put('during', 1)
   await restartWith(0)
   expect(await cards.get('live')).toBeUndefined()
+  const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+  await run(['--dir', cluster.directory, 'doctor', '--json'], io)
+  expect(io.out()).toContain('log-time-ahead')
 
   const backup = join(cluster.directory, 'backup')
   await cipherlog('backup', backup, '--node', '1')

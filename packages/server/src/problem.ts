@@ -36,6 +36,7 @@ export const problemCodes = [
   'isolated',
   'clock-wrong',
   'clocks-differ',
+  'log-time-ahead',
   'disk-full',
   'disk-full-soon',
   'disk-slow',

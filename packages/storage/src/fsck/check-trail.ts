@@ -116,7 +116,9 @@ async function checkPacks(
     // Erasure and retention leave whole bodies of zeros. Only an audit can tell whether the log accounts for each of
     // them.
     const problem = leafProblem(leaf, (heads) => zeroedInLeaf(heads, leaf.body))
-    if (problem !== undefined) report(bundlePath(index), `does not fit leaf ${index * tileWidthMax + at}: ${problem}`)
+    if (problem === undefined) continue
+    const isInBody = problem !== leafProblem({ ...leaf, body: new Uint8Array(0) })
+    report((isInBody ? bodyPath : bundlePath)(index), `does not fit leaf ${index * tileWidthMax + at}: ${problem}`)
   }
 }
 

@@ -64,6 +64,8 @@ export async function openIndexRecords(
         .batch(records.map(([key, value]) => ({ type: 'put', key, value: withChecksum(key, value) })))
         .catch(noteFailure),
     async close() {
+      // This turns the log into a table, which the next start would otherwise do. A failure only leaves that to it.
+      await level.compactRange('', '').catch(() => (hasFailed = true))
       await level.close()
       // Without the marker the next start only takes longer, so a disk that refuses it must not fail the stop.
       if (hasFailed) return

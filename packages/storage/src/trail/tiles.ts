@@ -12,8 +12,14 @@ import { parseTile } from './recover-trail.ts'
 import { hashBytes, hashRow, rootOfTile, tileBytes, TileRow, type TileRowFormat } from './tile-row.ts'
 import type { TileHash } from './trail-store.ts'
 
+interface ParsedTile {
+  readonly entries: readonly Uint8Array[]
+  /** 1 for each record that has been compared with its hash. */
+  readonly isVerified: Uint8Array
+}
+
 /** Parsed tiles of leaf records, by their size in memory. All trails share the limit, because a node may have hundreds. */
-const parsedTiles = new BoundedCache<string, Uint8Array[]>(16 * 1024 * 1024)
+const parsedTiles = new BoundedCache<string, ParsedTile>(16 * 1024 * 1024)
 /** Verified tiles of hashes. They take 16 MiB. */
 const verifiedTiles = new BoundedCache<string, Uint8Array>(2048)
 /** The memory that the view of one record takes. */
@@ -62,8 +68,8 @@ export class Tiles {
   async read(row: TileRow, index: number, width: number): Promise<Uint8Array> {
     if (index * tileWidthMax >= row.first) return row.tile(index, width)
     if (row !== this.entries) return (await this.#hashesOf(this.hashes.indexOf(row), index)).slice(0, width * hashBytes)
-    const [entries, hashes] = [await this.#entriesOf(index), await this.#hashesOf(0, index)]
-    return row.format.format(entries.slice(0, width).map((entry, at) => this.#checked(entry, hashes, index, at)))
+    const [parsed, hashes] = [await this.#entriesOf(index), await this.#hashesOf(0, index)]
+    return row.format.format(Array.from({ length: width }, (_, at) => this.#checked(parsed, hashes, index, at)))
   }
 
   /** The record of leaf `index`. */
@@ -71,7 +77,9 @@ export class Tiles {
     const newest = this.entries.item(index)
     if (newest !== undefined) return newest
     const [tile, at] = [Math.floor(index / tileWidthMax), index % tileWidthMax]
-    return this.#checked((await this.#entriesOf(tile))[at]!, await this.#hashesOf(0, tile), tile, at)
+    const parsed = await this.#entriesOf(tile)
+    if (parsed.isVerified[at] === 1) return parsed.entries[at]!
+    return this.#checked(parsed, await this.#hashesOf(0, tile), tile, at)
   }
 
   /** Drops the parsed records of a tile, whose file is damaged or was replaced. */
@@ -79,8 +87,9 @@ export class Tiles {
     parsedTiles.delete(`${this.#number}/${tile}`)
   }
 
-  #checked(entry: Uint8Array, hashes: Uint8Array, tile: number, at: number): Uint8Array {
-    if (equalBytes(leafHash(entry), hashAt(hashes, at))) return entry
+  #checked({ entries, isVerified }: ParsedTile, hashes: Uint8Array, tile: number, at: number): Uint8Array {
+    isVerified[at] ||= Number(equalBytes(leafHash(entries[at]!), hashAt(hashes, at)))
+    if (isVerified[at] === 1) return entries[at]!
     this.forget(tile)
     throw new TrailDamagedError(this.entries.format.path(tile), 'has a record that is not in the tree')
   }
@@ -117,16 +126,19 @@ export class Tiles {
   }
 
   /** The unverified records of a full tile. They stay parsed for the next reads. */
-  #entriesOf(index: number): Uint8Array[] | Promise<Uint8Array[]> {
+  #entriesOf(index: number): ParsedTile | Promise<ParsedTile> {
     const name = `${this.#number}/${index}`
     return (
       parsedTiles.get(name) ??
       this.#file(this.entries, index).then((bytes) => {
-        const entries = parsedTiles.get(name) ?? parseTile(this.entries.format, bytes)
+        const known = parsedTiles.get(name)
+        if (known !== undefined) return known
+        const entries = parseTile(this.entries.format, bytes)
         if (entries?.length !== tileWidthMax)
           throw new TrailDamagedError(this.entries.format.path(index), 'is malformed')
-        parsedTiles.set(name, entries, bytes.length + entries.length * viewBytes)
-        return entries
+        const parsed = { entries, isVerified: new Uint8Array(tileWidthMax) }
+        parsedTiles.set(name, parsed, bytes.length + entries.length * viewBytes)
+        return parsed
       })
     )
   }

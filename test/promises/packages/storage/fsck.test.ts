@@ -168,7 +168,7 @@ describe('fsck()', () => {
     ['a hash of the level above', tilePath(1, 0, 2), 0, [tilePath(0, 0), 'checkpoint']],
     ['the table of a pack', 'tile/bundle/001', 8, ['tile/bundle/001']],
     ['signed bytes', 'tile/bundle/001', 2060, ['tile/bundle/001']],
-    ['a body', 'tile/body/002', -3, ['tile/bundle/002']],
+    ['a body', 'tile/body/002', -3, ['tile/body/002']],
     ['the root in the checkpoint', 'checkpoint', 14, ['checkpoint']],
   ])('finds damage to %s', async (_what, file, at, expected) => {
     const { problems } = await check((directory) => flip(path.join(directory, 'trail', file), at))

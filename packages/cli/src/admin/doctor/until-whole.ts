@@ -1,9 +1,12 @@
 /** Waits until every replica is ready and has its whole state and history, so that one of them can be stopped. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError } from '@cipherlog/core'
+import type { Output } from '../../terminal/output.ts'
 import { probeWhole } from './probe.ts'
 
 const pollMs = 250
+/** The log of a script shows no progress line, so it gets a note this often. */
+const noteMs = 20_000
 /** The wait ends when no replica has reported any change for this long. */
 const stallMsMax = 120_000
 
@@ -11,7 +14,8 @@ const stallMsMax = 120_000
  * @param apis - the base URLs of all replicas.
  * @throws CipherlogError `ERR_TIMEOUT` that names the obstacle.
  */
-export async function untilWhole(apis: readonly string[], progress: (obstacle: string) => void): Promise<void> {
+export async function untilWhole(apis: readonly string[], output: Pick<Output, 'progress' | 'note'>): Promise<void> {
+  let notedAt = performance.now()
   // Some reasons count seconds, which is no progress.
   const seen = new Set<string>()
   for (let changedAt = performance.now(); ; await sleep(pollMs)) {
@@ -26,6 +30,10 @@ export async function untilWhole(apis: readonly string[], progress: (obstacle: s
       const message = `It is not safe to stop a node: ${api} ${obstacle}. Run \`cipherlog doctor\`, and then wait again.`
       throw new CipherlogError('ERR_TIMEOUT', message)
     }
-    progress(missing > 0 ? `${api} has ${missing} leaves to fetch` : `${api} ${obstacle}`)
+    const text = `Waiting: ${api} ${missing > 0 ? `has ${missing} leaves to fetch` : obstacle} …`
+    output.progress(text)
+    if (performance.now() < notedAt + noteMs) continue
+    notedAt = performance.now()
+    output.note(text)
   }
 }

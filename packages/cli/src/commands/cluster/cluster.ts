@@ -48,7 +48,7 @@ export function addCluster(program: CliCommand): void {
         const { untilWhole } = await import('../../admin/doctor/until-whole.ts')
         const { replicas } = await withAnonymousAdmin(context, readStatus)
         const apis = replicas.map(({ api }) => api)
-        await untilWhole(apis, (obstacle) => context.output.progress(`Waiting: ${obstacle} …`))
+        await untilWhole(apis, context.output)
         context.output.progress(undefined)
       }
       const status = await withAnonymousAdmin(context, readStatus)

@@ -115,7 +115,8 @@ export class DiskSpaceMonitor implements DiskUse {
     const subject = `replica ${selfId}`
     if (this.reserve.isShort) {
       const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it accepts only deletions, erasures and key events`
-      const action = 'erase or delete data, shorten a retention, or give it a larger disk'
+      const action =
+        'erase data, delete it in a namespace with a retention, shorten a retention, or give it a larger disk'
       return [{ code: 'disk-full', severity: 'critical', subject, says, action }]
     }
     const isSoon = fullAt !== undefined && fullAt <= clock.now() + warnBeforeMs

@@ -2,7 +2,7 @@
  * The root log and the groups of a node together: which of them run here (running-groups.ts), the work that their
  * leaders do for each other, and the orders that operators give.
  */
-import { RefusedError, errorCode, toHex } from '@cipherlog/core'
+import { RefusedError, equalBytes, errorCode, formatDuration, toHex } from '@cipherlog/core'
 import type { GroupEntry, OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
@@ -18,9 +18,13 @@ import { inMemoryMarker } from '../marker.ts'
 import type { LocalTrail } from '../repair/trail-repairs.ts'
 import { TrailScrubber, type ScrubPosition, type TrailScrubberOptions } from '../repair/trail-scrubber.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
+import { clusterNow } from '../cluster-time.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
+
+/** Clocks that count as right differ by less. */
+const aheadMsMax = 60_000
 
 /** The frames between nodes that are not addressed to a member of a group. */
 export type NodeFrame = CheckpointFrame | GroupFrame
@@ -174,15 +178,36 @@ export class NodeGroups {
       // An order has moved the group elsewhere, and the node leaves it by itself.
       if (member.membership === 'removed') return []
       const group = `group ${toHex(member.ledger.group)}`
-      return member.problems().map((problem) => ({
-        ...problem,
-        subject: problem.subject === 'cluster' ? group : `${problem.subject} ${group}`,
-        says: `${group}: ${problem.says}`,
-      }))
+      const entry = this.root.ledger.directory?.entries.find((each) => equalBytes(each.group, member.ledger.group))
+      // The other members of an ended group may have left already, and its successors serve its data.
+      const matters = ({ code }: Problem): boolean => code !== 'no-leader' || entry?.successors === undefined
+      return member
+        .problems()
+        .filter(matters)
+        .map((problem) => ({
+          ...problem,
+          subject: problem.subject === 'cluster' ? group : `${problem.subject} ${group}`,
+          says: `${group}: ${problem.says}`,
+        }))
     })
     const isNew = ({ code, subject }: Problem): boolean =>
       !own.some((each) => each.code === code && each.subject === subject)
-    return [...own, ...this.#withoutMajority().filter(isNew), ...this.#missingCopies(), ...this.#lostFiles()]
+    return [
+      ...own,
+      ...this.#withoutMajority().filter(isNew),
+      ...this.#missingCopies(),
+      ...this.#lostFiles(),
+      ...this.#timeAhead(),
+    ]
+  }
+
+  /** Once all clocks are right again, nothing else shows that they have left log time in the future. */
+  #timeAhead(): Problem[] {
+    const aheadMs = Math.max(...this.members.map(({ ledger }) => ledger.logTime)) - clusterNow(this.#options.clock)
+    if (aheadMs <= aheadMsMax) return []
+    const says = `log time is ${formatDuration(aheadMs)} ahead of the clocks, and nothing expires until they reach it`
+    const action = 'correct the clocks if they are behind; otherwise wait, or follow docs/operating/clocks.md'
+    return [{ code: 'log-time-ahead', severity: 'warning', subject: 'cluster', says, action }]
   }
 
   /** The files of trails that are damaged or missing here, and that no other replica has supplied. */
@@ -196,10 +221,11 @@ export class NodeGroups {
       ...inGaps.map(([group, path]) => `${path} of group ${group}`),
     ]
     if (files.length === 0) return []
+    const { selfId } = this.#options
     const others = files.length === 1 ? '' : `, and of ${files.length - 1} more`
-    const says = `no replica has supplied an intact copy of the trail file ${files[0]}${others}`
+    const says = `no replica has supplied to ${selfId} an intact copy of the trail file ${files[0]}${others}`
     const action = 'start the nodes that are down and replace none; if all are up, name a backup in `storage.seed`'
-    return [{ code: 'trail-damaged', severity: 'warning', subject: `replica ${this.#options.selfId}`, says, action }]
+    return [{ code: 'trail-damaged', severity: 'warning', subject: `replica ${selfId}`, says, action }]
   }
 
   /** The logs that have fewer copies than members, and so bear fewer failures than their size suggests. */

@@ -20,7 +20,8 @@ export function goneBodies({ own, ledgersOfNode, isStrict = false }: GoneBodiesO
     const isYoung = (command: number): boolean =>
       writtenAt !== undefined &&
       !isShared(ledger, bundle) &&
-      ledger.logTime - writtenAt < (ledger.retention.periods.get(bundle.heads[command]!.namespace) ?? Infinity)
+      ledger.logTime - writtenAt <
+        (ledger.registry.namespace(bundle.heads[command]!.namespace)?.retention?.keepMs ?? Infinity)
     const dropped = droppedIn(ledger, leaf, bundle, body).filter((command) => !isYoung(command))
     const damaged = isStrict ? damagedIn(logs, leaf, bundle, dropped) : []
     return [...new Set([...erasedIn(logs, leaf, bundle), ...dropped.filter((command) => !damaged.includes(command))])]

@@ -39,6 +39,16 @@ test.each<[string, string, Nodes, string[]]>([
   expect(obstaclesToLoss(survey(members, nodes), id('a')).map(({ kind }) => kind)).toEqual(kinds)
 })
 
+test('obstaclesToLoss() keeps a node while the trail of another is damaged, also without groups', () => {
+  const { nodes, ...rest } = survey('abc', { a: 'down', b: 'whole', c: 'whole' })
+  const damaged = {
+    ...rest,
+    groups: [],
+    nodes: new Map(nodes).set(id('b'), { ...nodes.get(id('b'))!, damagedTiles: 1 }),
+  }
+  expect(['a', 'b'].map((name) => obstaclesToLoss(damaged, id(name)).map(({ kind }) => kind))).toEqual([['damage'], []])
+})
+
 test('obstaclesToMove() refuses a node that is down, and a move that leaves no majority', () => {
   const found = survey('abc', { a: 'whole', b: 'whole', c: 'down', d: 'empty', e: 'down' })
   const says = (comes?: string, goes?: string) =>

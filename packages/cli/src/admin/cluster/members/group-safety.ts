@@ -20,7 +20,7 @@ import {
 } from './group-survey.ts'
 
 /** Time without progress after which a command gives up, by what it waits for. A group declines a move after 10 minutes. */
-const stallMsMax = { node: 15_000, history: 120_000, order: 660_000 } as const
+const stallMsMax = { node: 15_000, damage: 35_000, history: 120_000, order: 660_000 } as const
 /** Each move copies a group, so only a few run at a time. */
 const ordersMax = 4
 const pollMs = 250
@@ -48,6 +48,10 @@ export interface GroupSession {
 
 /** The obstacles to running the cluster without a node. */
 export function obstaclesToLoss(survey: Survey, peerId: string): Obstacle[] {
+  const damaged = [...survey.nodes].find(([other, { damagedTiles = 0 }]) => other !== peerId && damagedTiles > 0)?.[0]
+  if (damaged !== undefined) {
+    return [{ kind: 'damage', says: `it may have the only intact copy of files that are damaged on node ${damaged}` }]
+  }
   return survey.groups.flatMap(({ group, members, hasOrder }): Obstacle[] => {
     const others = members.filter((member) => member !== peerId && answers(survey, member))
     if (!isMajority(others, members)) {
@@ -77,7 +81,7 @@ export async function requireGroupsWithout(session: GroupSession, peerId: string
   const { obstacle } = await waitFor(session, (survey) => obstaclesToLoss(survey, peerId))
   if (obstacle === undefined) return
   throw new CipherlogError(
-    obstacle.kind === 'history' ? 'ERR_MEMBERSHIP_TRAIL' : 'ERR_MEMBERSHIP_GROUPS',
+    obstacle.kind === 'history' || obstacle.kind === 'damage' ? 'ERR_MEMBERSHIP_TRAIL' : 'ERR_MEMBERSHIP_GROUPS',
     `The cluster still needs ${peerId}: ${obstacle.says}. Nothing was changed. If that data is lost anyway, add --force.`,
     { details: { peerId } },
   )

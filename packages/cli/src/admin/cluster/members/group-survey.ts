@@ -32,6 +32,8 @@ export interface SurveyedNode {
   readonly held: Held | undefined
   /** Leaves of the root log that it has yet to fetch. */
   readonly trailFrom: number
+  /** Tiles of its trails that it has not repaired yet. */
+  readonly damagedTiles?: number | undefined
   /** Whether it may join groups. */
   readonly isActive: boolean
 }
@@ -56,7 +58,7 @@ export async function surveyGroups({ view }: Cipherlog, admin: ClusterAdmin): Pr
     (await readStatus(admin)).replicas.map(async ({ peerId, peers, own }): Promise<[string, SurveyedNode]> => {
       const held = own === undefined || own.inDoubt ? undefined : await heldAt(admin, peers, ids)
       const isActive = nodeNamed(fromHex(peerId), registry) !== undefined
-      return [peerId, { held, trailFrom: own?.trailFrom ?? 0, isActive }]
+      return [peerId, { held, trailFrom: own?.trailFrom ?? 0, damagedTiles: own?.trails?.damagedTiles, isActive }]
     }),
   )
   return { groups, nodes: new Map(nodes), membersMin: registry.groups?.membersMin ?? 1 }
