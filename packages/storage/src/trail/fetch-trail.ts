@@ -88,6 +88,7 @@ export async function fetchTrail(
  */
 export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
   const publication = await publicationOf(source, tree)
+  await holdPublished(disk)
   const trail = await openEnd(disk, tree, source)
   await trail.publish(publication)
   return trail
@@ -107,7 +108,6 @@ async function publicationOf(source: TrailSource, tree: KnownTree): Promise<Trai
 
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */
 async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
-  await holdPublished(disk)
   await disk.remove('checkpoint')
   await disk.syncDirectory('')
   if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, tree)))

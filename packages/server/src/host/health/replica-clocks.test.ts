@@ -124,7 +124,7 @@ describe('in a cluster', () => {
     }
     await until(() => cluster!.leader !== undefined, 'somebody leads')
     for (const node of nodes) {
-      expect(await readyz(node)).toEqual({ ok: true, reasons: [expect.stringContaining(wrong)] })
+      await expect.poll(() => readyz(node)).toEqual({ ok: true, reasons: [expect.stringContaining(wrong)] })
     }
     // With one of the others gone, no quorum signs what clients accept.
     await cluster.halt(second!)

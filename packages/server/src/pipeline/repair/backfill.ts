@@ -140,7 +140,7 @@ export class Backfill {
 
   /** Fetches a trail of an earlier generation that this disk has lost. */
   #older(): Promise<void> | undefined {
-    const { olderTrails, peers, source, logger } = this.#options
+    const { olderTrails, peers, source, erased, claimRoom, logger } = this.#options
     if (olderTrails === undefined || this.#olderPause > 0) return undefined
     const missing = this.missingTrees[0]
     if (missing === undefined) {
@@ -161,8 +161,8 @@ export class Backfill {
     }
     return this.#guarded(
       async () => {
-        const holders = { ...this.#options, source: (each: string) => source(each, generation), seed: undefined }
-        await olderTrails.bring(missing, source(peer, generation), copiesOf(holders, 0))
+        const sources = peers().map((each) => source(each, generation))
+        await olderTrails.bring(missing, source(peer, generation), { sources, erased, claimRoom })
         this.#options.onFetched(0, Infinity, generation)
         this.#without.clear()
         logger.info({ generation, peer }, 'the trail of an earlier generation is whole again')
