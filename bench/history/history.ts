@@ -1,4 +1,4 @@
-/** What a start, a return and a replacement cost a node, with a short and a ten times longer history and equal live data. */
+/** Measures the costs of a start, a return and a replacement, with a short and a ten times longer history and equal live data. */
 import { cp, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -14,7 +14,7 @@ import { checkValues, eraseOnTwoNodes, historyOf, liveNames, until, valueBytes }
 /** Heartbeats and the polls of this bench stay below this rate. */
 const idleBytesPerSecondMax = 30_000
 
-/** Of one process, since it began. */
+/** The usage of one process since it began. */
 interface Usage {
   readonly read: number
   readonly written: number

@@ -1,4 +1,4 @@
-/** What the sweeps of retention read and drop, on a trail in memory whose ticks the test gives. */
+/** Tests which bodies the sweeps of retention read and drop, on a trail in memory whose ticks the test gives. */
 import { silentLogger } from '@cipherlog/core'
 import type { Proposal } from '@cipherlog/machine'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'

@@ -162,7 +162,7 @@ export class SimulatedReplica {
   damaged = false
   /** Only its trails were damaged. That must neither stop it nor reach a client. */
   rotted = false
-  /** What its disk reports; undefined: nothing. */
+  /** The space that its disk reports, if any. */
   space: DiskSpace | undefined
   /** While it lacks leaves, its requests for tiles and packs are lost. */
   isBackfillHeld = false
