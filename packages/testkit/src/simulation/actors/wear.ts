@@ -131,6 +131,11 @@ export class Wear {
       await this.#work('erasure while a node is down', (client) => this.#erase(client))
       const last = this.#writes + missedWritesMax
       await this.#write('writes while a node is down', () => this.#writes < last && !needsSnapshot())
+      // A node with a gap cannot finish the erasure, and so would keep its log for the absent one.
+      for (const end = scheduler.now + 5000; !needsSnapshot() && scheduler.now < end;) {
+        for (const other of others) other.compactLogs()
+        await this.#expectations.until(needsSnapshot, scheduler.now + 500)
+      }
       replica.start()
       // The snapshot that it needs may wait for a repair, which is held too.
       if (!(await this.#expectations.until(() => isReady(replica), scheduler.now + 10_000))) release()

@@ -249,6 +249,14 @@ export class SimulatedReplica {
     this.disk.processKilled()
   }
 
+  /** Gives up the entries that it keeps for lagging peers, as a node does whose log has reached its limit. */
+  compactLogs(): void {
+    this.#world.scheduler.as(this.process, () => {
+      for (const { ownSnapshots } of this.running?.groups.members ?? [])
+        void ownSnapshots.compact({ keepsForPeers: false })
+    })
+  }
+
   /** Power fails; the disk is readable again at once. */
   losePower(): void {
     this.process?.end()
