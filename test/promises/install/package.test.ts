@@ -253,7 +253,7 @@ test('a strict TypeScript application finds no error in any declaration', async 
   // The compiler that most people use, and the newest, which refuses some declarations of libraries.
   for (const compiler of ['typescript', 'typescript-7']) {
     const tsc = join(root, 'node_modules', compiler, 'bin/tsc')
-    await shell(`node ${tsc} --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
+    await shell(`node "${tsc}" --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
   }
   const counts = (await shell('node entries.mts')).trim().split('\n').map(Number)
   expect(counts).toHaveLength(names.length)
