@@ -61,6 +61,7 @@ export type {
   ErasedBodies,
   ErasedCommands,
   TileHash,
+  NoteCheck,
   TrailCopies,
   TrailFile,
   TrailRepair,

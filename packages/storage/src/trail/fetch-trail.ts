@@ -23,6 +23,7 @@ import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
 import { openTrail } from './file-trail.ts'
 import { Copy, noIntactCopy, PackCopy } from './fill/copies.ts'
 import { archivedDisk } from './open-trail.ts'
+import { noteBytesMax } from './published-notes.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
 import { hashRow, tileBytes } from './tile-row.ts'
 import { holdPublished, readTrailFrom } from './trail-from.ts'
@@ -33,10 +34,6 @@ export interface KnownTree {
   readonly treeSize: number
   readonly rootHash: Uint8Array
 }
-
-const checkpointBytesMax = 65_536
-/** The largest policy chain. */
-const policyChainBytesMax = 16 * 1024 * 1024
 
 /**
  * Fetches the trail of `tree` to `directory`, which must not be open. Existing files that fit are kept, so an
@@ -97,13 +94,13 @@ export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSourc
 /** The checkpoint of `tree`, and its policy chain. */
 async function publicationOf(source: TrailSource, tree: KnownTree): Promise<TrailPublication> {
   const copy = new Copy(source)
-  const bytes = await readAll(copy, 'checkpoint', checkpointBytesMax)
+  const bytes = await readAll(copy, 'checkpoint', noteBytesMax.checkpoint)
   const checkpoint = parse('checkpoint', () => utf8ToString(bytes))
   const { size, rootHash } = parse('checkpoint', () => parseCheckpoint(parseNote(checkpoint).text))
   if (size !== tree.treeSize || !equalBytes(rootHash, tree.rootHash)) {
     throw noIntactCopy('checkpoint', [], 'belongs to another tree')
   }
-  return { checkpoint, size, policyChain: await readAll(copy, 'policy-chain', policyChainBytesMax) }
+  return { checkpoint, size, policyChain: await readAll(copy, 'policy-chain', noteBytesMax['policy-chain']) }
 }
 
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */

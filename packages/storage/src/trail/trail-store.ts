@@ -91,6 +91,8 @@ export interface TrailCopies {
    * also if it never does, because the nodes that it would wait for may be waiting for this one.
    */
   readonly isEnough?: ((answered: readonly TrailSource[]) => boolean) | undefined
+  /** Set it for an ended log. A repair of the last tile then also fetches its checkpoint and policy chain, if they are damaged. */
+  readonly isIntactNote?: NoteCheck | undefined
   /** Claims space for a part of a pack. If it returns false, the fetch fails with `ERR_UNAVAILABLE`. */
   readonly claimRoom?: ((bytes: number) => boolean) | undefined
 }
@@ -143,6 +145,9 @@ export interface TrailReader {
   damaged(leaf: number, cause: Error): CipherlogError
 }
 
+/** Whether these bytes are an intact checkpoint or policy chain of a log that has ended. */
+export type NoteCheck = (path: 'checkpoint' | 'policy-chain', bytes: Uint8Array) => boolean
+
 /** Finds and repairs damage. A tile here means 256 leaves with their records, hashes and packs, and the tiles above them. */
 export interface TrailRepair {
   /** The leaves before this one are here although `trailFrom` is not 0: the trail had them before its snapshot. */
@@ -151,6 +156,8 @@ export interface TrailRepair {
   takeDamage(): ReadonlyMap<number, string>
   /** Verifies a tile, up to the one that the next leaf would be in. It skips tiles that are missing or in the archive. */
   scrub(tile: number, scrubbing: TrailScrubbing): Promise<void>
+  /** Verifies the checkpoint and the policy chain of an ended log. Their damage counts as that of the last tile. */
+  scrubNotes(isIntact: NoteCheck): Promise<void>
   /**
    * Verifies a tile again, and replaces its damaged files. Durable when it resolves.
    * @param onMended - called for each file that was damaged and has been replaced.

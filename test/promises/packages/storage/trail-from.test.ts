@@ -314,10 +314,24 @@ describe('a trail that begins with a snapshot', () => {
     const original = await wholeTrail(600)
     const disk = createMemoryDisk()
     await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))
-    for (const size of [0, 300, 512]) expect(await codeOf(openMemoryTrail(size, disk))).toBe('ERR_TRAIL_SHORT')
+    for (const size of [300, 512]) expect(await codeOf(openMemoryTrail(size, disk))).toBe('ERR_TRAIL_SHORT')
     for (const text of ['513\n', '0\n', '512', '9999999999999999999\n', '']) {
       disk.damage('trail-from', () => utf8(text))
       expect(await codeOf(openMemoryTrail(600, disk))).toBe('ERR_TRAIL_DAMAGED')
+    }
+  })
+
+  it('loses its gap, and a damaged trail-from file, when a replay begins at the genesis', async () => {
+    const original = await wholeTrail(600)
+    for (const text of ['512\n', '5l2\n']) {
+      const disk = createMemoryDisk()
+      await installMemoryTrail(disk, manifestAt(600), from(await edgeOf(original.trail, 600)))
+      disk.damage('trail-from', () => utf8(text))
+      const trail = await openMemoryTrail(0, disk)
+      appendTo(trail, 600)
+      await trail.flush({ sync: true })
+      expect((await openMemoryTrail(600, disk)).trailFrom).toBe(0)
+      expect(await trail.readSigned(3)).toEqual(await original.trail.readSigned(3))
     }
   })
 

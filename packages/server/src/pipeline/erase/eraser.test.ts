@@ -116,6 +116,8 @@ it('a backfill that a lost leaf holds up still takes the older leaves, and an er
   while (first.member.ledger.treeSize < 520)
     await first.member.replica.propose({ ...alice.bundle([alice.put('b', envelope.id)]), receipt: false })
   await first.propose(alice.bundle([alice.put('b', envelope.id)]))
+  // A receipt comes before the state is written, and a gap must end below the state's size.
+  await until(() => first.member.replica.status().publishedSize >= 520, 'the leaves are published')
   await first.stop()
   const { trail } = disks.member
   trail.damage('tile/bundle/001', (bytes) => bytes.with(5000, bytes[5000]! ^ 1))

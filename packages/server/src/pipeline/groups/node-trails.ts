@@ -6,7 +6,8 @@
 import { equalBytes, errorCode, fromHex, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import type { TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
+import { originOfGroup } from '@cipherlog/registry'
+import type { NoteCheck, TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
@@ -16,6 +17,7 @@ import type { GroupRouter } from './group-router.ts'
 import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
+import { EndedNotes } from '../repair/ended-notes.ts'
 import { goneBodies } from '../repair/gone-bodies.ts'
 import { copiesOf, type TrailHolders } from '../repair/trail-holders.ts'
 import type { LocalTrail } from '../repair/trail-repairs.ts'
@@ -63,6 +65,7 @@ export class NodeTrails {
   readonly leftEntries: LeftEntries
   readonly #nodesSeen = new Set<string>()
   readonly #ledgers = () => this.#options.running().map(({ ledger }) => ledger)
+  readonly #notes = new EndedNotes(() => this.#options.running()[0]!)
   #lookAt = 0
   #removing: Promise<void> | undefined
   #removeAt = 0
@@ -160,16 +163,28 @@ export class NodeTrails {
   /** Every trail on this disk, for its scrubbing and repair. */
   all(): LocalTrail[] {
     const members = this.#options.running()
-    const { olderTrails, holders } = members[0]!
+    const { olderTrails, holders, ledger: root } = members[0]!
     const older = [...olderTrails.keys()].flatMap((generation) => {
       const ofGeneration = { ...holders, source: (peer: string) => holders.source(peer, generation) }
-      return this.#local(undefined, olderTrails.storeOf?.(generation), ofGeneration)
+      const origin = originOfGroup(root.registry, { group: group0, generation })
+      const log = { origin, isIntactNote: this.#notes.ofGeneration(generation) }
+      return this.#local(log, olderTrails.storeOf?.(generation), ofGeneration)
     })
-    return [
-      ...members.flatMap((member) => this.#local(toHex(member.ledger.group), member.trail, member.holders, member)),
-      ...[...this.#kept].flatMap(([group, { trail }]) => this.#local(group, trail.store, trail.holders)),
-      ...older,
-    ]
+    // The origin comes from the directory, because the one in a checkpoint may be damaged.
+    const kept = this.#options.entries().flatMap((entry) => {
+      const trail = this.#kept.get(toHex(entry.group))?.trail
+      if (trail === undefined) return []
+      // The trail of a group that this node has left earlier was signed by other members, and will be deleted or extended.
+      const hasEnd = entry.successors !== undefined && trail.size === entry.recorded?.treeSize
+      const isIntactNote = hasEnd ? this.#notes.ofGroup(entry) : undefined
+      const log = { group: toHex(entry.group), origin: originOfGroup(root.registry, entry), isIntactNote }
+      return this.#local(log, trail.store, trail.holders)
+    })
+    const running = members.flatMap((member) => {
+      const { group, origin } = member.ledger
+      return this.#local({ group: toHex(group), origin }, member.trail, member.holders, member)
+    })
+    return [...running, ...kept, ...older]
   }
 
   /** The files that hold up the backfills of trails without a replica, by the ids of their groups in hex. */
@@ -179,25 +194,24 @@ export class NodeTrails {
     )
   }
 
-  /** @param group - its id in hex; undefined for a generation before a restore. */
+  /** @param log.group - its id in hex; undefined for a generation before a restore. */
   #local(
-    group: string | undefined,
+    { group, origin, isIntactNote }: { group?: string; origin: string; isIntactNote?: NoteCheck | undefined },
     store: TrailStore | undefined,
     holders: TrailHolders,
     member?: GroupMember,
   ): LocalTrail[] {
-    // The origin is the first line of a checkpoint.
-    const origin = member?.ledger.origin ?? store?.checkpoint()?.split('\n', 1)[0]
-    if (store === undefined || origin === undefined) return []
+    if (store === undefined) return []
     const { questions, nodes, seed } = this.#options
     const erased = goneBodies({ own: member && (() => member.ledger), ledgersOfNode: this.#ledgers, isStrict: true })
     const copies = (tile: number): TrailCopies => {
       // Nodes that have the trail without being members are known only from their answers, which the next attempt has.
       if (group !== undefined && group !== toHex(group0)) questions.ask(fromHex(group), nodes())
       const erasersElsewhere = () => this.erasersElsewhere(group)
-      return copiesOf({ ...holders, erased, erasersElsewhere, seed: () => seed?.(origin) }, tile * tileWidthMax)
+      const ofTrail = { ...holders, erased, erasersElsewhere, seed: () => seed?.(origin) }
+      return { ...copiesOf(ofTrail, tile * tileWidthMax), isIntactNote }
     }
-    return [{ origin, store, erased, copies }]
+    return [{ origin, store, erased, isIntactNote, copies }]
   }
 
   /** The serving groups that can erase bodies in a trail, and have no ledger on this node that would say so. */

@@ -38,8 +38,10 @@ export class EndedLogs {
   #find(generation: number): EndedLog | undefined {
     const trail = this.#trails.get(generation)
     const known = this.#logs.get(generation)
-    if (known !== undefined && known.trail === trail) return known
     const note = trail?.checkpoint()
+    // A repair replaces a damaged note. Only the root log has notes of later trees, and any of them will do.
+    const isKnown = known?.trail === trail && (known?.note === note || known?.checkpoint.size !== trail?.size)
+    if (known !== undefined && isKnown) return known
     // A trail without a published checkpoint proves nothing, so it is not served.
     if (trail === undefined || note === undefined) return undefined
     const log = { generation, trail, note, checkpoint: checkpointIn(note) }

@@ -3,7 +3,7 @@
  * an intact copy is tried again for as long as it is damaged.
  */
 import { errorCode, type Clock, type Logger } from '@cipherlog/core'
-import type { ErasedCommands, TrailCopies, TrailStore } from '@cipherlog/storage'
+import type { ErasedCommands, NoteCheck, TrailCopies, TrailStore } from '@cipherlog/storage'
 
 /** More damaged tiles are forgotten, and found again by the next reader or pass. */
 export const damagedTilesMax = 1000
@@ -17,6 +17,8 @@ export interface LocalTrail {
   readonly store: TrailStore
   /** Zeros in other bodies are damage. */
   readonly erased: ErasedCommands
+  /** Set if the log has ended and has no replica here, so that its notes are never written again. */
+  readonly isIntactNote?: NoteCheck | undefined
   readonly copies: (tile: number) => TrailCopies
 }
 

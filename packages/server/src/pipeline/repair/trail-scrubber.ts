@@ -48,6 +48,9 @@ export class TrailScrubber {
   #working: Promise<void> | undefined
   /** Lets the read that waits for its turn continue. */
   #resume: (() => void) | undefined
+  /** The ended logs whose notes have been verified in this pass. */
+  #notesScrubbed = new WeakSet<object>()
+  #scrubbingNotes: Promise<void> | undefined
   #counts = { scrubbedBytes: 0, repairedFiles: 0 }
   #stopped = false
 
@@ -91,23 +94,37 @@ export class TrailScrubber {
   }
 
   tick(): void {
-    const { trails, clock, bytesPerSecond, onFatal } = this.#options
+    const { trails, clock, bytesPerSecond } = this.#options
     const now = clock.monotonic()
     if (this.#stopped) return
     if (now >= this.#lookAt) {
       this.#lookAt = now + lookMs
       this.#repairs.look(() => trails() ?? [])
       this.#mark(now)
+      this.#scrubbingNotes ??= this.#scrubNotes()
+        .catch(this.#failed)
+        .finally(() => (this.#scrubbingNotes = undefined))
     }
     // A repair reads the disk too, and comes first.
     if (bytesPerSecond === 0 || now < this.#dueAt || this.#repairs.isWorking) return
     this.#resume?.()
     this.#working ??= this.#scrub()
-      .catch((error: unknown) => {
-        // A snapshot has replaced the trail, or its group has left. The position stays.
-        if (!this.#stopped && errorCode(error) !== 'ERR_STORAGE_CLOSED') onFatal(error)
-      })
+      .catch(this.#failed)
       .finally(() => (this.#working = undefined))
+  }
+
+  readonly #failed = (error: unknown): void => {
+    // A snapshot has replaced the trail, or its group has left. The position stays.
+    if (!this.#stopped && errorCode(error) !== 'ERR_STORAGE_CLOSED') this.#options.onFatal(error)
+  }
+
+  /** Every proof from an ended log needs its checkpoint, so notes do not wait for their turn in a pass. */
+  async #scrubNotes(): Promise<void> {
+    for (const { store, isIntactNote } of this.#options.trails() ?? []) {
+      if (isIntactNote === undefined || this.#notesScrubbed.has(store) || this.#stopped) continue
+      await store.scrubNotes(isIntactNote)
+      this.#notesScrubbed.add(store)
+    }
   }
 
   /** Continues to the end of the pass, or until the trails cannot be judged. */
@@ -119,6 +136,8 @@ export class TrailScrubber {
         each.origin > origin || (each.origin === origin && tile * tileWidthMax <= each.store.size)
       const [trail] = all.filter(isLeft).sort((a, b) => (a.origin < b.origin ? -1 : 1))
       if (trail === undefined) {
+        this.#notesScrubbed = new WeakSet()
+        await this.#scrubNotes()
         // A finished pass must not be reported before the damage that it has found.
         this.#repairs.look(() => trails() ?? [])
         this.#repairs.keepOnly(new Set(all.map((each) => each.origin)))
