@@ -1,4 +1,4 @@
-import { encode, sleep, systemClock, utf8 } from '@cipherlog/core'
+import { CipherlogError, encode, silentLogger, sleep, systemClock, utf8 } from '@cipherlog/core'
 import { commandArguments, group0, suites } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
 import { createMemoryDisk, createMemoryWal, replaceFile, type MemoryDisk } from '@cipherlog/storage'
@@ -7,7 +7,9 @@ import { opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, it } from 'vitest'
 import { idOf, TestCluster } from '../fixtures/cluster.fixture.ts'
 import { createMemberDisk, openMemoryMember } from '../fixtures/member.fixture.ts'
+import { inMemoryMarker } from '../marker.ts'
 import { until } from '../replica.fixture.ts'
+import { Eraser, type EraserOptions } from './eraser.ts'
 
 const head = { namespace: 'orders', op: 'erase', keyset: idOf('records'), suite: suites.hpkeXwing }
 
@@ -128,4 +130,28 @@ it('a backfill that a lost leaf holds up still takes the older leaves, and an er
   await expect.poll(() => disks.holding(body), { timeout: 30_000 }).not.toContain('trail')
   expect([second.member.trail.trailFrom, second.member.erasures().step]).toEqual([512, 'trail'])
   await second.stop()
+})
+
+it('a log that has handed its data over outlasts snapshots that come and go while it reads them', async () => {
+  const snapshotAt = (treeSize: number) => ({ digest: Uint8Array.of(treeSize / 100), manifest: { treeSize } })
+  const [pruned, clean, fetched] = [snapshotAt(300), snapshotAt(400), snapshotAt(500)]
+  let listed = [clean, pruned]
+  const eraser = new Eraser({
+    applied: () => ({ state: { iterate: () => [], purge: async () => true } }),
+    publishedSize: () => 500,
+    snapshots: {
+      list: () => listed,
+      remove: async (digest: Uint8Array) => void (listed = listed.filter((each) => each.digest !== digest)),
+      async *pairs(digest: Uint8Array) {
+        if (listed.includes(pruned)) listed = [fetched, clean]
+        if (digest === pruned.digest) throw new CipherlogError('ERR_SNAPSHOT_UNKNOWN', 'It was pruned.')
+        yield [Uint8Array.of(1), Uint8Array.of(1)]
+      },
+    },
+    dropLog: async () => true,
+    marker: inMemoryMarker(),
+    logger: silentLogger,
+  } as unknown as EraserOptions)
+  expect([await eraser.forget(10), await eraser.forget(10)]).toEqual([false, true])
+  expect(listed).toEqual([fetched, clean])
 })

@@ -243,10 +243,12 @@ export class Eraser {
     const { state, trail } = applied()
     // The data that were handed over to groups are deleted slowly.
     for await (const _ of state.iterate(envelopePrefix)) return false
-    const clean = new Set<StoredSnapshot>()
+    const isClean = new Map<StoredSnapshot, boolean>()
     for (const snapshot of snapshots.list())
-      if (await lacksErased(snapshot, leaf, snapshots, trail)) clean.add(snapshot)
-    const cleared = await this.#clear((snapshot) => clean.has(snapshot))
+      isClean.set(snapshot, await lacksErased(snapshot, leaf, snapshots, trail).catch(notIfUnreadable))
+    // A snapshot that has come meanwhile may be about to be installed, and must not be removed unread.
+    if (!snapshots.list().every((snapshot) => isClean.has(snapshot))) return false
+    const cleared = await this.#clear((snapshot) => isClean.get(snapshot) === true)
     if (cleared !== undefined) this.#forgotten = trailFromOf(cleared.treeSize)
     return cleared !== undefined
   }
@@ -324,6 +326,12 @@ async function lacksErased(
     index++
   })
   return isClean
+}
+
+/** A snapshot may be pruned while it is read, or be damaged. */
+function notIfUnreadable(error: unknown): false {
+  if (['ERR_SNAPSHOT_UNKNOWN', 'ERR_SNAPSHOT_DAMAGED'].includes(errorCode(error) ?? '')) return false
+  throw error
 }
 
 /** The key prefix of envelopes in the state. They contain the wrapped keys. */
