@@ -29,3 +29,15 @@ test('files that are written at the same time share the room, and leave some to 
   const [first, second] = [reserve.beginFile(), reserve.beginFile()]
   expect([first(30 * mebibyte), second(15 * mebibyte), second(14 * mebibyte)]).toEqual([true, false, true])
 })
+
+test('gives files of trails half of the reserve, or a fifth of what something else has left', () => {
+  const megabytesTaken = (freeBytes: number): number => {
+    const space = { sizeBytes: 10 ** 10, freeBytes }
+    const reserve = new DiskReserve(() => space)
+    let taken = 0
+    while (reserve.claimForTrail(10 ** 6)) taken++
+    return taken
+  }
+  // The reserve has 200 MB.
+  expect([1000, 150, 50, 4].map((free) => megabytesTaken(free * 10 ** 6))).toEqual([900, 50, 10, 0])
+})

@@ -13,6 +13,8 @@ const reservedBytesMin = 64 * 1024 * 1024
 const regainedShare = 1.25
 /** Large files leave this share of the reserve to the write-ahead log, whose writes cannot wait. */
 const logShare = 1 / 4
+/** During one shortage, files of trails may always take this share of what they leave. */
+const trailShare = 1 / 4
 /** Work that frees less than this share of the reserve is not worth its cost. */
 const worthwhileShare = 1 / 32
 
@@ -31,6 +33,8 @@ export class DiskReserve {
   #space: DiskSpace | undefined
   /** The bytes that were claimed since the last measurement. */
   #claimedBytes = 0
+  /** The bytes that files of trails have claimed during this shortage. */
+  #trailBytes = 0
   #isShort = false
   #shortages = 0
 
@@ -56,6 +60,7 @@ export class DiskReserve {
     const limit = space === undefined ? 0 : reservedBytesOf(space) * (wasShort ? regainedShare : 1)
     this.#isShort = space !== undefined && space.freeBytes - this.#claimedBytes < limit
     if (this.#isShort && !wasShort) this.#shortages++
+    if (!this.#isShort || !wasShort) this.#trailBytes = 0
   }
 
   /** Counts bytes that are about to be written. A second of uploads, between two measurements, could use up the reserve. */
@@ -92,10 +97,15 @@ export class DiskReserve {
     return this.reservedBytes * worthwhileShare
   }
 
-  /** Claims room for files of a trail that come from a peer. A history could fill any disk, so it leaves half of the reserve. */
+  /**
+   * Claims room for files of a trail that come from a peer. A history could fill any disk, so it leaves half of the reserve. A
+   * deletion may need a missing leaf, so on a disk that something else has filled these files still get a share of the rest.
+   */
   readonly claimForTrail: ClaimRoom = (bytes) => {
-    if (this.freeBytes - this.#claimedBytes - bytes < this.reservedBytes / 2) return false
+    const leftBytes = this.freeBytes - this.#claimedBytes - bytes
+    if (leftBytes < this.reservedBytes / 2 && this.#trailBytes + bytes > leftBytes * trailShare) return false
     this.claim(bytes)
+    this.#trailBytes += bytes
     return true
   }
 

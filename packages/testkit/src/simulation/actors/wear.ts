@@ -136,7 +136,8 @@ export class Wear {
         for (const other of others) other.compactLogs()
         await this.#expectations.until(needsSnapshot, scheduler.now + 500)
       }
-      replica.start()
+      // An earlier fault may have ordered a restart.
+      if (!replica.isUp) replica.start()
       // The snapshot that it needs may wait for a repair, which is held too.
       if (!(await this.#expectations.until(() => isReady(replica), scheduler.now + 10_000))) release()
       await this.#expectations.expect(() => isReady(replica), 'readiness after a restart')

@@ -2,7 +2,7 @@
  * One replica of a simulated cluster. Core, WAL, ledger, trail, publisher and pipeline are real, and assembled by the
  * same `NodePipeline` as in a node. Disk, network and clock are simulated. The disk outlives the process.
  */
-import { concatBytes, errorCode, every, silentLogger, toHex, type TimedClock } from '@cipherlog/core'
+import { concatBytes, errorCode, every, invariant, silentLogger, toHex, type TimedClock } from '@cipherlog/core'
 import { group0, type NodeKeys } from '@cipherlog/format'
 import { encodePeerFrameHead, PeerFrameReader } from '@cipherlog/format/peer-frame'
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
@@ -224,6 +224,7 @@ export class SimulatedReplica {
   }
 
   start(): void {
+    invariant(!this.isUp, 'Two processes would use one disk.', { replica: this.name })
     const { scheduler } = this.#world
     const process = new SimulatedProcess(`${this.name}.${++this.#starts}`, new Prng(this.#prng.uint32()))
     this.#process = process
