@@ -14,6 +14,7 @@ import {
   DecodeError,
   encode,
   equalBytes,
+  isAllZero,
   record,
   tuple,
   uint,
@@ -221,7 +222,7 @@ export function zeroedCommands(heads: readonly CommandHead[], bodies: readonly C
   return [...heads.keys()].filter((command) => {
     const [{ suite, ciphertext }, body] = [heads[command]!, bodies[command]!.ciphertext]
     if (suite !== 1 || ciphertext === undefined || body === undefined) return false
-    return body.every((byte) => byte === 0) && !equalBytes(sha256(body), ciphertext.sha256)
+    return isAllZero(body) && !equalBytes(sha256(body), ciphertext.sha256)
   })
 }
 

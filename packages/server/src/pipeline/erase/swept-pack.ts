@@ -1,5 +1,5 @@
 /** A pack of 256 leaves as the sweeps of retention read it. A small file is read at once, and a large one leaf by leaf. */
-import { decode, emptyBytes, errorCode, Semaphore } from '@cipherlog/core'
+import { decode, emptyBytes, errorCode, isAllZero, Semaphore } from '@cipherlog/core'
 import { leafRecord, type CommandBundle, type LeafRecord } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import { bundleOfLeaf, packTableBytes, readSlot, TrailDamagedError, type TrailReader } from '@cipherlog/storage'
@@ -57,7 +57,7 @@ export class SweptPack {
 
   /** False if a leaf is known to have no body left, so that its heads need not be read. */
   async mayHaveBodies(leaf: number): Promise<boolean> {
-    return !(await this.#bodyFile).isInMemory || (await this.body(leaf)).some((byte) => byte !== 0)
+    return !(await this.#bodyFile).isInMemory || !isAllZero(await this.body(leaf))
   }
 
   get #bodyFile(): Promise<PackFile> {

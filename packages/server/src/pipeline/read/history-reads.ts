@@ -5,7 +5,7 @@
  * A search ends after a short time. Its answer says where the next request continues.
  */
 import type { CommandPosition, KeyHistory, ProvenCommand, ProvenLeaf } from '@cipherlog/api'
-import { CipherlogError, decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
+import { CipherlogError, decode, emptyBytes, equalBytes, isAllZero, type Clock, type Semaphore } from '@cipherlog/core'
 import {
   commandBundle,
   leafRecord,
@@ -155,7 +155,7 @@ export class HistoryReads {
     if (ledger.retention.mayLack(index, bundle, command)) {
       const length = layout.lengthOf(command)
       const stored = await semaphore.take(() => trail.readRange('body', index, layout.startOf(command), length))
-      if (stored.length === length && stored.every((byte) => byte === 0)) return undefined
+      if (stored.length === length && isAllZero(stored)) return undefined
     }
     return leaves.readAgain(leaf, command)
   }
