@@ -11,6 +11,9 @@ import { noIntactCopy, type Copy } from './copies.ts'
 
 const entriesBytesMax = tileWidthMax * (2 + entryBytesMax)
 
+/** The bytes of a file in one copy; undefined if they could not be read. */
+type Version = Uint8Array | undefined
+
 export interface TileChoice {
   readonly tiles: Pick<Tiles, 'hashes' | 'verified'>
   /** This disk comes first. */
@@ -26,34 +29,49 @@ export async function chooseEntries(choice: TileChoice, tile: number): Promise<U
   const [entriesFile, hashesFile] = [entriesPath(tile), hashRow(0).path(tile)]
   const ownHashes = await copies[0]!.whole(hashesFile, tileBytes)
   const votes = new Votes(root)
-  const files: (Uint8Array | undefined)[] = []
-  for (const copy of copies) {
-    const bytes = await copy.whole(entriesFile, entriesBytesMax)
-    files.push(bytes)
-    const parsed = bytes && parseTile(entriesRow, bytes)
-    const derived = parsed && concatBytes(...parsed.map((entry) => leafHash(entry)))
-    const hashes =
-      votes.add(derived) ?? votes.add(copy === copies[0] ? ownHashes : await copy.whole(hashesFile, tileBytes))
-    const entries = hashes && (hashes === derived ? parsed : entriesWith(hashes, files))
-    if (hashes === undefined || entries === undefined) continue
+  const [files, hashFiles]: [Version[], Version[]] = [[], []]
+  const settle = async (hashes: Uint8Array, entries: Uint8Array[]): Promise<Uint8Array[]> => {
     if (!isSame(ownHashes, hashes)) await onWrong(hashesFile, hashes)
     const right = entriesRow.format(entries)
     if (!isSame(files[0], right)) await onWrong(entriesFile, right)
     return entries
   }
-  throw noIntactCopy(entriesFile, copies)
+  for (const copy of copies) {
+    const bytes = await copy.whole(entriesFile, entriesBytesMax)
+    files.push(bytes)
+    const parsed = bytes && parseTile(entriesRow, bytes)
+    const derived = parsed && hashesOf(parsed)
+    let hashes = votes.add(derived)
+    if (hashes === undefined) {
+      hashFiles.push(copy === copies[0] ? ownHashes : await copy.whole(hashesFile, tileBytes))
+      hashes = votes.add(hashFiles.at(-1))
+    }
+    const entries = hashes && (hashes === derived ? parsed : entriesWith([hashes], files))
+    if (hashes !== undefined && entries !== undefined) return settle(hashes, entries)
+  }
+  // Both files are damaged in every copy. Damage does not leave a record that fits its hash, and the root decides about the rest.
+  const entries = entriesWith(hashFiles, files)
+  const hashes = entries && hashesOf(entries)
+  if (hashes === undefined || !equalBytes(rootOfTile(hashes), root)) throw noIntactCopy(entriesFile, copies)
+  return settle(hashes, entries!)
 }
 
-/** Takes each record from a file that has it. All copies have the same offsets, so damage does not hide later records. */
-function entriesWith(hashes: Uint8Array, files: readonly (Uint8Array | undefined)[]): Uint8Array[] | undefined {
+const hashesOf = (entries: readonly Uint8Array[]): Uint8Array => concatBytes(...entries.map((entry) => leafHash(entry)))
+
+/**
+ * Takes each record from a file in which it fits one of its hashes. All copies have the same offsets, so damage does not hide
+ * later records.
+ */
+function entriesWith(hashFiles: readonly Version[], files: readonly Version[]): Uint8Array[] | undefined {
   const entries: Uint8Array[] = []
-  let at = 0
-  for (const hash of hashRow(0).parse(hashes)) {
+  for (let at = 0; entries.length < tileWidthMax;) {
+    const start = entries.length * hashBytes
+    const fits = (hash: Uint8Array) => hashFiles.some((file) => isSame(file?.subarray(start, start + hashBytes), hash))
     const entry = files
       .flatMap((bytes) =>
         bytes && bytes.length >= at + 2 ? bytes.subarray(at + 2, at + 2 + bytes[at]! * 256 + bytes[at + 1]!) : [],
       )
-      .find((each) => equalBytes(leafHash(each), hash))
+      .find((each) => fits(leafHash(each)))
     if (entry === undefined) return undefined
     entries.push(entry)
     at += 2 + entry.length

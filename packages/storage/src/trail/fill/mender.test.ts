@@ -107,6 +107,18 @@ describe('a damaged trail', () => {
     expect(await differences(nodes[0]!, right!)).toEqual([])
   })
 
+  it('pairs leaf records with their hashes if both files are damaged on all nodes', async () => {
+    const [right, ...nodes] = await Promise.all([700, 700, 700, 700].map((size) => nodeWith(size)))
+    flip(nodes[0]!, entriesPath(1), () => 0)
+    flip(nodes[0]!, tilePath(0, 1), () => 3000)
+    nodes[1]!.disk.damage(entriesPath(1), (bytes) => bytes.slice(0, -5))
+    flip(nodes[1]!, tilePath(0, 1), () => 5000)
+    nodes[2]!.disk.damage(entriesPath(1), (bytes) => bytes.slice(0, 4000))
+    nodes[2]!.disk.damage(tilePath(0, 1), (bytes) => bytes.slice(0, 4000))
+    await repaired(nodes[0]!, 1, { sources: nodes.slice(1).map((node) => sourceOf(node)) })
+    expect(await differences(nodes[0]!, right!)).toEqual([])
+  })
+
   it('mends the other leaves of a pack if one has no intact copy, and keeps the bytes of that one', async () => {
     const [node, peer] = [await nodeWith(700), await nodeWith(700)]
     for (const each of [node, peer]) flip(each, bodyPath(1), inLeaf(300))
