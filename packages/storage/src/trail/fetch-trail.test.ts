@@ -1,12 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { concatBytes } from '@cipherlog/core'
-import { entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
+import { bundlePath, entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
 import { diskSource } from './fill/copies.ts'
 import { beginTrail, fetchTrail } from './fetch-trail.ts'
 import { makeLeaves } from './leaves.fixture.ts'
-import { openMemoryTrail } from './open-trail.ts'
+import { openEndedTrail, openMemoryTrail } from './open-trail.ts'
+import { readSlot } from './pack.ts'
 import type { TrailSource } from './trail-store.ts'
 
 const { leaves, rootAt } = makeLeaves(800)
@@ -103,6 +104,16 @@ describe('beginTrail()', () => {
     while (again.trailFrom > 0) await again.backfill({ sources: [original] })
     await again.close()
     expect(await filesOn(disk)).toEqual(await filesOn(await publishedTrail(700)))
+  })
+
+  it('takes a last leaf that the source has lost from its own files, although those cannot be opened', async () => {
+    const [source, disk] = [await publishedTrail(700), await publishedTrail(700)]
+    source.damage(bundlePath(2), (bytes) => bytes.with(readSlot(bytes, 3).offset, 0xff))
+    disk.damage(bundlePath(2), (bytes) => bytes.slice(0, readSlot(bytes, 100).offset))
+    expect(await openEndedTrail(disk)).toBeUndefined()
+    expect(await codeOf(beginTrail(createMemoryDisk(), treeOf(700), diskSource(source)))).toBe('ERR_TRAIL_BACKFILL')
+    const trail = await beginTrail(disk, treeOf(700), diskSource(source))
+    for (const leaf of [515, 695]) expect(await trail.readSigned(leaf)).toEqual(leaves[leaf]!.signed)
   })
 
   it('reuses the files of a shorter trail of the same log', async () => {

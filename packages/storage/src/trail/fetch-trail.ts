@@ -5,7 +5,7 @@
  * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint is whole.
  */
 import { DecodeError, equalBytes, utf8ToString } from '@cipherlog/core'
-import { bodiesBytesMax, signedLeafBytesMax, trailFromOf } from '@cipherlog/format'
+import { bodiesBytesMax, signedLeafBytesMax, trailFromOf, type SnapshotLeaf } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
   bodyPath,
@@ -20,8 +20,9 @@ import {
 import { createDirectory } from '../disk/file-disk.ts'
 import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
+import { leafProblem, zeroedInLeaf } from './check-leaf.ts'
 import { openTrail } from './file-trail.ts'
-import { Copy, noIntactCopy, PackCopy } from './fill/copies.ts'
+import { Copy, diskSource, noIntactCopy, PackCopy } from './fill/copies.ts'
 import { archivedDisk } from './open-trail.ts'
 import { noteBytesMax } from './published-notes.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
@@ -107,8 +108,13 @@ async function publicationOf(source: TrailSource, tree: KnownTree): Promise<Trai
 async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
   await disk.remove('checkpoint')
   await disk.syncDirectory('')
-  if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, tree)))
-  return openTrail(disk, tree.treeSize)
+  if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, disk, tree)))
+  return openTrail(disk, tree.treeSize).catch((error: unknown) => {
+    // The disk has damaged a new file, so the caller begins again.
+    if (error instanceof TrailShortError || error instanceof TrailDamagedError)
+      throw noIntactCopy(String(error.details['path']), [], 'was damaged after it was written')
+    throw error
+  })
 }
 
 /** Whether an earlier attempt fetched the end of this trail and not all older leaves. */
@@ -126,8 +132,11 @@ async function isUnderWay(disk: Disk, { treeSize, rootHash }: KnownTree): Promis
   }
 }
 
-/** The last leaves of the source and their tiles, in the form of a snapshot's trail edge. */
-async function edgeOf(source: TrailSource, { treeSize, rootHash }: KnownTree) {
+/**
+ * The last leaves of the source and their tiles, in the form of a snapshot's trail edge. A leaf that the source has lost comes
+ * from `disk`, whose files may be intact although they cannot be opened as a trail.
+ */
+async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree) {
   const from = trailFromOf(treeSize)
   const tile = from / tileWidthMax
   const count = treeSize - from
@@ -139,20 +148,27 @@ async function edgeOf(source: TrailSource, { treeSize, rootHash }: KnownTree) {
   const batchRecord = entries.at(-1)
   if (entries.length !== count || batchRecord === undefined)
     throw noIntactCopy(path, [], 'has other leaf records than the tree')
-  const partsOf = (pack: string, bytesMax: number) => {
-    const parts = new PackCopy(copy, pack, bytesMax)
-    return async (leaf: number): Promise<Uint8Array> => {
-      const part = await parts.part(leaf - from)
-      if (part === undefined) throw noIntactCopy(pack, [copy])
-      return part
+  const packs = [copy, new Copy(diskSource(disk))].map((each) => ({
+    bundles: new PackCopy(each, bundlePath(tile), signedLeafBytesMax),
+    bodies: new PackCopy(each, bodyPath(tile), bodiesBytesMax),
+  }))
+  async function intactLeaf(slot: number): Promise<SnapshotLeaf> {
+    for (const { bundles, bodies } of packs) {
+      const [entry, signed, body] = [entries[slot]!, await bundles.part(slot), await bodies.part(slot)]
+      if (signed === undefined || body === undefined) continue
+      const leaf = { entry, signed, body }
+      if (leafProblem(leaf, (bundle) => zeroedInLeaf(bundle, body)) === undefined) return leaf
     }
+    throw noIntactCopy(bundlePath(tile), [copy], `has no intact copy of leaf ${from + slot}`)
   }
+  // The edge asks for the body of a leaf right after its signed bytes.
+  let last: SnapshotLeaf
   const pairs = trailEdge(
     {
       readTile: (level, index, width) => readAll(copy, hashRow(level).path(index, widthOf(width)), tileBytes),
       readEntry: (leaf) => Promise.resolve(entries[leaf - from]!),
-      readSigned: partsOf(bundlePath(tile), signedLeafBytesMax),
-      readBody: partsOf(bodyPath(tile), bodiesBytesMax),
+      readSigned: async (leaf) => (last = await intactLeaf(leaf - from)).signed,
+      readBody: () => Promise.resolve(last.body),
     },
     treeSize,
   )

@@ -251,9 +251,23 @@ async function openTrail(
       return { state: replacement.store, ledger: created.ledger, trail: await trail.open(0), created }
     }
     const restored = await stateOf(snapshot, state, snapshots, ledgerOptions)
-    await trail.install(snapshot.manifest, snapshots.pairs(snapshot.digest))
-    return { ...restored, trail: await trail.open(restored.ledger.treeSize), created: undefined }
+    return { ...restored, trail: await trailOfSnapshot(stores, snapshot), created: undefined }
   }
+}
+
+/** Begins the closed trail with a snapshot. Files that the disk damages at once are written a second time. */
+export async function trailOfSnapshot(
+  { trail, snapshots }: Pick<MemberStores, 'trail' | 'snapshots'>,
+  { manifest, digest }: StoredSnapshot,
+): Promise<TrailStore> {
+  const begin = async (): Promise<TrailStore> => {
+    await trail.install(manifest, snapshots.pairs(digest))
+    return trail.open(manifest.treeSize)
+  }
+  return begin().catch((error: unknown) => {
+    if (error instanceof TrailShortError || isDamagedMarker(error)) return begin()
+    throw error
+  })
 }
 
 /** Opens the trail, and verifies its newest tiles, on which all others rest. @throws `ERR_TRAIL_SHORT` if they are damaged. */

@@ -18,7 +18,7 @@ import {
 } from '@cipherlog/storage'
 import type { OfferedSnapshot, SnapshotOffer, SnapshotReceiver } from '../../replicator.ts'
 import type { AppliedState } from '../applied-state.ts'
-import { statePairs, type MemberStores } from './installation.ts'
+import { statePairs, trailOfSnapshot, type MemberStores } from './installation.ts'
 import type { Members } from '../membership/members.ts'
 import { SnapshotFetcher, type SnapshotFetcherOptions } from './snapshot-fetcher.ts'
 import type { SnapshotReply } from './snapshot-server.ts'
@@ -180,8 +180,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
     await leave()
     await applied().trail.close()
     await replacement.commit()
-    await stores.trail.install(snapshot.manifest, stores.snapshots.pairs(snapshot.digest))
-    enter({ ledger, state: replacement.store, trail: await stores.trail.open(ledger.treeSize) })
+    enter({ ledger, state: replacement.store, trail: await trailOfSnapshot(stores, snapshot) })
     this.#isReplacing = false
   }
 

@@ -23,6 +23,7 @@ const writerCount = 8
 const jumpMs = 25_000
 const missedWritesMax = 150
 const workMsMax = 600_000
+const stalledMs = 90_000
 /** A new client reads this soon after the clocks are right again. */
 const serviceMsMax = 60_000
 const diskBytes = 10 ** 10
@@ -57,13 +58,14 @@ export class Wear {
   }
 
   /** Most writes replace a value, so that the live ones are few, and spread over the history. */
-  #write(what: string, goesOn: () => boolean): Promise<void> {
+  #write(what: string, goesOn: () => boolean, endFault?: () => void): Promise<void> {
     return this.#work(
       what,
       async (client) => {
         while (goesOn()) await this.#put(client, this.#world.prng.chance(0.85) ? client.process.name : undefined)
       },
       writerCount,
+      endFault,
     )
   }
 
@@ -74,11 +76,19 @@ export class Wear {
     this.rot.end()
   }
 
-  async #work(what: string, work: (client: SimulatedClient) => Promise<void>, count = 1): Promise<void> {
+  /** @param endFault - called if the work stalls, to end a fault that may rightly hold it up. */
+  async #work(
+    what: string,
+    work: (client: SimulatedClient) => Promise<void>,
+    count = 1,
+    endFault?: () => void,
+  ): Promise<void> {
     while (this.#writers.length < count) this.#writers.push(this.#spawn(`writer ${this.#writers.length}`))
     const clients = this.#writers.slice(0, count)
     for (const client of clients) client.start(work)
-    await this.#expectations.expect(() => clients.every(({ finished }) => finished), what, workMsMax)
+    const isDone = (): boolean => clients.every(({ finished }) => finished)
+    if (endFault && !(await this.#expectations.until(isDone, this.#world.scheduler.now + stalledMs))) endFault()
+    await this.#expectations.expect(isDone, what, workMsMax)
   }
 
   /** Repeats a call until it has an answer. */
@@ -128,9 +138,15 @@ export class Wear {
         })
       replica.isBackfillHeld = true
       replica.kill()
-      await this.#work('erasure while a node is down', (client) => this.#erase(client))
+      // This node may have the only intact copy of a leaf that the others have missed or lost.
+      const endFault = (): void => {
+        counts.add('work waited for a stopped node')
+        release()
+        if (!replica.isUp) replica.start()
+      }
+      await this.#work('erasure while a node is down', (client) => this.#erase(client), 1, endFault)
       const last = this.#writes + missedWritesMax
-      await this.#write('writes while a node is down', () => this.#writes < last && !needsSnapshot())
+      await this.#write('writes while a node is down', () => this.#writes < last && !needsSnapshot(), endFault)
       // A node with a gap cannot finish the erasure, and so would keep its log for the absent one.
       for (const end = scheduler.now + 5000; !needsSnapshot() && scheduler.now < end;) {
         for (const other of others) other.compactLogs()
