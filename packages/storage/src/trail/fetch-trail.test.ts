@@ -111,7 +111,7 @@ describe('beginTrail()', () => {
     source.damage(bundlePath(2), (bytes) => bytes.with(readSlot(bytes, 3).offset, 0xff))
     disk.damage(bundlePath(2), (bytes) => bytes.slice(0, readSlot(bytes, 100).offset))
     expect(await openEndedTrail(disk)).toBeUndefined()
-    expect(await codeOf(beginTrail(createMemoryDisk(), treeOf(700), diskSource(source)))).toBe('ERR_TRAIL_BACKFILL')
+    expect(await codeOf(beginTrail(createMemoryDisk(), treeOf(700), diskSource(source)))).toBe('ERR_SNAPSHOT_TRAIL')
     const trail = await beginTrail(disk, treeOf(700), diskSource(source))
     for (const leaf of [515, 695]) expect(await trail.readSigned(leaf)).toEqual(leaves[leaf]!.signed)
   })

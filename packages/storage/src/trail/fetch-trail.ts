@@ -152,14 +152,18 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
     bundles: new PackCopy(each, bundlePath(tile), signedLeafBytesMax),
     bodies: new PackCopy(each, bodyPath(tile), bodiesBytesMax),
   }))
-  async function intactLeaf(slot: number): Promise<SnapshotLeaf> {
+  /** If no copy is intact, the check of the edge refuses the leaf. */
+  async function bestLeaf(slot: number): Promise<SnapshotLeaf> {
+    let damaged: SnapshotLeaf | undefined
     for (const { bundles, bodies } of packs) {
       const [entry, signed, body] = [entries[slot]!, await bundles.part(slot), await bodies.part(slot)]
       if (signed === undefined || body === undefined) continue
       const leaf = { entry, signed, body }
       if (leafProblem(leaf, (bundle) => zeroedInLeaf(bundle, body)) === undefined) return leaf
+      damaged ??= leaf
     }
-    throw noIntactCopy(bundlePath(tile), [copy], `has no intact copy of leaf ${from + slot}`)
+    if (damaged === undefined) throw noIntactCopy(bundlePath(tile), [copy])
+    return damaged
   }
   // The edge asks for the body of a leaf right after its signed bytes.
   let last: SnapshotLeaf
@@ -167,7 +171,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
     {
       readTile: (level, index, width) => readAll(copy, hashRow(level).path(index, widthOf(width)), tileBytes),
       readEntry: (leaf) => Promise.resolve(entries[leaf - from]!),
-      readSigned: async (leaf) => (last = await intactLeaf(leaf - from)).signed,
+      readSigned: async (leaf) => (last = await bestLeaf(leaf - from)).signed,
       readBody: () => Promise.resolve(last.body),
     },
     treeSize,
