@@ -181,6 +181,7 @@ function growthTable(sizes: Sizes, results: Results, context: BenchContext): Tab
     notes: [
       `A follower among three nodes, with scrubbing turned off. Each leaf has one value of ${valueBytes} bytes, and retention has dropped two thirds of them. Both logs have ${2 * liveNames} live values and ${recentLeavesOf(context)} recent leaves.`,
       'A start after writes also turns the log of the state into a table. Its size depends on when it was last flushed, and not on the history.',
+      'A return writes the state several times. The state holds the roots of the last 4,096 batches, 225 KB, and a short history has fewer.',
       'The bytes are those of all system calls of the process, so they include its program and its sockets, but no mapped file.',
     ],
   }
