@@ -5,7 +5,9 @@ import { manyLogsKinds, missingKinds } from '../../simulation/kinds.ts'
 import { SimulationPool } from '../../simulation/pool.ts'
 
 /** Together they meet every kind of fault. `npm run test:long` has thousands more. */
-const seeds = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 32, 38, 64, 109, 878, 885, 890, 899, 903, 932, 949, 1065, 1072, 1095]
+const seeds = [
+  1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 15, 32, 38, 64, 109, 878, 885, 890, 899, 903, 932, 949, 1065, 1072, 1095,
+]
 
 describe('the whole system on virtual time', () => {
   const pool = new SimulationPool()
@@ -54,7 +56,7 @@ describe('clusters with a long history under wear', () => {
 
 describe('clusters that switch to many logs under faults', () => {
   // Few and short, and together they meet every kind.
-  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14]
+  const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14, 101, 103]
   const pool = new SimulationPool(0, { manyLogs: true })
   afterAll(() => pool.close())
 
