@@ -247,3 +247,11 @@ test('under older rules an idempotency key is refused before sending, and the er
   expect(await handle.log('audit').append(1, { idempotencyKey: 'k' })).toMatchObject({ duplicate: true })
   await handle.close()
 })
+
+test('with many logs, a value that is too large fails only its own call, and leaves its key unused', async () => {
+  const { operator, connect } = await testWorld(await testGenesis({ rulesVersion: 3 }))
+  await operator.enableGroups()
+  const orders = (await connect()).kv('orders')
+  await expect(orders.put('a', new Uint8Array(2 ** 23), { idempotencyKey: 'job' })).rejects.toThrow(RangeError)
+  expect(await orders.put('a', 1, { idempotencyKey: 'job' })).toMatchObject({ duplicate: false })
+})

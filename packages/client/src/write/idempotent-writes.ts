@@ -3,7 +3,6 @@ import { concatBytes, emptyBytes, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { verdicts } from '@cipherlog/format'
 import { hasRule } from '@cipherlog/registry'
-import { noResult } from '../model/errors.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import type { FirstCommand } from './done.ts'
 import { knownCommand } from './first-command.ts'
@@ -36,7 +35,8 @@ export class IdempotentWrites {
     return new Promise((resolve) => {
       void this.#byKey.run(`${writes[0]!.place.namespace} ${idempotencyKey}`, () => {
         resolve()
-        return result.promise.catch(noResult)
+        // The caller gets the error, which may also be one of its arguments.
+        return result.promise.catch(() => undefined)
       })
     })
   }
