@@ -17,6 +17,8 @@ export async function keepUnanswered(thrown: unknown, { directory }: Context): P
   const { bytes } = thrown as Partial<CommandOutcomeUnknownError>
   // A key event cannot be applied twice, because it has a number on the log.
   if (bytes === undefined) return thrown
+  // Sending it again would never give an answer.
+  if (thrown.details['restored'] === true) return thrown
   const file = join(directory, `unanswered-${toHex(sha256(bytes)).slice(0, 16)}.command`)
   try {
     // The name is made from the content, so an existing file is the same.

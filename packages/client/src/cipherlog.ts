@@ -659,7 +659,7 @@ export class Cipherlog {
 
   /** Runs `use` on this handle while it is open, and otherwise on a temporary one. */
   async #whileOpen<T>(use: (log: Cipherlog) => Promise<T>): Promise<T> {
-    if (!this.#closed) return use(this)
+    if (!this.#closed && this.replicas.restored === undefined) return use(this)
     const log = await Cipherlog.connect(this.#options)
     try {
       return await use(log)

@@ -13,7 +13,13 @@ export type ConnectionEvent =
   | { readonly kind: 'leaderChanged'; readonly endpoint: string }
 
 /** Errors of a replica that cannot be reached or cannot serve. Any other error counts as an answer. */
-const noAnswer: ReadonlySet<string> = new Set(['ERR_UNAVAILABLE', 'ERR_TIMEOUT', 'ERR_CANCELED', 'ERR_OUTCOME_UNKNOWN'])
+const noAnswer: ReadonlySet<string> = new Set([
+  'ERR_UNAVAILABLE',
+  'ERR_TIMEOUT',
+  'ERR_CANCELED',
+  'ERR_OUTCOME_UNKNOWN',
+  'ERR_POLICY_GENERATION',
+])
 
 type OnFailed = (endpoint: string, error: CipherlogError) => void
 

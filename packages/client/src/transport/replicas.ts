@@ -13,6 +13,7 @@ import {
   errorCode,
   NotLeaderError,
   PolicyError,
+  ProposalOutcomeUnknownError,
   toHex,
   VerificationError,
   type Random,
@@ -66,6 +67,8 @@ export interface ReplicasOptions {
   readonly onExhausted?: () => void
   /** `own` if `dial` takes routes; for a group, those of the root log. Default: no request is forwarded. */
   readonly routes?: 'own' | NodeRoutes | undefined
+  /** For a group, the replicas of the root log. */
+  readonly root?: Replicas
 }
 
 /** The replica answers correctly but lags. Wait, or ask another one. */
@@ -100,6 +103,7 @@ export class Replicas {
   #renewPins: (() => void) | undefined
   #signer: ReadSigner | undefined
   readonly #closed = new AbortController()
+  #restored: PolicyError | undefined
   readonly #hedgeDelay = new HedgeDelay()
   readonly #life = new SignsOfLife()
   /**
@@ -143,6 +147,21 @@ export class Replicas {
 
   #requireOpen(): void {
     if (this.#closed.signal.aborted) throw new CipherlogError('ERR_CLOSED', 'This log handle is closed; connect again.')
+    if (this.restored !== undefined) throw this.restored
+  }
+
+  /** The error of every request, once the client has verified that a restore has ended the generation of this handle. */
+  get restored(): PolicyError | undefined {
+    return (this.#options.root ?? this).#restored
+  }
+
+  endGeneration(error: PolicyError): void {
+    this.#restored = error
+  }
+
+  /** Whether no replica will ever be asked again. */
+  get isOver(): boolean {
+    return this.closed.aborted || this.restored !== undefined
   }
 
   get clock(): TimedClock {
@@ -436,7 +455,7 @@ export class Replicas {
       }
       const { address, error } = answer
       const fault = faultOf(error)
-      if (fault === 'final') throw error
+      if (fault === 'final' || error === this.restored) throw error
       noLeader.record(address, error)
       without.record(address, error, fault === 'invalid')
       const isLast = answers.awaited.length === 0 && this.#nextToAsk(without.done) === undefined
@@ -536,7 +555,10 @@ export class Replicas {
     const { clock } = this.#options
     return new Promise((resolve, reject) => {
       let isAnswered = false
-      const askAfter = (ms: number) => clock.after(ms, () => void askOthers(ms).catch(reject))
+      // The error of a restore alone would say that nothing was sent.
+      const fail = (cause: Error): void =>
+        reject(cause === this.restored ? new ProposalOutcomeUnknownError(cause.message) : cause)
+      const askAfter = (ms: number) => clock.after(ms, () => void askOthers(ms).catch(fail))
       const askOthers = async (waitedMs: number): Promise<void> => {
         const successor = await this.#otherLeader(address)
         if (isAnswered) return

@@ -439,6 +439,7 @@ export class Logs {
       endpoints,
       dial: dialGroup(ofRoot, entry.group),
       routes,
+      root: ofRoot,
       clock,
       random,
       readMsMax,

@@ -4,13 +4,16 @@
  * Entries are delivered at least once. An entry counts as processed when the next one is requested, and the offset is
  * stored within a second. So after a crash, about a second's worth of entries is delivered again.
  */
+import { PolicyError } from '@cipherlog/core'
 import type { OptionKinds } from '../model/arguments.ts'
 import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
 import { ConsumerOffset, type StoredOffset, type ConsumerStart } from './consumer-offset.ts'
+import { joinPositions } from './cursor.ts'
 import type { Kv } from '../values/kv.ts'
 import type { LogContext, WatchEntry } from './log-entry.ts'
 import { millisecondsOf } from './log-time.ts'
+import { LostCursorError } from './restored-cursor.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { follow, watchOptionKinds, type WatchOptions } from './watch.ts'
 
@@ -50,6 +53,7 @@ export class Consumers {
   /**
    * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process takes over this name; as {@link follow} and
    *   `Kv.put`.
+   * @throws PolicyError `ERR_POLICY_RESTORED` once, if a restore has kept the offset and removed the entry that it names.
    */
   consume(offsets: Kv<StoredOffset>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
     return eachWithDeadline(this.#context.clock, options, (left) => this.#consume(left, offsets, name, options), {
@@ -78,7 +82,7 @@ export class Consumers {
     const firstStart = () => checkedStart(context, options, left)
     // Like the reading that follows, this waits for the cluster as long as the caller does.
     const offset = await retryTransient(context.replicas, { timeoutMs: Infinity, signal: left }, () =>
-      ConsumerOffset.take(context.clock, offsets, name, { signal: left, firstStart }),
+      ConsumerOffset.take(context, offsets, name, { signal: left, firstStart }),
     )
     this.#running.add(offset)
     const { namespace, waitForNamespace, until, proven } = options
@@ -105,6 +109,13 @@ export class Consumers {
         yield entry
         offset.advance(entry.resume)
       }
+    } catch (error) {
+      // No option overrides a stored offset, so every later start would fail in the same way.
+      if (!(error instanceof LostCursorError) || offset.start.after !== after) throw error
+      const { code, details } = error
+      offset.advance(details['goOnAfter'] as string)
+      const message = `A restore has removed entries that consumer ${name} had passed. Its offset is now the last entry that was kept; start it again to continue there.`
+      throw new PolicyError(code, message, { cause: error, details })
     } finally {
       await offset.end().finally(() => this.#running.delete(offset))
     }
@@ -122,5 +133,8 @@ async function checkedStart(
   }
   const range = { namespace, waitForNamespace, after, from, since }
   for await (const _first of follow(context, { ...range, caughtUp: true }, signal)) break
-  return { after, from }
+  if (from === undefined || from === 0) return { after, from }
+  // After a restore or a split, the same number is a leaf of another log.
+  const logs = await context.view.logs.newestOf(namespace)
+  return { after: joinPositions(logs.map(({ view }) => ({ position: `${view.trusted.origin}#${from - 1}` }))) }
 }

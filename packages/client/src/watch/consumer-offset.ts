@@ -8,7 +8,9 @@ import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from 
 import type { Read } from '../read/reader.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import type { Kv } from '../values/kv.ts'
+import { parsePosition } from '../verify/positions.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
+import type { LogContext } from './log-entry.ts'
 
 /** Where a consumer continues. Until an entry is processed, this is the start that its first process was given. */
 export interface ConsumerStart {
@@ -54,7 +56,7 @@ export class ConsumerOffset {
    * @param firstStart - returns the start to store if there is no offset yet.
    */
   static async take(
-    clock: TimedClock,
+    { clock, view }: LogContext,
     offsets: Kv<StoredOffset>,
     name: string,
     { signal, firstStart }: { readonly signal: AbortSignal; readonly firstStart: () => Promise<ConsumerStart> },
@@ -64,6 +66,11 @@ export class ConsumerOffset {
       const stored = await offsets.get(name, { signal })
       const { after, from, since } = stored?.value ?? {}
       offset.#start = (after ?? from ?? since) === undefined ? await firstStart() : { after, from, since }
+      if (after === undefined && from !== undefined && from > 0) {
+        // Up to 0.3.0 a start was stored as a leaf number. With one log, it counts in the generation that stored it.
+        const { origin } = parsePosition(stored!.position)
+        if (view.logs.root.view.logAt(origin) !== undefined) offset.#start = { after: `${origin}#${from - 1}` }
+      }
       offset.#last = stored
       try {
         await offset.#put(signal)

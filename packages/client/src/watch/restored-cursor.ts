@@ -1,4 +1,5 @@
 /** Tells a reader where to continue when a restore has removed its position in one or more groups. */
+import { PolicyError } from '@cipherlog/core'
 import type { Lineage } from '../verify/lineage.ts'
 import type { Logs } from '../verify/logs.ts'
 import { joinPositions } from './cursor.ts'
@@ -10,6 +11,9 @@ import {
   restored,
   type BackupPoint,
 } from '../verify/positions.ts'
+
+/** Its `details.goOnAfter` is a whole cursor that this client has computed. A replica can send the same code, but not this class. */
+export class LostCursorError extends PolicyError {}
 
 /**
  * @param lineages - the lineages of the serving logs. They must be those of all logs if a position is in none of the
@@ -36,7 +40,8 @@ export async function requireKept(
     points[i]!.length === 0 ? [position] : points[i]!.map(({ goOnAfter }) => goOnAfter),
   )
   const goOnAfter = joinPositions([...new Set(kept)].map((position) => ({ position })))
-  throw restored(positions[lost]!, { ...points[lost]![0]!, goOnAfter })
+  const { code, message, details } = restored(positions[lost]!, { ...points[lost]![0]!, goOnAfter })
+  throw new LostCursorError(code, message, { details })
 }
 
 /**

@@ -26,7 +26,7 @@ import {
   type CosignerSet,
 } from '@cipherlog/format'
 import { leafHash, rootFromInclusionProof } from '@cipherlog/merkle/verify'
-import { logEnded } from '../model/errors.ts'
+import { logEnded, noResult } from '../model/errors.ts'
 import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -133,10 +133,13 @@ export async function deliver(
         }
         // A session in an ended log is useless, whether it was opened or not.
         if (error.code === logEnded && proposal.kind === entryKinds.sessionOpening) throw error
+        // Behind a proxy, no new TLS key gives a restore away, and this refusal is its first sign.
+        if (error.code === 'ERR_OTHER_GROUP') await view.logs.root.view.refresh().catch(noResult)
+        const refusal = replicas.restored ?? error
         // Only a sequence conflict also covers earlier attempts, because it means that other bytes have used the
         // sequence.
-        if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(error)
-        throw error
+        if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(refusal)
+        throw refusal
       }
       noLeader.record(address, error)
       const pause = replicas.backoff(attempt, error)

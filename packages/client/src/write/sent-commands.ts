@@ -110,7 +110,7 @@ export class SentCommands {
 
   async #resume(bytes: Uint8Array): Promise<Done> {
     const { signed, body, command, bundle } = open(bytes)
-    const session = await this.#sessionOf(bundle)
+    const session = await this.#sessionOf(bundle, bytes)
     try {
       const delivered = await deliver(
         { kind: entryKinds.commandBundle, signed, body, receipt: false },
@@ -136,7 +136,7 @@ export class SentCommands {
   async lookUp(bytes: Uint8Array, options: CallOptions = {}): Promise<Done | undefined> {
     const { signed, command, bundle } = open(bytes)
     return withDeadline(this.#options.replicas.clock, options, async () => {
-      const session = await this.#sessionOf(bundle)
+      const session = await this.#sessionOf(bundle, bytes)
       const delivered = await lookUpSent(signed, session)
       return delivered && this.#done(session.view, delivered, signed, bundle, command)
     })
@@ -155,10 +155,15 @@ export class SentCommands {
   }
 
   /** The session options for the log that the bundle names. */
-  async #sessionOf(bundle: CommandBundle): Promise<SessionOptions> {
+  async #sessionOf(bundle: CommandBundle, bytes: Uint8Array): Promise<SessionOptions> {
     const { session } = this.#options
     if (session === undefined) throw identityMissing()
-    return { ...session, ...(await session.view.logs.of(bundle)) }
+    const log = await session.view.logs.of(bundle)
+    if (bundle.generation >= log.view.generation) return { ...session, ...log }
+    // The new generation refuses the bytes and has forgotten their session, whether the backup has the command or not.
+    const message =
+      'The cluster was restored after this command was sent, so no replica can tell whether it was applied. Read its name or namespace, and write it again if it is missing.'
+    throw Object.assign(this.#errorOf(bytes), { message, details: { restored: true } })
   }
 }
 

@@ -83,8 +83,8 @@ async function resolveInLog(sent: Sent, refusal: SessionRefusal, options: Sessio
   // Fewer than half of the replicas may lie, and the one that refused may be among them. So this many claims of other
   // replicas include an honest one.
   const claimsNeeded = Math.max(1, Math.floor((members.length - 1) / 2))
-  const notFrom = alone || replicas.closed.aborted ? undefined : replicaAt(refusedBy, replicas)
-  for (let attempt = 0; !replicas.closed.aborted; attempt++) {
+  const notFrom = alone || replicas.isOver ? undefined : replicaAt(refusedBy, replicas)
+  for (let attempt = 0; !replicas.isOver; attempt++) {
     if (refusal.error.code === 'ERR_SIGNATURE') {
       await findPresentKey(identity, view).catch((error: unknown) => {
         // Another process has the key. An earlier attempt may have been applied, which the other replicas can still
@@ -120,7 +120,7 @@ async function resolveInSuccessor(
   { view, clock, replicas }: AskOptions,
 ): Promise<SequenceOutcome> {
   const question = { ...questionOf(sent), ended: view }
-  for (let attempt = 0; !replicas.closed.aborted; attempt++) {
+  for (let attempt = 0; !replicas.isOver; attempt++) {
     // No replica may be able to name a successor, or the successor may not answer yet.
     const successor = await view.logs.successorOf(view).catch(noResult)
     if (successor !== undefined) {
