@@ -367,3 +367,23 @@ test('a program that adds a reader with a grant for all namespaces is warned tha
     warnings: [expect.stringContaining('keys of ALL namespaces')],
   })
 })
+
+test('after a restore, an import that had stopped refuses to resume, and starts again without writing a record twice', async () => {
+  await done('namespaces', 'create', 'restored', '--machine', 'log')
+  const appendLines = async (lines: readonly string[], ...more: string[]) =>
+    cipherlog(['append', 'restored', '--lines', await file('restored.txt', lines.join('\n')), ...more])
+  const tooLarge = 'x'.repeat(2 ** 23)
+  expect((await appendLines(['kept', tooLarge])).err).toContain('up to line 1 are on the log')
+  await done('backup', join(folder, 'backup'))
+  expect((await appendLines(['kept', 'lost', tooLarge])).err).toContain('up to line 2 are on the log')
+  await done('down')
+  expect(await cipherlog(['restore', join(folder, 'backup'), '--nodes', '1'])).toMatchObject({ code: 0 })
+  await done('up', '--detach')
+
+  const lines = ['kept', 'lost', 'corrected']
+  // The refusal leaves the state as it is.
+  for (let i = 0; i < 2; i++)
+    expect(await appendLines(lines)).toMatchObject({ code: 1, err: expect.stringMatching(/restore.*--from-line 1;/s) })
+  expect(await appendLines(lines, '--from-line', '1')).toMatchObject({ code: 0 })
+  expect(await recordsOf('restored', 3)).toEqual(lines)
+})

@@ -9,12 +9,12 @@ import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { Cipherlog, Done } from '@cipherlog/client'
-import { CipherlogError, counted, errorCode } from '@cipherlog/core'
+import { CipherlogError, counted, errorCode, PolicyError } from '@cipherlog/core'
 import type { Context } from '../context.ts'
 import { UsageError } from '../exit-codes.ts'
 import { openStream } from '../files.ts'
 import { importRecords, type ImportOutcome, type ImportRecord } from './import-records.ts'
-import { emptyChain, ImportStateFile, type ImportState } from './import-state.ts'
+import { emptyChain, ImportStateFile, lastRestoreOf, type ImportState } from './import-state.ts'
 import { digestOf, WrittenLater } from './written-later.ts'
 import { progressBar } from '../terminal/progress-bar.ts'
 import { withLog } from '../session.ts'
@@ -79,12 +79,6 @@ export async function runImport<R extends SourceRecord>(
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
   const checked = fromStdin ? undefined : await checkRecords(read(await open(), name), name, unit, before)
   const { count, later = new Map<number, string>(), gone = 0 } = checked ?? {}
-  if (before !== undefined && before.line > 0)
-    output.note(`Resuming after ${unit} ${before.line}, where an import of ${name} stopped.`)
-  if (gone > 0)
-    output.warn(
-      `${name} no longer has ${counted(gone, 'record')} that the import wrote. The log keeps what was written.`,
-    )
 
   let state: ImportState = {
     file: resolve(source),
@@ -113,8 +107,17 @@ export async function runImport<R extends SourceRecord>(
   const threadsNeeded = Math.floor((count ?? Infinity) / recordsPerThreadMin)
   const proofThreads = Math.min(availableParallelism(), proofThreadsMax, threadsNeeded)
   const writeAll = async (log: Cipherlog): Promise<ImportOutcome<R>> => {
-    const togetherMax = await begin?.(log, count, proofThreads)
     const isNamed = (id !== undefined || !fromStdin) && (await takesKeys(log))
+    state = { ...state, restore: await lastRestoreOf(log) }
+    if (before !== undefined && before.restore !== state.restore && before.line + before.later.length > 0)
+      throw restoredSince(before, name, unit, isNamed)
+    if (before !== undefined && before.line > 0)
+      output.note(`Resuming after ${unit} ${before.line}, where an import of ${name} stopped.`)
+    if (gone > 0)
+      output.warn(
+        `${name} no longer has ${counted(gone, 'record')} that the import wrote. The log keeps what was written.`,
+      )
+    const togetherMax = await begin?.(log, count, proofThreads)
     if (id !== undefined && !isNamed) {
       throw new UsageError(
         '--idempotency-key needs rules 3 and a name key, so a repeated import would write twice. Raise the rules and get that key, or leave the option out.',
@@ -179,6 +182,18 @@ async function checkRecords(
   if (seen) return { count: count - later.size, later, gone }
   throw new UsageError(
     `${name} has changed since its import stopped after ${unit} ${before!.line}, or the options differ; give --from-${unit} to say where to begin.`,
+  )
+}
+
+/** The state has no positions, and with many logs a restore can remove any of the records. So the user has to choose. */
+function restoredSince({ line }: ImportState, name: string, unit: string, isNamed: boolean): PolicyError {
+  const kept = isNamed
+    ? 'records that the log has kept from the last eight days are then skipped, up to the first one that you have edited'
+    : 'records that the log has kept are then written twice'
+  return new PolicyError(
+    'ERR_POLICY_RESTORED',
+    `The import of ${name} stopped after ${unit} ${line}, and a restore may have removed its records since. Start again with --from-${unit} 1; ${kept}. If none was lost, give --from-${unit} ${line + 1}.`,
+    { details: { [unit]: line } },
   )
 }
 

@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto'
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import type { Cipherlog } from '@cipherlog/client'
 import { z } from 'zod'
 import { replaceContent, unlessMissing } from '../files.ts'
 
@@ -21,6 +22,8 @@ const schema = z.strictObject({
   later: z.array(z.int().min(1)),
   /** The hash of the text of each of these. */
   laterDigests: z.array(z.string()).optional(),
+  /** As {@link lastRestoreOf}, when these records were written. Releases up to 0.3.0 never stored it. */
+  restore: z.string().optional(),
 })
 
 export type ImportState = z.infer<typeof schema>
@@ -31,6 +34,14 @@ export const emptyChain = ''
 /** The hash after one more record. */
 export function nextChain(chain: string, text: string): string {
   return createHash('sha256').update(chain).update('\n').update(text).digest('base64')
+}
+
+/** Names the last restore of the cluster or of one of its groups. Undefined if there was none. */
+export async function lastRestoreOf({ view }: Cipherlog): Promise<string | undefined> {
+  const { decodeKeyEvent } = await import('@cipherlog/registry')
+  // Event 0 is the genesis.
+  const groups = view.events.slice(1).filter((signed) => decodeKeyEvent(signed).event.operation.type === 'restoreGroup')
+  return view.generation === 0 && groups.length === 0 ? undefined : `${view.generation}.${groups.length}`
 }
 
 export class ImportStateFile {
