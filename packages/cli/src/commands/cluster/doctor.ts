@@ -1,7 +1,7 @@
 /** `cipherlog doctor`: diagnoses a cluster or one node, and suggests a remedy for each finding. */
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { listNodes } from '../../admin/cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { CommandEnded, type CliCommand, type Context } from '../../context.ts'
@@ -11,7 +11,6 @@ import { exitCodes } from '../../exit-codes.ts'
 import { unlessMissing } from '../../files.ts'
 import { style } from '../../terminal/output.ts'
 import { trailHealthText } from '../../terminal/trail-health.ts'
-import { withAnonymousClient } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 export function addDoctor(program: CliCommand): void {
@@ -64,6 +63,7 @@ async function examineCluster(context: Context, probes: Probe[]): Promise<Findin
 
 /**
  * Checks that a client can verify the log from here, because all replicas may answer without a quorum of valid signatures.
+ * The log must extend what the client of this directory has verified.
  * Then checks the recovery kits that the log lists, compares the keys with the grants, and looks for exposed indexes.
  */
 async function examineLog(context: Context, profile: Profile, probes: readonly Probe[]): Promise<Finding[]> {
@@ -73,26 +73,28 @@ async function examineLog(context: Context, profile: Profile, probes: readonly P
   const { judgeAccess } = await import('../../admin/access-findings.ts')
   const { judgeCircuits } = await import('../../admin/doctor/circuit-findings.ts')
   const { judgeIndexes } = await import('../../admin/doctor/index-findings.ts')
+  const { connectWithMemory, judgeGroupHistories, judgeHistory } =
+    await import('../../admin/doctor/history-findings.ts')
   try {
-    return await withAnonymousClient(
-      context,
-      async (log) => {
-        await log.status()
-        const { registry } = log.view.current
-        return [
-          ...judgeKits(registry, profile),
-          ...judgeAccess(log),
-          ...judgeIndexes(registry),
-          ...judgeCircuits(registry),
-        ]
-      },
-      {
-        readMsMax: 10_000,
-      },
-    )
+    const log = await connectWithMemory(profile)
+    try {
+      await log.status()
+      const { registry } = log.view.current
+      return [
+        ...(await judgeGroupHistories(log)),
+        ...judgeKits(registry, profile),
+        ...judgeAccess(log),
+        ...judgeIndexes(registry),
+        ...judgeCircuits(registry),
+      ]
+    } finally {
+      await log.close()
+    }
   } catch (error) {
     const code = errorCode(error)
     if (code === undefined) throw error
+    const contradiction = error instanceof CipherlogError ? judgeHistory(error) : undefined
+    if (contradiction !== undefined) return [contradiction]
     const sentence = (error as Error).message.replace(/\.$/, '')
     return [
       {
