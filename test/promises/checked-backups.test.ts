@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/server'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { readManifest } from '../../packages/cli/src/admin/backup/backup-folder.ts'
+import { readManifest } from '@cipherlog/server/backup-folder'
 import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/admin/backup/checked-backup.ts'
 import { rebuildCompleted } from '../../packages/cli/src/admin/backup/completed-backup.ts'
 import { withDecrypted } from '../../packages/cli/src/admin/backup/decrypted-backup.ts'

@@ -84,7 +84,7 @@ export async function auditTrail(source: TrailSource, options: AuditOptions): Pr
 export async function auditInto(
   store: ReplayStore,
   source: TrailSource,
-  options: AuditOptions & Watchers & HeadsOnly,
+  options: AuditOptions & Watchers & HeadsOnly & OnBatch,
 ): Promise<AuditReport> {
   invariant(!store.isKept || options.headsOnly !== true, 'A state without sums must not enter a store that is kept.')
   return (await audit(store, source, options)).report
@@ -135,7 +135,7 @@ export async function rebuildState(
 export async function rebuildInto(
   store: ReplayStore,
   source: TrailSource,
-  options: Parameters<typeof rebuildState>[1] & Unsigned & { readonly checksOnly?: boolean | undefined },
+  options: Parameters<typeof rebuildState>[1] & Unsigned & OnBatch & { readonly checksOnly?: boolean | undefined },
 ): Promise<RebuiltState> {
   invariant(!store.isKept || options.checksOnly === true, 'Wrapped keys must not enter a store that is kept.')
   const { report, replayed, trusted, groups, wrapDigests } = await audit(store, source, options)
@@ -180,6 +180,8 @@ interface HeadsOnly {
   readonly headsOnly?: boolean | undefined
 }
 
+type OnBatch = Pick<ReplayTools, 'onBatch'>
+
 interface Unsigned {
   /** The ends of a rescue that this very process has made, and that operators are yet to sign. Never take them from a file. */
   readonly rescue?: Rescue | undefined
@@ -197,11 +199,11 @@ interface Audited {
 async function audit(
   store: ReplayStore,
   source: TrailSource,
-  options: AuditOptions & Watchers & Unsigned & HeadsOnly,
+  options: AuditOptions & Watchers & Unsigned & HeadsOnly & OnBatch,
 ): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
-  const { verifier = createInlineVerifier(), signatures, headsOnly } = options
-  const tools: ReplayTools = { verifier, signatures, machines, headsOnly }
+  const { verifier = createInlineVerifier(), signatures, headsOnly, onBatch } = options
+  const tools: ReplayTools = { verifier, signatures, machines, headsOnly, onBatch }
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks, tools.headsOnly)
   const erased = new ErasedBodies(store.scratch)

@@ -190,21 +190,12 @@ export class ErasedBodies {
   finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false): number {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
-      const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
-      const isErased =
-        this.#isListed(missing, missing.key, undefined) ||
-        this.#isErasedAfter(missing, missing.key) ||
-        (added !== undefined &&
-          [added, missing].some(
-            (since) => this.#isListed(since, undefined, added.subject) || this.#isErasedAfter(since, added.subject),
-          ))
-      const { generation, leaf, command, namespace, writtenAt } = missing
-      const write = missing.key === undefined ? undefined : this.#firstWrites.get(missing.key)
-      const endedAt = Math.min(missing.endedAt, write && isBefore(missing, write) ? write.logTime : Infinity)
+      const { generation, leaf, command, namespace } = missing
+      const reason = this.#reasonFor(missing, hasGroups)
       // No two logs of a cluster have the same generation.
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
-      if (isErased) erased++
-      else if (this.retention.allowsDrop(namespace, { writtenAt, endedAt }, hasGroups)) expired++
+      if (reason === 'erased') erased++
+      else if (reason === 'expired') expired++
       else if (lacksTrails) {
         const message = `The ciphertext of command ${command} is gone. The trail of another group may hold its erasure.`
         remarks.finding('erased', where, message)
@@ -223,6 +214,27 @@ export class ErasedBodies {
       remarks.finding('erased', 'this log', message)
     }
     return erased
+  }
+
+  /** The bodies that {@link finish} would report as problems now. */
+  *unexplained(hasGroups: boolean): Generator<Pick<MissingBody, keyof Position | 'namespace' | 'key'>> {
+    for (const missing of this.#missing) if (this.#reasonFor(missing, hasGroups) === undefined) yield missing
+  }
+
+  #reasonFor(missing: MissingBody, hasGroups: boolean): 'erased' | 'expired' | undefined {
+    const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
+    const isErased =
+      this.#isListed(missing, missing.key, undefined) ||
+      this.#isErasedAfter(missing, missing.key) ||
+      (added !== undefined &&
+        [added, missing].some(
+          (since) => this.#isListed(since, undefined, added.subject) || this.#isErasedAfter(since, added.subject),
+        ))
+    if (isErased) return 'erased'
+    const { namespace, writtenAt } = missing
+    const write = missing.key === undefined ? undefined : this.#firstWrites.get(missing.key)
+    const endedAt = Math.min(missing.endedAt, write && isBefore(missing, write) ? write.logTime : Infinity)
+    return this.retention.allowsDrop(namespace, { writtenAt, endedAt }, hasGroups) ? 'expired' : undefined
   }
 
   #isErasedAfter(position: Position, name: string | undefined): boolean {

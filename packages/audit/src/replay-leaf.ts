@@ -85,6 +85,14 @@ export interface ReplayTools {
   readonly signatures?: VerifyBeside | undefined
   /** No body is read. */
   readonly headsOnly?: boolean | undefined
+  /** Gets the state at each batch record, and where a replay continues. It must not change it. */
+  readonly onBatch?: ((batch: ReplayedBatch) => Promise<void> | undefined) | undefined
+}
+
+export interface ReplayedBatch {
+  readonly ledger: Ledger
+  readonly state: State
+  readonly rootHash: Uint8Array
 }
 
 export interface ReplayStart {
@@ -132,6 +140,7 @@ export class Replay {
   /** It has a cache, so that proofs can be verified ahead. */
   readonly #verifier: ProofVerifier
   readonly #signatures: VerifyBeside | undefined
+  readonly #onBatch: ReplayTools['onBatch']
   readonly state: State
   #ledger: Ledger | undefined
   /** Leaves that the ledger has made. The trail must have them next. */
@@ -154,7 +163,11 @@ export class Replay {
   /** SHA-256 of the wraps of each envelope that was applied, by its id. */
   readonly wrapDigests: State
 
-  constructor(start: ReplayStart, { machines, verifier, signatures, headsOnly }: ReplayTools, tables: LogTables) {
+  constructor(
+    start: ReplayStart,
+    { machines, verifier, signatures, headsOnly, onBatch }: ReplayTools,
+    tables: LogTables,
+  ) {
     this.#start = start
     this.trustsVerdicts = start.older?.isOnTrust === true
     this.state = tables.state
@@ -163,6 +176,7 @@ export class Replay {
     this.#options = { evaluator, rootOfBatch, machines, headsOnly }
     this.#verifier = cachedVerifier(verifier, proofsRemembered)
     this.#signatures = signatures
+    this.#onBatch = onBatch
   }
 
   /** Root of the tree up to the last batch record. */
@@ -183,17 +197,17 @@ export class Replay {
   }
 
   /** Continues after the batch record with which the tables end. @throws {@link LeafProblem} */
-  resume(rootHash: Uint8Array): Promise<Ledger> {
-    return byTheRules(async () => {
+  async resume(rootHash: Uint8Array): Promise<Ledger> {
+    await byTheRules(async () => {
       const ledger = await Ledger.open(this.state, this.#options)
       invariant(ledger !== undefined, 'The tables of an earlier replay hold no ledger.')
       for (const { signed, logIndex } of this.#start.quarantines) {
         if (logIndex > ledger.appliedIndex) ledger.lookAhead(signed, logIndex)
       }
       this.#ledger = ledger
-      this.#rootHash = rootHash
-      return ledger
     })
+    await this.#recordRoot({ size: this.#ledger!.treeSize, rootHash })
+    return this.#ledger!
   }
 
   /** Verifies signatures and proofs of the following leaves together, because that costs less. */
@@ -295,7 +309,7 @@ export class Replay {
     }
     for (const { signed: quarantine, logIndex } of quarantines) ledger.lookAhead(quarantine, logIndex)
     this.#ledger = ledger
-    this.#recordRoot(closed)
+    await this.#recordRoot(closed)
     return [leaf, closed.leaf]
   }
 
@@ -337,15 +351,16 @@ export class Replay {
     const lacksSums = this.trustsVerdicts || (ledger.directory === undefined && this.trustsSomeNamespaces)
     const closed = await ledger.close(stamp, { onTrust: lacksSums ? recorded : undefined })
     if (closed === undefined) throw new LeafProblem('The batch record closes a batch without leaves.')
-    this.#recordRoot(closed)
+    await this.#recordRoot(closed)
     // Expired values are removed, because a long trail may have any number of them.
     if (closed.snapshotDue) for await (const _ of ledger.deleteExpired());
     return closed.leaf
   }
 
-  #recordRoot({ size, rootHash }: ClosedBatch): void {
+  #recordRoot({ size, rootHash }: Pick<ClosedBatch, 'size' | 'rootHash'>): Promise<void> | undefined {
     this.#rootHash = rootHash
     if (this.#ledger?.directory !== undefined) this.roots.set(size, toHex(rootHash))
+    return this.trustsVerdicts ? undefined : this.#onBatch?.({ ledger: this.#ledger!, state: this.state, rootHash })
   }
 }
 

@@ -1,6 +1,6 @@
 /** Reads and writes files that the user names. Errors contain the path. */
 import { fsync, type ReadStream } from 'node:fs'
-import { access, constants, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { access, constants, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
@@ -64,6 +64,7 @@ export function textOf(bytes: Uint8Array, path: string): string {
 export async function writeNew(path: string, content: Uint8Array | string, mode = 0o644): Promise<void> {
   try {
     await writeFile(path, content, { flag: 'wx', mode, flush: true })
+    await syncDirectory(dirname(path))
   } catch (cause) {
     throw cannotBe('written', path, cause)
   }
@@ -81,6 +82,20 @@ export async function replaceContent(path: string, content: Uint8Array | string,
   } catch (cause) {
     throw cannotBe('written', path, cause)
   }
+}
+
+/** Gives a folder that was written under another name its final one. After a power loss it is there whole, or not at all. */
+export async function moveIntoPlace(draft: string, folder: string): Promise<void> {
+  const { syncFolder } = await import('@cipherlog/storage')
+  await syncFolder(draft)
+  await rename(draft, folder)
+  await syncDirectory(dirname(folder))
+}
+
+/** Renames a file or folder whose content is durable already. */
+export async function renameDurably(from: string, to: string): Promise<void> {
+  await rename(from, to)
+  for (const folder of new Set([dirname(to), dirname(from)])) await syncDirectory(folder)
 }
 
 /** The result of an operation on a file or folder; undefined if there is no such file. Other errors are thrown. */

@@ -79,14 +79,19 @@ export class LowLevel {
     return withBodies(start, bodies)
   }
 
+  /** Opens the separate session of {@link LowLevel.sealBundle}, unless it is open. That adds a leaf to the log. */
+  async openSession(): Promise<void> {
+    this.#session ??= await ClientSession.open(this.#sessionOptions())
+  }
+
   /** Signs commands as the next bundle of a separate session, which is opened if necessary. The bundle is not sent. */
   async sealBundle(
     commands: readonly SealedCommand[],
     options: { readonly atomic?: boolean } = {},
   ): Promise<SealedBundle> {
-    this.#session ??= await ClientSession.open(this.#sessionOptions())
+    await this.openSession()
     await this.#sessionOptions().view.catchUp()
-    const bundle = this.#session.seal(commands, options)
+    const bundle = this.#session!.seal(commands, options)
     this.#sealed.add(bundle.signed)
     return bundle
   }

@@ -52,7 +52,7 @@ export { openIndexRecords, type IndexRecord, type IndexRecords } from './trail/i
 export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
 export { loggedChanges, loggedErasures, type LoggedErasures } from './trail/logged-erasures.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
-export { beginFileTrail, beginTrail, fetchFileTrail, type KnownTree } from './trail/fetch-trail.ts'
+export { beginFileTrail, beginTrail, fetchFileTrail, openMendedTrail, type KnownTree } from './trail/fetch-trail.ts'
 export { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'
 export { diskSource } from './trail/fill/copies.ts'
 export { withoutBodies } from './trail/erase-bodies.ts'
@@ -80,7 +80,7 @@ export {
   type SnapshotStore,
   type StoredSnapshot,
 } from './snapshots/snapshot-store.ts'
-export { copyFolderWithHoles, writeFileWithHoles } from './disk/copy-files.ts'
+export { copyFolderWithHoles, syncFolder, writeFileWithHoles } from './disk/copy-files.ts'
 export { blockBytes, filledBytes, isZero } from './disk/holes.ts'
 export { createMemoryDisk, type DiskFault, type DiskOperation, type MemoryDisk } from './disk/memory-disk.ts'
 export { createFileDisk } from './disk/file-disk.ts'

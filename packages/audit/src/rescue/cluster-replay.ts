@@ -12,6 +12,7 @@ import {
   successorStart,
   unsignedLeaf,
   verdicts,
+  type CommandBundle,
   type GroupStart,
   type Seen,
   type SuccessorStart,
@@ -24,15 +25,28 @@ import { kindOf } from '../leaf-check.ts'
 import { attestationIn, type Attestation, type OlderGeneration } from '../replay-leaf.ts'
 import { TableList, TableMap } from '../store/tables.ts'
 import { erasedByList, erasedInBundle, RescuedErasures } from './erasures.ts'
-import { RebuiltLog, type LogContext, type LogName, type TrailSink } from './rebuilt-log.ts'
+import type { BaseChoice, ChosenBase } from './bases/base-choice.ts'
+import { ProvenLeaves } from './bases/proven-leaves.ts'
+import { beginSkipped, chooseLogs, type BegunLog } from './bases/skipped-logs.ts'
+import { LostValues } from './lost-values.ts'
+import {
+  RebuiltLog,
+  type Lineage,
+  type LogContext,
+  type LogName,
+  type TrailEnd,
+  type TrailSink,
+} from './rebuilt-log.ts'
 import { unusable } from './sources.ts'
 import { bundleIn, checkpointIn } from './trail-copy.ts'
-import { RescuedTransactions } from './transactions.ts'
+import { RescuedTransactions, type NotedLeaf } from './transactions.ts'
 
 export interface ReplayOptions extends Omit<LogContext, 'onLeaf'> {
   /** The most leaves of each log, by origin. */
   readonly limits: ReadonlyMap<string, number>
-  readonly createTrail: (log: LogName) => Promise<TrailSink>
+  /** @param end - set if the log begins at a base, or is skipped. */
+  readonly createTrail: (log: LogName, end?: TrailEnd) => Promise<TrailSink>
+  readonly bases?: BaseChoice | undefined
   /** Gets each leaf that the sources hold. */
   readonly onLeaf: (log: RebuiltLog, leaf: Leaf) => void
 }
@@ -40,6 +54,8 @@ export interface ReplayOptions extends Omit<LogContext, 'onLeaf'> {
 export class ClusterReplay {
   /** The logs of all generations by origin, predecessors first. */
   readonly logs = new Map<string, RebuiltLog>()
+  /** The logs that had ended before the bases, by origin. */
+  readonly skipped = new Map<string, BegunLog>()
   /** The first leaf of each group. */
   readonly starts = new Map<RebuiltLog, SuccessorStart>()
   /** The policy chain that each trail gets. */
@@ -48,19 +64,21 @@ export class ClusterReplay {
   readonly wrapDigests: TableMap<string[]>
   readonly transactions: RescuedTransactions
   readonly erasures = new RescuedErasures()
+  readonly values: LostValues
   /** The root log of the newest generation so far. */
   root!: RebuiltLog
   /** The number of key events that the root log has taken from groups. */
   eventsAdded = 0
   /** Each checkpoint of a group that the root log has recorded. */
   readonly #recorded: TableList<{ readonly group: string; readonly size: number; readonly logTime: number }>
-  readonly #options: ReplayOptions
+  readonly options: ReplayOptions
 
   constructor(options: ReplayOptions) {
-    this.#options = options
+    this.options = options
     this.wrapDigests = new TableMap(options.tables.create())
     this.#recorded = new TableList(options.tables.create())
     this.transactions = new RescuedTransactions(options.tables)
+    this.values = new LostValues(options.tables)
   }
 
   /** The logs of the newest generation. */
@@ -73,6 +91,11 @@ export class ClusterReplay {
     return new Map(this.current.slice(1).map((log) => [log.name.group, log]))
   }
 
+  /** The logs that begin at a base. */
+  get based(): RebuiltLog[] {
+    return this.current.filter(({ base }) => base !== undefined)
+  }
+
   /** The logs that have the data. */
   get serving(): RebuiltLog[] {
     return this.root.ledger.directory === undefined
@@ -82,13 +105,17 @@ export class ClusterReplay {
 
   /** @throws Restart; CipherlogError `ERR_BACKUP_TRAIL` */
   async run(): Promise<void> {
-    const { policy, signedGenesis, links } = this.#options.sources
+    const { policy, signedGenesis, links } = this.options.sources
+    const { bases, limits } = this.options
+    const base = bases?.ofRoot(limits.get(policy.origin) ?? Infinity)
     let older: OlderGeneration | undefined
     for (const [i, begun] of [undefined, ...policy.groupStarts].entries()) {
       const generation = begun?.start.generation ?? 0
       const next = policy.groupStarts[i]?.start
+      if (begun?.start.erasures !== undefined) this.values.bodies.seeListed(generation, begun.start.erasures)
+      if (base !== undefined && next !== undefined) continue
       const origin = policy.originOf(generation)
-      this.root = await this.#create({ origin, group: toHex(group0), generation, isOlder: next !== undefined })
+      this.root = await this.#create({ origin, group: toHex(group0), generation, isOlder: next !== undefined }, base)
       await this.#replay(this.root, begun?.signed ?? signedGenesis, { older }, next?.end)
       if (next === undefined) await this.#prepareRoot()
       await this.#replayGroups(next)
@@ -102,19 +129,21 @@ export class ClusterReplay {
   }
 
   async close(): Promise<void> {
-    for (const { trail } of this.logs.values()) await trail.close()
+    for (const { trail } of [...this.logs.values(), ...this.skipped.values()]) await trail.close()
   }
 
-  async #create(name: LogName): Promise<RebuiltLog> {
-    const { sources, tools, tables, createTrail } = this.#options
-    const log = new RebuiltLog(name, await createTrail(name), {
-      sources,
-      tools,
-      tables,
-      onLeaf: (of, leaf) => this.#see(of, leaf),
-    })
+  async #create(name: LogName, base?: ChosenBase): Promise<RebuiltLog> {
+    const { sources, tools, tables, createTrail } = this.options
+    const start = base && { base, before: await this.#leavesBefore(base) }
+    const context = { sources, tools, tables, onLeaf: (of: RebuiltLog, leaf: Leaf) => this.#see(of, leaf) }
+    const log = new RebuiltLog(name, await createTrail(name, start?.before), context, start)
     this.logs.set(name.origin, log)
     return log
+  }
+
+  #leavesBefore(base: ChosenBase): Promise<ProvenLeaves> {
+    const copies = this.options.sources.copies.filter((copy) => copy.isOf(base.origin))
+    return ProvenLeaves.open(base, copies, base.rejected)
   }
 
   /** @param end - where operators have ended the log before. */
@@ -124,7 +153,7 @@ export class ClusterReplay {
     start: Pick<Parameters<RebuiltLog['replay']>[1], 'older' | 'group'>,
     end: Seen | undefined,
   ): Promise<void> {
-    const { sources, limits } = this.#options
+    const { sources, limits } = this.options
     const { origin, isOlder } = log.name
     const held = isOlder ? tailOf(sources.policy, origin)?.held : undefined
     const limit = Math.min(end?.treeSize ?? Infinity, limits.get(origin) ?? Infinity)
@@ -138,7 +167,11 @@ export class ClusterReplay {
 
   async #prepareRoot(): Promise<void> {
     const { root } = this
-    const { policy, events } = this.#options.sources
+    const { policy, events } = this.options.sources
+    const { registry } = root.ledger
+    // Groups that lag follow events from before the base.
+    for (let number = root.base ? registry.head.number : 0; number > 0; number--)
+      events.add(registry.event(number)!.signed, true)
     // Only both quorums can sign the link of the policy chain for such an event.
     const unsigned = root.ledger.registry.cosignerSets.find(
       ({ generation, transitionSize = 0 }, i) =>
@@ -160,24 +193,28 @@ export class ClusterReplay {
   async #replayGroups(next: GroupStart | undefined): Promise<void> {
     const { root } = this
     const { directory, registry, successors } = root.ledger
+    const bases = next === undefined ? await this.#chooseBases() : new Map<string, ChosenBase>()
     const waiting = successors.map(startOf)
+    for (const base of bases.values()) waiting.push(startIn((await (await this.#leavesBefore(base)).leaf(0)).signed))
     const isReached = ({ origin, end }: SuccessorStart['predecessors'][number]): boolean =>
-      origin === root.name.origin || this.logs.get(origin)?.endsAt(end) === true
+      origin === root.name.origin || this.skipped.has(origin) || this.logs.get(origin)?.endsAt(end) === true
     for (let at; (at = waiting.findIndex(({ predecessors }) => predecessors.every(isReached))) >= 0;) {
       const start = waiting.splice(at, 1)[0]!
       const entry = directory!.present(start.group)
-      if (next !== undefined && entry === undefined) continue
+      const origin = originOfGroup(registry, start)
+      if ((next !== undefined && entry === undefined) || this.logs.has(origin) || this.skipped.has(origin)) continue
       const { group, generation } = start
-      const log = await this.#create({
-        origin: originOfGroup(registry, start),
-        group: toHex(group),
-        generation,
-        isOlder: next !== undefined,
-      })
-      const before = start.predecessors.map(({ origin }) => this.logs.get(origin)!)
+      const name = { origin, group: toHex(group), generation, isOlder: next !== undefined }
+      const log = await this.#create(name, bases.get(origin))
+      const before = start.predecessors.map((each) => this.logs.get(each.origin) ?? this.skipped.get(each.origin)!)
       for (const each of before) each.successors.push(log)
       this.starts.set(log, start)
-      const { erasures, ...inherited } = inheritance(start, before, root)!
+      const { erasures, ...inherited } = log.base ? atBase : inheritance(start, before as RebuiltLog[], root)!
+      this.values.bodies.seeGroup(
+        generation,
+        before.map((each) => each.name.generation),
+      )
+      if (erasures !== undefined) this.values.bodies.seeListed(generation, erasures)
       const replacement =
         entry?.order === undefined ? entry?.successors && restoredSuccessor(registry, entry.successors[0]!) : undefined
       const signedEnd = next?.groups?.find((each) => equalBytes(each.group, group))?.end
@@ -190,45 +227,94 @@ export class ClusterReplay {
         signedEnd ?? ((next ?? replacement) && entry?.recorded),
       )
       if (next === undefined) {
+        if (log.base !== undefined) this.#checkEventsOfBase(log)
         if (erasures !== undefined) this.erasures.see(log, erasedByList(erasures, registry), start.startedAt, true)
         if (entry?.recorded !== undefined) log.checkCosigned(entry.recorded, 'the root log')
-        if (log.proven > log.held) log.provenAt = this.#firstRecordAbove(log)
       }
       waiting.push(...(replacement === undefined ? log.ledger.successors : [replacement]).map(startOf))
+    }
+    if (this.skipped.size > 0) this.#linkSkipped()
+  }
+
+  /** @returns the bases of groups, by origin. */
+  async #chooseBases(): Promise<ReadonlyMap<string, ChosenBase>> {
+    const { bases: choice } = this.options
+    if (choice === undefined) return new Map()
+    const { bases, skipped } = chooseLogs(this.root, choice, this.options)
+    for (const [origin, log] of skipped) this.skipped.set(origin, await beginSkipped(log, choice, this.options))
+    return bases
+  }
+
+  /** A group that begins at a base cannot hand the root log the key events that it had followed before. */
+  #checkEventsOfBase({ base, ledger: { registry } }: RebuiltLog): void {
+    const { head } = registry
+    const own =
+      head.number > this.root.ledger.registry.head.number
+        ? undefined
+        : this.root.ledger.registry.eventDigest(head.number)
+    if (own === undefined || !equalBytes(own, head.digest)) throw base!.rejected('the root log lacks its key events')
+  }
+
+  #linkSkipped(): void {
+    const all = [...this.logs.values(), ...this.skipped.values()]
+    for (const log of all) {
+      const entry = this.root.ledger.directory?.entries.find(({ group }) => toHex(group) === log.name.group)
+      if (entry?.successors === undefined || entry.number === 0) continue
+      const next = all.filter(({ name }) => entry.successors!.some((id) => toHex(id) === name.group))
+      // Such a group serves again, and its range would overlap with that of a later one.
+      if (log instanceof RebuiltLog && !log.endsAt(entry.recorded!))
+        throw this.options.bases!.allRejected(`no source has the end of ${log.title}`)
+      log.successors.push(...next.filter((each) => !log.successors.includes(each)))
     }
   }
 
   #eventsFor(log: RebuiltLog, after: number, { registryHead }: Attestation, leaf = log.ledger.treeSize) {
-    const events = this.#options.sources.events.upTo(registryHead, after)
+    const events = this.options.sources.events.upTo(registryHead, after)
     if (events === undefined) throw log.cut(leaf, `no source has all key events up to number ${registryHead.number}`)
     return events
   }
 
   async #see(log: RebuiltLog, leaf: Leaf): Promise<void> {
     const { kind, signed, verdicts: decided } = leaf
-    if (leaf.leafIndex >= log.held) return
-    this.#options.onLeaf(log, leaf)
-    if (kind === leafKinds.keyEvent && decided.length === 0) this.#options.sources.events.add(signed, true)
     const bundle = kind === leafKinds.commandBundle ? bundleIn(signed) : undefined
-    for (const [i, { args, wraps }] of bundle?.heads.entries() ?? []) {
-      if (args && wraps && decided[i] === verdicts.applied)
-        this.#addDigest(toHex(labelledHash(labels.envelopeId, args)), toHex(wraps.sha256))
-    }
+    this.values.see(log, leaf, bundle)
+    if (leaf.leafIndex >= log.held) return
+    this.options.onLeaf(log, leaf)
+    if (kind === leafKinds.keyEvent && decided.length === 0) this.options.sources.events.add(signed, true)
+    if (bundle !== undefined) this.noteWraps(bundle, decided)
     if (log.name.isOlder) return
-    if (kind === leafKinds.checkpoints) {
-      for (const { group, checkpoint } of decode(groupCheckpoints, decode(unsignedLeaf, signed)[0]).checkpoints) {
-        this.#recorded.add({ group: toHex(group), size: checkpointIn(checkpoint)!.size, logTime: log.ledger.logTime })
-      }
-    }
-    this.transactions.see(log, leaf, bundle)
-    if (bundle !== undefined)
-      this.erasures.see(log, erasedInBundle(bundle, decided, log.ledger.registry), log.ledger.logTime)
+    this.note(log, leaf, log.ledger.logTime, bundle)
     if (kind === leafKinds.registry) await this.#catchUp(log, leaf)
   }
 
-  #firstRecordAbove({ name, held }: RebuiltLog): number | undefined {
-    for (const { group, size, logTime } of this.#recorded) if (group === name.group && size > held) return logTime
-    return undefined
+  noteWraps({ heads }: CommandBundle, decided: readonly number[]): void {
+    for (const [i, { args, wraps }] of heads.entries()) {
+      if (args && wraps && decided[i] === verdicts.applied)
+        this.#addDigest(toHex(labelledHash(labels.envelopeId, args)), toHex(wraps.sha256))
+    }
+  }
+
+  /** Records what a leaf says about other logs. */
+  note(log: Lineage, leaf: NotedLeaf, logTime: number, bundle?: CommandBundle): void {
+    const { kind, signed, verdicts: decided } = leaf
+    if (kind === leafKinds.checkpoints) {
+      for (const { group, checkpoint } of decode(groupCheckpoints, decode(unsignedLeaf, signed)[0]).checkpoints) {
+        this.#recorded.add({ group: toHex(group), size: checkpointIn(checkpoint)!.size, logTime })
+      }
+    }
+    this.transactions.see(log.name.group, leaf, logTime, bundle)
+    if (bundle === undefined) return
+    // The root log lacks the newest key events of a group until it has caught up.
+    const { registry } = (log instanceof RebuiltLog ? log : this.root).ledger
+    this.erasures.see(log, erasedInBundle(bundle, decided, registry), logTime)
+  }
+
+  /** The log time at which the root log first recorded more leaves of a group than the sources hold. */
+  provenAt({ name, held }: RebuiltLog): number | undefined {
+    let first: number | undefined
+    for (const { group, size, logTime } of this.#recorded)
+      if (group === name.group && size > held) first = Math.min(first ?? logTime, logTime)
+    return first
   }
 
   #addDigest(envelope: string, digest: string): void {
@@ -261,4 +347,10 @@ export class ClusterReplay {
   }
 }
 
+const atBase = {
+  inherit: () => Promise.reject(new TypeError('a group at a base inherits nothing')),
+  erasures: undefined,
+}
+
+const startIn = (signed: Uint8Array): SuccessorStart => decode(successorStart, decode(unsignedLeaf, signed)[0])
 const startOf = ({ start }: Successor): SuccessorStart => decode(successorStart, start)

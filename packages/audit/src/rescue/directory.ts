@@ -1,13 +1,17 @@
 /** Makes the root log's directory show the groups that a rescue has found. The root log may be behind them, or ahead. */
-import { encode, equalBytes, toHex } from '@cipherlog/core'
+import { encode, equalBytes, fromHex, toHex } from '@cipherlog/core'
 import { groupEntry, type GroupEntry, type SuccessorStart } from '@cipherlog/format'
 import { settledItemsMax } from '@cipherlog/format/rescue'
 import type { RebuiltLog } from './rebuilt-log.ts'
 
-/** @param starts - the first leaf of each group of every generation, predecessors first. */
+/**
+ * @param starts - the first leaf of each group of every generation, predecessors first.
+ * @param skipped - the entries of groups that had ended before the bases.
+ */
 export async function settleDirectory(
   root: RebuiltLog,
   starts: ReadonlyMap<RebuiltLog, SuccessorStart>,
+  skipped: readonly GroupEntry[],
 ): Promise<void> {
   const before = root.ledger.directory?.entries
   if (before === undefined) return
@@ -26,6 +30,7 @@ export async function settleDirectory(
       }
       return log.name.isOlder ? entry : asFound(entry, log)
     })
+    .concat(skipped)
     .sort((a, b) => a.number - b.number)
   const entries = [before[0]!, ...groups].map((entry, number) => ({ ...entry, number }))
   const isSame = (a: GroupEntry, b: GroupEntry | undefined): boolean =>
@@ -39,7 +44,7 @@ export async function settleDirectory(
 
 function asFound(entry: GroupEntry, log: RebuiltLog): GroupEntry {
   const { recorded, endedAt } = entry
-  const successors = log.successors.map(({ ledger }) => ledger.group)
+  const successors = log.successors.map(({ name }) => fromHex(name.group))
   if (successors.length > 0) {
     const isRecorded = recorded !== undefined && log.endsAt(recorded) && entry.successors !== undefined
     return isRecorded

@@ -17,7 +17,7 @@ import { decodeKeyEvent, rangeContains, routingKeyOf, type KeyRange, type Regist
 import { argumentsIn } from '../erased-bodies.ts'
 import { kindOf } from '../leaf-check.ts'
 import type { TrailLeaf } from '../trail-leaves.ts'
-import type { RebuiltLog } from './rebuilt-log.ts'
+import { descendantsOf, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
 import { bundleIn, unlessInvalid, type TrailCopy } from './trail-copy.ts'
 
 type Erased = Pick<SettleLeaf, 'names' | 'subjects'>
@@ -32,12 +32,12 @@ export class RescuedErasures {
   /** By keyset and subject in hex: the log times of its erasures in each log. */
   readonly #subjects = new Map<
     string,
-    { readonly log: RebuiltLog; readonly time: number; readonly isRepeated: boolean }[]
+    { readonly log: Lineage; readonly time: number; readonly isRepeated: boolean }[]
   >()
   readonly #later: (Erased & { readonly range: KeyRange | undefined })[] = []
 
   /** @param isRepeated - the restore of a group has listed it, so it says nothing about other groups. */
-  see(log: RebuiltLog, { subjects = [] }: Erased, time: number, isRepeated = false): void {
+  see(log: Lineage, { subjects = [] }: Erased, time: number, isRepeated = false): void {
     for (const subject of subjects) {
       const name = subject.map(toHex).join('')
       this.#subjects.set(name, [...(this.#subjects.get(name) ?? []), { log, time, isRepeated }])
@@ -95,14 +95,7 @@ export class RescuedErasures {
   }
 }
 
-const precedes = (log: RebuiltLog, other: RebuiltLog): boolean => descendantsOf(log).has(other)
-
-function descendantsOf(log: RebuiltLog): Set<RebuiltLog> {
-  const logs = new Set([log])
-  // A set's iterator also visits what is added meanwhile.
-  for (const each of logs) for (const next of each.successors) logs.add(next)
-  return logs
-}
+const precedes = (log: Lineage, other: Lineage): boolean => descendantsOf(log).has(other)
 
 const overlap = (a: KeyRange, b: KeyRange): boolean =>
   (a.to === undefined || compareBytes(b.from, a.to) < 0) && (b.to === undefined || compareBytes(a.from, b.to) < 0)
@@ -145,11 +138,11 @@ function erasedInLeaf({ record, signed }: TrailLeaf, registry: Registry): Erased
 }
 
 /** Overwrites the bodies in the new trail of a log that the serving logs have erased. No node would do it for a `settle` leaf. */
-export async function overwriteErased({ trail, end }: RebuiltLog, serving: readonly RebuiltLog[]): Promise<void> {
+export async function overwriteErased(trail: TrailSink, size: number, serving: readonly RebuiltLog[]): Promise<void> {
   const ledgers = serving.map(({ ledger }) => ledger).filter(({ erasures }) => erasures.newest !== undefined)
-  for (let first = 0; first < end.treeSize && ledgers.length > 0; first += tileWidthMax) {
+  for (let first = trail.trailFrom; first < size && ledgers.length > 0; first += tileWidthMax) {
     const bodies = []
-    for (let leaf = first; leaf < Math.min(end.treeSize, first + tileWidthMax); leaf++) {
+    for (let leaf = first; leaf < Math.min(size, first + tileWidthMax); leaf++) {
       if (kindOf(await trail.readEntry(leaf)) !== leafKinds.commandBundle) continue
       const bundle = bundleIn(await trail.readSigned(leaf))
       const owners = bundle.heads.map(({ namespace, key }) =>

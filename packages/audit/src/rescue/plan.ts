@@ -1,8 +1,11 @@
 /** The account that a rescue gives of itself: where each log ends, and what it could not make whole. */
+import { toHex } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import type { Rescue } from '@cipherlog/format/rescue'
+import type { RebuiltState } from '../audit-trail.ts'
 import type { ClusterReplay } from './cluster-replay.ts'
-import type { LogName } from './rebuilt-log.ts'
+import type { LostValue } from './lost-values.ts'
+import type { LogName, RebuiltLog } from './rebuilt-log.ts'
 import type { OpenedSources } from './sources.ts'
 
 export interface PlannedLog extends LogName {
@@ -13,12 +16,14 @@ export interface PlannedLog extends LogName {
   readonly size: number
   readonly cosigned: number
   readonly held: number
-  /** The number of later leaves that other logs prove. */
+  /** The number of later leaves that checkpoints or other logs show. */
   readonly lost: number
   /** The log is complete up to this time, in milliseconds. */
   readonly time: number
   /** The newest cosigned note of the sources. */
   readonly checkpoint: string | undefined
+  /** Set if the replay began at a base. Peer ids are in hex. */
+  readonly base?: { readonly name: string; readonly size: number; readonly signers: readonly string[] } | undefined
 }
 
 export interface RescuePlan {
@@ -31,8 +36,71 @@ export interface RescuePlan {
   readonly laterEvents: readonly Uint8Array[]
   /** One sentence for each thing that is not whole. */
   readonly gaps: readonly string[]
+  readonly lostValues: readonly LostValue[]
+  /** Set if a log began at a base. No audit can then compute the states from the new trails, which lack the older leaves. */
+  readonly rebuilt: (Omit<RebuiltState, 'report'> & { readonly rootHash: Uint8Array }) | undefined
   /** For the group start. Undefined if all logs end at cosigned checkpoints that fit together, as in an ordinary backup. */
   readonly rescue: Rescue | undefined
+}
+
+/** The most leaves that a checkpoint in the sources claims. */
+export const claimedOf = ({ copies }: RebuiltLog): number =>
+  Math.max(0, ...copies.map(({ claimed }) => claimed?.size ?? 0))
+
+/** @param copiedUntil - the sources have every write up to this time, unless they are damaged. */
+export function completeUntilOf(log: RebuiltLog, copiedUntil = 0): number {
+  const { ledger, published, held } = log
+  // Replicas sign an idle log again, so it is known to be complete for longer than its last leaf shows.
+  return Math.max(
+    ledger.logTime,
+    published?.size === held ? published.time : 0,
+    claimedOf(log) > held ? 0 : copiedUntil,
+  )
+}
+
+/** @param whole - the replay before the logs were cut at a time. */
+export function plannedLogs(
+  cluster: ClusterReplay,
+  whole: ClusterReplay,
+  { until, completeUntil }: { readonly until?: number | undefined; readonly completeUntil?: number | undefined },
+): PlannedLog[] {
+  const { serving } = cluster
+  const replayed = [...cluster.logs.values()].map((log): PlannedLog => {
+    const { name, source, end, cosigned, held, proven, published, base } = log
+    const uncut = whole.logs.get(name.origin) ?? log
+    const mayGoOn = log === cluster.root || (!name.isOlder && log.successors.length === 0)
+    return {
+      ...name,
+      source,
+      serves: serving.includes(log),
+      size: end.treeSize,
+      cosigned,
+      held,
+      lost: until === undefined ? Math.max(0, proven - held, mayGoOn ? claimedOf(log) - held : 0) : 0,
+      time: name.isOlder ? completeUntilOf(log) : Math.min(until ?? Infinity, completeUntilOf(uncut, completeUntil)),
+      checkpoint: published?.note,
+      base: base && { name: base.stored.name, size: base.treeSize, signers: base.signers },
+    }
+  })
+  const skipped = [...cluster.skipped.values()].map(({ name, end: { treeSize: size } }): PlannedLog => {
+    const sizes = { size, cosigned: size, held: size, lost: 0 }
+    return { ...name, ...sizes, source: undefined, serves: false, time: 0, checkpoint: undefined }
+  })
+  return [...replayed, ...skipped]
+}
+
+/** The states with which the finished logs end. */
+export function statesOf({ root, groups, chains }: ClusterReplay): RescuePlan['rebuilt'] {
+  const serving = (root.ledger.directory?.entries.slice(1) ?? []).filter(({ successors }) => successors === undefined)
+  return {
+    state: root.state,
+    rootHash: root.end.rootHash,
+    policyChain: chains.get(root),
+    groups: serving.map(({ group }) => {
+      const { end, ledger, state } = groups.get(toHex(group))!
+      return { group, end, logTime: ledger.logTime, state }
+    }),
+  }
 }
 
 /** A followed backup may lack a group that is this young. */
@@ -70,11 +138,11 @@ export async function gapsOfLogs(
       gaps.push(
         `No source has ${title}, so all writes to its range since ${new Date(ledger.logTime).toISOString()} are lost.`,
       )
-    } else if (proven > held && (!isPublished || (log.provenAt ?? newest) < newest - followMsMax)) {
+    } else if (proven > held && (!isPublished || (cluster.provenAt(log) ?? newest) < newest - followMsMax)) {
       gaps.push(`Other logs prove ${proven} leaves of ${title}, and the sources hold only ${held}.`)
     }
   }
-  const used = new Set([...cluster.logs.values()].map(({ name }) => name.group))
+  const used = new Set([...cluster.logs.values(), ...cluster.skipped.values()].map(({ name }) => name.group))
   for (const { group, source, refs } of entries) {
     if (used.has(group) || !refs.some(({ kind }) => kind < entryKinds.noOp)) continue
     used.add(group)

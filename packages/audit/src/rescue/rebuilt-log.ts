@@ -1,8 +1,8 @@
 /**
- * One log of a rescue. The ordinary ledger replays it from leaf 0: first the leaves that any copy of its trail has, and then the
+ * One log of a rescue. The ordinary ledger replays it from leaf 0 or from a base: first the leaves that any copy of its trail has, and then the
  * entries of the newest write-ahead log. No survivor's state is trusted. Each leaf goes into a new trail.
  */
-import { decode, emptyBytes, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
+import { decode, DecodeError, emptyBytes, encode, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import {
   entryKinds,
   leafKinds,
@@ -14,15 +14,27 @@ import {
   type Seen,
 } from '@cipherlog/format'
 import { settleLeaf, tailCheckpointsMax, type RescuedLog, type SettleLeaf } from '@cipherlog/format/rescue'
-import type { EntryStamp, Leaf, Ledger, Proposal, State } from '@cipherlog/machine'
+import {
+  awaitsQuarantine,
+  digestOfStream,
+  loadBaseStream,
+  type EntryStamp,
+  type Leaf,
+  type Ledger,
+  type Proposal,
+  type State,
+} from '@cipherlog/machine'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import { snapshotsByBytesSince, verifyCheckpoint } from '@cipherlog/registry'
 import { LeafProblem } from '../leaf-problem.ts'
 import { Replay, type ReplayStart, type ReplayTools } from '../replay-leaf.ts'
 import { TableMap, type Tables } from '../store/tables.ts'
+import type { ChosenBase } from './bases/base-choice.ts'
+import type { ProvenLeaves } from './bases/proven-leaves.ts'
+import { Restart } from './restart.ts'
 import { proposalOf, unusable, type OpenedSources } from './sources.ts'
-import { unlessInvalid, type IntactLeaf, type TrailCopy } from './trail-copy.ts'
+import { unlessInvalid, zeroedHeads, type IntactLeaf, type TrailCopy } from './trail-copy.ts'
 
 export interface LogName {
   readonly origin: string
@@ -35,24 +47,42 @@ export interface LogName {
 
 /** The part of a trail store that a rescue needs. */
 export interface TrailSink {
+  /** It lacks the leaves before this one. */
+  readonly trailFrom: number
   append(leaf: { index: number; entry: Uint8Array; signed: Uint8Array; body: Uint8Array; tiles: Leaf['tiles'] }): void
   flush(options: { sync: boolean }): Promise<void>
   readEntry(index: number): Promise<Uint8Array>
   readSigned(index: number): Promise<Uint8Array>
+  readBody(index: number): Promise<Uint8Array>
   erase(bodies: readonly { leaf: number; commands: readonly number[] }[]): Promise<void>
   publish(publication: { checkpoint: string; size: number; policyChain: Uint8Array }): Promise<void>
   close(): Promise<void>
 }
 
-/** A ledger cannot take a leaf back. So the rescue begins again, with one log or one copy ending earlier. */
-export class Restart extends Error {
-  /** `because` is set if leaves are lost that may have been acknowledged. */
-  readonly cut: { readonly origin: string; readonly size: number; readonly because?: string | undefined } | undefined
+/** The tree with which a new trail begins. Its last leaves are enough. */
+export type TrailEnd = Pick<
+  ProvenLeaves,
+  'treeSize' | 'rootHash' | 'readTile' | 'readEntry' | 'readSigned' | 'readBody'
+>
 
-  constructor(cut?: Restart['cut']) {
-    super('The rescue begins again.')
-    this.cut = cut
-  }
+export interface Lineage {
+  readonly name: LogName
+  /** The logs that continue this one in the rescue. */
+  readonly successors: Lineage[]
+}
+
+/** The log itself, and all that have inherited from it. */
+export function descendantsOf(log: Lineage): Set<Lineage> {
+  const logs = new Set([log])
+  // A set's iterator also visits what is added meanwhile.
+  for (const each of logs) for (const next of each.successors) logs.add(next)
+  return logs
+}
+
+/** A base, and the leaves before it. */
+export interface LogBase {
+  readonly base: ChosenBase
+  readonly before: ProvenLeaves
 }
 
 export interface LogContext {
@@ -67,12 +97,17 @@ const unflushedBytesMax = 8 * 1024 * 1024
 const needsOtherSoftware = (error: unknown): boolean =>
   ['ERR_RULES_UNKNOWN', 'ERR_MACHINE_UNKNOWN'].includes(errorCode(error) ?? '')
 
-export class RebuiltLog {
+export class RebuiltLog implements Lineage {
   readonly name: LogName
   readonly trail: TrailSink
   readonly copies: readonly TrailCopy[]
-  /** The logs that continue this one in the rescue. */
-  readonly successors: RebuiltLog[] = []
+  readonly successors: Lineage[] = []
+  readonly base: ChosenBase | undefined
+  readonly before: ProvenLeaves | undefined
+  /** Its base is from after it had handed its data over. */
+  lacksData = false
+  /** The leaves in which damaged ciphertexts were replaced by zeros. */
+  readonly damaged = new Set<number>()
   /** The source of the newest leaf. */
   source: string | undefined
   cosigned = 0
@@ -80,8 +115,6 @@ export class RebuiltLog {
   published: { readonly note: string; readonly size: number; readonly time: number } | undefined
   /** The largest size that a quorum is known to have signed, also beyond the survivors. */
   proven = 0
-  /** The log time at which the root log first recorded more leaves than `held`. */
-  provenAt: number | undefined
   /** The number of leaves that came from trails. Only committed entries get there. */
   committed = 0
   held = Infinity
@@ -90,7 +123,7 @@ export class RebuiltLog {
   order: GroupEntry['order']
   #replay!: Replay
   readonly #context: LogContext
-  readonly #tree = new CompactRange()
+  #tree = new CompactRange()
   /** In hex, by the size at each batch record. */
   readonly #roots: TableMap<string>
   #checkpoints: Seen[] = []
@@ -98,7 +131,9 @@ export class RebuiltLog {
   /** The first quarantined leaf whose quarantine is still to come. */
   #quarantined: number | undefined
 
-  constructor(name: LogName, trail: TrailSink, context: LogContext) {
+  constructor(name: LogName, trail: TrailSink, context: LogContext, start?: LogBase) {
+    this.base = start?.base
+    this.before = start?.before
     this.name = name
     this.trail = trail
     this.#context = context
@@ -141,7 +176,9 @@ export class RebuiltLog {
       : sources.logs.filter(({ group, refs }) => group === this.name.group && refs.length > 0)
     // Raft §5.4.1: the most up-to-date log has every committed entry that another one has.
     logs.sort(({ refs: a }, { refs: b }) => b.at(-1)!.term - a.at(-1)!.term || b.at(-1)!.index - a.at(-1)!.index)
-    const quarantines = (await Promise.all(this.copies.map((copy) => copy.quarantines()))).flat()
+    const quarantines = (
+      await Promise.all(this.copies.map((copy) => copy.quarantines(this.base?.treeSize ?? 0)))
+    ).flat()
     for (const { kind, index } of logs[0]?.refs ?? []) {
       const signed =
         kind === entryKinds.quarantine ? proposalOf(kind, await logs[0]!.payload(index))?.signed : undefined
@@ -149,9 +186,10 @@ export class RebuiltLog {
     }
     const own = { state: tables.create(), roots: tables.create(), wrapDigests: tables.create() }
     this.#replay = new Replay({ ...start, quarantines }, tools, own)
-    for (const leaf of await this.#replay.begin(first)) await this.#append(leaf)
+    if (this.base === undefined) for (const leaf of await this.#replay.begin(first)) await this.#append(leaf)
+    else await this.#resume(this.base)
     this.source = this.copies[0]?.of.source
-    while (this.#tree.size < limit && (await this.#replayLeaf()));
+    while (this.#tree.size < limit && (await this.#replayLeaf(logs)));
     for (const copy of this.copies) copy.release()
     if (this.ledger.batchDue) await this.close()
     this.committed = this.#tree.size
@@ -161,12 +199,34 @@ export class RebuiltLog {
     await this.close()
   }
 
-  /** @returns false if no copy has the next leaf. */
-  async #replayLeaf(): Promise<boolean> {
-    const index = this.#tree.size
+  async #resume({ stored, digest, treeSize, rootHash, rejected }: ChosenBase): Promise<void> {
+    const { tables } = this.#context
+    async function* settled(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+      for await (const piece of stream) yield await tables.settle().then(() => piece)
+    }
+    const found = await digestOfStream(settled(loadBaseStream(stored.stream(), this.state))).catch((error: unknown) => {
+      if (!(error instanceof DecodeError)) throw error
+    })
+    if (!found || !equalBytes(found, digest)) throw rejected('it does not have the digest that was signed')
+    // The leaves after the base may end before the quarantine.
+    if (await awaitsQuarantine(this.state)) throw rejected('it lies between a leaf and its quarantine')
+    const ledger = await this.#replay.resume(rootHash).catch((error: unknown) => {
+      throw error instanceof LeafProblem && !needsOtherSoftware(error) ? rejected('its state cannot be opened') : error
+    })
+    if (ledger.origin !== this.name.origin || !equalBytes(ledger.presentTree().rootHash, rootHash))
+      throw rejected('it has the state of another tree')
+    this.#tree = await this.before!.range()
+    this.before!.release()
+    this.lacksData = ledger.range === undefined
+    this.order = ledger.role.openOrder
+    this.#roots.set(treeSize, toHex(rootHash))
+    for (const copy of this.copies) if (copy.claimed?.size === treeSize) this.#checkNote(copy)
+  }
+
+  async #bestLeaf(index: number, read: (copy: TrailCopy) => Promise<IntactLeaf | undefined>) {
     let best: { readonly copy: TrailCopy; readonly leaf: IntactLeaf } | undefined
     for (const copy of this.copies) {
-      const leaf = index < copy.limit && best?.leaf.zeroed !== 0 ? await copy.leaf(index) : undefined
+      const leaf = index < copy.limit && best?.leaf.zeroed !== 0 ? await read(copy) : undefined
       // Bodies may be gone for a reason that is lost. The rescue erases again what the logs still explain.
       if (
         leaf !== undefined &&
@@ -174,6 +234,13 @@ export class RebuiltLog {
       )
         best = { copy, leaf }
     }
+    return best
+  }
+
+  /** @returns false if no copy has the next leaf. */
+  async #replayLeaf(logs: OpenedSources['logs']): Promise<boolean> {
+    const index = this.#tree.size
+    const best = (await this.#bestLeaf(index, (copy) => copy.leaf(index))) ?? (await this.#damagedLeaf(index, logs))
     if (best === undefined) return false
     const { copy, leaf } = best
     let made: Leaf
@@ -190,13 +257,33 @@ export class RebuiltLog {
     return true
   }
 
+  /** A published leaf that no copy has intact. It is used unless the entries of a survivor lead as far. */
+  async #damagedLeaf(index: number, logs: OpenedSources['logs']) {
+    const survivor = this.#continuing(logs)?.source
+    const published = (copies: readonly TrailCopy[]): number =>
+      Math.max(0, ...copies.map(({ claimed }) => claimed?.size ?? 0))
+    const size = published(this.copies)
+    if (index >= size || published(this.copies.filter(({ of }) => of.source === survivor)) === size) return undefined
+    // A follower may have been overwriting the body when it was first read, so this reads it again.
+    const best = await this.#bestLeaf(index, (copy) => copy.salvaged(index))
+    if (best === undefined || best.leaf.zeroed === 0) return best
+    // A sum, or an application's own machine, needs the very bytes.
+    if (!zeroedHeads(best.leaf).every((head) => this.ledger.erasures.canErase(head))) return undefined
+    this.damaged.add(index)
+    return best
+  }
+
+  /** The entries that go on after the last leaf. A deposed leader has other entries than the trail, with other times. */
+  #continuing(logs: OpenedSources['logs']): OpenedSources['logs'][number] | undefined {
+    const { appliedIndex, logTime } = this.ledger
+    return logs.find((each) => each.baseIndex === appliedIndex || refAt(each, appliedIndex)?.time === logTime)
+  }
+
   /** An uncommitted entry had an unknown outcome, so it may be applied. */
   async #replayEntries(logs: OpenedSources['logs'], limit: number): Promise<void> {
     const { ledger } = this
-    const refAt = ({ refs, baseIndex }: (typeof logs)[number], index: number) => refs[index - baseIndex - 1]
-    const { appliedIndex, logTime } = ledger
-    // A deposed leader has other entries than the trail, with other times.
-    const log = logs.find((each) => each.baseIndex === appliedIndex || refAt(each, appliedIndex)?.time === logTime)
+    const { appliedIndex } = ledger
+    const log = this.#continuing(logs)
     for (const { index, term, kind, time } of log?.refs.slice(appliedIndex - log.baseIndex) ?? []) {
       const size = this.#tree.size
       if (size >= limit) return
@@ -270,7 +357,11 @@ export class RebuiltLog {
   }
 
   /** Only here does the ledger know who had to sign the note of a copy. */
-  #checkNote({ of: { note, source, isPublished }, claimed }: TrailCopy): void {
+  #checkNote(copy: TrailCopy): void {
+    const {
+      of: { note, source, isPublished },
+      claimed,
+    } = copy
     const { origin, signers, registry } = this.ledger
     const { size, rootHash } = claimed!
     const demand = {
@@ -284,8 +375,15 @@ export class RebuiltLog {
     // The end of an older log is in the policy chain.
     if (this.name.isOlder && (verified === undefined || !this.endsAt({ treeSize: size, rootHash }))) return
     if (verified === undefined) {
+      // Another source may vouch for these leaves, or for most of them.
+      const others = this.copies.filter((each) => each !== copy && !each.hasInvalidNote)
+      const vouched = Math.max(0, ...others.map((each) => each.claimed?.size ?? 0))
+      copy.hasInvalidNote = true
       if (!isPublished) return
-      throw unusable(`The checkpoint of ${this.title} in ${source} is not valid; use another backup`)
+      if (vouched === 0) throw unusable(`The checkpoint of ${this.title} in ${source} is not valid; use another backup`)
+      if (vouched >= Math.min(size, copy.limit)) return
+      copy.limit = vouched
+      throw new Restart()
     }
     this.checkCosigned({ treeSize: size, rootHash }, source)
     const time = Math.max(verified.cosignedAtSeconds * 1000, this.published?.time ?? 0)
@@ -295,7 +393,8 @@ export class RebuiltLog {
   /** Compares the log with a tree that its quorum has signed. @throws {@link Restart} if uncommitted entries lead elsewhere. */
   checkCosigned({ treeSize, rootHash }: Seen, knownFrom: string): void {
     this.proven = Math.max(this.proven, treeSize)
-    if (treeSize > this.held) return
+    // The root of a base rests on those before it.
+    if (treeSize > this.held || treeSize < (this.base?.treeSize ?? 0)) return
     if (this.#roots.get(treeSize) === toHex(rootHash)) this.cosigned = Math.max(this.cosigned, treeSize)
     else throw this.contradicted(treeSize - 1, knownFrom)
   }
@@ -313,6 +412,8 @@ export class RebuiltLog {
     return new Restart({ origin: this.name.origin, size, because })
   }
 }
+
+const refAt = ({ refs, baseIndex }: OpenedSources['logs'][number], index: number) => refs[index - baseIndex - 1]
 
 function isValidMark(payload: Uint8Array, { registry }: Ledger): boolean {
   const reason = unlessInvalid(() => decode(mark, payload))?.reason

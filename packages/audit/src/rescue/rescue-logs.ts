@@ -9,11 +9,23 @@ import type { TrustPolicy } from '@cipherlog/format'
 import type { RescuedLog } from '@cipherlog/format/rescue'
 import { fillWraps } from '@cipherlog/machine'
 import { rescuedNote, rescueRules, tailOf, verifyGroupCheckpoint } from '@cipherlog/registry'
+import { BaseChoice, NoValidBase, type BaseOptions } from './bases/base-choice.ts'
+import { findWrapDigests, lookBack, proveValues } from './bases/skipped-leaves.ts'
 import { ClusterReplay, type ReplayOptions } from './cluster-replay.ts'
 import { settleDirectory } from './directory.ts'
 import { overwriteErased } from './erasures.ts'
-import { gapsOfLogs, tornTransactions, type PlannedLog, type RescuePlan } from './plan.ts'
-import { Restart, type RebuiltLog } from './rebuilt-log.ts'
+import { gapsOfValues } from './lost-values.ts'
+import {
+  claimedOf,
+  completeUntilOf,
+  gapsOfLogs,
+  plannedLogs,
+  statesOf,
+  tornTransactions,
+  type RescuePlan,
+} from './plan.ts'
+import { descendantsOf, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
+import { Restart } from './restart.ts'
 import { openSources, unusable, type OpenedSources, type RescueSource } from './sources.ts'
 import { unlessInvalid } from './trail-copy.ts'
 
@@ -26,7 +38,13 @@ export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'> {
   readonly until?: number | undefined
   /** The sources have every write up to this time, which an idle log does not show. */
   readonly completeUntil?: number | undefined
-  /** Makes an empty trail. It can be called again for the same log, and for logs that the plan then lacks. */
+  /** The present time, by which retention may have dropped values. */
+  readonly now?: number | undefined
+  /** The replays begin at the newest of these bases that are valid. */
+  readonly bases?: BaseOptions | undefined
+  /** The source is one checked backup, whose logs end together. Nothing is added to them. */
+  readonly isOrdinary?: boolean | undefined
+  /** Makes an empty trail, or one with only its end. It can be called again for the same log, and for logs that the plan then lacks. */
   readonly createTrail: ReplayOptions['createTrail']
   /** Gets the wraps of each envelope that the restored cluster needs, once. */
   readonly onWraps: (id: Uint8Array, wraps: Uint8Array) => Promise<void>
@@ -38,67 +56,98 @@ const stepBackMsMax = 5_000
 
 /** @throws CipherlogError `ERR_BACKUP_TRAIL`, `ERR_BACKUP_WRAPS`, `ERR_BACKUP_TIME`, `ERR_MACHINE_UNKNOWN` */
 export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
+  const sources = await openSources(options.sources, options.trustPolicy, options.tables)
+  const bases = options.bases && new BaseChoice(options.bases, sources.policy, options.until)
+  const cuts = { limits: new Map<string, number>(), reasons: new Map<string, string>() }
+  return untilConsistent(cuts, () => rescueWith(sources, bases, cuts, options))
+}
+
+/** Only replays the logs, for `tools.onBatch`. @throws as {@link rescueLogs} */
+export async function replayLogs(
+  options: Pick<RescueOptions, 'sources' | 'trustPolicy' | 'tools' | 'tables' | 'bases'>,
+): Promise<void> {
+  const sources = await openSources(options.sources, options.trustPolicy, options.tables)
+  const bases = options.bases && new BaseChoice(options.bases, sources.policy)
+  const cuts = { limits: new Map<string, number>(), reasons: new Map<string, string>() }
+  const createTrail = () => Promise.resolve(noTrail)
+  const { tools, tables } = options
+  await untilConsistent(cuts, () =>
+    replayed({ sources, tools, tables, bases, createTrail, limits: cuts.limits, onLeaf: () => {} }),
+  )
+}
+
+const [done, unread] = [() => Promise.resolve(), () => Promise.reject(new TypeError('this trail keeps no leaf'))]
+const noTrail: TrailSink = {
+  ...{ trailFrom: 0, append: () => {}, flush: done, erase: done, publish: done, close: done },
+  ...{ readEntry: unread, readSigned: unread, readBody: unread },
+}
+
+/** By origin: the most leaves of each log, and why it was cut. */
+interface Cuts {
+  readonly limits: Map<string, number>
+  readonly reasons: Map<string, string>
+}
+
+async function rescueWith(
+  sources: OpenedSources,
+  bases: BaseChoice | undefined,
+  cuts: Cuts,
+  options: RescueOptions,
+): Promise<RescuePlan> {
   const { tools, tables, createTrail, until, onProgress } = options
-  const sources = await openSources(options.sources, options.trustPolicy, tables)
   const isPublished = sources.copies.every(({ of }) => of.isPublished)
-  const limits = new Map<string, number>()
-  const reasons = new Map<string, string>()
+  const endsTogether = options.isOrdinary === true && until === undefined
   const sizesAtTime = new Map<RebuiltLog, number>()
   const onLeaf: ReplayOptions['onLeaf'] = (log, { leafIndex }) => {
+    if (endsTogether && bases?.isEmpty === true) throw new NoValidBase()
     if (log.ledger.logTime <= (until ?? Infinity)) sizesAtTime.set(log, leafIndex + 1)
-    onProgress?.(
-      log.title,
-      leafIndex + 1,
-      Math.max(leafIndex + 1, ...log.copies.map(({ claimed }) => claimed?.size ?? 0)),
-    )
+    const first = log.base?.treeSize ?? 0
+    onProgress?.(log.title, leafIndex + 1 - first, Math.max(leafIndex + 1, claimedOf(log)) - first)
   }
-  const replay = () => replayUntilConsistent({ sources, tools, tables, createTrail, limits, onLeaf }, limits, reasons)
+  const replay = async (limits: Cuts['limits']): Promise<ClusterReplay> => {
+    const replayOptions = { sources, tools, tables, bases, createTrail, limits, onLeaf }
+    return replayed(replayOptions, async (each) => {
+      if (each.based.length > 0 && !endsTogether) await checkBeforeBases(each, bases!, until)
+    })
+  }
   // The cosignatures at the ends authenticate all earlier leaves, so the first replay is never cut at a time.
-  const whole = await replay()
+  const whole = await replay(cuts.limits)
   let cluster = whole
   try {
-    const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, reasons, { isPublished, until }))]
+    const unsigned = [whole.root, ...whole.based].find(({ cosigned, base }) => cosigned < (base?.treeSize ?? 1))
+    if (whole.based.length > 0 && unsigned !== undefined)
+      throw (
+        unsigned.base?.rejected('no valid checkpoint follows it') ??
+        bases!.allRejected('the root log has no valid checkpoint')
+      )
+    const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, cuts.reasons, { isPublished, until }))]
     const covers = coveredBy(whole, sources, options)
-    const sizes = new Map(whole.current.map((log) => [log, Math.max(2, sizesAtTime.get(log) ?? 0)]))
-    if (isPublished || until !== undefined) stepBack(whole, sizes, until)
-    if ([...sizes].some(([log, size]) => size < log.held)) {
-      for (const [log, size] of sizes) limits.set(log.name.origin, size)
-      await whole.close()
-      cluster = await replay()
-      for (const log of cluster.current)
-        log.cosigned = Math.min(log.held, whole.logs.get(log.name.origin)?.cosigned ?? 0)
-    }
-    gaps.push(...tornTransactions(cluster))
-    const times = new Map(
-      whole.current.map((log) => [
-        log.name.origin,
-        Math.min(until ?? Infinity, Math.max(options.completeUntil ?? 0, timeOf(log))),
-      ]),
+    const sizes = new Map(
+      whole.current.map((log) => [log, Math.max(log.base?.treeSize ?? 2, sizesAtTime.get(log) ?? 0)]),
     )
-    const { dropped, ...added } = await finish(cluster, sources)
+    if ((isPublished && !endsTogether) || until !== undefined) stepBack(whole, sizes, until)
+    if ([...sizes].some(([log, size]) => size < log.held)) {
+      const limits = new Map([...cuts.limits, ...[...sizes].map(([log, size]) => [log.name.origin, size] as const)])
+      await whole.close()
+      cluster = await untilConsistent({ limits, reasons: new Map() }, () => replay(limits))
+      for (const log of cluster.current)
+        log.cosigned = Math.min(log.held, whole.logs.get(log.name.origin)?.cosigned ?? log.cosigned)
+    }
+    if (!endsTogether) gaps.push(...tornTransactions(cluster))
+    const hasBases = cluster.based.length > 0
+    const { dropped, ...added } = await finish(cluster, sources, endsTogether)
+    const lostValues = await cluster.values.settle(cluster.root, cluster.serving, { now: options.now, until, hasBases })
+    gaps.push(...gapsOfValues(lostValues))
     if (dropped.length > 0 && !isPublished && until === undefined) {
       gaps.push(
         `${dropped.length} committed transactions are dropped as a whole, because no source has all their parts.`,
       )
     }
-    await writeWraps(cluster, sources, options)
+    if (hasBases) await proveValues(cluster, bases!, tables, options.now)
+    if (hasBases) await findWrapDigests(cluster, tables)
+    await writeWraps(cluster, sources, options, hasBases)
     const tails = await publish(cluster, sources, gaps.length > 0)
-    const { serving } = cluster
-    const logs = [...cluster.logs.values()].map((log): PlannedLog => {
-      const { name, source, end, cosigned, held, proven, published } = log
-      const [lost, time] = [until === undefined ? Math.max(0, proven - held) : 0, times.get(name.origin) ?? timeOf(log)]
-      return {
-        ...name,
-        source,
-        serves: serving.includes(log),
-        size: end.treeSize,
-        cosigned,
-        held,
-        lost,
-        time,
-        checkpoint: published?.note,
-      }
-    })
+    const logs = plannedLogs(cluster, whole, options)
     const rescue = { rules: rescueRules, logs: tails, hasGaps: gaps.length > 0 ? 1 : undefined } as const
     const laterEvents =
       gaps.length > 0 || isPublished ? sources.events.after(cluster.root.ledger.registry.head.number) : []
@@ -107,6 +156,8 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
       covers,
       added,
       laterEvents,
+      lostValues,
+      rebuilt: hasBases ? statesOf(cluster) : undefined,
       gaps: [...new Set(gaps)],
       rescue: tails.length === 0 ? undefined : rescue,
     }
@@ -115,19 +166,44 @@ export async function rescueLogs(options: RescueOptions): Promise<RescuePlan> {
   }
 }
 
-/** Each restart shortens a log or a copy, so this ends. */
-async function replayUntilConsistent(
+/** @param check - may demand another attempt too. */
+async function replayed(
   options: ReplayOptions,
-  limits: Map<string, number>,
-  reasons: Map<string, string>,
+  check?: (cluster: ClusterReplay) => Promise<void>,
 ): Promise<ClusterReplay> {
+  const cluster = new ClusterReplay(options)
+  try {
+    await cluster.run()
+    await check?.(cluster)
+    return cluster
+  } catch (error) {
+    await cluster.close()
+    throw error
+  }
+}
+
+/** A group that is skipped cannot step back, so its last transactions must be whole. */
+async function checkBeforeBases(cluster: ClusterReplay, bases: BaseChoice, until: number | undefined): Promise<void> {
+  await lookBack(cluster, until)
+  const { transactions, groups } = cluster
+  const since = stepBackSince(cluster, until)
+  for (const part of transactions.applied) {
+    if (groups.has(part.group) || (part.logTime < since && transactions.lacking(part, groups).length === 0)) continue
+    const skipped = [...cluster.skipped.values()].find(({ name }) => name.group === part.group)!
+    const later = cluster.based.find((log) => descendantsOf(skipped).has(log))
+    throw (
+      later?.base!.rejected('a transaction before it may not be whole') ??
+      bases.allRejected('a transaction before them may not be whole')
+    )
+  }
+}
+
+/** Each restart shortens a log or a copy, or gives up a base, so this ends. */
+async function untilConsistent<T>({ limits, reasons }: Cuts, attempt: () => Promise<T>): Promise<T> {
   for (;;) {
-    const cluster = new ClusterReplay(options)
     try {
-      await cluster.run()
-      return cluster
+      return await attempt()
     } catch (error) {
-      await cluster.close()
       if (!(error instanceof Restart)) throw error
       if (error.cut === undefined) continue
       const { origin, size, because } = error.cut
@@ -140,17 +216,13 @@ async function replayUntilConsistent(
   }
 }
 
-/** Replicas sign an idle log again, so it is known to be complete for longer than its last leaf shows. */
-const timeOf = ({ ledger, published, held }: RebuiltLog): number =>
-  Math.max(ledger.logTime, published?.size === held ? published.time : 0)
-
 function coveredBy(
   { current }: ClusterReplay,
   { policy }: OpenedSources,
   { until, completeUntil = 0 }: RescueOptions,
 ): RescuePlan['covers'] {
   const from = policy.groupStarts.at(-1)?.start.startedAt ?? policy.genesis.createdAt
-  const to = Math.max(completeUntil, ...current.map(timeOf))
+  const to = Math.max(...current.map((log) => completeUntilOf(log, completeUntil)))
   if (until === undefined || (until >= from && until <= to)) return { from, to }
   const advice =
     until < from
@@ -162,13 +234,13 @@ function coveredBy(
   })
 }
 
+const stepBackSince = ({ current }: ClusterReplay, until: number | undefined): number =>
+  (until ?? Math.max(...current.map(({ ledger }) => ledger.logTime))) - stepBackMsMax
+
 /** Lowers the sizes until no group has applied a recent transaction whose other parts lie beyond them. */
-function stepBack(
-  { current, groups, starts, logs, transactions }: ClusterReplay,
-  sizes: Map<RebuiltLog, number>,
-  until: number | undefined,
-): void {
-  const since = (until ?? Math.max(...current.map(({ ledger }) => ledger.logTime))) - stepBackMsMax
+function stepBack(cluster: ClusterReplay, sizes: Map<RebuiltLog, number>, until: number | undefined): void {
+  const { groups, starts, logs, transactions } = cluster
+  const since = stepBackSince(cluster, until)
   const recent = []
   for (const part of transactions.applied)
     if (part.logTime >= since && part.logTime <= (until ?? Infinity)) recent.push(part)
@@ -199,13 +271,19 @@ function stepBack(
 async function finish(
   cluster: ClusterReplay,
   { copies }: OpenedSources,
+  endsTogether: boolean,
 ): Promise<RescuePlan['added'] & { readonly dropped: readonly string[] }> {
   const { root, serving, erasures, logs } = cluster
   const { registry } = root.ledger
+  const skipped = [...cluster.skipped.values()]
+  if (endsTogether) return { keyEvents: 0, transactions: 0, erasures: 0, dropped: [] }
   for (const copy of copies) {
+    if (skipped.some(({ name }) => copy.isOf(name.origin))) continue
     const log = [...logs.values()].find((each) => each.copies.includes(copy))
     const isLeftOut = log === undefined ? copy.of.isCurrent : log === root || serving.includes(log)
-    if (isLeftOut) await erasures.seeLeftOut(copy, log, registry)
+    if (!isLeftOut) continue
+    await copy.refresh()
+    await erasures.seeLeftOut(copy, log, registry)
   }
   const { finished, dropped } = await cluster.transactions.finish(cluster.groups)
   let erased = 0
@@ -213,7 +291,11 @@ async function finish(
     erased += await erasures.settle(log)
     await log.close()
   }
-  await settleDirectory(root, cluster.starts)
+  await settleDirectory(
+    root,
+    cluster.starts,
+    skipped.flatMap(({ entry }) => entry ?? []),
+  )
   await root.close()
   return { keyEvents: cluster.eventsAdded, transactions: finished.length, erasures: erased, dropped }
 }
@@ -222,14 +304,12 @@ async function writeWraps(
   { serving, wrapDigests }: ClusterReplay,
   sources: OpenedSources,
   { tables, onWraps }: RescueOptions,
+  fillsStates: boolean,
 ): Promise<void> {
   const written = tables.create()
   for (const { state, title } of serving) {
-    await fillWraps({ ...state, put: () => {} }, async (id) => {
-      const wraps = wrapDigests
-        .get(toHex(id))!
-        .map((digest) => sources.wraps.get(fromHex(digest)))
-        .find(Boolean)
+    await fillWraps(fillsStates ? state : { ...state, put: () => {} }, async (id) => {
+      const wraps = (wrapDigests.get(toHex(id)) ?? []).map((digest) => sources.wraps.get(fromHex(digest))).find(Boolean)
       if (wraps === undefined) {
         const message = `No source has the wraps of envelope ${toHex(id)} in ${title}, so its readers could open nothing. A rewrap may have replaced them; use a backup of that time.`
         throw new CipherlogError('ERR_BACKUP_WRAPS', message, { details: { envelope: toHex(id) } })
@@ -243,7 +323,7 @@ async function writeWraps(
 
 /** Gives each trail its note. @returns the logs whose ends operators must sign. */
 async function publish(
-  { root, logs, serving, chains }: ClusterReplay,
+  { root, logs, skipped, serving, chains }: ClusterReplay,
   { policy }: OpenedSources,
   hasGaps: boolean,
 ): Promise<RescuedLog[]> {
@@ -258,8 +338,9 @@ async function publish(
     if (!isSigned && !(name.isOlder && tailOf(policy, name.origin) !== undefined)) tails.add(log)
     const checkpoint = isSigned ? published.note : rescuedNote(log.tail)
     await trail.publish({ checkpoint, size: end.treeSize, policyChain: chains.get(log)! })
-    await overwriteErased(log, serving)
+    await overwriteErased(trail, end.treeSize, serving)
   }
+  for (const { trail, before } of skipped.values()) await overwriteErased(trail, before.treeSize, serving)
   if (tails.size > 0 || hasGaps || root.proven > root.held) tails.add(root)
   return [...tails].map(({ tail }) => tail)
 }

@@ -27,6 +27,7 @@ import { Remarks } from '../report.ts'
 import type { Tables } from '../store/tables.ts'
 import { TrailReader } from '../trail-reader.ts'
 import type { TrailSource } from '../trail-source.ts'
+import { chainAsLogged } from './logged-chain.ts'
 import { bundleIn, checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
 
 /** The entries of one log in a write-ahead log, committed or not. */
@@ -73,6 +74,8 @@ export interface RescueSource {
     /** For a trail that an earlier rescue has finished: its last cosigned note, and the number of leaves that survivors held. */
     readonly rescued?: { readonly checkpoint?: string | undefined; readonly held: number } | undefined
   }[]
+  /** A follower may be writing to it. */
+  readonly isFollowed?: boolean
   /** By group in hex. A backup has none, and only the leaves under its checkpoints count. */
   readonly entries?: ReadonlyMap<string, HeldEntries>
   /** Wraps of content keys, in any order. */
@@ -129,9 +132,10 @@ export async function openSources(
   tables: Tables,
 ): Promise<OpenedSources> {
   const chains = await Promise.all(sources.map((source) => chainOf(source, trustPolicy)))
-  const [newest] = chains
+  const valid = chains
     .filter((chain) => chain !== undefined)
     .sort((a, b) => b.policy.generation - a.policy.generation || b.links.length - a.links.length)
+  const [newest] = valid
   if (newest === undefined)
     throw unusable('No source has a valid policy chain of this cluster; name another node or a backup')
   const [copies, logs]: [TrailCopy[], OpenedSources['logs'][number][]] = [[], []]
@@ -145,7 +149,8 @@ export async function openSources(
     }
     const isCurrent = generation === newest.policy.generation
     for (const [at, { group, files, rescued }] of source.trails.entries()) {
-      const reader = await TrailReader.open(files, new Remarks())
+      const open = () => TrailReader.open(files, new Remarks())
+      const reader = await open()
       const bytes = await readTop(reader, 'checkpoint', noteBytesMax)
       const own = bytes && unlessInvalid(() => utf8ToString(bytes))
       const note = rescued ? rescued.checkpoint : own
@@ -160,6 +165,7 @@ export async function openSources(
           note,
           isPublished,
           isCurrent,
+          reopen: source.isFollowed === true ? open : undefined,
           held: rescued?.held,
         }),
       )
@@ -180,7 +186,23 @@ export async function openSources(
   }
   // A source from before a restore may go on with leaves that the restore has dropped.
   copies.sort((a, b) => Number(b.of.isCurrent) - Number(a.of.isCurrent))
-  return { ...newest, copies, logs, wraps, events }
+  const signedAt = async (origin: string, index: number): Promise<Uint8Array | undefined> => {
+    for (const copy of copies.filter((each) => each.isOf(origin))) {
+      const leaf = await copy.leaf(index)
+      copy.release()
+      if (leaf !== undefined) return leaf.signed
+    }
+    return undefined
+  }
+  let logged: Uint8Array | undefined
+  for (const { policy, bytes } of valid)
+    if (policy.generation === newest.policy.generation) logged ??= await chainAsLogged(bytes, trustPolicy, signedAt)
+  return { ...(logged ? openChain(logged, trustPolicy) : newest), copies, logs, wraps, events }
+}
+
+function openChain(bytes: Uint8Array, trustPolicy: TrustPolicy) {
+  const [signedGenesis, links] = decode(policyChain, bytes, policyChainBytesMax)
+  return { policy: openPolicyChain(bytes, trustPolicy), signedGenesis, links, bytes }
 }
 
 /** If the file is damaged, the genesis in leaf 0 stands in for it. The replay then names any link that no source has. */
@@ -190,9 +212,7 @@ async function chainOf({ name, trails: [root] }: RescueSource, trustPolicy: Trus
   const first = (await (await LeafReader.open(root.files)).leaf(0, 1))?.signed
   for (const bytes of [file, first && unlessInvalid(() => openGenesis(first)) && encode(policyChain, [first, []])]) {
     try {
-      if (!bytes) continue
-      const [signedGenesis, links] = decode(policyChain, bytes, policyChainBytesMax)
-      return { policy: openPolicyChain(bytes, trustPolicy), signedGenesis, links }
+      if (bytes) return openChain(bytes, trustPolicy)
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
       if (error.code === 'ERR_POLICY_GENESIS') throw unusable(`${name} belongs to another cluster; leave it out`)

@@ -12,10 +12,12 @@ import {
   splitBodies,
   zeroedCommands,
   type CommandBundle,
+  type CommandHead,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
-import { kindOf } from '../leaf-check.ts'
+import { announcedBodyBytes, kindOf } from '../leaf-check.ts'
 import type { FoundQuarantine } from '../replay-leaf.ts'
+import { openPack, readRun } from '../packs.ts'
 import { hashRow, readTile, recordRow } from '../tile-files.ts'
 import { readLeaves, type TrailLeaf } from '../trail-leaves.ts'
 import type { TrailReader } from '../trail-reader.ts'
@@ -31,6 +33,8 @@ interface CopyOf {
   readonly isPublished: boolean
   /** Its source is of the newest generation. */
   readonly isCurrent: boolean
+  /** Lists its files again, if a follower may be adding to them. */
+  readonly reopen?: (() => Promise<TrailReader>) | undefined
   /** An earlier rescue has added the leaves from this one on. */
   readonly held: number | undefined
 }
@@ -48,7 +52,8 @@ export class TrailCopy {
   readonly claimed: Checkpoint | undefined
   /** No leaf from this one on is replayed. */
   limit: number
-  readonly #reader: TrailReader
+  hasInvalidNote = false
+  #reader: TrailReader
   #open:
     | { readonly tile: number; readonly runs: AsyncGenerator<TrailLeaf[], void>; run: TrailLeaf[]; next: number }
     | undefined
@@ -91,6 +96,37 @@ export class TrailCopy {
     return zeroed === undefined ? undefined : { ...leaf, zeroed, run: open.run }
   }
 
+  /** A leaf whose record and signed bytes are intact, with zeros in the place of each damaged ciphertext. */
+  async salvaged(index: number): Promise<IntactLeaf | undefined> {
+    const [tile, slot] = [Math.floor(index / tileWidthMax), index % tileWidthMax]
+    const record = (await this.#records(tile))[slot]
+    const [signed, stored] = await Promise.all(
+      (['bundle', 'body'] as const).map(async (kind) => {
+        const pack = await openPack(this.#reader, kind, tile, slot + 1, true)
+        return pack === undefined || pack === 'missing'
+          ? undefined
+          : (await readRun(this.#reader, pack, slot, slot + 1))?.[0]
+      }),
+    )
+    if (record === undefined || signed === undefined) return undefined
+    return unlessInvalid(() => {
+      const leaf = { index, record, signed, body: withoutDamage(record, signed, stored) }
+      const zeroed = countZeroed(leaf)
+      return zeroed === undefined ? undefined : { ...leaf, zeroed, run: [leaf] }
+    })
+  }
+
+  /** Undefined if the tile is missing or malformed. Nothing is verified. */
+  async hashes(level: number, index: number, width: number): Promise<readonly Uint8Array[] | undefined> {
+    return (await readTile(this.#reader, hashRow(level), index, width))?.items
+  }
+
+  /** Finds the leaves that were added meanwhile. They explain what the follower has erased during the replay. */
+  async refresh(): Promise<void> {
+    this.#reader = (await this.of.reopen?.()) ?? this.#reader
+    this.release()
+  }
+
   /** All intact leaves from an index on, also after a gap and above the limit. */
   async *leavesFrom(first: number): AsyncGenerator<IntactLeaf> {
     for (const tile of this.#tilesFrom(Math.floor(first / tileWidthMax))) {
@@ -103,9 +139,9 @@ export class TrailCopy {
   }
 
   /** A quarantine decides about an earlier entry, so a replay needs them all before it begins. */
-  async quarantines(): Promise<FoundQuarantine[]> {
+  async quarantines(first: number): Promise<FoundQuarantine[]> {
     const found: FoundQuarantine[] = []
-    for (const tile of this.#tilesFrom(0)) {
+    for (const tile of this.#tilesFrom(Math.floor(first / tileWidthMax))) {
       for (const [slot, record] of (await this.#records(tile)).entries()) {
         const leaf = kindOf(record) === leafKinds.quarantine ? await this.leaf(tile * tileWidthMax + slot) : undefined
         if (leaf !== undefined) found.push({ signed: leaf.signed, logIndex: decode(leafRecord, record).logIndex })
@@ -136,12 +172,34 @@ export class TrailCopy {
       if (records === undefined) continue
       const hashes = (await readTile(this.#reader, hashRow(0), tile, width))?.items
       // A record that differs from its hash becomes one that does not decode.
-      return records.map((record, i) =>
-        !hashes || equalBytes(leafHash(record), hashes[i]!) ? record : record.subarray(0, 0),
-      )
+      return records.map((record, i) => (!hashes || isHashOf(record, hashes[i]!) ? record : record.subarray(0, 0)))
     }
     return []
   }
+}
+
+/** Damage to a record changes all of its hash. So if half of the stored hash is right, or if it is zeros, the damage is there. */
+function isHashOf(record: Uint8Array, stored: Uint8Array): boolean {
+  const hash = leafHash(record)
+  if (equalBytes(hash, stored)) return true
+  return hash.filter((byte, i) => stored[i] === byte || stored[i] === 0).length >= hash.length / 2
+}
+
+/** The bodies of a leaf, with zeros for those of the commands that are damaged. @throws DecodeError */
+function withoutDamage(record: Uint8Array, signed: Uint8Array, stored: Uint8Array | undefined): Uint8Array {
+  if (kindOf(record) !== leafKinds.commandBundle) return new Uint8Array(0)
+  const { digest, verdicts = [] } = decode(leafRecord, record)
+  if (!equalBytes(digest, sha256(signed))) return new Uint8Array(0)
+  const { heads } = bundleIn(signed)
+  const body = new Uint8Array(announcedBodyBytes(signed))
+  if (stored?.length === body.length) body.set(stored)
+  const bodies = splitBodies(heads, body, ['ciphertext', 'proof'])
+  for (const [command, head] of heads.entries()) {
+    if (findWrongBody(heads, bodies, command) === undefined) continue
+    bodies[command]!.ciphertext?.fill(0)
+    if (!keepsProof(head, verdicts[command])) bodies[command]!.proof?.fill(0)
+  }
+  return body
 }
 
 /** Undefined unless all parts of the leaf have their digests. @throws DecodeError */
@@ -156,6 +214,12 @@ function countZeroed({ record, signed, body }: TrailLeaf): number | undefined {
   const zeroed = zeroedCommands(heads, bodies)
   for (const at of zeroed) bodies[at] = keepsProof(heads[at]!, verdicts[at]) ? { proof: bodies[at]!.proof } : {}
   return findWrongBody(heads, bodies) === undefined ? zeroed.length : undefined
+}
+
+/** The commands of a bundle whose bodies are zeros. */
+export function zeroedHeads({ signed, body }: IntactLeaf): CommandHead[] {
+  const { heads } = bundleIn(signed)
+  return zeroedCommands(heads, splitBodies(heads, body!, ['ciphertext', 'proof'])).map((command) => heads[command]!)
 }
 
 export const checkpointIn = (note = ''): Checkpoint | undefined =>

@@ -11,6 +11,8 @@ import { TableList, TableMap, type Tables } from '../store/tables.ts'
 import type { RebuiltLog } from './rebuilt-log.ts'
 import { unusable } from './sources.ts'
 
+export type NotedLeaf = Pick<Leaf, 'kind' | 'leafIndex' | 'signed' | 'verdicts'>
+
 /** Ids and groups are in hex. */
 interface Transaction {
   readonly id: string
@@ -39,17 +41,18 @@ export class RescuedTransactions {
     this.applied = new TableList(tables.create())
   }
 
-  /** Takes the leaves of the root log, and then those of the groups. */
+  /** Takes the leaves of all logs, in any order. */
   see(
-    { name: { group }, ledger }: RebuiltLog,
-    { kind, leafIndex, signed, verdicts: decided }: Leaf,
+    group: string,
+    { kind, leafIndex, signed, verdicts: decided }: NotedLeaf,
+    logTime: number,
     bundle?: CommandBundle,
   ): void {
     if (kind === leafKinds.decide) {
       const { cluster, client, transactions } = decode(decideRequest, decode(signedDecideRequest, signed)[0])
       for (const [i, { descriptor }] of transactions.entries()) {
-        if (decided[i] === verdicts.applied)
-          this.#outcomes.set(toHex(transactionId(cluster, client, descriptor)), 'committed')
+        const id = toHex(transactionId(cluster, client, descriptor))
+        if (decided[i] === verdicts.applied && this.#outcomes.get(id) === undefined) this.#outcomes.set(id, 'committed')
       }
     }
     if (bundle?.transaction === undefined) return
@@ -60,7 +63,7 @@ export class RescuedTransactions {
       this.#prepared.set(id + group, leafIndex)
     } else if (decided[0] === verdicts.applied) {
       this.#outcomes.set(id, 'applied')
-      this.applied.add({ ...transaction, group, leaf: leafIndex, logTime: ledger.logTime })
+      this.applied.add({ ...transaction, group, leaf: leafIndex, logTime })
     }
   }
 

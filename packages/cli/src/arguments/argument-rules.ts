@@ -12,11 +12,13 @@ export type ArgumentRule = ({ readonly refuse: readonly string[] } | { readonly 
   readonly advice?: string
 }
 
+const noBackup: ArgumentRule = { warn: ['--backup'], advice: 'A new replica gets everything from the others.' }
+
 const ofNewReplica: readonly ArgumentRule[] = [
   { refuse: ['--member'], with: ['--host'], advice: 'Give one of the two.' },
   { refuse: ['--peers-address', '--api'], without: ['--member'] },
   { refuse: ['--base-port'], without: ['--host'] },
-  { warn: ['--backup'], with: ['--member'], advice: 'The command writes no files for such a replica.' },
+  noBackup,
 ]
 
 /** Commander also accepts the options of `backup` after its subcommands. */
@@ -66,6 +68,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   ],
   'cluster add': ofNewReplica,
   'cluster replace': ofNewReplica,
+  'kubernetes approve': [noBackup],
   'cluster rules': [{ warn: ['--yes', '--request'], without: ['VERSION'] }],
   'cluster groups limits': [{ warn: ['--request'], without: limits }],
   backup: [

@@ -26,7 +26,8 @@ export function formatDuration(ms: number): string {
   return `${ms}ms`
 }
 
-const dateAndTime = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?)(Z|[+-]\d\d:\d\d)?)?$/
+const dateAndTime =
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?:(:\d\d)(?:[.,](\d{1,9}))?)? ?(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?)?)?$/i
 
 /**
  * Milliseconds since 1970.
@@ -34,9 +35,13 @@ const dateAndTime = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?
  * @throws UsageError `ERR_USAGE`
  */
 export function parseMoment(text: string, now: number): number {
-  if (/^\d{1,12}[a-z]/.test(text)) return now - parseDuration(text)
-  const [, date, time = '00:00', zone = 'Z'] = dateAndTime.exec(text) ?? []
-  const ms = Date.parse(`${date}T${time}${zone}`)
+  if (/^\d{1,12}[a-z]/.test(text)) {
+    const parts = text.replace(/ ago$/, '').split(/(?<=[a-z]) ?(?=\d)/)
+    return now - parts.reduce((sum, part) => sum + parseDuration(part), 0)
+  }
+  const [, date, time = '00:00', seconds = ':00', fraction = '', hours = '+00', minutes = '00'] =
+    dateAndTime.exec(text) ?? []
+  const ms = Date.parse(`${date}T${time}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${hours}:${minutes}`)
   // JavaScript takes 30 February for 2 March.
   const isDay = date !== undefined && new Date(`${date}T00:00Z`).toJSON()?.startsWith(date) === true
   if (isDay && !Number.isNaN(ms)) return ms

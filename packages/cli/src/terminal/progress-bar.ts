@@ -12,6 +12,8 @@ function timeLeft(done: number, total: number, elapsedMs: number): string {
   // The first second is too short for an estimate.
   if (done === 0 || done >= total || elapsedMs < 1000) return ''
   const seconds = Math.ceil(((elapsedMs / done) * (total - done)) / 1000)
+  if (seconds > 2 * 86_400) return `, about ${Math.round(seconds / 86_400)} days left`
+  if (seconds > 2 * 3600) return `, about ${Math.round(seconds / 3600)} hours left`
   return seconds < 60 ? `, about ${seconds} s left` : `, about ${Math.ceil(seconds / 60)} min left`
 }
 

@@ -22,6 +22,7 @@ export const labels = Object.freeze({
   joinRequest: 'cipherlog/v1/join-request',
   dealing: 'cipherlog/v1/dealing',
   decide: 'cipherlog/v1/decide',
+  base: 'cipherlog/v1/base',
   // Hashes, SHA-256(label ‖ 00 ‖ bytes).
   context: 'cipherlog/v1/context',
   envelopeId: 'cipherlog/v1/envelope-id',

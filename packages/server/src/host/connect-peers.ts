@@ -130,8 +130,11 @@ export async function connectPeers(
         else if (header.type === 'nodeReport' || header.type === 'leadershipWish') placement.receive(from, header)
         else groups.receive(from, header, bodies)
       } catch (error) {
+        const isOfRestore = errorCode(error) === 'ERR_PEER_GENERATION'
+        // The leader sends a snapshot as soon as it has one.
+        if (isOfRestore && context.config.join) return context.logger.warn({ err: error }, 'waiting for a snapshot')
         // The transport would blame the peer, and close its connection.
-        if (error instanceof InvariantViolation || errorCode(error) === 'ERR_PEER_GENERATION') member.fail(error)
+        if (error instanceof InvariantViolation || isOfRestore) member.fail(error)
         else throw error
       }
     },

@@ -4,7 +4,7 @@
  *
  * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint is whole.
  */
-import { DecodeError, equalBytes, utf8ToString } from '@cipherlog/core'
+import { DecodeError, equalBytes, errorCode, utf8ToString, VerificationError } from '@cipherlog/core'
 import { bodiesBytesMax, signedLeafBytesMax, trailFromOf, type SnapshotLeaf } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
@@ -27,7 +27,7 @@ import { archivedDisk } from './open-trail.ts'
 import { noteBytesMax } from './published-notes.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
 import { hashRow, tileBytes } from './tile-row.ts'
-import { holdPublished, readTrailFrom } from './trail-from.ts'
+import { holdPublished, readTrailFrom, writeTrailFrom } from './trail-from.ts'
 import type { TrailCopies, TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
 
 /** Size and root of a tree, as they were signed. */
@@ -92,6 +92,47 @@ export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSourc
   return trail
 }
 
+/**
+ * Opens a whole trail that only this process writes. The repair of a tile rests on the files at the end, so if those are damaged,
+ * they are first written again with the help of a source.
+ * @returns undefined if no source helps.
+ */
+export async function openMendedTrail(
+  directory: string,
+  tree: KnownTree,
+  sources: () => readonly TrailSource[],
+): Promise<TrailStore | undefined> {
+  await opening(`the trail in ${directory}`, () => createDirectory(directory))
+  const disk = await archivedDisk(directory)
+  let trail = await openIntact(disk, tree)
+  for (const source of trail === undefined ? sources() : []) {
+    try {
+      await installTrail(disk, ...(await edgeOf(source, disk, tree, { prefersOwn: true })))
+    } catch (error) {
+      if (!(error instanceof VerificationError)) throw error
+      continue
+    }
+    await writeTrailFrom(disk, 0)
+    if ((trail = await openIntact(disk, tree)) !== undefined) break
+  }
+  return trail
+}
+
+async function openIntact(disk: Disk, { treeSize, rootHash }: KnownTree): Promise<TrailStore | undefined> {
+  let trail: TrailStore | undefined
+  try {
+    const opened = (trail = await openTrail(disk, treeSize))
+    const root = await rootFromTiles(treeSize, (level, index, width) => opened.readTile(level, index, width))
+    if (opened.trailFrom === 0 && equalBytes(root, rootHash)) return opened
+  } catch (error) {
+    const isDamage =
+      error instanceof TrailShortError || error instanceof TrailDamagedError || errorCode(error) === 'ERR_UNAVAILABLE'
+    if (!isDamage) throw error
+  }
+  await trail?.close()
+  return undefined
+}
+
 /** The checkpoint of `tree`, and its policy chain. */
 async function publicationOf(source: TrailSource, tree: KnownTree): Promise<TrailPublication> {
   const copy = new Copy(source)
@@ -135,8 +176,9 @@ async function isUnderWay(disk: Disk, { treeSize, rootHash }: KnownTree): Promis
 /**
  * The last leaves of the source and their tiles, in the form of a snapshot's trail edge. A leaf that the source has lost comes
  * from `disk`, whose files may be intact although they cannot be opened as a trail.
+ * @param options.prefersOwn - the source may have bodies that are erased on this disk, or lack some that it keeps.
  */
-async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree) {
+async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree, { prefersOwn = false } = {}) {
   const from = trailFromOf(treeSize)
   const tile = from / tileWidthMax
   const count = treeSize - from
@@ -148,7 +190,8 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
   const batchRecord = entries.at(-1)
   if (entries.length !== count || batchRecord === undefined)
     throw noIntactCopy(path, [], 'has other leaf records than the tree')
-  const packs = [copy, new Copy(diskSource(disk))].map((each) => ({
+  const own = new Copy(diskSource(disk))
+  const packs = (prefersOwn ? [own, copy] : [copy, own]).map((each) => ({
     bundles: new PackCopy(each, bundlePath(tile), signedLeafBytesMax),
     bodies: new PackCopy(each, bodyPath(tile), bodiesBytesMax),
   }))

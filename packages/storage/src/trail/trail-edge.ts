@@ -155,7 +155,7 @@ function bad(reason: string): VerificationError {
  */
 export async function installFileTrail(
   directory: string,
-  manifest: SnapshotManifest,
+  manifest: Pick<SnapshotManifest, 'treeSize' | 'rootHash' | 'batchRecord'>,
   pairs: AsyncIterable<SnapshotPair>,
 ): Promise<void> {
   await opening(`the trail in ${directory}`, () => createDirectory(directory))

@@ -5,18 +5,22 @@
  * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
  */
 import { hash } from 'node:crypto'
-import { lstat, mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
+import { lstat, mkdir, mkdtemp, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
-import { CipherlogError, errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode, plainBytes } from '@cipherlog/core'
+import { openPolicyChain } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
+import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'
 import { withReplayStore, type StoreOptions } from '../../replay/kept-store.ts'
-import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
+import { SingleBases, type SingleBasesOptions } from './bases/single-bases.ts'
+import { unlessRejected } from '../follow/nodes.ts'
 import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
 import { encryptBackup } from './encrypted-backup.ts'
 import type { FetchedBackup } from './fetch-backup.ts'
-import { policyOf, rebuildBackup, UnusableBackupError } from './rebuild-backup.ts'
+import { requireExtends } from './series.ts'
+import { policyOf, rebuildBackup, UnusableBackupError, type RebuildOptions } from './rebuild-backup.ts'
 
 /**
  * The state that every retry reuses. The files of the last attempt make it fast, so that little can change meanwhile.
@@ -46,6 +50,10 @@ export interface CheckedOptions {
   readonly to: string
   /** Folders of earlier backups, complete or not. */
   readonly earlier: readonly string[]
+  /** The complete ones among them, the newest first. The new backup must extend the first. */
+  readonly previous?: readonly string[]
+  /** Connects to the replicas that have signed the digests of their states. Default: the backup gets no base. */
+  readonly bases?: ((made: FetchedBackup) => Promise<SingleBasesOptions>) | undefined
   /** Recipients of age; none: nothing is encrypted. */
   readonly recipients: readonly string[]
   /** The id of the cluster, from a file that the user trusts. */
@@ -63,13 +71,13 @@ export interface CheckedOptions {
  * @throws as `fetch` and {@link checkBackup}.
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
-  const { to, earlier, recipients, fetch, cluster, files, store, onProgress } = options
+  const { to, earlier, recipients } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ to: plain, earlier: [], fetch, cluster, files, store, onProgress })
+    const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })
@@ -87,7 +95,8 @@ export async function fromIntactReplica<Replica extends Pick<ClusterClient, 'sta
     return await make(first!)
   } catch (error) {
     const isDamage = /^ERR_(?:AUDIT_INVALID$|BACKUP_(?:TRAIL|WRAPS)$|DECODE|TRAIL)/.test(errorCode(error) ?? '')
-    if (others.length === 0 || !isDamage) throw error
+    const lags = error instanceof CipherlogError && error.details['kind'] === 'lag'
+    if (others.length === 0 || !(isDamage || lags)) throw error
     const { peerId } = await first!.status()
     warn(
       `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog node fsck\`. ${(error as Error).message}`,
@@ -110,14 +119,24 @@ async function scratchFor(target: string): Promise<string> {
 }
 
 async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipients'>) {
-  const { to, earlier, fetch, cluster, files = [], store, onProgress } = options
+  const { to, earlier, previous = [], fetch, cluster, files = [], store, onProgress } = options
   const last = `${to}.last`
   try {
     for (let attempt = 0, reused = earlier; ; attempt++) {
       try {
         const made = await fetch(to, reused)
         const sources = [...reused.map(folderSource), ...files]
-        return { ...made, ...(await completeBackup(to, made, { cluster, files: sources, store, onProgress })) }
+        const bases = options.bases && (await basesOf(to, cluster, await options.bases(made)))
+        const completed = await completeBackup(to, made, {
+          cluster,
+          files: sources,
+          store,
+          onProgress,
+          onBatch: bases?.onBatch,
+        })
+        await requireExtends(to, previous, made.hasCaughtUp)
+        await bases?.end(earlier.filter((each) => previous.slice(0, 1).includes(each)))
+        return { ...made, ...completed }
       } catch (error) {
         const next = retries[attempt]
         if (next === undefined || !isTransient(error)) throw error
@@ -132,6 +151,17 @@ async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipi
   }
 }
 
+/** Undefined if the policy chain is not valid, which the check then reports. */
+async function basesOf(
+  folder: string,
+  cluster: Uint8Array,
+  options: SingleBasesOptions,
+): Promise<SingleBases | undefined> {
+  const chain = plainBytes(await readFile(join(folder, rootTrailName, 'policy-chain')))
+  const policy = unlessRejected(() => openPolicyChain(chain, policyOf(cluster)))
+  return policy && SingleBases.open(folder, (await readManifest(folder))!, policy, options)
+}
+
 /** A copy can fail its check, and a transfer can break off, such as when the replica installs a snapshot. */
 function isTransient(error: unknown): boolean {
   if (errorCode(error) === 'ERR_UNAVAILABLE') return (error as Error).cause !== undefined
@@ -142,17 +172,19 @@ function isTransient(error: unknown): boolean {
 export async function completeBackup(
   folder: string,
   contents: Pick<BackupContents, 'groups'>,
-  { cluster, files = [], store, onProgress }: Pick<CheckedOptions, 'store' | 'cluster' | 'files' | 'onProgress'>,
+  {
+    cluster,
+    files = [],
+    store,
+    onProgress,
+    onBatch,
+  }: Pick<CheckedOptions, 'store' | 'cluster' | 'files' | 'onProgress'> & Pick<RebuildOptions, 'onBatch'>,
 ): Promise<Completed> {
   const ofHost: FileSource = (path) => readNamedFile({ machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }, path)
   const filesLacking = await addNamedFiles(await openBackup(folder), cluster, [...files, ofHost])
-  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store)
+  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store, onBatch)
   const manifest = await readManifest(folder)
-  if (manifest !== undefined) {
-    const writer = new BackupFolder(folder, [])
-    await writer.writePlain(manifestName, `${JSON.stringify({ ...manifest, checked }, undefined, 2)}\n`)
-    await writer.end()
-  }
+  if (manifest !== undefined) await new BackupFolder(folder).writeManifest({ ...manifest, checked })
   return { checked, ...counts, filesLacking }
 }
 
@@ -167,10 +199,11 @@ export async function checkBackup(
   onProgress: (progress: AuditProgress) => void,
   cluster?: Uint8Array,
   kept?: StoreOptions,
+  onBatch?: RebuildOptions['onBatch'],
 ): Promise<Omit<Completed, 'filesLacking'>> {
   if (groups !== undefined && groups.missing.length > 0) return { checked: 'nothing' }
   try {
-    const options = { name: folder, onProgress, trustPolicy: cluster && policyOf(cluster), checksOnly: true }
+    const options = { name: folder, onProgress, onBatch, trustPolicy: cluster && policyOf(cluster), checksOnly: true }
     let leavesReplayedBefore = 0
     await withReplayStore(kept, async (store) => {
       const { report } = await rebuildBackup(store, await openBackup(folder), options)

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { ReplayStore, type Tables } from '@cipherlog/audit/store'
 import { toHex } from '@cipherlog/core'
 import type { Backup } from '@cipherlog/server'
+import { groupTrailName } from '@cipherlog/server/backup-folder'
 import { archivedDisk, copyFolderWithHoles } from '@cipherlog/storage'
 import { rebuildBackup, UnusableBackupError, type RebuildOptions, type RebuiltBackup } from './rebuild-backup.ts'
 
@@ -54,12 +55,12 @@ export async function rebuildCompleted(
 function trailsOf(group: string, sources: readonly string[]): string[] {
   const trails = sources.flatMap((source) => [source, join(source, 'data')])
   return trails
-    .map((each) => join(each, 'groups', group, 'trail'))
+    .map((each) => join(each, groupTrailName(group)))
     .filter((trail) => existsSync(join(trail, 'checkpoint')))
 }
 
 async function copyTrail(from: string, to: string): Promise<void> {
-  await copyFolderWithHoles(from, to)
+  await copyFolderWithHoles(from, to, { durable: false })
   // The copy needs all files: the archive belongs to the node.
   await (await archivedDisk(to)).bringAll()
 }

@@ -5,7 +5,7 @@ import { utf8 } from '@cipherlog/core'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { expect, onTestFinished, test } from 'vitest'
 import { writeNew } from '../../files.ts'
-import { BackupFolder, manifestName } from './backup-folder.ts'
+import { encryptedFolder } from './encrypted-backup.ts'
 import { withDecrypted } from './decrypted-backup.ts'
 
 test('a damaged backup that was not selected does not prevent the restore of an older one', async () => {
@@ -19,8 +19,9 @@ test('a damaged backup that was not selected does not prevent the restore of an 
   const key = await generateIdentity()
   await writeNew(identity, key)
   const encryptedTo = [await identityToRecipient(key)]
-  const files = new BackupFolder(backup, encryptedTo)
-  await files.writePlain(manifestName, JSON.stringify({ version: 1, time: 0, encryptedTo, logs: [] }))
+  const files = encryptedFolder(backup, encryptedTo)
+  await files.writeManifest({ version: 1, time: 0, encryptedTo, logs: [] })
+  await files.writePlain('digests.txt', [])
   for (const name of ['a', 'b']) {
     await files.write(
       name,

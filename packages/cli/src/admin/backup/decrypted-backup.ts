@@ -1,16 +1,16 @@
 /** Opens backups that are encrypted in the format of age. */
-import { createReadStream } from 'node:fs'
+import { createReadStream, existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { backupFiles } from '@cipherlog/server/backup-folder'
 import { writeFileWithHoles } from '@cipherlog/storage'
 import type { Decrypter } from 'age-encryption'
 import { UsageError } from '../../exit-codes.ts'
 import { filesBelow } from '../../files.ts'
 import { decrypterWith } from './age-keys.ts'
-import { readManifest } from './backup-folder.ts'
-import { backupAt } from './kept-backups.ts'
+import { backupAt, readableManifest } from './kept-backups.ts'
 
 export interface DecryptOptions {
   /** File with the secret keys of age; needed only if the backup is encrypted. */
@@ -32,7 +32,7 @@ export async function withDecrypted<T>(
   { identity, scratch, wanted = () => true, mayBeDamaged = false }: DecryptOptions,
   use: (folder: string) => Promise<T>,
 ): Promise<T> {
-  if (!(await isEncrypted(backup))) return use(backup)
+  if (!isEncrypted(backup)) return use(backup)
   if (identity === undefined && mayBeDamaged) return use(backup)
   if (identity === undefined) throw await needsIdentity(backup)
   await mkdir(scratch, { recursive: true })
@@ -63,7 +63,7 @@ export async function decryptTo(
   identity: string,
   wanted: (path: string) => boolean = () => true,
 ): Promise<void> {
-  if (!(await isEncrypted(backup))) throw new UsageError(`${backup} is not encrypted.`)
+  if (!isEncrypted(backup)) throw new UsageError(`${backup} is not encrypted.`)
   const decrypter = await decrypterWith(identity)
   for await (const path of filesBelow(backup)) {
     const name = path.replace(/\.age$/, '')
@@ -74,15 +74,16 @@ export async function decryptTo(
 /** Resolves a path to a backup whose files can be read directly. @throws UsageError if they are encrypted. */
 export async function openedBackupAt(path: string): Promise<string> {
   const backup = await backupAt(path)
-  if (await isEncrypted(backup)) throw await needsIdentity(backup)
+  if (isEncrypted(backup)) throw await needsIdentity(backup)
   return backup
 }
 
-export const isEncrypted = async (backup: string): Promise<boolean> =>
-  ((await readManifest(backup))?.encryptedTo.length ?? 0) > 0
+/** It does not rely on the manifest, which may be damaged. */
+export const isEncrypted = (backup: string): boolean =>
+  [`${backupFiles.genesis}.age`, backupFiles.digests].some((name) => existsSync(join(backup, name)))
 
 async function needsIdentity(backup: string): Promise<UsageError> {
-  const recipients = (await readManifest(backup))!.encryptedTo.join(', ')
+  const recipients = (await readableManifest(backup))?.encryptedTo.join(', ') ?? 'a key of age'
   return new UsageError(
     `${backup} is encrypted to ${recipients}. Give the file with that key with --identity, or decrypt the backup first with \`cipherlog backup open\`.`,
   )

@@ -6,13 +6,13 @@ import { createHash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { fromHex, utf8, utf8ToString } from '@cipherlog/core'
+import { BackupFolder, backupFiles, readManifest } from '@cipherlog/server/backup-folder'
 import { withScratchTables, type LevelTables } from '@cipherlog/storage'
 import { filesBelow } from '../../files.ts'
-import { BackupFolder, manifestName, readManifest } from './backup-folder.ts'
-
-/** Beside the manifest, and not encrypted either. A restore does not need it. */
-const digestsName = 'digests.txt'
+import { encrypterTo } from './age-keys.ts'
+import { readableManifest } from './kept-backups.ts'
 
 interface EncryptedTile {
   /** SHA-256 of the encrypted file, in hex. */
@@ -32,17 +32,22 @@ interface EncryptOptions {
   readonly recipients: readonly string[]
 }
 
+/** @param recipients - the public keys of age to which each file is encrypted. */
+export const encryptedFolder = (path: string, recipients: readonly string[]): BackupFolder =>
+  new BackupFolder(path, async (content) =>
+    (await encrypterTo(recipients)).encrypt(Readable.toWeb(Readable.from(content)) as ReadableStream<Uint8Array>),
+  )
+
 /** @returns the number of tiles that no earlier backup had. */
 export async function encryptBackup(plain: string, { to, earlier, recipients }: EncryptOptions): Promise<number> {
-  const folder = new BackupFolder(to, recipients)
-  const manifest = { ...(await readManifest(plain))!, encryptedTo: recipients }
-  await folder.writePlain(manifestName, `${JSON.stringify(manifest, undefined, 2)}\n`)
+  const folder = encryptedFolder(to, recipients)
+  await folder.writeManifest({ ...(await readManifest(plain))!, encryptedTo: recipients })
   let newTiles = 0
   /** Encrypts all files, and yields the line of each tile. */
   async function* encryptFiles(known: KnownTiles): AsyncGenerator<Uint8Array> {
     for await (const path of filesBelow(plain)) {
       const source = join(plain, path)
-      if (path === manifestName) continue
+      if (path === backupFiles.manifest) continue
       if (!path.includes('/tile/')) {
         await folder.write(path, createReadStream(source))
         continue
@@ -58,7 +63,7 @@ export async function encryptBackup(plain: string, { to, earlier, recipients }: 
     }
   }
   await withScratchTables(async (tables) =>
-    folder.writePlain(digestsName, encryptFiles(await tilesOf(earlier, recipients, tables))),
+    folder.writePlain(backupFiles.digests, encryptFiles(await tilesOf(earlier, recipients, tables))),
   )
   await folder.end()
   return newTiles
@@ -71,8 +76,8 @@ async function tilesOf(
   tables: LevelTables,
 ): Promise<KnownTiles> {
   for (const backup of earlier) {
-    const list = join(backup, digestsName)
-    if (!existsSync(list) || (await readManifest(backup))?.encryptedTo.join() !== recipients.join()) continue
+    const list = join(backup, backupFiles.digests)
+    if (!existsSync(list) || (await readableManifest(backup))?.encryptedTo.join() !== recipients.join()) continue
     const tiles = tables.create()
     for await (const line of (await open(list)).readLines()) {
       const [, content, tile] = /^([0-9a-f]{64}) ([0-9a-f]{64} \S+)$/.exec(line) ?? []

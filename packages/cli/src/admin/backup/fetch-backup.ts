@@ -13,22 +13,15 @@ import {
   CipherlogError,
   concatBytes,
   decode,
-  encode,
   errorCode,
   fromBase64,
   pollUntil,
   readU32,
   systemClock,
+  toHex,
   utf8,
 } from '@cipherlog/core'
-import {
-  backedUpEnvelopes,
-  backedUpEnvelopesBytesMax,
-  envelopesPerFile,
-  policyChain,
-  type BackedUpEnvelope,
-} from '@cipherlog/format'
-import type { State } from '@cipherlog/machine'
+import { backedUpEnvelopes, backedUpEnvelopesBytesMax, policyChain } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
 import {
   namedFileBytesMax,
@@ -37,8 +30,16 @@ import {
   type ClusterClient,
   type PlannedLog,
 } from '@cipherlog/server'
+import {
+  BackupFolder,
+  backupFiles,
+  EnvelopeFiles,
+  parseTrailName,
+  rootTrailName,
+  type Manifest,
+} from '@cipherlog/server/backup-folder'
 import { PackTable, packTableBytes, withScratchTables, type LevelTables } from '@cipherlog/storage'
-import { BackupFolder, manifestName, readManifest, type Manifest } from './backup-folder.ts'
+import { readableManifest } from './kept-backups.ts'
 import { fileCountOf, filesOf, type LogFile } from './log-files.ts'
 import type { FileSource } from './named-files.ts'
 
@@ -51,7 +52,6 @@ const electionMs = 5_000
 /** Time for a node to offer the trail of an ended group again: it closes the files when its replica leaves, often at a backup. */
 const reopenMs = 15_000
 const pollMs = 200
-const logFolderPattern = /^(?:trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)$/
 
 type Source = Pick<ClusterClient, 'backup' | 'status'>
 
@@ -96,8 +96,8 @@ export function fetchBackup(first: Source, options: FetchOptions): Promise<Fetch
 async function fetchWith(tables: LevelTables, first: Source, options: FetchOptions): Promise<FetchedBackup> {
   const { to, earlier, others, mark, onProgress, electionMsMax = electionMs, reopenMsMax = reopenMs } = options
   const time = Date.now()
-  const folder = new BackupFolder(to, [])
-  const envelopes = new Envelopes(folder, tables)
+  const folder = new BackupFolder(to)
+  const envelopes = new EnvelopeFiles(folder, tables)
   const sizes = new Map<string, number>()
   let hasCaughtUp = await catchUp(first, electionMsMax)
   const areMany = (await planOf(first)).event !== undefined
@@ -105,7 +105,7 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
   const sources = areMany ? [first, ...(await others())] : [first]
   for (const source of sources) {
     for (const group of (await planOf(source)).serving) {
-      if (!sizes.has(group)) sizes.set(group, await envelopes.add(source, group, 0))
+      if (!sizes.has(group)) sizes.set(group, await fetchEnvelopes(envelopes, source, group, 0))
     }
   }
   if (areMany) {
@@ -115,22 +115,25 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
   }
   const { logs, event, missing } = await plannedLogs(sources, sizes, areMany, { electionMsMax, reopenMsMax })
   for (const { source, group } of logs) {
-    if (group !== undefined) await envelopes.add(source, group, sizes.get(group) ?? 0)
+    if (group !== undefined) await fetchEnvelopes(envelopes, source, group, sizes.get(group) ?? 0)
   }
 
   const manifest: Manifest = {
     version: 1,
     time,
     encryptedTo: [],
-    logs: logs.map(({ folder: logFolder, size, checkpoint }) => ({
+    logs: logs.map(({ folder: logFolder, size, checkpoint, group }) => ({
       folder: logFolder,
       size,
       origin: originOf(checkpoint),
+      ...((group !== undefined || logFolder === rootTrailName) && { root: toHex(treeOf(checkpoint).rootHash) }),
     })),
   }
   // First, so that the next attempt can use what this one has if it fails.
-  await folder.writePlain(manifestName, `${JSON.stringify(manifest, undefined, 2)}\n`)
-  const before = await Promise.all(earlier.map(async (backup) => ({ backup, manifest: await readManifest(backup) })))
+  await folder.writeManifest(manifest)
+  const before = await Promise.all(
+    earlier.map(async (backup) => ({ backup, manifest: await readableManifest(backup) })),
+  )
   const usable = before.flatMap(({ backup, manifest: its }) =>
     its?.encryptedTo.length === 0 ? [{ backup, manifest: its }] : [],
   )
@@ -144,8 +147,8 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
     await folder.write(`${log.folder}/policy-chain`, [fromBase64(log.policyChain)])
     await folder.write(`${log.folder}/checkpoint`, [utf8(log.checkpoint)])
   }
-  const root = logs.find((log) => log.folder === 'trail')!
-  await folder.write('genesis.cbor', [decode(policyChain, fromBase64(root.policyChain))[0]])
+  const root = logs.find((log) => log.folder === rootTrailName)!
+  await folder.write(backupFiles.genesis, [decode(policyChain, fromBase64(root.policyChain))[0]])
   const count = await envelopes.end()
   await folder.end()
   return {
@@ -154,7 +157,7 @@ async function fetchWith(tables: LevelTables, first: Source, options: FetchOptio
     envelopes: count,
     newFiles,
     hasCaughtUp,
-    olderGenerations: logs.flatMap((log) => (log.folder.startsWith('trail-') ? [Number(log.folder.slice(6))] : [])),
+    olderGenerations: logs.flatMap((log) => parseTrailName(log.folder)!.generation ?? []),
     ...(event === undefined ? {} : { groups: { event, copied: logs.flatMap(groupOf), missing } }),
   }
 }
@@ -187,7 +190,8 @@ export const replicaSource =
 
 type SourcedLog = PlannedLog & { readonly source: Source }
 
-const originOf = (checkpoint: string): string => parseCheckpoint(parseNote(checkpoint).text).origin
+const treeOf = (checkpoint: string) => parseCheckpoint(parseNote(checkpoint).text)
+const originOf = (checkpoint: string): string => treeOf(checkpoint).origin
 const groupOf = ({ folder }: PlannedLog): string[] => (folder.startsWith('groups/') ? [folder.split('/')[1]!] : [])
 
 async function planOf(source: Source): Promise<BackupPlan> {
@@ -206,7 +210,7 @@ async function planOf(source: Source): Promise<BackupPlan> {
 
 /** The folders become paths on this machine, and no audit has checked them when the files are written. */
 function withSafeFolders(plan: BackupPlan): BackupPlan {
-  if (plan.logs.every(({ folder }) => typeof folder === 'string' && logFolderPattern.test(folder))) return plan
+  if (plan.logs.every(({ folder }) => typeof folder === 'string' && parseTrailName(folder) !== undefined)) return plan
   const message = 'The replica names a folder that no backup has, so it is faulty. Take the backup from another node.'
   throw new CipherlogError('ERR_BACKUP_TRAIL', message)
 }
@@ -396,51 +400,16 @@ async function* cutPack(content: AsyncIterable<Uint8Array>, leaves: number): Asy
   if (left > 0) throw new CipherlogError('ERR_BACKUP_TRAIL', 'A pack of the replica ends too early.')
 }
 
-/** The wrapped keys of all logs. Each comes once. */
-class Envelopes {
-  readonly #folder: BackupFolder
-  readonly #tables: LevelTables
-  readonly #seen: State
-  #count = 0
-  #batch: BackedUpEnvelope[] = []
-  #files = 0
-
-  constructor(folder: BackupFolder, tables: LevelTables) {
-    this.#tables = tables
-    this.#seen = tables.create()
-    this.#folder = folder
+/** Adds the wrapped keys of a log from a leaf on. @returns the size of the log when they were read. */
+async function fetchEnvelopes(files: EnvelopeFiles, source: Source, group: string, from: number): Promise<number> {
+  const { status, headers, body } = await source.backup(`/envelopes/${group}/${from}`)
+  if (status !== 200) {
+    throw new CipherlogError('ERR_UNAVAILABLE', `The replica has left group ${group} meanwhile; try again.`)
   }
-
-  /** Adds those from a leaf on. @returns the size of the log when they were read. */
-  async add(source: Source, group: string, from: number): Promise<number> {
-    const { status, headers, body } = await source.backup(`/envelopes/${group}/${from}`)
-    if (status !== 200) {
-      throw new CipherlogError('ERR_UNAVAILABLE', `The replica has left group ${group} meanwhile; try again.`)
-    }
-    for await (const frame of frames(body)) {
-      for (const envelope of decode(backedUpEnvelopes, frame, backedUpEnvelopesBytesMax)) {
-        if (this.#seen.get(envelope.id) !== undefined) continue
-        this.#seen.put(envelope.id, Uint8Array.of(1))
-        this.#count++
-        this.#batch.push(envelope)
-        if (this.#batch.length === envelopesPerFile) await this.#write()
-      }
-    }
-    return Number(headers['tree-size'])
+  for await (const frame of frames(body)) {
+    for (const envelope of decode(backedUpEnvelopes, frame, backedUpEnvelopesBytesMax)) await files.add(envelope)
   }
-
-  /** @returns how many there are. */
-  async end(): Promise<number> {
-    if (this.#batch.length > 0) await this.#write()
-    return this.#count
-  }
-
-  async #write(): Promise<void> {
-    const name = `envelopes/${String(this.#files++).padStart(6, '0')}`
-    await this.#folder.write(name, [encode(backedUpEnvelopes, this.#batch)])
-    this.#batch = []
-    await this.#tables.settle()
-  }
+  return Number(headers['tree-size'])
 }
 
 /** Splits a stream into its length-prefixed frames. */

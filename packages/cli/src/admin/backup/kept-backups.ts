@@ -8,14 +8,12 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
-import type { GroupStart } from '@cipherlog/format'
+import { errorCode } from '@cipherlog/core'
+import { asidePattern, isBackup, readManifest, rootTrailName, type Manifest } from '@cipherlog/server/backup-folder'
 import { UsageError } from '../../exit-codes.ts'
-import { requireAbsent, syncDirectory } from '../../files.ts'
-import { manifestName, readManifest } from './backup-folder.ts'
+import { renameDurably, requireAbsent, syncDirectory } from '../../files.ts'
 
 const namePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
-/** What a followed folder held before a restore. */
-export const asidePattern = /^before-restore-(\d{1,15})$/
 const unfinished = '.unfinished-'
 const removed = '.removed-'
 
@@ -33,17 +31,30 @@ export async function backupAt(path: string): Promise<string> {
   return (await backupsIn(path))[0] ?? path
 }
 
-const isBackup = (folder: string): boolean =>
-  existsSync(join(folder, 'genesis.cbor')) || existsSync(join(folder, manifestName))
-
-/** Resolves a folder of backups to the one from which a generation began. Any other path stays as it is. */
-export async function restoredAmong(path: string, { generation, end }: GroupStart): Promise<string> {
-  if (!existsSync(path) || isBackup(path)) return path
-  for (const backup of await backupsIn(path)) {
-    const root = (await readManifest(backup))?.logs.find(({ folder }) => folder === 'trail')
-    if (root?.size === end.treeSize && Number(root.origin.split('/').at(-1)) < generation) return backup
+/** For a backup that is only consulted, and whose damage must not stop the work on another. */
+export async function readableManifest(backup: string): Promise<Manifest | undefined> {
+  try {
+    return await readManifest(backup)
+  } catch (error) {
+    if (errorCode(error) === 'ERR_BACKUP_FOLDER') return undefined
+    throw error
   }
-  return path
+}
+
+/**
+ * Resolves a path to the backups that a restore to a time needs. Later ones may lack what retention or a rewrap has removed since.
+ * @returns the first one that was begun after that time, and then the one before it.
+ */
+export async function backupsAround(path: string, time: number): Promise<string[]> {
+  const all = existsSync(path) && !isBackup(path) ? await backupsIn(path) : []
+  if (all.length === 0) return [await backupAt(path)]
+  const manifests = await Promise.all(all.map(readableManifest))
+  const after = Math.max(
+    0,
+    manifests.findLastIndex((manifest) => (manifest?.time ?? 0) >= time),
+  )
+  const rootOf = (at: number) => manifests[at]?.logs.find(({ folder }) => folder === rootTrailName)?.origin
+  return all.slice(after, rootOf(after + 1) === rootOf(after) ? after + 2 : after + 1)
 }
 
 /** The newer backups beside this one, the newest first. */
@@ -57,7 +68,7 @@ export async function newerThan(backup: string): Promise<string[]> {
         .sort()
         .reverse()
         .map((other) => join(parent, other)),
-    ].filter((each) => existsSync(join(each, 'trail')))
+    ].filter((each) => existsSync(join(each, rootTrailName)))
   }
   const beside = namePattern.test(basename(backup)) ? await backupsIn(dirname(backup)) : []
   return beside.filter((other) => other > backup)
@@ -74,8 +85,7 @@ export async function makeBackup<T>(
     await rm(attempt, { recursive: true, force: true })
     const made = await make(attempt, [])
     requireHeld()
-    await rename(attempt, folder)
-    await syncDirectory(dirname(folder))
+    await renameDurably(attempt, folder)
     return made
   })
 }
@@ -83,13 +93,13 @@ export async function makeBackup<T>(
 /**
  * Adds a backup, and then removes the oldest ones. Nothing is removed unless the new one is complete. One command at a time does this.
  * @param keep - number of backups that stay.
- * @param make - writes a backup into a new folder. It gets earlier ones, and what is left of attempts that have failed.
+ * @param make - writes a backup into a new folder. It gets earlier ones with what is left of failed attempts, and the complete ones.
  * @returns the path of the new one, those that were removed, and those that stay beyond `keep`.
  */
 export async function addBackupTo<T>(
   folder: string,
   keep: number,
-  make: (to: string, earlier: readonly string[]) => Promise<T>,
+  make: (to: string, earlier: readonly string[], complete: readonly string[]) => Promise<T>,
 ): Promise<{
   readonly made: T
   readonly path: string
@@ -99,6 +109,7 @@ export async function addBackupTo<T>(
   if (isBackup(folder))
     throw new UsageError(`${folder} holds a single backup, and --keep needs a folder for several; name another folder.`)
   await mkdir(folder, { recursive: true, mode: 0o700 })
+  await syncDirectory(dirname(folder))
   return withLock(join(folder, '.lock'), async (requireHeld) => {
     const leftovers = (await readdir(folder)).filter((name) => name.startsWith(unfinished))
     const complete = await backupsIn(folder)
@@ -106,7 +117,7 @@ export async function addBackupTo<T>(
     // The last name counts as the newest backup, also after a clock that was ahead was set right.
     const path = join(folder, nameOf(Math.max(Date.now(), ...complete.slice(0, 1).map((each) => timeOf(each) + 1000))))
     const attempt = await mkdtemp(join(folder, unfinished))
-    const made = await make(attempt, earlier).catch(async (error: unknown) => {
+    const made = await make(attempt, earlier, complete).catch(async (error: unknown) => {
       // An attempt can be a whole copy, so runs that keep failing would fill the disk. The newest one is kept for the next run.
       for (const name of leftovers) await rm(join(folder, name), { recursive: true })
       throw error
@@ -132,36 +143,24 @@ export async function addBackupTo<T>(
  * with data that has been erased since.
  */
 export async function isFullCheckDue(folder: string, keep: number): Promise<boolean> {
-  const staying = await Promise.all((await backupsIn(folder)).slice(0, keep - 1).map(readManifest))
+  const staying = await Promise.all((await backupsIn(folder)).slice(0, keep - 1).map(readableManifest))
   return !staying.some((manifest) => manifest?.checked === 'restore')
 }
 
-/** A backup that is never removed. `checked`: no newer one was fully checked. `restored`: new replicas begin with it. */
+/** A backup that is not removed, because no newer one was fully checked. */
 export interface Spared {
   readonly path: string
-  readonly reason: 'checked' | 'restored'
+  readonly reason: 'checked'
 }
 
 /** @param backups - the newest first. */
 async function stillNeeded(backups: readonly string[]): Promise<Spared[]> {
-  const all = await Promise.all(backups.map(async (path) => ({ path, manifest: await readManifest(path) })))
+  const all = await Promise.all(backups.map(async (path) => ({ path, manifest: await readableManifest(path) })))
   const newest = all[0]!.manifest
   const checked = all.find(({ manifest }) => manifest?.checked === 'restore')
   // Any backup of an earlier version may be the last good one.
   const unknown = newest?.checked === undefined ? [] : all.filter(({ manifest }) => manifest?.checked === undefined)
-  // The generation before the present one ends where the restored backup does.
-  const generationOf = ({ folder }: { readonly folder: string }): number => Number(folder.slice('trail-'.length))
-  const older = newest?.logs.filter(({ folder }) => folder.startsWith('trail-')) ?? []
-  const [ended] = older.toSorted((a, b) => generationOf(b) - generationOf(a))
-  const restored = all.find(({ manifest }) =>
-    manifest?.logs.some(
-      ({ folder, origin, size }) => folder === 'trail' && origin === ended?.origin && size === ended.size,
-    ),
-  )
-  return [
-    ...(checked === undefined ? unknown : [checked]).map(({ path }) => ({ path, reason: 'checked' as const })),
-    ...(restored === undefined ? [] : [{ path: restored.path, reason: 'restored' as const }]),
-  ]
+  return (checked === undefined ? unknown : [checked]).map(({ path }) => ({ path, reason: 'checked' }))
 }
 
 const nameOf = (time: number): string => new Date(time).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')

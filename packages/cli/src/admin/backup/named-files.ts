@@ -6,17 +6,17 @@
  * hash. That is decided from the key events alone, because the audit already needs the module.
  */
 import { hash as digestOf } from 'node:crypto'
-import { mkdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { equalBytes, errorCode, fromHex, toHex } from '@cipherlog/core'
-import type { Circuit, KeyOperation } from '@cipherlog/format'
+import type { Circuit, KeyOperation, NamespaceDefinition } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { checkEventSignatures, decodeKeyEvent, openGenesis, type OperatorSet } from '@cipherlog/registry'
 import { loadMachine, namedFileBytesMax, type Backup } from '@cipherlog/server'
+import { BackupFolder } from '@cipherlog/server/backup-folder'
 import { loggedChanges } from '@cipherlog/storage'
 import { setUnlessSet } from '../cluster/node-files.ts'
 import { unlessMissing } from '../../files.ts'
-import { BackupFolder } from './backup-folder.ts'
 import { ownMachines } from './own-machines.ts'
 
 export interface NamedFile {
@@ -36,7 +36,16 @@ export interface FoundFile {
 /** Returns what it has under a path of a backup. The content is not trusted. */
 export type FileSource = (path: string) => Promise<Uint8Array | undefined>
 
-type Trails = Pick<Backup, 'signedGenesis' | 'trail' | 'olderTrails'>
+type Trails = Pick<Backup, 'signedGenesis' | 'trail' | 'olderTrails'> & {
+  /** The signed key events in order. They spare the search of the trails. */
+  readonly events?: readonly Uint8Array[]
+}
+
+async function* eventsOf({ events, olderTrails, trail }: Trails): AsyncGenerator<Uint8Array> {
+  if (events !== undefined) return yield* events
+  for (const each of [...olderTrails.map(({ path }) => path), trail])
+    for (const { signed } of (await loggedChanges(each, 0, { erasures: false }))?.keyEvents ?? []) yield signed
+}
 
 /** @param cluster - the id that the caller trusts. @returns nothing for a backup of another cluster. */
 async function namedFiles(backup: Trails, cluster: Uint8Array): Promise<NamedFile[]> {
@@ -46,18 +55,16 @@ async function namedFiles(backup: Trails, cluster: Uint8Array): Promise<NamedFil
   let operators: Pick<OperatorSet, 'quorum' | 'recovery'> = { quorum: genesis.operators, recovery: genesis.recovery }
   let previous = cluster
   try {
-    for (const trail of [...backup.olderTrails.map(({ path }) => path), backup.trail]) {
-      for (const { signed } of (await loggedChanges(trail, 0, { erasures: false }))?.keyEvents ?? []) {
-        const opened = decodeKeyEvent(signed)
-        const { operation } = opened.event
-        if (!equalBytes(opened.event.previous, previous)) continue
-        previous = opened.digest
-        const named = filesOf(operation)
-        if (named.length > 0 || operation.type === 'setOperators') checkEventSignatures(opened, operators)
-        files.push(...named)
-        if (operation.type !== 'setOperators') continue
-        operators = { quorum: operation.operators, recovery: operation.recovery ?? operators.recovery }
-      }
+    for await (const signed of eventsOf(backup)) {
+      const opened = decodeKeyEvent(signed)
+      const { operation } = opened.event
+      if (!equalBytes(opened.event.previous, previous)) continue
+      previous = opened.digest
+      const named = filesOf(operation)
+      if (named.length > 0 || operation.type === 'setOperators') checkEventSignatures(opened, operators)
+      files.push(...named)
+      if (operation.type !== 'setOperators') continue
+      operators = { quorum: operation.operators, recovery: operation.recovery ?? operators.recovery }
     }
   } catch (error) {
     // Nothing after a damaged or forged event counts. The audit reports the fault, with its position.
@@ -68,8 +75,14 @@ async function namedFiles(backup: Trails, cluster: Uint8Array): Promise<NamedFil
 
 export function filesOf(operation: KeyOperation): NamedFile[] {
   if (operation.type === 'setRules') return (operation.circuits ?? []).flatMap(filesOfCircuit)
-  if (operation.type !== 'createNamespace' || operation.application === undefined) return []
-  return [{ kind: 'machines', hash: toHex(operation.application.code), user: `the state machine ${operation.machine}` }]
+  return operation.type === 'createNamespace' ? filesOfNamespace(operation) : []
+}
+
+export function filesOfNamespace({
+  machine,
+  application,
+}: Pick<NamespaceDefinition, 'machine' | 'application'>): NamedFile[] {
+  return application ? [{ kind: 'machines', hash: toHex(application.code), user: `the state machine ${machine}` }] : []
 }
 
 export function filesOfCircuit({ id, ceremony, rule }: Circuit): NamedFile[] {
@@ -129,14 +142,12 @@ export async function addNamedFiles(
   sources: readonly FileSource[],
 ): Promise<string[]> {
   const { found, lacking } = await findFiles(await namedFiles(backup, cluster), sources)
-  const folder = new BackupFolder(dirname(backup.trail), [])
-  for (const { path, bytes } of found) await folder.write(path, [bytes])
-  await folder.end()
+  await writeFiles(dirname(backup.trail), found)
   return lacking
 }
 
 /** The modules of a backup that its log names. */
-export async function modulesOf(backup: Trails, cluster: Uint8Array): Promise<FoundFile[]> {
+async function modulesOf(backup: Trails, cluster: Uint8Array): Promise<FoundFile[]> {
   const folder = dirname(backup.trail)
   if ((await unlessMissing(stat(join(folder, 'machines')))) === undefined) return []
   const modules = (await namedFiles(backup, cluster)).filter(({ kind }) => kind === 'machines')
@@ -151,23 +162,19 @@ export async function machinesOf(backup: Trails, cluster: Uint8Array): Promise<S
   return withModules(await modulesOf(backup, cluster), dirname(backup.trail))
 }
 
-/** As {@link machinesOf}, for trails whose modules lie elsewhere. They are copied to `scratch`. */
-export async function machinesFrom(
+/** The modules that any of these trails name. */
+export async function modulesNamedBy(
   trails: readonly Trails[],
   cluster: Uint8Array,
   sources: readonly FileSource[],
-  scratch: string,
-): Promise<StateMachine[]> {
+): Promise<FoundFile[]> {
   const named = (await Promise.all(trails.map((each) => namedFiles(each, cluster)))).flat()
-  const { found } = await findFiles(
-    named.filter(({ kind }) => kind === 'machines'),
-    sources,
-  )
-  await writeFiles(scratch, found)
-  return withModules(found, scratch)
+  const modules = new Map(named.flatMap((file) => (file.kind === 'machines' ? [[file.hash, file]] : [])))
+  return (await findFiles([...modules.values()], sources)).found
 }
 
-async function withModules(modules: readonly FoundFile[], folder: string): Promise<StateMachine[]> {
+/** The machines of this host, and modules whose files are in a folder. */
+export async function withModules(modules: readonly FoundFile[], folder: string): Promise<StateMachine[]> {
   const machines = await ownMachines()
   for (const { path, bytes } of modules) {
     const code = fromHex(digestOf('sha256', bytes))
@@ -177,12 +184,11 @@ async function withModules(modules: readonly FoundFile[], folder: string): Promi
   return machines
 }
 
-/** Writes files below a folder of a node. */
+/** Writes files below the folder of a backup or a node. */
 export async function writeFiles(folder: string, files: readonly FoundFile[]): Promise<void> {
-  for (const { path, bytes } of files) {
-    await mkdir(dirname(join(folder, path)), { recursive: true })
-    await writeFile(join(folder, path), bytes, { flush: true })
-  }
+  const writer = new BackupFolder(folder)
+  for (const { path, bytes } of files) await writer.write(path, [bytes])
+  await writer.end()
 }
 
 /** Puts modules beside the settings of a new node, which then starts without `CIPHERLOG_MACHINES_DIR`. */

@@ -31,6 +31,7 @@ export interface RebuildOptions {
   /** The ends of a rescue that this command has just made. */
   readonly rescue?: Rescue | undefined
   readonly onProgress?: ((progress: AuditProgress) => void) | undefined
+  readonly onBatch?: Parameters<typeof rebuildInto>[2]['onBatch']
 }
 
 /** `ERR_AUDIT_INVALID`: a restore cannot use the backup. */
@@ -39,6 +40,8 @@ export class UnusableBackupError extends CipherlogError {
   readonly missingGroups: readonly string[]
   /** The files are intact, but the verdicts need a state machine of an application. */
   readonly needsMachine: boolean
+  /** Some of its files are not those that were signed. */
+  readonly isDamaged: boolean
 
   constructor(name: string, { problems, findings }: AuditReport) {
     const missingGroups = findings.flatMap(({ code, where }) =>
@@ -54,6 +57,12 @@ export class UnusableBackupError extends CipherlogError {
     super('ERR_AUDIT_INVALID', `The backup in ${name} cannot be restored: ${why}`)
     this.missingGroups = missingGroups
     this.needsMachine = problems.length > 0 && problems.every(({ code }) => code === 'ERR_MACHINE_UNKNOWN')
+    this.isDamaged = problems.length > 0 && !this.needsMachine && missingGroups.length === 0
+  }
+
+  withAdvice(sentence: string): this {
+    this.message += ` ${sentence}`
+    return this
   }
 }
 
@@ -71,6 +80,7 @@ export async function rebuildBackup(
     onProgress,
     machines,
     rescue: options.rescue,
+    onBatch: options.onBatch,
   })
   if (state === undefined || policyChain === undefined) throw new UnusableBackupError(name, report)
   if (report.cluster !== undefined && !equalBytes(fromHex(report.cluster), trustPolicy.cluster)) {
@@ -90,9 +100,10 @@ export async function replayBackup(
     machines,
     checksOnly,
     rescue,
+    onBatch,
   }: Pick<
     Parameters<typeof rebuildInto>[2],
-    'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines' | 'rescue'
+    'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines' | 'rescue' | 'onBatch'
   >,
 ): ReturnType<typeof rebuildInto> {
   const verifier = await createWorkerVerifier({ threads: 2 })
@@ -109,6 +120,7 @@ export async function replayBackup(
       onProgress,
       only,
       rescue,
+      onBatch,
     })
   } finally {
     await verifier.close()

@@ -84,6 +84,3 @@ export async function nodeNumbered(clusterDirectory: string, number: number): Pr
     `There is no node ${number} in ${clusterDirectory}/nodes. Its subfolders are the node numbers.`,
   )
 }
-
-/** The backup from which a generation began, if the restore had to finish or cut its logs. */
-export const finishedBackup = (directory: string, generation: number): string => join(directory, `backup.${generation}`)

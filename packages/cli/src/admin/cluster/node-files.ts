@@ -1,16 +1,17 @@
 /** Creates the files of one node: for a new cluster, for a node that joins one, and for one that lost its disk. */
-import { copyFile, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { formatProfile, type Profile } from '@cipherlog/client/profile'
 import { CipherlogError, decodeFileText, readU32, toHex } from '@cipherlog/core'
 import type { NodeKeys } from '@cipherlog/format'
 import { readNodeKeys, writeNodeKeys } from '@cipherlog/server'
+import { syncFolder } from '@cipherlog/storage'
 import { parse, stringify, type TomlTable } from 'smol-toml'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { clusterFiles, nodeFiles, type NodeFiles } from './layout.ts'
 import { witnessesIn, type WitnessSettings } from './witnesses.ts'
-import { exists } from '../../files.ts'
+import { exists, renameDurably, replaceContent, syncDirectory } from '../../files.ts'
 
 /** Addresses of a replica: `host:port` for the others, and the base URL of its API. */
 export interface NodeAddress {
@@ -48,6 +49,7 @@ export async function writeNodeFiles(directory: string, number: number, plan: No
   await mkdir(files.directory, { recursive: true })
   await writeNodeKeys(files.keysFile, plan.keys)
   await writeFile(files.configFile, formatConfig(plan, await witnessesIn(directory)))
+  await syncNodeFolder(files.directory)
   return files
 }
 
@@ -65,7 +67,14 @@ export async function writeHostFolder(directory: string, plan: HostPlan, genesis
   await writeFile(join(directory, clusterFiles.genesis), genesis)
   const witnesses = await witnessesIn(join(directory, '../..'))
   await writeFile(join(directory, 'node.toml'), formatConfig(plan, witnesses, clusterFiles.genesis))
+  await syncNodeFolder(directory)
   return directory
+}
+
+/** The folder above it may be new too. */
+async function syncNodeFolder(folder: string): Promise<void> {
+  await syncFolder(folder)
+  await syncDirectory(dirname(dirname(folder)))
 }
 
 function formatConfig(
@@ -112,7 +121,7 @@ export async function writeNextFiles(
   await rm(nextOf(keysFile), { force: true })
   await writeNodeKeys(nextOf(keysFile), plan.keys)
   const settings = parse(decodeFileText(await readFile(configFile)).text)
-  await writeFile(nextOf(configFile), stringify({ ...settings, join: true, peers: peersOf(plan) }))
+  await replaceContent(nextOf(configFile), stringify({ ...settings, join: true, peers: peersOf(plan) }))
 }
 
 /**
@@ -126,25 +135,27 @@ export async function takeNextFiles({ keysFile, configFile, dataDirectory, logFi
     const aside = `${path}.${incarnation}`
     if (!(await exists(path))) continue
     if (await exists(aside)) throw new CipherlogError('ERR_DIRECTORY', `${aside} exists; move it away first.`)
-    await rename(path, aside)
+    await renameDurably(path, aside)
   }
-  await copyFile(keysFile, `${keysFile}.${incarnation}`)
-  await rename(nextOf(configFile), configFile)
-  await rename(nextOf(keysFile), keysFile)
+  await replaceContent(`${keysFile}.${incarnation}`, await readFile(keysFile), 0o600)
+  await renameDurably(nextOf(configFile), configFile)
+  await renameDurably(nextOf(keysFile), keysFile)
 }
 
 /** Adds the settings that a node's configuration lacks. */
 export async function setUnlessSet(configFile: string, added: TomlTable): Promise<void> {
   const settings = parse(decodeFileText(await readFile(configFile)).text)
-  await writeFile(nextOf(configFile), stringify({ ...added, ...settings }))
-  await rename(nextOf(configFile), configFile)
+  const isTable = (value: unknown): value is TomlTable => typeof value === 'object'
+  for (const [key, value] of Object.entries(added)) {
+    const own = settings[key]
+    settings[key] = isTable(value) && isTable(own) ? { ...value, ...own } : (own ?? value)
+  }
+  await replaceContent(configFile, stringify(settings))
 }
 
 /** Replaces the endpoints in a profile. An interruption leaves the old profile or the new one. */
 export async function writeEndpoints(profile: Profile, endpoints: readonly string[]): Promise<void> {
-  const file = join(profile.directory, clusterFiles.profile)
-  await writeFile(nextOf(file), formatProfile({ ...profile, endpoints }))
-  await rename(nextOf(file), file)
+  await replaceContent(join(profile.directory, clusterFiles.profile), formatProfile({ ...profile, endpoints }))
 }
 
 /** Peer id of the node, in hex. */

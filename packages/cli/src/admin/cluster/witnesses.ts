@@ -2,7 +2,7 @@
  * The outside witnesses of a cluster: a tlog-policy file in its folder (https://c2sp.org/tlog-policy), from which every
  * `node.toml` and the trust policy are made.
  */
-import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
@@ -78,7 +78,7 @@ export async function useWitnesses(
     witnesses: settings.witnesses.map(({ vkey }) => vkey),
     witnessesRequired: settings.witnesses_required,
   })
-  await writeFile(join(directory, fileName), text)
+  await replaceContent(join(directory, fileName), text)
   const changed = await configsIn(directory)
   for (const path of changed) await replaceContent(path, withWitnesses(await readText(path), settings))
   await replaceContent(policyFile, policy)

@@ -18,6 +18,7 @@ import {
   type PolicyView,
   type VerifiedCheckpoint,
 } from '@cipherlog/registry'
+import { groupTrailName, olderTrailName, rootTrailName } from '@cipherlog/server/backup-folder'
 import { policyOf } from '../backup/rebuild-backup.ts'
 import { faulty, unlessRejected, type Claim, type Nodes } from './nodes.ts'
 
@@ -59,6 +60,7 @@ export class ClusterViewer {
   readonly #cluster: Uint8Array
   readonly #nodes: Nodes
   readonly #policies = new BoundedCache<string, PolicyView>(16)
+  readonly #refused = new BoundedCache<string, true>(16)
   readonly #notes = new BoundedCache<string, Note>(4096)
   /** By root hash. A node's directory can be ahead of its checkpoint, so an earlier round may have brought the right one. */
   readonly #directories = new BoundedCache<string, readonly GroupEntry[]>(16)
@@ -96,11 +98,17 @@ export class ClusterViewer {
     return undefined
   }
 
+  /** Ignores the nodes that send this chain from now on. */
+  refuse(policyChain: Uint8Array): void {
+    this.#refused.set(toBase64(policyChain), true)
+  }
+
   #open(claim: Claim) {
     const name = toBase64(claim.policyChain)
+    if (this.#refused.get(name)) throw faulty('Its policy chain names other leaves than the log has')
     const policy = this.#policies.get(name) ?? openPolicyChain(claim.policyChain, policyOf(this.#cluster))
     this.#policies.set(name, policy)
-    const text = claim.trails.find(({ folder }) => folder === 'trail')?.checkpoint ?? ''
+    const text = claim.trails.find(({ folder }) => folder === rootTrailName)?.checkpoint ?? ''
     const rootNote = { ...policy.verifyCheckpoint(text), text }
     const { origin, size: treeSize, rootHash } = rootNote
     if (origin !== policy.origin || treeSize < (policy.cosignerSets.at(-1)!.transitionSize ?? 0))
@@ -148,7 +156,7 @@ function logsOf(policy: PolicyView, entries: readonly GroupEntry[]): KnownLog[] 
   const generations = [0, ...policy.groupStarts.map(({ start }) => start.generation)]
   const roots = generations.map((generation, number): KnownLog => ({
     number,
-    folder: generation === policy.generation ? 'trail' : `trail-${generation}`,
+    folder: generation === policy.generation ? rootTrailName : olderTrailName(generation),
     origin: policy.originOf(generation),
     group: toHex(group0),
     members: policy.cosignerSets.at(-1)!.set,
@@ -158,7 +166,7 @@ function logsOf(policy: PolicyView, entries: readonly GroupEntry[]): KnownLog[] 
   }))
   const groups = entries.slice(1).map((entry, i): KnownLog => ({
     number: roots.length + i,
-    folder: `groups/${toHex(entry.group)}/trail`,
+    folder: groupTrailName(toHex(entry.group)),
     origin: originOfGroup(policy, entry),
     group: toHex(entry.group),
     members: entry.members,

@@ -1,5 +1,5 @@
 /** The trail of one log in a followed folder. It gets only verified leaves, and notes what their checkpoint must fulfil. */
-import { decode, encode, equalBytes, fromBase64, toBase64, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, encode, equalBytes, fromBase64, toBase64, toHex } from '@cipherlog/core'
 import {
   cosignerSet,
   groupEntry,
@@ -14,7 +14,8 @@ import {
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
 import { changesPolicy, decodeKeyEvent, membersAfter, verifyGroupCheckpoint } from '@cipherlog/registry'
-import { openFileTrail, type TileHash, type TrailStore } from '@cipherlog/storage'
+import { openFileTrail, openMendedTrail, type TileHash, type TrailSource, type TrailStore } from '@cipherlog/storage'
+import { z } from 'zod'
 import { filesOf, type NamedFile } from '../backup/named-files.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
 import { unlessRejected } from './nodes.ts'
@@ -38,6 +39,14 @@ export interface CopyProgress {
   readonly facts: Facts
 }
 
+/** Enough to open the trail. The root that the peaks give is then compared with its files. */
+export function isCopyProgress(value: unknown): boolean {
+  const { size, peaks } =
+    z.object({ size: z.number().int().nonnegative(), peaks: z.array(z.base64().length(44)) }).safeParse(value).data ??
+    {}
+  return peaks?.length === (size?.toString(2).replaceAll('0', '').length ?? -1)
+}
+
 /** Both formats of records begin with a small map whose first value is the kind. */
 export const kindOf = (entry: Uint8Array): number => entry[2]!
 
@@ -54,9 +63,24 @@ export class CopiedLog {
     this.#syncedSize = trail.size
   }
 
-  /** Leaves beyond the saved progress are cut off. */
-  static async open(path: string, progress: CopyProgress | undefined): Promise<CopiedLog> {
-    return new CopiedLog(await openFileTrail(path, progress?.size ?? 0), progress)
+  /**
+   * Leaves beyond the saved progress are cut off.
+   * @param sources - supply the last files if those are damaged.
+   * @throws CipherlogError `ERR_UNAVAILABLE` if none does.
+   */
+  static async open(
+    path: string,
+    progress: CopyProgress | undefined,
+    sources: () => readonly TrailSource[],
+  ): Promise<CopiedLog> {
+    if (progress === undefined || progress.size === 0) return new CopiedLog(await openFileTrail(path, 0), progress)
+    const rootHash = CompactRange.fromPeaks(
+      progress.size,
+      progress.peaks.map((peak) => fromBase64(peak)),
+    ).root()
+    const trail = await openMendedTrail(path, { treeSize: progress.size, rootHash }, sources)
+    if (trail !== undefined) return new CopiedLog(trail, progress)
+    throw new CipherlogError('ERR_UNAVAILABLE', `The last files of ${path} are damaged, and no node has supplied them.`)
   }
 
   endsAt({ treeSize, rootHash }: Seen): boolean {

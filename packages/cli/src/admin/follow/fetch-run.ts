@@ -15,7 +15,7 @@ import { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, withoutBodies, zeroedInLeaf
 import { headOf, isMember, ownersOf, type KnownLog } from './cluster-view.ts'
 import { faulty, type Claim, type FollowedNode, type Nodes } from './nodes.ts'
 
-interface FetchedLeaf extends SnapshotLeaf {
+export interface FetchedLeaf extends SnapshotLeaf {
   readonly bundle: CommandBundle | undefined
   /** The commands whose bodies are zeros. */
   readonly zeroed: readonly number[]
@@ -39,6 +39,13 @@ export interface RunRequest {
 export async function fetchRun(request: RunRequest): Promise<Run | undefined> {
   const leaves = await fetchLeaves(request)
   if (leaves === undefined) return undefined
+  const wanted = wrapsWantedBy(leaves)
+  if (!(await fetchWraps(request, wanted))) return undefined
+  return { leaves, envelopes: wanted.flatMap(({ id, wraps }) => (wraps === undefined ? [] : [{ id, wraps }])) }
+}
+
+/** The wraps of the envelopes that these leaves have added. */
+export function wrapsWantedBy(leaves: readonly Pick<FetchedLeaf, 'entry' | 'bundle'>[]): Wanted[] {
   const wanted = new Map<string, Wanted>()
   for (const { entry, bundle } of leaves) {
     const decided = bundle?.heads.some(({ wraps }) => wraps) ? verdictsOfLeaf(entry) : []
@@ -49,16 +56,18 @@ export async function fetchRun(request: RunRequest): Promise<Run | undefined> {
       wanted.set(toHex(id), { id, digest: toHex(wraps.sha256) })
     }
   }
-  const all = [...wanted.values()]
-  for (let at = 0; at < all.length; at += wrapsAskedMax)
-    if (!(await fetchWraps(request, all.slice(at, at + wrapsAskedMax)))) return undefined
-  const envelopes = all.flatMap(({ id, wraps }) => (wraps === undefined ? [] : [{ id, wraps }]))
-  return { leaves, envelopes }
+  return [...wanted.values()]
 }
 
 const lacksBody = ({ zeroed }: FetchedLeaf): boolean => zeroed.length > 0
 
-async function fetchLeaves({ nodes, claims, log, tree, target }: RunRequest): Promise<FetchedLeaf[] | undefined> {
+export async function fetchLeaves({
+  nodes,
+  claims,
+  log,
+  tree,
+  target,
+}: RunRequest): Promise<FetchedLeaf[] | undefined> {
   const answered = new Set<FollowedNode>()
   let best: FetchedLeaf[] | undefined
   for (const node of nodes.inTurn(claims.filter((claim) => headOf(claim, log)).map((claim) => claim.node))) {
@@ -115,7 +124,16 @@ interface Wanted {
 }
 
 /** Fills in the wraps. @returns false if some are missing, and no quorum confirms that they are gone. */
-async function fetchWraps({ nodes, claims, log, target }: RunRequest, wanted: readonly Wanted[]): Promise<boolean> {
+export async function fetchWraps(request: Omit<RunRequest, 'tree'>, wanted: readonly Wanted[]): Promise<boolean> {
+  for (let at = 0; at < wanted.length; at += wrapsAskedMax)
+    if (!(await fetchSomeWraps(request, wanted.slice(at, at + wrapsAskedMax)))) return false
+  return true
+}
+
+async function fetchSomeWraps(
+  { nodes, claims, log, target }: Omit<RunRequest, 'tree'>,
+  wanted: readonly Wanted[],
+): Promise<boolean> {
   let isConfirmed = true
   for (const owner of ownersOf(log)) {
     const members = claims.filter((claim) => isMember(claim, owner))

@@ -3,18 +3,17 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { BoundedCache, CipherlogError, equalBytes, errorCode, sleep, systemClock } from '@cipherlog/core'
+import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { ClusterViewer, titleOf, type ClusterView } from './cluster-view.ts'
 import { FollowedFolder, lockName } from './followed-folder.ts'
 import { Nodes, type FollowedNode } from './nodes.ts'
-import { Pruner } from './pruner.ts'
 import { Rounds } from './rounds.ts'
+import { Upkeep } from './upkeep/upkeep.ts'
 
 const roundMs = 1_000
 /** Busy groups take turns to publish, up to ten seconds apart. The follower asks all of them in every second round. */
 const publishEveryMs = 1_500
 const retryMs = 100
-/** Pruning continues in the next round after this time, so that it does not hold up new writes. */
-const pruneMsMax = 2_000
 const lagMsMax = 10_000
 /** A single run gives up if it gets no further for this long. */
 const stallMsMax = 30_000
@@ -60,7 +59,7 @@ export async function followCluster(path: string, options: FollowOptions): Promi
     })
     await mkdir(path, { recursive: true, mode: 0o700 })
     await withLock(join(path, lockName), async (requireLock) => {
-      const folder = await FollowedFolder.open(path, options.cluster, options.historyMs, requireLock)
+      const folder = await FollowedFolder.open(path, options.cluster, options.historyMs, requireLock, nodes)
       try {
         for (;;) {
           const end = await followUntilRestore(folder, nodes, options, warn)
@@ -96,7 +95,7 @@ async function followUntilRestore(
   const { cluster, once, signal, onCurrent } = options
   const viewer = new ClusterViewer(cluster, nodes)
   const rounds = new Rounds({ folder, nodes, viewer, warn })
-  const pruner = await Pruner.open(folder, warn)
+  const upkeep = await Upkeep.open({ folder, nodes, once, signal, warn })
   const startedAt = Date.now()
   let state: 'starting' | 'current' | 'behind' = 'starting'
   let waitedMs = 0
@@ -119,18 +118,17 @@ async function followUntilRestore(
         publishAt = start + publishEveryMs
         for (const node of nodes.all) void nodes.request(node, '/follow/publish', { method: 'POST' })
       }
-      const isSettled = view === undefined || (await rounds.run(view, { round, time }))
+      const isSettled = view === undefined || ((await upkeep.unlessDamaged(rounds.run(view, { round, time }))) ?? true)
       const lagMs = Math.max(0, Date.now() - (folder.manifest.time || startedAt))
-      // A first copy that is restarted again and again must not look like a backup.
+      // Neither a first copy that is restarted again and again, nor a damaged folder, may look like a backup.
       const told =
-        folder.manifest.time === 0
+        folder.manifest.time === 0 || upkeep.damage !== undefined
           ? []
           : nodes.all.map((node) => nodes.request(node, `/follow/lag/${lagMs}`, { method: 'POST' }))
       const isComplete = rounds.complete !== undefined
-      const mustStop = (since: number): boolean =>
-        signal.aborted || (!(once && isComplete) && performance.now() - since > pruneMsMax)
-      const isPruned = view !== undefined && isSettled && (await pruner.run(view, mustStop))
-      if (isComplete && (once ? isPruned : lagMs <= lagMsMax && state !== 'current')) {
+      const isTidy = view !== undefined && isSettled && (await upkeep.run(view, isComplete))
+      if (once && isTidy && upkeep.damage !== undefined) throw new CipherlogError('ERR_BACKUP_TRAIL', upkeep.damage)
+      if (isComplete && upkeep.damage === undefined && (once ? isTidy : lagMs <= lagMsMax && state !== 'current')) {
         if (once) await Promise.all(told)
         state = 'current'
         const { time: completeUntil, followed, logs } = folder.manifest
@@ -145,7 +143,9 @@ async function followUntilRestore(
         view === undefined || rounds.slowest === undefined
           ? 'no node gives a valid answer'
           : `it waits for ${titleOf(rounds.slowest)}`
-      const advice = `${cause}. Check \`cipherlog status\`.`
+      const advice =
+        upkeep.damage ??
+        (found && !isOlder && !view ? await whyShorter(folder, found) : `${cause}. Check \`cipherlog status\`.`)
       if (once && waitedMs > stallMsMax)
         throw new CipherlogError('ERR_UNAVAILABLE', `The backup is not complete: ${advice}`)
       if (state !== 'behind' && Math.min(lagMs, Date.now() - startedAt) > lagMsMax && !once && !signal.aborted) {
@@ -159,7 +159,7 @@ async function followUntilRestore(
       throw new CipherlogError('ERR_UNAVAILABLE', 'The backup was interrupted; run the command again to continue it.')
     return 'ended'
   } finally {
-    await pruner.close()
+    await upkeep.close()
   }
 }
 
@@ -172,6 +172,18 @@ const lacksNode = ({ logs }: ClusterView, { all }: Nodes): boolean =>
 /** The view of a node that lags may lack logs that the folder has. */
 const isStale = ({ manifest: { followed } }: FollowedFolder, { policy, root, rootNote }: ClusterView): boolean =>
   policy.generation === followed.generation && rootNote.size < (followed.copied[root.folder]?.size ?? 0)
+
+async function whyShorter(
+  folder: FollowedFolder,
+  { root, rootNote: { size, rootHash } }: ClusterView,
+): Promise<string> {
+  const { trail } = await folder.copyOf(root)
+  const own = await rootFromTiles(size, (level, index, width) => trail.readTile(level, index, width))
+  const cause = equalBytes(own, rootHash)
+    ? `the nodes that answer have only ${size} of its ${trail.size} leaves, so they lag, or the log was set back`
+    : 'the nodes have signed other leaves than it has, so the log has forked'
+  return `${cause}. Keep the folder. If the loss is accepted, begin a new series in a new folder.`
+}
 
 /** Whether operators have restored the cluster, or have ended a group before the end of its copy. */
 function isRestored(folder: FollowedFolder, { policy, logs }: ClusterView): boolean {

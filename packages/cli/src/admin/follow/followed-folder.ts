@@ -3,34 +3,58 @@
  *
  * Invariant: everything under those checkpoints is durable before the manifest names them.
  */
-import { existsSync } from 'node:fs'
-import { mkdir, readdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
-import { decode, toBase64, toHex } from '@cipherlog/core'
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { CipherlogError, decode, equalBytes, toBase64, toHex } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
-import { filesBelow, syncDirectory } from '../../files.ts'
+import {
+  asideName,
+  asidePattern,
+  BackupFolder,
+  backupFiles,
+  dataPattern,
+  readManifest,
+  type Manifest,
+} from '@cipherlog/server/backup-folder'
+import { z } from 'zod'
+import { filesBelow, syncDirectory, unlessMissing } from '../../files.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { BackupFolder, manifestName, readManifest, type Manifest } from '../backup/backup-folder.ts'
 import { inParallel } from '../backup/fetch-backup.ts'
-import { asidePattern } from '../backup/kept-backups.ts'
 import type { ClusterView, KnownLog, Note } from './cluster-view.ts'
-import { CopiedLog, type CopyProgress } from './copied-log.ts'
+import { CopiedLog, isCopyProgress, type CopyProgress } from './copied-log.ts'
+import type { Nodes } from './nodes.ts'
+import { trailsOnNodes } from './upkeep/node-files.ts'
 import { WrapFiles } from './wrap-files.ts'
 
 export const lockName = '.lock'
 export const indexName = '.index'
-const dataPattern = /^(?:genesis\.cbor|trail(?:-\d+)?|groups|envelopes|ceremonies|machines)$/
+/** Holds the working files of a replay. */
+export const workName = '.work'
+
+const count = z.number().int().nonnegative()
+const tileOfLog = { log: count, tile: count }
+/** The next tile to read, the time up to which reading was due, and the damage that is not repaired yet. */
+const scrubProgress = z.object({
+  ...tileOfLog,
+  at: z.number(),
+  damaged: z.array(z.object({ ...tileOfLog, path: z.string() })),
+})
+export type ScrubProgress = z.infer<typeof scrubProgress>
+
+/** The follower's own fields in the manifest. */
+const progress = z.object({
+  /** In hex. */
+  cluster: z.string(),
+  /** Undefined until the first leaves are saved. */
+  generation: count.optional(),
+  historyMs: count,
+  /** By folder: the durable leaves, which can go beyond the checkpoint. */
+  copied: z.record(z.string(), z.custom<CopyProgress>(isCopyProgress)),
+  scrub: scrubProgress.optional(),
+})
 
 interface FollowedManifest extends Manifest {
-  readonly followed: NonNullable<Manifest['followed']> & {
-    /** In hex. */
-    readonly cluster: string
-    /** Undefined until the first leaves are saved. */
-    readonly generation?: number | undefined
-    readonly historyMs: number
-    /** By folder: the durable leaves, which can go beyond the checkpoint. */
-    readonly copied: Readonly<Record<string, CopyProgress>>
-  }
+  readonly followed: NonNullable<Manifest['followed']> & z.infer<typeof progress>
 }
 
 const defaultHistoryMs = 7 * 86_400_000
@@ -41,9 +65,12 @@ export class FollowedFolder {
   wraps!: WrapFiles
   readonly #logs = new Map<string, CopiedLog>()
   readonly #requireLock: () => void
+  readonly #nodes: Nodes
   #written = ''
+  #hasGenesis = false
 
-  private constructor(path: string, manifest: FollowedManifest, requireLock: () => void) {
+  private constructor(path: string, manifest: FollowedManifest, requireLock: () => void, nodes: Nodes) {
+    this.#nodes = nodes
     this.path = path
     this.manifest = manifest
     this.#requireLock = requireLock
@@ -55,12 +82,18 @@ export class FollowedFolder {
     cluster: Uint8Array,
     historyMs: number | undefined,
     requireLock: () => void,
+    nodes: Nodes,
   ): Promise<FollowedFolder> {
     const found = (await readManifest(path)) as FollowedManifest | undefined
     const isForeign = (name: string): boolean =>
-      !name.startsWith(lockName) && !['lost+found', `${manifestName}.part`].includes(name)
+      !name.startsWith(lockName) && !['lost+found', `${backupFiles.manifest}.part`].includes(name)
     if (found?.followed === undefined && (await readdir(path)).some(isForeign))
       throw new UsageError(`${path} is neither empty nor a followed backup; name a new folder.`)
+    if (found !== undefined && !progress.safeParse(found.followed).success)
+      throw new CipherlogError(
+        'ERR_BACKUP_FOLDER',
+        `${join(path, backupFiles.manifest)} is damaged. Keep the folder for a restore, and follow into a new one.`,
+      )
     if (found !== undefined && found.followed.cluster !== toHex(cluster))
       throw new UsageError(`${path} follows another cluster; name a new folder.`)
     const followed = { keptSince: 0, cluster: toHex(cluster), historyMs: defaultHistoryMs, copied: {} }
@@ -68,7 +101,10 @@ export class FollowedFolder {
       path,
       found ?? { version: 1, time: 0, encryptedTo: [], logs: [], followed },
       requireLock,
+      nodes,
     )
+    await syncDirectory(dirname(path))
+    await rm(join(path, workName), { recursive: true, force: true })
     await folder.#write({}, historyMs === undefined ? {} : { historyMs })
     await folder.#prepare()
     return folder
@@ -79,15 +115,34 @@ export class FollowedFolder {
       for (const name of await readdir(this.path))
         if (dataPattern.test(name) || name === indexName) await rm(join(this.path, name), { recursive: true })
     }
+    this.#hasGenesis = false
     this.wraps = await WrapFiles.open(this.path)
   }
 
   async copyOf({ folder }: KnownLog): Promise<CopiedLog> {
     this.#requireLock()
     const copy =
-      this.#logs.get(folder) ?? (await CopiedLog.open(join(this.path, folder), this.manifest.followed.copied[folder]))
+      this.#logs.get(folder) ??
+      (await CopiedLog.open(join(this.path, folder), this.manifest.followed.copied[folder], () =>
+        trailsOnNodes(this.#nodes, folder),
+      ))
     this.#logs.set(folder, copy)
     return copy
+  }
+
+  /** The tiles in which reads have met damage since the last call. */
+  takeDamage({ logs }: ClusterView): { readonly log: number; readonly tile: number }[] {
+    const ofTrails = logs.flatMap(({ folder, number }) =>
+      [...(this.#logs.get(folder)?.trail.takeDamage().keys() ?? [])].map((tile) => ({ log: number, tile })),
+    )
+    return [...ofTrails, ...this.wraps.damaged.splice(0)]
+  }
+
+  /** It is written with the next commit, unless the list of damage has changed or `now` is set. */
+  async saveScrub(scrub: ScrubProgress, now = false): Promise<void> {
+    const { followed } = this.manifest
+    if (now || scrub.damaged.length !== (followed.scrub?.damaged.length ?? 0)) return this.#write({}, { scrub })
+    this.manifest = { ...this.manifest, followed: { ...followed, scrub } }
   }
 
   committedOf({ folder }: KnownLog): Manifest['logs'][number] | undefined {
@@ -104,8 +159,7 @@ export class FollowedFolder {
   /** @param notes - for the logs that get a new checkpoint. @param time - the folder has every write up to then. */
   async commit(view: ClusterView, notes: ReadonlyMap<KnownLog, Note>, time: number): Promise<void> {
     await this.saveProgress(view)
-    if (!existsSync(join(this.path, 'genesis.cbor')))
-      await this.add('genesis.cbor', decode(policyChain, view.policyChain)[0])
+    if (!this.#hasGenesis && notes.has(view.root)) await this.#writeGenesis(decode(policyChain, view.policyChain)[0])
     const logs = new Map(this.manifest.logs.map((log) => [log.folder, log]))
     await inParallel([...notes], async ([log, { text: checkpoint, size }]) => {
       const { trail } = await this.copyOf(log)
@@ -118,8 +172,14 @@ export class FollowedFolder {
     await this.#write({ time, logs: [...logs.values()] }, { ...chain, keptSince, instead: undefined })
   }
 
+  async #writeGenesis(genesis: Uint8Array): Promise<void> {
+    const stored = await unlessMissing(readFile(join(this.path, backupFiles.genesis)))
+    if (stored === undefined || !equalBytes(stored, genesis)) await this.add(backupFiles.genesis, genesis)
+    this.#hasGenesis = true
+  }
+
   async add(path: string, bytes: Uint8Array): Promise<void> {
-    const files = new BackupFolder(this.path, [])
+    const files = new BackupFolder(this.path)
     await files.write(path, [bytes])
     await files.end()
   }
@@ -138,16 +198,16 @@ export class FollowedFolder {
     await this.close()
     let { instead } = this.manifest.followed
     if (this.manifest.logs.length > 0) {
-      instead = `before-restore-${now}`
+      instead = asideName(now)
       await mkdir(join(this.path, instead), { mode: 0o700 })
-      const aside = new BackupFolder(join(this.path, instead), [])
+      const aside = new BackupFolder(join(this.path, instead))
       for await (const path of filesBelow(this.path)) {
         if (dataPattern.test(path.split('/')[0]!)) await aside.reuse(this.path, path, path)
       }
-      await aside.reuse(this.path, manifestName, manifestName)
+      await aside.reuse(this.path, backupFiles.manifest, backupFiles.manifest)
       await aside.end()
     }
-    await this.#write({ logs: [] }, { instead, generation: undefined, copied: {}, keptSince: 0 })
+    await this.#write({ logs: [] }, { instead, generation: undefined, copied: {}, scrub: undefined, keptSince: 0 })
     await this.#prepare()
     return instead && join(this.path, instead)
   }
@@ -162,11 +222,10 @@ export class FollowedFolder {
 
   async #write(top: Partial<Manifest>, followed: Partial<FollowedManifest['followed']>): Promise<void> {
     const manifest = { ...this.manifest, ...top, followed: { ...this.manifest.followed, ...followed } }
-    const text = `${JSON.stringify(manifest)}\n`
+    const text = JSON.stringify(manifest)
     if (text === this.#written) return
     this.#requireLock()
-    await new BackupFolder(this.path, []).writePlain(manifestName, text)
-    await syncDirectory(this.path)
+    await new BackupFolder(this.path).writeManifest(manifest)
     this.manifest = manifest
     this.#written = text
   }

@@ -10,6 +10,8 @@ export interface Claim extends FollowHeads {
 
 /** This is also more than a run of leaves that ends with the largest leaf. */
 const answerBytesMax = namedFileBytesMax
+/** The offsets in a pack have 32 bits. */
+const fileBytesMax = 2 ** 32
 const answerMsMax = 30_000
 /** The limit for leaves and wraps that another node could send. A node that is already asked last gets the full time. */
 const firstTryMsMax = 5_000
@@ -17,6 +19,12 @@ const firstTryMsMax = 5_000
 const slowMs = 1_500
 const distrustMs = 60_000
 const reconnectMs = { min: 2_000, max: 15_000 }
+
+interface RequestOptions {
+  readonly method?: 'POST'
+  /** Keeps only this part of a long answer. */
+  readonly range?: { readonly start: number; readonly length: number }
+}
 
 export class Nodes {
   readonly #connect: () => Promise<readonly FollowedNode[]>
@@ -103,21 +111,23 @@ export class Nodes {
   }
 
   /** @returns undefined if the connection fails. It is then closed. */
-  async request(node: FollowedNode, path: string, options?: { readonly method: 'POST' }) {
+  async request(node: FollowedNode, path: string, { method, range }: RequestOptions = {}) {
     if (this.#open.get(keyOf(node)) !== node) return undefined
     const start = performance.now()
     const isFirstTry = /^\/follow\/(?:leaves|wraps)\//.test(path) && this.#open.size > 1 && !this.#isAskedLast(node)
     const timer = setTimeout(() => node.close(), isFirstTry ? firstTryMsMax : answerMsMax)
     try {
-      const { status, body } = await node.backup(path, options)
+      const { status, body } = await node.backup(path, method && { method })
       const pieces: Uint8Array[] = []
-      let length = 0
+      let size = 0
       for await (const piece of body) {
-        if ((length += piece.length) > answerBytesMax) throw faulty('Its answer is too long')
-        pieces.push(piece)
+        const from = (range?.start ?? 0) - size
+        if ((size += piece.length) > (range ? fileBytesMax : answerBytesMax)) throw faulty('Its answer is too long')
+        const part = range ? piece.subarray(Math.max(0, from), Math.max(0, from + range.length)) : piece
+        if (part.length > 0) pieces.push(part)
       }
       // Closing the connection cuts an answer short without an error.
-      return this.#isClosed ? undefined : { status, bytes: plainBytes(Buffer.concat(pieces)) }
+      return this.#isClosed ? undefined : { status, size, bytes: plainBytes(Buffer.concat(pieces)) }
     } catch (error) {
       if (!this.#isClosed) this.#warn(`${nameOf(node)} has failed: ${(error as Error).message}`)
       if (this.#open.get(keyOf(node)) === node) this.#open.delete(keyOf(node))

@@ -104,6 +104,17 @@ export class Pruner {
     this.#mustRebuild = false
   }
 
+  /** Forgets what was removed, so that the next runs remove all of it again. */
+  forget(): Promise<void> {
+    return this.#rebuild(this.#progress.limited)
+  }
+
+  /** Goes back to the saved progress, after a run has met a damaged file. */
+  async rewind(): Promise<void> {
+    await this.close()
+    await this.#open(this.#progress.limited)
+  }
+
   /** @param mustStop - gets the time at which the call began. @returns false if work is left. */
   async run(view: ClusterView, mustStop: (since: number) => boolean): Promise<boolean> {
     const start = performance.now()

@@ -5,9 +5,11 @@
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { chainAsLogged } from '@cipherlog/audit/rescue'
 import { equalBytes } from '@cipherlog/core'
 import { inParallel } from '../backup/fetch-backup.ts'
 import { filesOfCircuit, findFiles, pathsOf } from '../backup/named-files.ts'
+import { policyOf } from '../backup/rebuild-backup.ts'
 import {
   headOf,
   isMember,
@@ -51,6 +53,8 @@ export class Rounds {
   readonly #waiting = new Map<number, { note: Note; round: number; policyChain: Uint8Array }>()
   #waitingSince: number | undefined
   #savedAt = performance.now()
+  /** The last policy chain that was compared with the leaves. */
+  #chain: Uint8Array | undefined
   #filesAt = 0
   #filesLacking = 0
   /** The folder has every write that was acknowledged before this moment. Undefined if this run has not got that far. */
@@ -74,6 +78,8 @@ export class Rounds {
       if (isAhead) moved.push(log)
     })
     await this.#copyFiles(view)
+    const policyChain = notes.has(view.root) ? await this.#loggedChain(view) : view.policyChain
+    if (policyChain === undefined) return false
     await this.#keepFitting(view, notes)
     const isFirst = folder.manifest.logs.length === 0
     const hasStragglers = (isFirst ? open : moved).some((log) => !notes.has(log))
@@ -89,12 +95,31 @@ export class Rounds {
       .filter((log) => log.successors.length === 0 || log === view.root)
       .map((log) => ({ log, at: this.#reached(log, this.#sizeOf(log, notes)) }))
       .sort((a, b) => (a.at?.round ?? -1) - (b.at?.round ?? -1))[0]!
-    await folder.commit(view, notes, reached.at?.time ?? folder.manifest.time)
+    await folder.commit({ ...view, policyChain }, notes, reached.at?.time ?? folder.manifest.time)
     for (const log of notes.keys()) this.#omissions.get(log.number)!.committed(this.#sizeOf(log, notes))
     this.#savedAt = performance.now()
     this.complete = reached.at ?? this.complete
     this.slowest = reached.log
     return true
+  }
+
+  /** The chain with the bytes that the leaves have. Undefined if it contradicts them. */
+  async #loggedChain({ policyChain: claimed, policy, logs }: ClusterView): Promise<Uint8Array | undefined> {
+    const { folder, viewer, warn } = this.#options
+    if (this.#chain !== undefined && equalBytes(this.#chain, claimed)) return claimed
+    let isWhole = true
+    const logged = await chainAsLogged(claimed, policyOf(policy.cluster), async (origin, leaf) => {
+      const log = logs.find((each) => each.origin === origin)
+      const trail = log && (await folder.copyOf(log)).trail
+      if (trail !== undefined && leaf < trail.size) return trail.readSigned(leaf)
+      isWhole = false
+      return undefined
+    })
+    if (logged === undefined) viewer.refuse(claimed)
+    else if (!equalBytes(logged, claimed))
+      warn('A node has sent a policy chain with other bytes than the log has, which were ignored.')
+    if (isWhole) this.#chain = logged
+    return logged
   }
 
   /** @returns the note at which the copy ends, and whether the log has signed leaves that are not committed. */

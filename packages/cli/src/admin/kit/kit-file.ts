@@ -1,5 +1,5 @@
 /** Reads and writes the file of a recovery kit (docs/reference/formats/recovery-kit.md), and makes a cluster directory from kits. */
-import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { createKeyringFile, Keyring } from '@cipherlog/client'
 import { openWithSecretText, passphraseIn } from '@cipherlog/client/cluster-folder'
@@ -13,7 +13,7 @@ import { requireEmpty } from '../cluster/create-cluster.ts'
 import { clusterFiles } from '../cluster/layout.ts'
 import { recordGeneration } from '../restore/generation.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readBytes, replaceContent, writeNew } from '../../files.ts'
+import { moveIntoPlace, readBytes, replaceContent, writeNew } from '../../files.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 
 const fileBytesMax = 64 * 1024 * 1024
@@ -88,7 +88,7 @@ export async function recoverDirectory(directory: string, kits: readonly Recover
     const paths = { trustPolicyFile: file('trustPolicy'), keyringFile: file('keyring'), memoryFile: file('memory') }
     await writeFile(file('profile'), formatProfile({ directory: draft, name, endpoints, client, token, ...paths }))
     await recordGeneration(draft, 'unknown')
-    await rename(draft, directory)
+    await moveIntoPlace(draft, directory)
     return { name, client, operatorKeys: keyring.operators(cluster).length, hasIdentity: identities.length > 0 }
   } catch (error) {
     await rm(draft, { recursive: true, force: true })

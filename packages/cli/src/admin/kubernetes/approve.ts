@@ -11,14 +11,7 @@ import type { ClusterAdmin } from '../cluster/members/admin.ts'
 import { isForGroupsOnly, isUnlisted, requireReplaceable, type Progress } from '../cluster/members/change-members.ts'
 import { forcedWarning, requireGroupsWithout, settleGroups } from '../cluster/members/group-safety.ts'
 import { greet } from '../cluster/members/host-members.ts'
-import {
-  addRemote,
-  beginFrom,
-  checkBackup,
-  listedMembers,
-  othersOf,
-  replaceRemote,
-} from '../cluster/members/local-members.ts'
+import { addRemote, listedMembers, othersOf, replaceRemote } from '../cluster/members/local-members.ts'
 import { parseMember } from '../cluster/members/member-file.ts'
 import { apiUrl, writeHostFolder } from '../cluster/node-files.ts'
 import { changeCluster } from '../cluster/members/admin-session.ts'
@@ -31,10 +24,9 @@ import { startLimits, type Pods } from './pods.ts'
 import { apiPort, hostOf, peersOf, peersPort } from '../cluster/helm/release.ts'
 import { changesFor, type Change, type ClusterView, type ListedNode, type Request } from './requests.ts'
 import { tunnelOf } from '../cluster/helm/tunnel.ts'
+import { copyModules } from '../cluster/members/restored-log.ts'
 
 export interface ApproveOptions extends Consent {
-  /** Folder of the backup from which the cluster was restored. */
-  readonly backup?: string
   /** Neither checks nor waits for the groups. */
   readonly force?: boolean
 }
@@ -62,7 +54,6 @@ export async function approve(context: Context, pods: Pods, options: ApproveOpti
     const isNew = ({ pod, replaces }: Change): number => Number(pod.isWaiting) + Number(replaces === undefined)
     const changes = changesFor(pods.release, requests, view).toSorted((a, b) => isNew(a) - isNew(b))
     requireRoom(log, view, changes)
-    if (changes.some(({ pod }) => pod.isWaiting)) checkBackup(log, options.backup)
     showRequests(context, pods.release, changes)
     if (changes.length > 0) await requireConsent(context, options, 'Sign these changes?')
     for (const change of changes) {
@@ -115,7 +106,7 @@ function requireRoom({ view }: Cipherlog, { peers }: ClusterView, changes: reado
   )
 }
 
-async function add(session: Session, change: Change, { backup, force = false }: ApproveOptions): Promise<void> {
+async function add(session: Session, change: Change, { force = false }: ApproveOptions): Promise<void> {
   const { context, pods, log, admin, progress } = session
   const { directory } = context
   const { pod, member, answerPossession, replaces } = change
@@ -133,7 +124,7 @@ async function add(session: Session, change: Change, { backup, force = false }: 
     const others = (await othersOf(admin, log, address.peerId)).filter(({ peerId }) => peerId !== replaces)
     const genesis = await readBytes(join(directory, clusterFiles.genesis))
     await writeHostFolder(folder, { host, api: apiPort, peers: peersPort, others, join: true }, genesis)
-    await beginFrom(backup, log, { directory: folder }, member)
+    await copyModules(log, admin, folder)
     await pods.deliver(pod, folder)
   }
   await untilRunning(context, change, address.peers)

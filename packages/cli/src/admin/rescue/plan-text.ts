@@ -6,14 +6,17 @@ import { table } from '../../terminal/table.ts'
 
 const timeText = (ms: number): string => new Date(ms).toISOString()
 
+export type PlanSummary = ReturnType<typeof planSummary>
+
 /** The plan for `--json`. */
-export function planSummary({ logs, covers, added, gaps, rescue }: RescuePlan) {
+export function planSummary({ logs, covers, added, gaps, lostValues, rescue }: RescuePlan) {
   const current = logs.filter(({ isOlder }) => !isOlder)
   return {
     logs: current.map(({ checkpoint: _, isOlder: __, ...log }) => log),
     covers,
     added,
     gaps,
+    lostValues,
     rules: rescue?.rules,
   }
 }
@@ -23,23 +26,32 @@ export function planSummary({ logs, covers, added, gaps, rescue }: RescuePlan) {
  * @throws CipherlogError `ERR_BACKUP_GAPS`
  */
 export function reviewPlan(output: Output, plan: RescuePlan, accepted: 'all' | readonly string[]): void {
-  const { logs, covers, added, gaps, rules } = planSummary(plan)
+  const { logs, covers, added, gaps, lostValues, rules } = planSummary(plan)
   const rows = logs
     .filter(({ serves }, i) => serves || i === 0)
-    .map(({ group, source = 'none', time, held, cosigned, lost }, i) => [
+    .map(({ origin, group, source = 'none', time, held, cosigned, lost }, i) => [
       i === 0 ? 'root log' : group,
       source,
       timeText(time),
-      ...[held, held - cosigned, lost].map(String),
+      ...[held, held - cosigned, lost + lostValues.filter((value) => value.origin === origin).length].map(String),
     ])
   output.progress(undefined)
   output.note(table(['log', 'source', 'complete until', 'leaves', 'not cosigned', 'known to be lost'], rows))
   output.note(`The backup covers the time from ${timeText(covers.from)} to ${timeText(covers.to)}.`)
-  if (added.keyEvents + added.transactions + added.erasures > 0) {
+  if (added.keyEvents + added.transactions > 0) {
     output.note(
-      `The rescue takes ${counted(added.keyEvents, 'key event')} from groups, finishes ${counted(added.transactions, 'transaction')}, and repeats ${counted(added.erasures, 'erasure')}.`,
+      `The restore takes ${counted(added.keyEvents, 'key event')} from groups, and finishes ${counted(added.transactions, 'transaction')}.`,
     )
   }
+  for (const [i, { group, base }] of logs.entries()) {
+    if (base === undefined) continue
+    const log = i === 0 ? 'The root log' : `Group ${group}`
+    output.note(`${log} begins at a base of ${base.size} leaves, signed by ${base.signers.join(', ')}.`)
+  }
+  if (logs.some(({ base }) => base?.signers.length === 1))
+    output.warn(
+      'A base is signed by a lone node. If its host also wrote the backup, that host alone can have falsified the state.',
+    )
   if (rules !== undefined)
     output.note(
       `The restored cluster follows rules ${rules}, so its nodes, clients and auditors need Cipherlog 0.3.0 or newer.`,

@@ -1,14 +1,15 @@
 /** Opens the data directories of stopped nodes, and backups, as the sources of a rescue. Their data is only read. */
 import { hash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { trailFiles, type TrailSource } from '@cipherlog/audit'
 import { trailDirectory } from '@cipherlog/audit/node'
 import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
-import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, toHex, utf8 } from '@cipherlog/core'
-import { backedUpEnvelopes, backedUpEnvelopesBytesMax, group0 } from '@cipherlog/format'
+import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, utf8 } from '@cipherlog/core'
+import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes, type State } from '@cipherlog/machine'
+import { envelopesIn, readManifest, trailsIn } from '@cipherlog/server/backup-folder'
 import {
   archiveMarkerPath,
   copyFolderWithHoles,
@@ -20,7 +21,6 @@ import {
 } from '@cipherlog/storage'
 import { unlessMissing } from '../../files.ts'
 import { withArchive } from '../../replay/archived-source.ts'
-import { readManifest } from '../backup/backup-folder.ts'
 
 export interface SourceFolder {
   readonly name: string
@@ -44,20 +44,6 @@ export interface OpenOptions {
 
 export function openSource(source: SourceFolder, options: OpenOptions): Promise<RescueSource> {
   return source.isNode ? openNode(source, options) : openBackedUp(source, options)
-}
-
-/** The trails below a data directory or a backup, the newest root log first. */
-export async function trailsIn(folder: string): Promise<{ readonly group: string; readonly path: string }[]> {
-  const older = (await readdir(folder))
-    .filter((name) => /^trail-\d+$/.test(name))
-    .sort((a, b) => Number(a.slice(6)) - Number(b.slice(6)))
-  const groups = ((await unlessMissing(readdir(join(folder, 'groups')))) ?? []).filter((name) =>
-    /^[\da-f]{32}$/.test(name),
-  )
-  return [
-    ...['trail', ...older].map((path) => ({ group: toHex(group0), path })),
-    ...groups.map((group) => ({ group, path: `groups/${group}/trail` })),
-  ]
 }
 
 async function filesOf(trail: string): Promise<TrailSource> {
@@ -90,9 +76,9 @@ async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: Ope
   }
   for (const gap of rescued?.gaps ?? []) onGap(gap)
   const trails = (await trailsIn(folder))
-    .map((trail) => ({ ...trail, log: logs.find((log) => log.folder === trail.path) }))
+    .map((trail) => ({ ...trail, log: logs.find((log) => log.folder === trail.name) }))
     .filter(({ log }) => followed === undefined || log !== undefined)
-    .map(async ({ group, path, log }) => {
+    .map(async ({ group, name: path, log }) => {
       const files = await filesOf(join(folder, path))
       return {
         group,
@@ -102,13 +88,16 @@ async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: Ope
     })
   return {
     name,
+    isFollowed: followed !== undefined,
     trails: await Promise.all(trails),
     keyEvents: () => (rescued?.laterEvents ?? []).map((event) => fromBase64(event)),
     async *wraps() {
-      for (const file of (await unlessMissing(readdir(join(folder, 'envelopes')))) ?? []) {
-        if (!/^\d+$/.test(file)) continue
-        const path = join(folder, 'envelopes', file)
-        const read = async () => decode(backedUpEnvelopes, plainBytes(await readFile(path)), backedUpEnvelopesBytesMax)
+      for (const path of (await envelopesIn(folder)).map((file) => join(folder, file))) {
+        // A follower removes a file whose last wraps are erased.
+        const read = async () => {
+          const bytes = await unlessMissing(readFile(path))
+          return bytes && decode(backedUpEnvelopes, plainBytes(bytes), backedUpEnvelopesBytesMax)
+        }
         for (const { wraps } of (await unlessDamaged(read, (why) => warn(`${path} cannot be read: ${why}`))) ?? [])
           yield wraps
       }
@@ -131,7 +120,7 @@ async function openNode(
   const work = await mkdtemp(join(scratch, 'node-'))
   const found = await trailsIn(folder)
   const openEntries = async () => {
-    await copyFolderWithHoles(join(folder, 'wal'), join(work, 'wal'))
+    await copyFolderWithHoles(join(folder, 'wal'), join(work, 'wal'), { durable: false })
     const wal = await createFileWal(join(work, 'wal'), { identity })
     const contents = await wal.open()
     defer(() => wal.close())
@@ -147,17 +136,17 @@ async function openNode(
   return {
     name,
     trails: await Promise.all(
-      found.map(async ({ group, path }) => ({ group, files: await filesOf(join(folder, path)) })),
+      found.map(async ({ group, name: path }) => ({ group, files: await filesOf(join(folder, path)) })),
     ),
     entries: entries ?? new Map(),
     async *wraps() {
-      for (const log of new Set(found.map((trail) => join(folder, trail.path, '..')))) {
+      for (const log of new Set(found.map((trail) => join(folder, trail.name, '..')))) {
         // A node that has found damage may have begun an empty state. Its snapshot and its log then have everything.
         for (const store of ['state', 'snapshots'] as const) {
           const [path, copy] = [join(log, store), join(work, store)]
           if (!existsSync(path)) continue
           try {
-            await copyFolderWithHoles(path, copy)
+            await copyFolderWithHoles(path, copy, { durable: false })
             const state = await (store === 'state' ? createLevelStateStore(copy) : newestSnapshot(copy))
             try {
               for await (const { wraps } of storedEnvelopes(state)) yield wraps

@@ -1,110 +1,91 @@
 /** Runs a rescue, and writes its logs into a folder with the layout of a backup. */
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { mkdir, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
-import { rescueLogs, type LogName, type RescuePlan } from '@cipherlog/audit/rescue'
-import { encode, toBase64, toHex } from '@cipherlog/core'
-import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
-import { createWorkerVerifier } from '@cipherlog/proof/worker'
-import { clusterOfSigned } from '@cipherlog/registry'
-import { openBackup, readNamedFile } from '@cipherlog/server'
-import { openFileTrail, withScratchTables } from '@cipherlog/storage'
-import { BackupFolder, manifestName, type Manifest } from '../backup/backup-folder.ts'
-import { addNamedFiles, folderSource, machinesFrom, type FileSource } from '../backup/named-files.ts'
-import { policyOf } from '../backup/rebuild-backup.ts'
-import { openSource, trailsIn, type SourceFolder } from './sources.ts'
+import { rescueLogs, type LogName, type RescueOptions, type RescuePlan, type TrailEnd } from '@cipherlog/audit/rescue'
+import type { Tables } from '@cipherlog/audit/store'
+import { toBase64, toHex } from '@cipherlog/core'
+import { group0 } from '@cipherlog/format'
+import type { StateMachine } from '@cipherlog/machine'
+import { openBackup } from '@cipherlog/server'
+import {
+  BackupFolder,
+  backupFiles,
+  EnvelopeFiles,
+  groupTrailName,
+  olderTrailName,
+  rootTrailName,
+  trailsIn,
+  type Manifest,
+} from '@cipherlog/server/backup-folder'
+import { installFileTrail, openFileTrail, trailEdge, withScratchTables } from '@cipherlog/storage'
+import { addNamedFiles } from '../backup/named-files.ts'
+import { withRescueTools, type ToolOptions } from './rescue-tools.ts'
 
-export interface WriteOptions {
-  readonly sources: readonly SourceFolder[]
-  /** The genesis, from a file that the user trusts. */
-  readonly signedGenesis: Uint8Array
-  readonly until?: number | undefined
-  readonly completeUntil?: number | undefined
+export interface WriteOptions extends ToolOptions, Pick<RescueOptions, 'until' | 'completeUntil' | 'isOrdinary'> {
+  /** With bases, they hold the states of the plan. */
+  readonly tables?: Tables
   readonly onProgress: (progress: AuditProgress) => void
-  readonly warn: (sentence: string) => void
 }
 
 export interface Written {
   readonly plan: RescuePlan
   readonly envelopes: number
   readonly filesLacking: readonly string[]
+  readonly machines: readonly StateMachine[]
 }
 
-/** @param to - a new folder. @throws as `rescueLogs`. */
+/** The caller syncs the folder if it is to last. @param to - a new folder. @throws as `rescueLogs`. */
 export async function writeRescued(to: string, options: WriteOptions): Promise<Written> {
-  const { signedGenesis, until, onProgress, warn } = options
-  const cluster = clusterOfSigned(signedGenesis)
+  const { signedGenesis, until, completeUntil, isOrdinary, bases, onProgress, warn } = options
+  await rm(to, { recursive: true, force: true })
   await mkdir(to, { recursive: true, mode: 0o700 })
-  const scratch = await mkdtemp(join(to, 'work-'))
-  const closers = [() => rm(scratch, { recursive: true, force: true })]
-  try {
-    const gaps: string[] = []
-    const sources = []
-    for (const source of options.sources) {
-      sources.push(
-        await openSource(source, {
-          cluster,
-          scratch,
-          warn,
-          defer: (close) => closers.push(close),
-          onGap: (gap) => gaps.push(gap),
-        }),
-      )
-    }
-    const files = [...options.sources, { folder: scratch, machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }].flatMap(
-      ({ folder, machinesDir }): FileSource[] => [folderSource(folder), (path) => readNamedFile({ machinesDir }, path)],
-    )
-    const roots = await Promise.all(options.sources.map(({ folder }) => rootTrailsIn(folder, signedGenesis)))
-    const machines = await machinesFrom(roots, cluster, files, scratch)
-    const verifier = await createWorkerVerifier({ threads: 2 })
-    closers.push(() => verifier.close())
-    const folder = new BackupFolder(to, [])
-    const batch: BackedUpEnvelope[] = []
-    let envelopes = 0
-    const writeBatch = () =>
-      folder.write(`envelopes/${String(Math.floor((envelopes - 1) / envelopesPerFile)).padStart(6, '0')}`, [
-        encode(backedUpEnvelopes, batch.splice(0)),
-      ])
-    const run = {
-      sources,
-      gaps,
-      until,
-      completeUntil: options.completeUntil,
-      trustPolicy: policyOf(cluster),
-      tools: { machines, verifier },
-      async createTrail(log: LogName) {
-        await rm(join(to, folderOf(log)), { recursive: true, force: true })
-        return openFileTrail(join(to, folderOf(log)), 0)
-      },
-      async onWraps(id: Uint8Array, wraps: Uint8Array) {
-        envelopes++
-        if (batch.push({ id, wraps }) === envelopesPerFile) await writeBatch()
-      },
-      onProgress: (log: string, done: number, total: number) => onProgress({ step: 'replay', done, total, log }),
-    }
-    const plan = await withScratchTables((tables) => rescueLogs({ ...run, tables }), scratch)
-    if (batch.length > 0) await writeBatch()
-    for (const { group } of await trailsIn(to)) {
-      if (!plan.logs.some((log) => log.group === group)) await rm(join(to, 'groups', group), { recursive: true })
-    }
-    await folder.write('genesis.cbor', [signedGenesis])
-    await folder.writePlain(manifestName, `${JSON.stringify(manifestOf(plan), undefined, 2)}\n`)
-    await folder.end()
-    return { plan, envelopes, filesLacking: await addNamedFiles(await openBackup(to), cluster, files) }
-  } finally {
-    for (const close of closers.reverse()) await close()
-  }
+  const folder = new BackupFolder(to)
+  return withRescueTools(to, options, (opened, scratch, files) =>
+    withScratchTables(async (own) => {
+      const wrapFiles = new EnvelopeFiles(folder, own)
+      const plan = await rescueLogs({
+        ...opened,
+        until,
+        completeUntil,
+        isOrdinary,
+        now: Date.now(),
+        bases: bases && { stored: bases, onRejected: warn },
+        tables: (bases && options.tables) ?? own,
+        createTrail: (log, end) => createTrail(join(to, folderOf(log)), end),
+        onWraps: (id, wraps) => wrapFiles.add({ id, wraps }),
+        onProgress: (log, done, total) => onProgress({ step: 'replay', done, total, log }),
+      })
+      // An attempt that was given up may have begun further logs.
+      for (const { name, generation } of (await trailsIn(to)).slice(1)) {
+        if (!plan.logs.some((log) => folderOf(log) === name))
+          await rm(join(to, generation === undefined ? dirname(name) : name), { recursive: true })
+      }
+      const envelopes = await wrapFiles.end()
+      await folder.write(backupFiles.genesis, [signedGenesis])
+      await folder.writeManifest(manifestOf(plan))
+      const { trustPolicy, tools } = opened
+      const filesLacking = plan.rebuilt ? [] : await addNamedFiles(await openBackup(to), trustPolicy.cluster, files)
+      return { plan, envelopes, filesLacking, machines: tools.machines }
+    }, scratch),
+  )
+}
+
+async function createTrail(path: string, end: TrailEnd | undefined) {
+  await rm(path, { recursive: true, force: true })
+  if (end === undefined) return openFileTrail(path, 0)
+  const { treeSize, rootHash } = end
+  await installFileTrail(
+    path,
+    { treeSize, rootHash, batchRecord: await end.readEntry(treeSize - 1) },
+    trailEdge(end, treeSize),
+  )
+  return openFileTrail(path, treeSize)
 }
 
 function folderOf({ group, generation, isOlder }: LogName): string {
-  if (group !== toHex(group0)) return `groups/${group}/trail`
-  return isOlder ? `trail-${generation}` : 'trail'
-}
-
-async function rootTrailsIn(folder: string, signedGenesis: Uint8Array) {
-  const older = (await trailsIn(folder)).filter(({ path }) => path.startsWith('trail-'))
-  const olderTrails = older.map(({ path }) => ({ generation: Number(path.slice(6)), path: join(folder, path) }))
-  return { signedGenesis, trail: join(folder, 'trail'), olderTrails }
+  if (group !== toHex(group0)) return groupTrailName(group)
+  return isOlder ? olderTrailName(generation) : rootTrailName
 }
 
 function manifestOf({ logs, gaps, laterEvents, rescue }: RescuePlan): Manifest {

@@ -3,13 +3,15 @@
  * exported lists. It also says how far the search reaches.
  */
 import { existsSync } from 'node:fs'
-import { readdir, readFile, stat } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
 import { majorityOf, originOfGroup, type Registry } from '@cipherlog/registry'
-import { createLevelStateStore, loggedChanges } from '@cipherlog/storage'
+import { trailsIn } from '@cipherlog/server/backup-folder'
+import { copyFolderWithHoles, createLevelStateStore, loggedChanges } from '@cipherlog/storage'
 import { readText, unlessMissing } from '../../files.ts'
 import { generationOf, joinChanges, parseChanges, type Changes, type Erasure } from './erasure-list.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
@@ -110,9 +112,7 @@ export async function changesInSource(source: string, endOf: EndOf): Promise<Cha
 
 /** Searches the older generations and the groups beside a trail, skipping unreadable ones. */
 async function changesBeside(folder: string, endOf: EndOf): Promise<Changes[]> {
-  const older = (await readdir(folder)).filter((name) => /^trail-\d+$/.test(name)).map((name) => join(folder, name))
-  const groups = hasGroups(folder) ? await readdir(join(folder, 'groups')) : []
-  const trails = [...older, ...groups.map((group) => join(folder, 'groups', group, 'trail'))]
+  const trails = (await trailsIn(folder)).slice(1).map(({ name }) => join(folder, name))
   return (await Promise.all(trails.map((trail) => changesIn(trail, endOf)))).flatMap((found) => found ?? [])
 }
 
@@ -147,16 +147,21 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
 /** Origins of the groups that a stopped node knows. */
 async function groupsOf(dataDirectory: string, log: Pick<Registry, 'cluster' | 'genesis'>): Promise<string[]> {
   if (!hasGroups(dataDirectory) || !existsSync(join(dataDirectory, 'state'))) return []
+  // Opening a store repairs it, and a restore changes nothing in the old nodes.
+  const copy = await mkdtemp(join(tmpdir(), 'cipherlog-state-'))
   try {
-    const state = await createLevelStateStore(join(dataDirectory, 'state'))
+    await copyFolderWithHoles(join(dataDirectory, 'state'), copy, { durable: false })
+    const state = await createLevelStateStore(copy)
     try {
       return (await groupsIn(state)).map((entry) => originOfGroup(log, entry))
     } finally {
       await state.close()
     }
   } catch (error) {
-    if (errorCode(error) === undefined) throw error
+    if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error
     // No trail has this origin, so it counts as unknown.
     return [`the groups in ${dataDirectory}`]
+  } finally {
+    await rm(copy, { recursive: true, force: true })
   }
 }

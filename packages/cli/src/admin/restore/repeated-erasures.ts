@@ -2,9 +2,9 @@
  * Remembers which erasures each restore has repeated. A group start lists them without their positions, so a later restore
  * would take them for new ones, and erase values that were written after the original erasure.
  */
-import { readdir, rename, writeFile } from 'node:fs/promises'
+import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readText } from '../../files.ts'
+import { readText, replaceContent } from '../../files.ts'
 import { isAfterBackup, type EndOf } from './changes-since.ts'
 import { formatErasures, parseErasures, type Erasure } from './erasure-list.ts'
 
@@ -15,8 +15,7 @@ export async function recordRepeated(
   erasures: readonly Erasure[],
 ): Promise<void> {
   const path = join(directory, `repeated-erasures.${generation}`)
-  await writeFile(`${path}.part`, formatErasures(erasures), { flush: true })
-  await rename(`${path}.part`, path)
+  await replaceContent(path, formatErasures(erasures))
 }
 
 /**

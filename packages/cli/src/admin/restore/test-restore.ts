@@ -10,6 +10,7 @@ import type { Finding } from '../doctor/finding.ts'
 import { judgeKits } from '../kit/key-findings.ts'
 import { errorCode, systemRandom, readU32 } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
+import { BaseComparison } from '../backup/bases/compare-bases.ts'
 import { connectAs } from '../cluster/connect.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
@@ -35,6 +36,8 @@ export interface TestedNamespace {
 export interface TestedBackup {
   /** Leaves that were audited, from the first one on. */
   readonly treeSize: number
+  /** Bases whose states equal those of the replay. */
+  readonly bases: number
   readonly namespaces: readonly TestedNamespace[]
   /** Versions that the backup needs, of which this keyring is a reader but lacks the secret. */
   readonly missingKeys: readonly {
@@ -46,7 +49,8 @@ export interface TestedBackup {
   readonly kitFindings: readonly Finding[]
 }
 
-interface TestOptions extends Pick<RestoreOptions, 'backup' | 'passphrase' | 'onProgress' | 'onPlan' | 'warn'> {
+interface TestOptions extends Pick<RestoreOptions, 'passphrase' | 'onProgress' | 'onPlan' | 'warn'> {
+  readonly backup: string
   readonly scratch: string
   readonly onStep: (step: string) => void
 }
@@ -64,6 +68,7 @@ export async function testBackup(
     const trustPolicy = { ...(await readTrustPolicy(profile.trustPolicyFile)), witnesses: [], witnessesRequired: 0 }
     await writeFile(join(directory, 'trust-policy.cbor'), encodeTrustPolicy(trustPolicy))
     await copyFile(join(profile.directory, 'genesis.cbor'), join(directory, 'genesis.cbor'))
+    const bases = await BaseComparison.open(backup, warn)
     const { treeSize } = await restoreCluster(
       {
         ...profile,
@@ -74,7 +79,9 @@ export async function testBackup(
         memoryFile: join(directory, 'me.memory'),
       },
       {
-        backup,
+        sources: [{ name: 'the backup', folder: backup, isNode: false }],
+        onBatch: bases.onBatch,
+        note: warn,
         nodes: 1,
         passphrase,
         onProgress,
@@ -91,7 +98,7 @@ export async function testBackup(
       const log = await connectAs(await readProfile(directory), passphrase)
       try {
         onStep('Reading …')
-        return { treeSize, namespaces: await readSome(log), ...(await checkKeys(log, profile)) }
+        return { treeSize, bases: bases.equal, namespaces: await readSome(log), ...(await checkKeys(log, profile)) }
       } finally {
         await log.close()
       }

@@ -2,7 +2,7 @@
  * `cipherlog clients add`: a client that makes its keys elsewhere and sends a request (`cipherlog join`), one whose
  * folder or secret is made here, or one that sends its public key only.
  */
-import { rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Cipherlog, Keyring } from '@cipherlog/client'
 import type { Invited, LackingKeyset, Operator } from '@cipherlog/client/operator'
@@ -13,7 +13,7 @@ import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { formatProfile, readProfile, tlsOf } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readBytes, requireAbsent, writeNew } from '../../files.ts'
+import { readBytes, replaceContent, requireAbsent, writeNew } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import {
   checkGrants,
@@ -242,7 +242,7 @@ async function addLocalClient(
       const { createKeyringFile } = await import('@cipherlog/client')
       const keyring = await createKeyringFile(file('keyring'), { passphrase, label: registration.label ?? '' })
       const added = await inviteHere(context, operator, log, keyring, registration)
-      await writeFile(file('trustPolicy'), await readBytes(profile.trustPolicyFile))
+      await replaceContent(file('trustPolicy'), await readBytes(profile.trustPolicyFile))
       const own = {
         ...profile,
         directory,
@@ -251,7 +251,7 @@ async function addLocalClient(
         keyringFile: file('keyring'),
         memoryFile: file('memory'),
       }
-      await writeFile(file('profile'), formatProfile(own))
+      await replaceContent(file('profile'), formatProfile(own))
       return { ...added, directory }
     } catch (error) {
       // An incomplete client is useless and would block the next attempt.

@@ -3,7 +3,6 @@
  * the public keys as one line of text, and answers with an invitation.
  */
 import { existsSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Keyring } from '@cipherlog/client'
 import { equalBytes, toHex } from '@cipherlog/core'
@@ -12,7 +11,7 @@ import { withLock } from '@cipherlog/client/lock'
 import { formatProfile, readProfile } from '@cipherlog/client/profile'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { readText, readTrustPolicy } from '../../files.ts'
+import { readText, readTrustPolicy, replaceContent } from '../../files.ts'
 import { makeSecretFolder } from '../../git-ignore.ts'
 import { lockFile } from '../../session.ts'
 import { shown } from '../../terminal/shown-path.ts'
@@ -122,9 +121,9 @@ async function accept(context: Context, line: string): Promise<void> {
     const file = (of: keyof typeof clusterFiles): string => join(directory, clusterFiles[of])
     if (existsSync(file('profile'))) return content
     const { client, endpoints, trustPolicy } = content
-    await writeFile(file('trustPolicy'), encodeTrustPolicy(trustPolicy))
+    await replaceContent(file('trustPolicy'), encodeTrustPolicy(trustPolicy))
     const files = { trustPolicyFile: file('trustPolicy'), keyringFile, memoryFile: file('memory') }
-    await writeFile(file('profile'), formatProfile({ directory, name: content.name, endpoints, client, ...files }))
+    await replaceContent(file('profile'), formatProfile({ directory, name: content.name, endpoints, client, ...files }))
     return content
   })
   const opened = keysets.map(({ keyset, secrets }) => ({ keyset, keyEpochs: secrets.map(([keyEpoch]) => keyEpoch) }))

@@ -1,17 +1,17 @@
 /** `cipherlog backup --node` on stopped nodes: keeps everything that any of them holds (docs/operating/rescue.md). */
 import { existsSync } from 'node:fs'
-import { realpath, rm } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { rm } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
 import { ReplayStore } from '@cipherlog/audit/store'
 import { clusterOfSigned } from '@cipherlog/registry'
-import { loadConfig, openBackup } from '@cipherlog/server'
-import { withScratchTables } from '@cipherlog/storage'
+import { openBackup } from '@cipherlog/server'
+import { syncFolder, withScratchTables } from '@cipherlog/storage'
 import { openedBackupAt } from '../../admin/backup/decrypted-backup.ts'
 import { makeBackup } from '../../admin/backup/kept-backups.ts'
 import { policyOf, rebuildBackup } from '../../admin/backup/rebuild-backup.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import { planSummary, reviewPlan } from '../../admin/rescue/plan-text.ts'
-import type { SourceFolder } from '../../admin/rescue/sources.ts'
+import { nodeSource, type NamedNode } from '../../admin/rescue/source-paths.ts'
 import { writeRescued } from '../../admin/rescue/write-rescued.ts'
 import type { Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -20,8 +20,7 @@ import { showSteps } from '../../terminal/progress-bar.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
 export interface SurvivorOptions {
-  /** The `node.toml` of each node. A data directory has none. */
-  readonly nodes: readonly { readonly configFile: string; readonly files: { readonly number: number } | undefined }[]
+  readonly nodes: readonly NamedNode[]
   readonly older: readonly string[]
   readonly force: boolean
 }
@@ -54,6 +53,7 @@ export async function backUpSurvivors(
         onProgress,
       }
       await withScratchTables(async (tables) => rebuildBackup(new ReplayStore(tables), await openBackup(to), check))
+      await syncFolder(to)
       return written
     } catch (error) {
       await rm(to, { recursive: true, force: true })
@@ -70,31 +70,5 @@ export async function backUpSurvivors(
     checked: 'restore' as const,
     filesLacking,
     plan: planSummary(plan),
-  }
-}
-
-async function nodeSource({
-  configFile,
-  files,
-}: SurvivorOptions['nodes'][number]): Promise<SourceFolder & { readonly genesisFile: string | undefined }> {
-  const place = dirname(resolve(configFile))
-  const config = existsSync(configFile)
-    ? (await loadConfig({ file: configFile, env: {}, flags: {} })).config
-    : undefined
-  // The paths in the settings of a disk that is mounted elsewhere may lead to another node of this machine.
-  const own = [join(place, 'data'), place]
-  const candidates = files === undefined ? [...own, config?.dataDir] : [config?.dataDir, ...own]
-  const folder = candidates.find((each) => each !== undefined && existsSync(join(each, 'identity.json')))
-  if (folder === undefined)
-    throw new UsageError(
-      `${shown(place)} holds no data of a node; name the folder with its node.toml, or its data directory.`,
-    )
-  const name = files === undefined ? shown(place) : `node ${files.number}`
-  return {
-    name,
-    folder: await realpath(folder),
-    isNode: true,
-    machinesDir: config?.machinesDir,
-    genesisFile: config?.genesisFile,
   }
 }

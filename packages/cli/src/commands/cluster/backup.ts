@@ -178,11 +178,14 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     }
   const files = [replicaSource(() => Promise.resolve([replicas.first])), replicaSource(() => replicas.others())]
   const onProgress = showSteps(context.output)
-  const makeFrom = async (first: ClusterClient, to: string, earlier: readonly string[]) =>
+  const warn = (text: string): void => context.output.warn(text)
+  const makeFrom = async (first: ClusterClient, to: string, earlier: readonly string[], previous: readonly string[]) =>
     checkedBackup({
       target: folder,
       to,
       earlier,
+      previous,
+      bases: async ({ hasCaughtUp }) => ({ nodes: await signers(replicas, hasCaughtUp === true, warn), warn }),
       recipients,
       fetch: fetchFrom(first),
       cluster: await clusterOf(context, node),
@@ -191,13 +194,8 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       onProgress,
     })
   const sources = [replicas.first, ...(node === undefined ? await replicas.others() : [])]
-  const make = (to: string, earlier: readonly string[]) =>
-    fromIntactReplica(
-      sources,
-      to,
-      (first) => makeFrom(first, to, earlier),
-      (text) => context.output.warn(text),
-    )
+  const make = (to: string, earlier: readonly string[], previous: readonly string[] = []) =>
+    fromIntactReplica(sources, to, (first) => makeFrom(first, to, earlier, previous), warn)
   try {
     if (keep === undefined) {
       const made = await makeBackup(folder, make)
@@ -205,8 +203,8 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       showBackup(context, folder, made)
       return
     }
-    const { made, path, removed, spared } = await addBackupTo(folder, keep, async (to, earlier) => {
-      const contents = await make(to, earlier)
+    const { made, path, removed, spared } = await addBackupTo(folder, keep, async (to, earlier, previous) => {
+      const contents = await make(to, earlier, previous)
       requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
       return contents
     })
@@ -215,6 +213,14 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   } finally {
     await replicas.close()
   }
+}
+
+/** The replicas that are asked for the digests of their states. Without a quorum, the log cannot say which others there are. */
+async function signers(replicas: Replicas, hasQuorum: boolean, warn: (text: string) => void) {
+  const { Nodes } = await import('../../admin/follow/nodes.ts')
+  const nodes = new Nodes(async () => [replicas.first, ...(hasQuorum ? await replicas.others() : [])], warn)
+  await nodes.connect()
+  return nodes
 }
 
 /** A node has only some of the groups. If a single local one is not enough, the other local nodes supply the rest. */
@@ -366,7 +372,8 @@ function showBackup(
   for (const user of filesLacking) {
     output.warn(`The backup lacks the file of ${user}, because no node has offered it. Keep that file with the backup.`)
   }
-  for (const { path, reason } of spared) output.warn(`${shown(path)} was not removed, because ${sparedFor[reason]}.`)
+  for (const { path } of spared)
+    output.warn(`${shown(path)} was not removed, because no newer backup was fully checked.`)
   const fetched = newFiles === undefined ? '' : ` ${newFiles} files are new.`
   output.result(
     { folder, ...contents },
@@ -388,11 +395,6 @@ function showBackup(
   output.note(
     "Its files are intact. The log has an application's own state machine, so verdicts and wrapped keys were not checked: set CIPHERLOG_MACHINES_DIR to the folder of its module.",
   )
-}
-
-const sparedFor = {
-  checked: 'no newer backup was fully checked',
-  restored: 'the cluster was restored from it, and every new replica begins with it',
 }
 
 /** The id of the cluster, from the user's own files. A replica could name any. */
@@ -473,6 +475,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
     [
       `backup    ${shown(backup)}`,
       `audited   ${tested.treeSize} leaves, from the first one on: every signature, verdict and sum`,
+      ...(tested.bases === 0 ? [] : [`compared  ${counted(tested.bases, 'base')} with the replay`]),
       'started   one node on this machine, as the next generation',
       ...lines,
       ...tested.kitFindings.map(({ says, action }) => `kit       ${says}${action === undefined ? '' : `; ${action}`}`),

@@ -1,6 +1,4 @@
 /** `cipherlog cluster`: shows and changes the members of a running cluster. */
-import type { Cipherlog } from '@cipherlog/client'
-import { existsSync } from 'node:fs'
 import { toHex } from '@cipherlog/core'
 import { integer } from '../../arguments/arguments.ts'
 import type { ClusterAdmin, ClusterStatus } from '../../admin/cluster/members/admin.ts'
@@ -8,7 +6,6 @@ import type { NewMember } from '../../admin/cluster/members/change-members.ts'
 import type { AddedNode } from '../../admin/cluster/members/local-members.ts'
 import type { NodeAddress } from '../../admin/cluster/node-files.ts'
 import { readStatus, type ReplicaRow } from '../../admin/cluster/members/replica-rows.ts'
-import { finishedBackup } from '../../admin/cluster/layout.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { hostArgument, requireHosts } from '../../arguments/hosts.ts'
@@ -30,8 +27,6 @@ interface RemoteOptions {
   readonly member?: string
   readonly peersAddress?: string
   readonly api?: string
-  /** Folder of the backup from which the cluster was restored. */
-  readonly backup?: string
   readonly forGroups?: boolean
   readonly force?: boolean
 }
@@ -65,11 +60,9 @@ export function addCluster(program: CliCommand): void {
       if (options.host !== undefined) return fromHost(context, options.host, options)
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        const backup = backupFor(context, log, options.backup)
         const { addLocal, addRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) return addRemote(context.directory, log, admin, elsewhere, progress, options.force)
         return addLocal(context.directory, log, admin, progress, {
-          backup,
           forGroups: options.forGroups,
           force: options.force,
         })
@@ -86,14 +79,13 @@ export function addCluster(program: CliCommand): void {
       }
       const elsewhere = await readMember(options)
       const added = await changeCluster(context, async (log, admin, progress) => {
-        const backup = backupFor(context, log, options.backup)
         const { replaceLocal, replaceRemote } = await import('../../admin/cluster/members/local-members.ts')
         if (elsewhere !== undefined) {
           const instead = await peerIdNamed(context, replica)
           return replaceRemote(context.directory, log, admin, instead, elsewhere, progress, options.force)
         }
         const files = await nodeHere(context, replica)
-        return replaceLocal(files, context.directory, log, admin, progress, backup, options.force)
+        return replaceLocal(files, context.directory, log, admin, progress, options.force)
       })
       showAdded(context, added, replica)
     })
@@ -138,15 +130,14 @@ export function addCluster(program: CliCommand): void {
 async function fromHost(
   context: Context,
   host: string,
-  { basePort, backup: named, forGroups, force }: RemoteOptions,
+  { basePort, forGroups, force }: RemoteOptions,
   instead?: string,
 ): Promise<void> {
   await requireHosts([{ name: host }], undefined)
   const { output, directory } = context
   const node = await changeCluster(context, async (log, admin, progress) => {
-    const backup = backupFor(context, log, named)
     const { bringInFromHost } = await import('../../admin/cluster/members/host-members.ts')
-    return bringInFromHost(directory, log, admin, { host, basePort, backup, forGroups, force, instead }, progress)
+    return bringInFromHost(directory, log, admin, { host, basePort, forGroups, force, instead }, progress)
   })
   if (!('folder' in node)) {
     showAdded(context, node, instead)
@@ -157,17 +148,6 @@ async function fromHost(
     node,
     [`Made a replica for ${host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
   )
-}
-
-/** The backup with which a new replica begins. A restore that had to finish the logs has kept the only one that fits. */
-function backupFor({ output, directory }: Context, { view }: Cipherlog, named: string | undefined): string | undefined {
-  const { generation } = view.current.policy
-  if (named !== undefined && generation === 0)
-    output.warn('--backup has no effect, because the cluster was never restored.')
-  const kept = finishedBackup(directory, generation)
-  if (!existsSync(kept)) return named
-  output.note(`The new replica begins with ${kept}, which the restore has made from its backup.`)
-  return kept
 }
 
 function showAdded({ output }: Context, node: AddedNode, instead?: string): void {
@@ -197,7 +177,7 @@ function remote(command: CliCommand): CliCommand {
     .option('--member <file>', "the output of `cipherlog-node member` on the replica's host")
     .option('--peers-address <host:port>', 'with --member: the address on which it listens for other replicas')
     .option('--api <url>', 'with --member: the base URL of its API, such as https://10.0.0.4:7001')
-    .option('--backup <folder>', 'in a restored cluster: the backup from which it was restored')
+    .option('--backup <folder>', 'has no effect: a new replica gets everything from the others')
     .option('--force', 'continue even if a group loses its majority or history, and do not wait for the groups')
 }
 

@@ -38,7 +38,7 @@ export function addKubernetes(program: CliCommand): void {
   kubernetes
     .command('approve')
     .description('show the pods that ask to join, and add them to the cluster')
-    .option('--backup <folder>', 'in a restored cluster: the backup from which it was restored')
+    .option('--backup <folder>', 'has no effect: a new replica gets everything from the others')
     .option('--force', 'continue even if a group loses its majority or history, and do not wait for the groups')
     .option(...yes)
     .handle(async (context, options: ApproveOptions) => {

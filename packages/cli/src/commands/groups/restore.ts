@@ -193,7 +193,7 @@ async function requireNoMajority(
 
 async function backupOf({ backup }: RestoreOptions): Promise<string | undefined> {
   const { openedBackupAt } = await import('../../admin/backup/decrypted-backup.ts')
-  const { requireOrdinary } = await import('../../admin/backup/backup-folder.ts')
+  const { requireOrdinary } = await import('../../admin/backup/require-ordinary.ts')
   if (backup === undefined) return undefined
   const folder = await openedBackupAt(resolve(backup))
   await requireOrdinary(
@@ -232,8 +232,11 @@ async function rebuildOnNode(
       peerId: data.peerId,
       isBackup: backup !== undefined,
       erasedAfter: (found) =>
-        withSources(backup, erasures, { identity: undefined, scratch: directory }, (sources) =>
-          erasuresOfGroup({ directory, dataDir: data.dataDir }, sources, found),
+        withSources(
+          backup === undefined ? [] : [backup],
+          erasures,
+          { identity: undefined, scratch: directory },
+          (sources) => erasuresOfGroup({ directory, dataDir: data.dataDir }, sources, found),
         ),
     })
     const time = new Date(rebuilt.logTime).toISOString()

@@ -10,6 +10,8 @@
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
  * | `GET /backup/ceremonies/HASH`, `/backup/machines/HASH.mts`, `.mjs` | a file that the log names by its hash |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
+ * | `GET /backup/bases/GROUP` | the `base-statements` of a log |
+ * | `POST /backup/bases/GROUP` | asks the replicas of a log for a snapshot, whose digest they sign |
  * | `POST /backup/MILLISECONDS` | records that a backup of that time is complete |
  * | `GET /backup/follow/…` | see follow-source.ts |
  * | `POST /backup/follow/publish` | closes the open batches of the logs that this node leads |
@@ -19,6 +21,7 @@ import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { BoundedCache, concatBytes, encode, errorCode, toBase64, toHex, utf8, writeU32 } from '@cipherlog/core'
 import { backedUpEnvelopes, envelopesPerFile, group0, type BackedUpEnvelope } from '@cipherlog/format'
+import { baseStatements } from '@cipherlog/format/base'
 import { groupsAtBackupPoint, readBackupPoint, storedEnvelopes } from '@cipherlog/machine'
 import { parseTilePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import type { TrailReader } from '@cipherlog/storage'
@@ -28,7 +31,7 @@ import { isTrailPath } from '../../pipeline/repair/trail-path.ts'
 import { answerFollower } from './follow-source.ts'
 import { publicationAt, publishedOf, type Publication } from './group-backups.ts'
 import { readNamedFile } from './named-files.ts'
-import { olderTrailName } from '../data/older-trails.ts'
+import { groupTrailName, olderTrailName, parseTrailName } from './folder/layout.ts'
 import { bodyOf, chunks, type TrailResponse } from '../api/trail-http.ts'
 
 const [checksMax, checkMsMax] = [1024, 10_000]
@@ -109,6 +112,8 @@ export class BackupSource {
       for (const { replica } of this.#options.groups.members) replica.markRequested()
       return { status: 204 }
     }
+    const [, ofBases] = /^bases\/([0-9a-f]{32})$/.exec(path ?? '') ?? []
+    if (ofBases !== undefined) return this.#bases(method, ofBases)
     if (method !== 'GET') return notFound
     if (path?.startsWith('follow/')) return this.#follow(path.slice('follow/'.length))
     if (path === undefined) return asJson(this.#plan())
@@ -118,8 +123,8 @@ export class BackupSource {
     if (named !== undefined) return { status: 200, body: bodyOf(named) }
     const [, group, from] = /^envelopes\/([0-9a-f]{32})\/(0|[1-9]\d{0,14})$/.exec(path) ?? []
     if (group !== undefined) return this.#envelopes(group, Number(from))
-    const [, folder, name] = /^(trail(?:-\d{1,15})?|groups\/[0-9a-f]{32}\/trail)\/(.*)$/s.exec(path) ?? []
-    return folder === undefined || !isTrailPath(name!) ? notFound : this.#file(folder, name!, tag)
+    const [, folder = '', name = ''] = /^((?:groups\/[^/]*\/)?[^/]*)\/(.*)$/s.exec(path) ?? []
+    return parseTrailName(folder) === undefined || !isTrailPath(name) ? notFound : this.#file(folder, name, tag)
   }
 
   /** It never answers 404, by which a follower recognises an older version. */
@@ -175,7 +180,7 @@ export class BackupSource {
     const missing: string[] = []
     for (const { group: id, endedSize } of await groupsAtBackupPoint(root.state)) {
       const group = toHex(id)
-      const folder = `groups/${group}/trail`
+      const folder = groupTrailName(group)
       const found =
         endedSize === undefined
           ? await this.#publicationAtPoint(groups.find(group), group, point.event)
@@ -205,9 +210,9 @@ export class BackupSource {
 
   #trailOf(folder: string): TrailReader | undefined {
     const { groups } = this.#options
-    if (folder === 'trail') return groups.root.trail
-    const [first, group] = folder.split('/')
-    return group === undefined ? groups.root.olderTrails.get(Number(first!.slice(6))) : groups.trailOf(group)
+    const { group, generation } = parseTrailName(folder) ?? {}
+    if (generation !== undefined) return groups.root.olderTrails.get(generation)
+    return group === toHex(group0) ? groups.root.trail : group === undefined ? undefined : groups.trailOf(group)
   }
 
   async #file(folder: string, path: string, tag: string | undefined): Promise<Answer> {
@@ -251,9 +256,20 @@ export class BackupSource {
     return undefined
   }
 
-  #envelopes(group: string, from: number): Answer {
+  async #bases(method: string | undefined, group: string): Promise<Answer> {
+    const snapshots = this.#memberOf(group)?.ownSnapshots
+    if (snapshots === undefined) return notFound
+    if (method === 'POST') return { status: (await snapshots.request(true)) ? 204 : 409 }
+    return { status: 200, body: bodyOf(encode(baseStatements, [...snapshots.statements])) }
+  }
+
+  #memberOf(group: string): GroupMember | undefined {
     const { groups } = this.#options
-    const member = group === toHex(group0) ? groups.root : groups.find(group)
+    return group === toHex(group0) ? groups.root : groups.find(group)
+  }
+
+  #envelopes(group: string, from: number): Answer {
+    const member = this.#memberOf(group)
     if (member === undefined) return notFound
     const { treeSize } = member.ledger
     return {

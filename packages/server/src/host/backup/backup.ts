@@ -3,29 +3,17 @@
  * checkpoint, the trails of older generations, and the wrapped keys that trails do not hold. In a cluster with many
  * logs it also has the trails of groups ({@link file://./group-backups.ts}).
  *
- * ```
- * genesis.cbor   trail/   trail-<older generation>/   groups/<group>/trail/   envelopes/<number>
- * ```
- *
- * The command `backup` adds `ceremonies/` and `machines/`.
- *
  * Invariant: a backup holds neither the replica's keys nor its signed head. A restore makes new ones.
  */
-import { existsSync } from 'node:fs'
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, decode, encode, toHex } from '@cipherlog/core'
-import {
-  backedUpEnvelopes,
-  backedUpEnvelopesBytesMax,
-  envelopesPerFile,
-  policyChain,
-  type BackedUpEnvelope,
-} from '@cipherlog/format'
-import { storedEnvelopes, type State } from '@cipherlog/machine'
+import { CipherlogError, decode, toHex } from '@cipherlog/core'
+import { backedUpEnvelopes, backedUpEnvelopesBytesMax, policyChain } from '@cipherlog/format'
+import { storedEnvelopes } from '@cipherlog/machine'
 import {
   createLevelStateStore,
   openDataDirectory,
+  syncFolder,
   withScratchTables,
   type LevelTables,
   type DataDirectory,
@@ -41,7 +29,8 @@ import {
   readRootBackupPoint,
   type CopiedGroups,
 } from './group-backups.ts'
-import { olderTrailName, olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
+import { BackupFolder, backupFiles, EnvelopeFiles, envelopesIn, olderTrailName } from './folder/index.ts'
+import { olderTrailsIn, publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../data/replace-file.ts'
 
 /** The contents of a backup. */
@@ -90,13 +79,17 @@ export function backUp(options: BackedUpReplica): Promise<BackupContents> {
       await copyTrail(path, join(to, olderTrailName(generation)), size)
     }
     const [signedGenesis] = decode(policyChain, new Uint8Array(await readFile(join(to, 'trail', 'policy-chain'))))
-    await writeFile(join(to, 'genesis.cbor'), signedGenesis)
-    const envelopes = new EnvelopeFiles(join(to, 'envelopes'), tables)
-    await envelopes.add(state)
-    const groups = point && (await copyGroups(directory, { to, ...point, onState: (group) => envelopes.add(group) }))
+    const folder = new BackupFolder(to)
+    await folder.write(backupFiles.genesis, [signedGenesis])
+    const envelopes = new EnvelopeFiles(folder, tables)
+    const onState = (each: StateStore) => addEnvelopes(envelopes, each)
+    await onState(state)
+    const groups = point && (await copyGroups(directory, { to, ...point, onState }))
+    const count = await envelopes.end()
+    await syncFolder(to)
     return {
       treeSize: point?.size ?? published,
-      envelopes: await envelopes.end(),
+      envelopes: count,
       olderGenerations: older.map(({ generation }) => generation),
       ...(groups === undefined ? {} : { groups }),
     }
@@ -113,16 +106,18 @@ export function addToBackup(options: BackedUpReplica, contents: BackupContents):
   if (before === undefined || before.missing.length === 0) return Promise.resolve(contents)
   const { to } = options
   return withReplica(options, async (directory, state, tables) => {
-    const envelopes = new EnvelopeFiles(join(to, 'envelopes'), tables, contents.envelopes)
+    const envelopes = new EnvelopeFiles(new BackupFolder(to), tables)
     const { event, missing } = before
     const point = await readRootBackupPoint(state)
     const wanted = point?.event === event ? point.wanted.filter(({ group }) => missing.includes(toHex(group))) : []
     if (wanted.length < missing.length) {
       throw badTrail('has another key event `backup` than the copy from the first node', directory.trail)
     }
-    const found = await copyGroups(directory, { to, event, wanted, onState: (group) => envelopes.add(group) })
+    const found = await copyGroups(directory, { to, event, wanted, onState: (group) => addEnvelopes(envelopes, group) })
     const groups = { ...found, copied: [...before.copied, ...found.copied] }
-    return { ...contents, envelopes: await envelopes.end(), groups }
+    const added = await envelopes.end()
+    await syncFolder(to)
+    return { ...contents, envelopes: contents.envelopes + added, groups }
   })
 }
 
@@ -143,47 +138,8 @@ async function withReplica<T>(
   }
 }
 
-/** The files of wrapped keys. A restore reads them until one is missing. */
-class EnvelopeFiles {
-  readonly #folder: string
-  readonly #tables: LevelTables
-  readonly #seen: State
-  #batch: BackedUpEnvelope[] = []
-  #count: number
-
-  /** @param count - envelopes that are there already. */
-  constructor(folder: string, tables: LevelTables, count = 0) {
-    this.#tables = tables
-    this.#seen = tables.create()
-    this.#folder = folder
-    this.#count = count
-  }
-
-  /** Adds the envelopes of a state. Groups that were split from the same group share some of them. */
-  async add(state: StateStore): Promise<void> {
-    for await (const { id, wraps } of storedEnvelopes(state)) {
-      if (this.#seen.get(id) !== undefined) continue
-      this.#seen.put(id, Uint8Array.of(1))
-      this.#batch.push({ id, wraps })
-      if (this.#batch.length === envelopesPerFile) await this.#write()
-    }
-  }
-
-  /** @returns the number of envelopes. */
-  async end(): Promise<number> {
-    await this.#write()
-    return this.#count
-  }
-
-  async #write(): Promise<void> {
-    await mkdir(this.#folder, { recursive: true })
-    if (this.#batch.length === 0) return
-    const { length: number } = await readdir(this.#folder)
-    await writeFile(join(this.#folder, String(number).padStart(6, '0')), encode(backedUpEnvelopes, this.#batch))
-    this.#count += this.#batch.length
-    this.#batch = []
-    await this.#tables.settle()
-  }
+async function addEnvelopes(files: EnvelopeFiles, state: StateStore): Promise<void> {
+  for await (const envelope of storedEnvelopes(state)) await files.add(envelope)
 }
 
 /** An opened backup. */
@@ -205,14 +161,9 @@ export interface Backup {
  * Opens a backup. Its contents are untrusted until an audit. @throws CipherlogError `ERR_BACKUP_FOLDER`.
  */
 export async function openBackup(directory: string): Promise<Backup> {
-  const signedGenesis = await readIfThere(join(directory, 'genesis.cbor'))
+  const signedGenesis = await readIfThere(join(directory, backupFiles.genesis))
   if (signedGenesis === undefined) throw badFolder(directory, 'holds no genesis.cbor, so it is not a backup')
-  const envelopeFiles: string[] = []
-  for (let number = 0; ; number++) {
-    const file = join(directory, 'envelopes', String(number).padStart(6, '0'))
-    if (!existsSync(file)) break
-    envelopeFiles.push(file)
-  }
+  const envelopeFiles = (await envelopesIn(directory)).map((name) => join(directory, name))
   let wraps: Promise<Map<string, Uint8Array>> | undefined
   return {
     signedGenesis,

@@ -17,7 +17,7 @@ import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf, type TrailReader } from '@cip
 import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
-import { olderTrailName } from '../data/older-trails.ts'
+import { groupTrailName, olderTrailName } from './folder/layout.ts'
 import { followHeads, followLeaves, followWraps, wrapsAskedMax } from './follow-answers.ts'
 import { policyChainAt } from './group-backups.ts'
 
@@ -35,8 +35,7 @@ interface FollowSource {
 /** @returns undefined if this node does not have the answer. */
 export async function answerFollower(source: FollowSource, path: string): Promise<Uint8Array | undefined> {
   if (path === 'heads') return readHeads(source)
-  const [, folder, from, size] =
-    /^leaves\/(trail(?:-\d{1,15})?|groups\/[\da-f]{32}\/trail)\/(\d{1,15})\/(\d{1,15})$/.exec(path) ?? []
+  const [, folder, from, size] = /^leaves\/(.{5,45})\/(\d{1,15})\/(\d{1,15})$/.exec(path) ?? []
   if (folder !== undefined) return readLeaves(source.trailOf(folder), Number(from), Number(size))
   const [, group, list] = /^wraps\/([\da-f]{32})\/([\da-f]{64}(?:,[\da-f]{64})*)$/.exec(path) ?? []
   if (group === undefined) return undefined
@@ -58,7 +57,7 @@ async function readHeads({ dataDir, groups: { root }, trailOf }: FollowSource): 
   const folders = [
     'trail',
     ...[...root.olderTrails.keys()].map((generation) => olderTrailName(generation)),
-    ...directory.slice(1).map(({ group }) => `groups/${toHex(group)}/trail`),
+    ...directory.slice(1).map(({ group }) => groupTrailName(toHex(group))),
   ]
   const trails = folders.flatMap((folder) => {
     const trail = trailOf(folder)

@@ -3,13 +3,13 @@
  * sets in its log (packages/machine/src/logs/backup-point.ts).
  *
  * A backup also has the trails of groups that had ended by then, because the state of a group is computed from the logs
- * before it.
+ * before it. The caller syncs the whole backup at its end.
  */
 import { existsSync } from 'node:fs'
-import { readdir, readFile, rm } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, decode, encode, toHex, utf8ToString } from '@cipherlog/core'
-import { policyChain } from '@cipherlog/format'
+import { group0, policyChain } from '@cipherlog/format'
 import { groupsAtBackupPoint, hasDirectory, readBackupPoint } from '@cipherlog/machine'
 import type { Checkpoint } from '@cipherlog/merkle/verify'
 import {
@@ -20,6 +20,7 @@ import {
   type DataDirectory,
   type StateStore,
 } from '@cipherlog/storage'
+import { groupTrailName, trailsIn } from './folder/layout.ts'
 import { openJoinNotes } from '../data/marker-files.ts'
 import { publishedSizeOf } from '../data/older-trails.ts'
 import { readIfThere } from '../data/replace-file.ts'
@@ -27,7 +28,7 @@ import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
 /** Copies the trail up to its checkpoint, without the leaves that were appended later. */
 export async function copyTrail(from: string, to: string, treeSize: number): Promise<void> {
-  await copyFolderWithHoles(from, to)
+  await copyFolderWithHoles(from, to, { durable: false })
   // The copy must include archived files, because the archive belongs to the node.
   await (await archivedDisk(to)).bringAll()
   const trail = await openFileTrail(to, treeSize)
@@ -82,7 +83,7 @@ export async function copyTrailToPoint(folder: string, to: string, size: number)
   const from = join(folder, 'trail')
   const publication = await publicationAt(folder, size)
   if (publication === undefined) return false
-  await copyFolderWithHoles(from, to)
+  await copyFolderWithHoles(from, to, { durable: false })
   // The copy must include archived files, because the archive belongs to the node.
   await (await archivedDisk(to)).bringAll()
   // These cover more leaves than the copy keeps.
@@ -145,7 +146,7 @@ export async function copyGroups(
   for (const { group: id, endedSize } of wanted) {
     const group = toHex(id)
     const folder = directory.groupFolder(group)
-    const target = join(to, 'groups', group, 'trail')
+    const target = join(to, groupTrailName(group))
     const isCopied =
       endedSize === undefined
         ? await copyServing(folder, target, event, onState)
@@ -186,8 +187,8 @@ async function copyEnded(trail: string, to: string, size: number): Promise<boole
 
 /** Folders of the trails of groups in a backup. */
 export async function groupTrailsIn(backup: string): Promise<{ group: string; path: string }[]> {
-  const names = existsSync(join(backup, 'groups')) ? await readdir(join(backup, 'groups')) : []
-  return names.map((group) => ({ group, path: join(backup, 'groups', group, 'trail') }))
+  const trails = (await trailsIn(backup)).filter(({ group }) => group !== toHex(group0))
+  return trails.map(({ group, name }) => ({ group, path: join(backup, name) }))
 }
 
 /** Whether a trail lacks its first leaves, which are still being fetched from other replicas. */

@@ -20,7 +20,8 @@ import {
 } from '@cipherlog/storage'
 import { beginWal, writeFirstLeaves } from '../../pipeline/groups/begin-log.ts'
 import { isPartial } from './group-backups.ts'
-import { olderTrailName, publishedSizeOf } from '../data/older-trails.ts'
+import { olderTrailName } from './folder/layout.ts'
+import { publishedSizeOf } from '../data/older-trails.ts'
 import { openSignedHead } from '../data/signed-head.ts'
 
 /** A state is written in batches of this size, because it need not fit into memory. */
@@ -120,6 +121,7 @@ async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): 
   await copyFolderWithHoles(path, `${trail}.new`)
   await rm(trail, { recursive: true, force: true })
   await rename(`${trail}.new`, trail)
+  await createFileDisk(folder).syncDirectory('')
 }
 
 async function writeGroups(

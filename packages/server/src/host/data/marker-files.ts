@@ -14,6 +14,7 @@ import {
 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { applyNote, storedErasure } from '@cipherlog/format'
+import { baseStatements, type SignedBase } from '@cipherlog/format/base'
 import {
   sweepProgress,
   sweepProgressBytesMax,
@@ -80,6 +81,13 @@ export async function openSweepMarker(file: string, logger: Logger): Promise<Mar
       return marker.write([content, sha256(content)])
     },
   }
+}
+
+/** Holds the signed digests of the newest snapshots. A damaged file is ignored: the next snapshot brings another. */
+export function openBaseStatements(file: string, logger: Logger): Promise<Marker<SignedBase[]>> {
+  return openMarkerFile(file, baseStatements, {
+    onDamage: (err) => logger.warn({ file, err }, 'the file of signed digests is damaged and is ignored'),
+  })
 }
 
 /** Records where the scrubber of the trails is, and the damage that is not repaired yet. A damaged file begins a new pass. */

@@ -1,36 +1,23 @@
 /**
  * Trails of generations before a restore: `trail-<generation>` beside `trail`. They are copied from the backup or from
- * another replica. They are only read, and end with the checkpoint at which the next generation begins.
+ * another replica, and may still lack their older leaves. They are only read, and end with the checkpoint at which the next generation begins.
  */
-import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import {
-  archivedDisk,
-  fetchFileTrail,
-  openEndedTrail,
-  type TrailCopies,
-  type TrailSource,
-  type TrailStore,
-} from '@cipherlog/storage'
+import { archivedDisk, beginFileTrail, openEndedTrail, type TrailSource, type TrailStore } from '@cipherlog/storage'
 import { errorCode, utf8ToString } from '@cipherlog/core'
+import { erasable, type ErasableTrail } from '../../pipeline/erase/erasable-trail.ts'
+import { fetchedTrail } from '../../pipeline/read/fetched-trail.ts'
 import type { OlderTrails, OlderTree } from '../../pipeline/repair/older-trails.ts'
+import type { TrailHolders } from '../../pipeline/repair/trail-holders.ts'
+import { olderTrailName, trailsIn } from '../backup/folder/layout.ts'
 import { readIfThere } from './replace-file.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
 
-/** Folder name of the trail of a generation. */
-export function olderTrailName(generation: number): string {
-  return `trail-${generation}`
-}
-
-/** Names in `directory` that hold older trails, by generation, oldest first. */
+/** The older trails in `directory`, oldest first. */
 export async function olderTrailsIn(directory: string): Promise<{ generation: number; path: string }[]> {
-  const names = await readdir(directory)
-  return names
-    .flatMap((name) => {
-      const [, digits] = /^trail-(0|[1-9][0-9]{0,14})$/.exec(name) ?? []
-      return digits === undefined ? [] : [{ generation: Number(digits), path: join(directory, name) }]
-    })
-    .sort((a, b) => a.generation - b.generation)
+  return (await trailsIn(directory)).flatMap(({ name, generation }) =>
+    generation === undefined ? [] : { generation, path: join(directory, name) },
+  )
 }
 
 /** Size of the published tree. Undefined if no checkpoint was published. */
@@ -47,7 +34,7 @@ export async function openOlderTrails(dataDir: string): Promise<OlderTrailFiles>
   const trails = new OlderTrailFiles(dataDir)
   for (const { generation, path } of await olderTrailsIn(dataDir)) {
     const trail = await openOlderTrail(path)
-    if (trail !== undefined) trails.set(generation, trail)
+    if (trail !== undefined) trails.add(generation, trail)
   }
   return trails
 }
@@ -63,22 +50,63 @@ export async function openOlderTrail(directory: string): Promise<TrailStore | un
   }
 }
 
-class OlderTrailFiles extends Map<number, TrailStore> implements OlderTrails {
+class OlderTrailFiles implements OlderTrails {
   readonly #dataDir: string
+  readonly #stores = new Map<number, TrailStore>()
+  readonly #fetching = new Map<number, ErasableTrail>()
+  #holdersOf: ((generation: number) => TrailHolders) | undefined
 
   constructor(dataDir: string) {
-    super()
     this.#dataDir = dataDir
   }
 
-  storeOf(generation: number): TrailStore | undefined {
-    return this.get(generation)
+  add(generation: number, store: TrailStore): void {
+    this.#stores.set(generation, store)
   }
 
-  async bring(tree: OlderTree, source: TrailSource, copies: TrailCopies): Promise<void> {
-    this.set(
-      tree.generation,
-      await fetchFileTrail(join(this.#dataDir, olderTrailName(tree.generation)), tree, source, copies),
-    )
+  keys(): Iterable<number> {
+    return this.#stores.keys()
+  }
+
+  has(generation: number): boolean {
+    return this.#stores.has(generation)
+  }
+
+  /** A trail that had a gap keeps its object, because readers and erasures remember it. */
+  get(generation: number): ErasableTrail | undefined {
+    const store = this.#stores.get(generation)
+    if (
+      store !== undefined &&
+      store.trailFrom > 0 &&
+      this.#holdersOf !== undefined &&
+      !this.#fetching.has(generation)
+    ) {
+      const own = (): TrailStore => store
+      this.#fetching.set(generation, erasable(fetchedTrail(own, this.#holdersOf(generation)), own))
+    }
+    return this.#fetching.get(generation) ?? store
+  }
+
+  storeOf(generation: number): TrailStore | undefined {
+    return this.#stores.get(generation)
+  }
+
+  readonly areWhole = (): boolean => [...this.#stores.values()].every(({ trailFrom }) => trailFrom === 0)
+
+  fetchFrom(holdersOf: (generation: number) => TrailHolders): void {
+    this.#holdersOf = holdersOf
+  }
+
+  async begin(tree: OlderTree, source: TrailSource, prepare: (store: TrailStore) => Promise<void>): Promise<void> {
+    const store = await beginFileTrail(join(this.#dataDir, olderTrailName(tree.generation)), tree, source)
+    await prepare(store).catch(async (error: unknown) => {
+      await store.close()
+      throw error
+    })
+    this.add(tree.generation, store)
+  }
+
+  async close(): Promise<void> {
+    for (const store of this.#stores.values()) await store.close()
   }
 }

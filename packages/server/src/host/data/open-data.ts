@@ -18,7 +18,7 @@ import {
 import type { ApplyMarker } from '../../pipeline/apply/apply-guard.ts'
 import type { OlderTrails } from '../../pipeline/repair/older-trails.ts'
 import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
-import { openApplyMarker, openErasureMarker, openJoinNotes } from './marker-files.ts'
+import { openApplyMarker, openBaseStatements, openErasureMarker, openJoinNotes } from './marker-files.ts'
 import type { NodeContext } from '../node-context.ts'
 import { openOlderTrails } from './older-trails.ts'
 import { openState } from './open-state.ts'
@@ -82,9 +82,7 @@ export async function openData(
 ): Promise<NodeData> {
   const { dataDir } = context.config
   const olderTrails = await openOlderTrails(dataDir)
-  opened.defer(async () => {
-    for (const trail of olderTrails.values()) await trail.close()
-  })
+  opened.defer(() => olderTrails.close())
   const { hardState, refs, baseIndex, recovery } = disk.contents.group(group0)
   const isEmpty = hardState === undefined && refs.length === 0 && baseIndex === 0 && recovery === undefined
   const data = await openFolder(context, disk, opened, {
@@ -139,6 +137,7 @@ export async function openFolder(
       ...(olderTrails === undefined ? {} : { olderTrails }),
       joinNotes: await openJoinNotes(at('join-notes')),
       erasureMarker: await openErasureMarker(at('erasure-note'), logger),
+      baseStatements: await openBaseStatements(at('base-statements'), logger),
     },
     applyMarker: await openApplyMarker(at('apply-note'), logger),
   }

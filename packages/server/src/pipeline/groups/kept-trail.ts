@@ -16,7 +16,7 @@ import { Backfill } from '../repair/backfill.ts'
 /** The errors after which another peer is asked. */
 const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
 
-export interface KeptTrailOptions extends Pick<TrailHolders, 'erasersElsewhere' | 'claimRoom'> {
+export interface KeptTrailOptions extends Pick<TrailHolders, 'erasersElsewhere' | 'seed' | 'claimRoom'> {
   readonly group: Uint8Array
   readonly files: KeptTrailFiles
   /** The answers of other nodes about this log, by peer id. */
@@ -57,6 +57,7 @@ export class KeptTrail implements GroupEndpoint {
       trailFromOf: (peer) => answers().get(peer)?.trailFrom,
       source: (peer) => this.#exchange.source(peer),
       erased,
+      seed: options.seed,
       erasersElsewhere: options.erasersElsewhere,
       claimRoom: options.claimRoom,
     })

@@ -234,10 +234,11 @@ export class NodeGroups {
     const { voters, learners, votersOutgoing } = root.replicator.status().configuration
     const nodes = new Set([...voters, ...learners, ...votersOutgoing])
     const problems: Problem[] = []
-    const action = 'stop or replace no other node until this has ended'
+    const keep = this.#options.trails?.seed === undefined ? '' : 'keep the backup that `storage.seed` names, and '
+    const action = `${keep}stop or replace no other node until this has ended`
     const warn = (code: ProblemCode, subject: string, says: string, advice = action): void =>
       void problems.push({ code, severity: 'warning', subject, says, action: advice })
-    if (root.trail.trailFrom > 0 || root.backfill.missingTrees.length > 0)
+    if (root.trail.trailFrom > 0 || root.backfill.missingTrees.length > 0 || root.olderTrails.areWhole?.() === false)
       warn('history-missing', `replica ${selfId}`, 'this replica lacks a part of the history')
     const { damaged } = this.#running
     for (const group of damaged) {

@@ -19,7 +19,7 @@ import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
 import { EndedNotes } from '../repair/ended-notes.ts'
 import { goneBodies } from '../repair/gone-bodies.ts'
-import { copiesOf, type TrailHolders } from '../repair/trail-holders.ts'
+import { copiesOf, olderHolders, type TrailHolders } from '../repair/trail-holders.ts'
 import type { LocalTrail } from '../repair/trail-repairs.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
@@ -143,6 +143,7 @@ export class NodeTrails {
       answers,
       erased,
       erasersElsewhere,
+      seed: () => this.#seedOf(group),
       claimRoom,
       oldestFirst,
       send,
@@ -152,6 +153,12 @@ export class NodeTrails {
     })
     this.#kept.set(toHex(group), { trail, leave: router.add(group, trail) })
     return trail
+  }
+
+  #seedOf(group: Uint8Array): TrailSource | undefined {
+    const { entries, running, seed } = this.#options
+    const entry = entries().find((each) => equalBytes(each.group, group))
+    return entry && seed?.(originOfGroup(running()[0]!.ledger.registry, entry))
   }
 
   /** The trail of a log without a replica here. @param group - its id in hex. */
@@ -165,7 +172,7 @@ export class NodeTrails {
     const members = this.#options.running()
     const { olderTrails, holders, ledger: root } = members[0]!
     const older = [...olderTrails.keys()].flatMap((generation) => {
-      const ofGeneration = { ...holders, source: (peer: string) => holders.source(peer, generation) }
+      const ofGeneration = olderHolders(holders, generation)
       const origin = originOfGroup(root.registry, { group: group0, generation })
       const log = { origin, isIntactNote: this.#notes.ofGeneration(generation) }
       return this.#local(log, olderTrails.storeOf?.(generation), ofGeneration)
@@ -240,16 +247,13 @@ export class NodeTrails {
       // A root log that is being rebuilt may not know the predecessors yet.
       areWhole: () =>
         !this.#options.running()[0]!.isRebuilding &&
+        this.#options.running()[0]!.olderTrails.areWhole?.() !== false &&
         [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
       areKnown: () => this.#lineageOf(group).size > 0 || this.#lineages.has(toHex(group)),
       copyCount: () => this.#countCopies(),
       forget: (erasures) => this.earlier.forget(erasures),
       get: trailOf,
       has: (generation) => trailOf(generation) !== undefined,
-      bring: () =>
-        Promise.reject(
-          new TypeError('a group cannot fetch the trail of an earlier log; its node does that for all groups'),
-        ),
       keys: () => {
         const generations = [...this.#options.running()[0]!.olderTrails.keys(), ...this.#lineageOf(group).keys()]
         return [...new Set(generations)].filter((generation) => trailOf(generation) !== undefined)
@@ -257,7 +261,7 @@ export class NodeTrails {
     }
   }
 
-  /** Each node of a restored cluster takes the earlier root logs from the backup. Other nodes fetch them from their peers. */
+  /** A node that joins a restored cluster with a release before 0.4.0 takes the earlier root logs from the backup. */
   #countCopies(): number {
     const { find, nodes } = this.#options
     if (find(toHex(group0))!.ledger.generation > 0) for (const node of nodes()) this.#nodesSeen.add(node)

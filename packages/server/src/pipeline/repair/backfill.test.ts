@@ -70,16 +70,17 @@ describe('the trail of a generation before a restore', () => {
       logger: silentLogger,
     })
     filling.tick()
-    await until(() => olderTrails.has(3), 'the older trail is here')
+    await until(() => (filling.tick(), olderTrails.get(3)?.trailFrom === 0), 'the older trail is here')
+    filling.stop()
     await filling.idle()
     expect(asked.slice(0, 2)).toEqual(['without older/3/checkpoint', 'with older/3/checkpoint'])
     expect(olderTrails.get(3)!.checkpoint()).toBe(old.checkpoint())
-    await olderTrails.get(3)!.close()
+    await olderTrails.close()
     await old.close()
     expect(await readdir(folder)).toEqual(['trail-3'])
     const again = await openOlderTrails(folder)
     expect([...again.keys()]).toEqual([3])
-    await again.get(3)!.close()
+    await again.close()
   })
 
   it('is named, with its size and root, by the group start that succeeds it', () => {

@@ -1,12 +1,12 @@
 /**
- * Fetches missing parts of trails, one at a time: the gap before the snapshot that the current trail began with, and the whole
- * trails of generations before a restore. Files on this disk are tried first, so it also works without a peer.
+ * Fetches missing parts of trails: the gap before the snapshot that the current trail began with, and the trails of generations
+ * before a restore. Files on this disk are tried first, so it also works without a peer.
  */
 import { errorCode, type CipherlogError, type Logger } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import type { TrailStore } from '@cipherlog/storage'
+import { bundleOfLeaf, type ErasedCommands, type TrailStore } from '@cipherlog/storage'
 import type { OlderTrails, OlderTree } from './older-trails.ts'
-import { copiesOf, type TrailHolders } from './trail-holders.ts'
+import { copiesOf, olderHolders, type TrailHolders } from './trail-holders.ts'
 
 /** Ticks until the next attempt, after nobody had the next leaves. The pause doubles while the peers stay the same. */
 const [retryTicksMin, retryTicksMax] = [10, 160]
@@ -41,8 +41,14 @@ export class Backfill {
   #beyond: { end: number; isPaused: boolean } | undefined
   #newestIn = 0
   #olderPause = 0
+  /** The pause ends when there are other peers than these. */
+  #olderAsked = ''
   /** Peers that do not have the missing older trail. */
   #without = new Set<string>()
+  /** By generation: the backfills of older trails that have a gap. */
+  readonly #ofOlder = new Map<number, Backfill>()
+  /** With this trail, no older one was missing. A snapshot replaces it, and brings a new replica into the present generation. */
+  #checked: TrailStore | undefined
   /** This trail is about to be closed, and gets no more writes. */
   #left: TrailStore | undefined
   #stopped = false
@@ -53,38 +59,68 @@ export class Backfill {
 
   /** The file that holds up the backfill, because nobody who was asked has it intact. */
   get lacking(): string | undefined {
-    return this.#options.trail().trailFrom > 0 ? this.#failed?.path : undefined
+    const own = this.#options.trail().trailFrom > 0 ? this.#failed?.path : undefined
+    return own ?? [...this.#ofOlder.values()].find(({ lacking }) => lacking !== undefined)?.lacking
   }
 
   /** The generations before a restore whose trails are not here. */
   get missingTrees(): readonly OlderTree[] {
-    const { olderTrails, olderTrees } = this.#options
-    if (olderTrails === undefined || this.#olderPause === Infinity) return []
+    const { olderTrails, olderTrees, trail } = this.#options
+    if (olderTrails?.begin === undefined || this.#checked === trail()) return []
     return olderTrees().filter(({ generation }) => !olderTrails.has(generation))
   }
 
   tick(): void {
     if (this.#failed !== undefined && this.#failed.peers !== this.#options.peers().join()) this.#pause = 0
     if (this.#pause > 0) this.#pause--
-    if (this.#olderPause > 0) this.#olderPause--
+    if (this.#olderPause > 0)
+      this.#olderPause = this.#olderAsked === this.#options.peers().join() ? this.#olderPause - 1 : 0
     this.#newestIn--
     this.#start()
+    if (!this.#stopped) this.#tickOlder()
+  }
+
+  #tickOlder(): void {
+    const { olderTrails, onFetched } = this.#options
+    for (const generation of olderTrails?.begin === undefined ? [] : olderTrails.keys()) {
+      const store = olderTrails!.storeOf!(generation)!
+      if (store.trailFrom === 0) continue
+      const backfill =
+        this.#ofOlder.get(generation) ??
+        new Backfill({
+          ...this.#options,
+          ...olderHolders(this.#options, generation),
+          trail: () => store,
+          olderTrails: undefined,
+          onFilled: () => this.#onOlderFilled(),
+          onFetched: (from, to) => onFetched(from, to, generation),
+        })
+      this.#ofOlder.set(generation, backfill)
+      backfill.tick()
+    }
+  }
+
+  #onOlderFilled(): void {
+    this.#options.onFilled(this.#options.trail().trailFrom)
   }
 
   /** Starts no further fetch. */
   stop(): void {
     this.#stopped = true
+    for (const backfill of this.#ofOlder.values()) backfill.stop()
   }
 
   /** Resolves when no write to the current trail is in progress. None follows, so the trail may be closed. */
   async idle(): Promise<void> {
     this.#left = this.#options.trail()
     await this.#working
+    if (this.#stopped) for (const backfill of this.#ofOlder.values()) await backfill.idle()
   }
 
   #start(): void {
     if (this.#working !== undefined || this.#stopped) return
-    const work = this.#leaves() ?? this.#others() ?? this.#older()
+    // The end of an older trail is small, and no value from before a restore can be read without it.
+    const work = this.#older() ?? this.#leaves() ?? this.#others()
     this.#working = work?.finally(() => {
       this.#working = undefined
       this.#start()
@@ -138,34 +174,31 @@ export class Backfill {
     )
   }
 
-  /** Fetches a trail of an earlier generation that this disk has lost. */
+  /** Fetches the end of an earlier generation's trail that this disk lacks. */
   #older(): Promise<void> | undefined {
-    const { olderTrails, peers, source, erased, claimRoom, logger } = this.#options
-    if (olderTrails === undefined || this.#olderPause > 0) return undefined
+    const { olderTrails, trail, peers, source, erased, logger } = this.#options
+    if (olderTrails?.begin === undefined || this.#olderPause > 0) return undefined
     const missing = this.missingTrees[0]
-    if (missing === undefined) {
-      // Only a restore adds older trails, and it creates new replicas.
-      this.#olderPause = Infinity
-      return undefined
-    }
+    if (missing === undefined) return void (this.#checked = trail())
     const { generation } = missing
     const peer = peers().find((other) => !this.#without.has(other))
     if (peer === undefined) {
-      this.#without.clear()
       this.#olderPause = olderRetryTicks
+      this.#olderAsked = peers().join()
+      this.#without.clear()
       logger.warn(
         { generation },
-        `the trail of generation ${generation} is missing or damaged, and no replica that can be asked has it: copy it from the backup of the restore to data/trail-${generation}`,
+        `the trail of generation ${generation} is missing or damaged, and no replica that can be asked has it: copy it from a backup to data/trail-${generation}`,
       )
       return undefined
     }
     return this.#guarded(
       async () => {
-        const sources = peers().map((each) => source(each, generation))
-        await olderTrails.bring(missing, source(peer, generation), { sources, erased, claimRoom })
+        await olderTrails.begin!(missing, source(peer, generation), (store) => eraseEnd(store, erased))
         this.#options.onFetched(0, Infinity, generation)
+        this.#onOlderFilled()
         this.#without.clear()
-        logger.info({ generation, peer }, 'the trail of an earlier generation is whole again')
+        logger.info({ generation, peer }, 'the trail of an earlier generation begins here')
       },
       (error) => {
         logger.info({ err: error, generation, peer }, 'a peer could not give the trail of an earlier generation')
@@ -187,4 +220,15 @@ export class Backfill {
       }
     }
   }
+}
+
+/** The peer may still have bodies that this replica has already reported as gone. */
+async function eraseEnd(store: TrailStore, erased: ErasedCommands | undefined): Promise<void> {
+  const bodies = []
+  for (let leaf = store.trailFrom; leaf < store.size && erased !== undefined; leaf++) {
+    const bundle = bundleOfLeaf({ entry: await store.readEntry(leaf), signed: await store.readSigned(leaf) })
+    const commands = bundle === undefined ? [] : erased(leaf, bundle, await store.readBody(leaf))
+    if (commands.length > 0) bodies.push({ leaf, commands })
+  }
+  await store.erase(bodies)
 }

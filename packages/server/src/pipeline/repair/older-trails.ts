@@ -6,9 +6,10 @@
 import { decode } from '@cipherlog/core'
 import { policyChain } from '@cipherlog/format'
 import { openGroupStart, type Registry } from '@cipherlog/registry'
-import type { KnownTree, TrailCopies, TrailSource, TrailStore } from '@cipherlog/storage'
+import type { KnownTree, TrailSource, TrailStore } from '@cipherlog/storage'
 import type { EarlierErasures } from '../erase/earlier-logs.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
+import type { TrailHolders } from './trail-holders.ts'
 
 export interface OlderTree extends KnownTree {
   readonly generation: number
@@ -18,14 +19,16 @@ export interface OlderTree extends KnownTree {
 export interface OlderTrails extends Pick<ReadonlyMap<number, ErasableTrail>, 'get' | 'has'> {
   keys(): Iterable<number>
   /**
-   * Fetches a missing trail from a replica that has it, and adds it to the others.
-   * @param source - has its end. @param copies - have its older leaves.
+   * For the root log: fetches the end of a missing trail, and adds it to the others.
+   * @param prepare - runs before anybody can read it.
    * @throws `ERR_TRAIL_BACKFILL`, `ERR_SNAPSHOT_TRAIL`, `ERR_UNAVAILABLE`: ask another replica. `ERR_STORAGE_FAILED`.
    */
-  bring(tree: OlderTree, source: TrailSource, copies: TrailCopies): Promise<void>
+  begin?(tree: OlderTree, source: TrailSource, prepare: (store: TrailStore) => Promise<void>): Promise<void>
+  /** For the root log: says where a read finds the leaves that a trail still lacks. */
+  fetchFrom?(holdersOf: (generation: number) => TrailHolders): void
   /** For the root log: the files of a generation. */
   storeOf?(generation: number): TrailStore | undefined
-  /** For a group: whether the trails of all its predecessors are complete here. */
+  /** Whether the trails of all predecessors are complete here. The root log does not count those that it lacks altogether. */
   readonly areWhole?: () => boolean
   /** False for a restored group until the root log on this node has named its predecessor. */
   readonly areKnown?: () => boolean

@@ -13,10 +13,17 @@ export interface TrailHolders {
   /** The bodies that a backfill leaves out. */
   readonly erased?: ErasedCommands | undefined
   /** The trail in the backup that the operator has named, if it may be used now. */
-  readonly seed?: (() => TrailSource | undefined) | undefined
+  readonly seed?: ((generation?: number) => TrailSource | undefined) | undefined
   /** The groups that can erase bodies in this trail, and have no ledger on this node that would say so. */
   readonly erasersElsewhere?: (() => readonly GroupEntry[]) | undefined
   readonly claimRoom?: TrailCopies['claimRoom']
+}
+
+/** The holders of the root log's trail from before a restore. Peers do not announce where theirs begins. */
+export function olderHolders(holders: TrailHolders, generation: number): TrailHolders {
+  const { peers, source, erased, seed, erasersElsewhere, claimRoom } = holders
+  const ofGeneration = { source: (peer: string) => source(peer, generation), seed: () => seed?.(generation) }
+  return { peers, trailFromOf: () => 0, erased, erasersElsewhere, claimRoom, ...ofGeneration }
 }
 
 /**

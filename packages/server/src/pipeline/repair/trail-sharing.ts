@@ -6,7 +6,7 @@ import type { Members } from '../membership/members.ts'
 import { Backfill, type BackfillOptions } from './backfill.ts'
 import { goneBodies, type GoneBodiesOptions } from './gone-bodies.ts'
 import { TrailExchange } from './trail-exchange.ts'
-import type { TrailHolders } from './trail-holders.ts'
+import { olderHolders, type TrailHolders } from './trail-holders.ts'
 
 export interface TrailSharingOptions
   extends
@@ -45,6 +45,7 @@ export class TrailSharing {
       erasersElsewhere: options.erasersElsewhere,
       claimRoom: options.claimRoom,
     }
+    olderTrails?.fetchFrom?.((generation) => olderHolders(this.holders, generation))
     this.backfill = new Backfill({
       ...this.holders,
       trail: () => applied().trail,
@@ -61,11 +62,23 @@ export class TrailSharing {
     })
   }
 
+  /**
+   * The first leaf of this trail. What the trails from before a restore lack is added, so that no change of members counts on this
+   * replica before it has them.
+   */
+  get lackingLeaves(): number {
+    const { applied, olderTrails } = this.#options
+    const older = [...(olderTrails?.storeOf ? olderTrails.keys() : [])].map(
+      (each) => olderTrails!.storeOf!(each)!.trailFrom,
+    )
+    const missing = this.backfill.missingTrees.map(({ treeSize }) => treeSize)
+    return [...older, ...missing].reduce((sum, leaves) => sum + leaves, applied().trail.trailFrom)
+  }
+
   /** Tells a peer where this trail begins. */
   announce(to: string): void {
     const { applied, send } = this.#options
-    const { ledger, trail } = applied()
-    send(to, { type: 'replicaStatus', group: ledger.group, trailFrom: trail.trailFrom }, [])
+    send(to, { type: 'replicaStatus', group: applied().ledger.group, trailFrom: this.lackingLeaves }, [])
   }
 
   announceToAll(): void {

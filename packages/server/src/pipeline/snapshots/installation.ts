@@ -11,6 +11,7 @@ import {
   type SnapshotManifest,
   type SnapshotPair,
 } from '@cipherlog/format'
+import type { SignedBase } from '@cipherlog/format/base'
 import { Ledger, openSnapshot, type LedgerOptions } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
@@ -25,6 +26,7 @@ import {
 } from '@cipherlog/storage'
 import { confStateOf, type ConfState, type SnapshotMeta } from '@cipherlog/raft'
 import type { ErasureMarker } from '../erase/eraser.ts'
+import type { Marker } from '../marker.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { InterimHead } from '../interim/interim-signer.ts'
 import type { SignedHead } from '../publish/publisher.ts'
@@ -54,6 +56,8 @@ export interface MemberStores {
   readonly joinNotes: { read(): readonly string[]; write(notes: readonly string[]): Promise<void> }
   /** Default: in memory only. */
   readonly erasureMarker?: ErasureMarker
+  /** The signed digests of the newest snapshots. Default: in memory only. */
+  readonly baseStatements?: Marker<SignedBase[]>
 }
 
 /** The first configuration that the Raft core knows. */

@@ -28,6 +28,7 @@ import {
   type SnapshotManifest,
   type SnapshotPair,
 } from '@cipherlog/format'
+import type { SignedBase } from '@cipherlog/format/base'
 import type { PeerHeader } from '@cipherlog/format/peer-frame'
 import type { ClosedBatch, Ledger } from '@cipherlog/machine'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
@@ -44,6 +45,7 @@ import type { Problem } from '../../problem.ts'
 import type { TermAndConfiguration } from '../../replicator.ts'
 import type { AppliedState } from '../applied-state.ts'
 import { edgeAsOf, type EdgeTrail } from '../erase/edge-as-of.ts'
+import { BaseSigner, type BaseSignerOptions } from './base-signer.ts'
 import type { MemberStores } from './installation.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
@@ -81,6 +83,7 @@ export interface OwnSnapshotsOptions {
   readonly self: string
   readonly applied: () => AppliedState
   readonly replicator: RaftReplicator
+  readonly bases: BaseSignerOptions
   readonly stores: Pick<MemberStores, 'snapshots' | 'wal'>
   /** Whether the cosigners named in a tree of this size have taken over. Decided after `waitMs` at the latest. */
   readonly transitionPublished: (treeSize: number, waitMs: number) => Promise<boolean>
@@ -101,6 +104,7 @@ interface DueSnapshot {
   /** Its last leaves as they were then. */
   readonly trail: EdgeTrail
   readonly raft: TermAndConfiguration
+  readonly signer: BaseSigner
   /** The expired records that its pairs have left out so far. */
   readonly expired: { count: number }
 }
@@ -167,6 +171,11 @@ export class OwnSnapshots {
   /** Takes a snapshot soon, because the newest one holds bodies that were dropped from the trail. */
   renew(): void {
     this.#isOutdated = true
+  }
+
+  /** The signed digests of the newest snapshots, oldest first. */
+  get statements(): readonly SignedBase[] {
+    return this.#options.bases.statements.read() ?? []
   }
 
   /** Size of the tree at the oldest snapshot that is kept; 0: there is none. */
@@ -278,12 +287,13 @@ export class OwnSnapshots {
     this.#queue.add({
       taken,
       expired,
+      signer: new BaseSigner(this.#options.bases, ledger, taken.rootHash),
       trail: edgeAsOf(trail, ledger, taken.treeSize, isDisputed),
       raft: replicator.configurationAt(taken.index),
     })
   }
 
-  async #write({ taken, expired, trail, raft: { term, configuration } }: DueSnapshot): Promise<void> {
+  async #write({ taken, expired, signer, trail, raft: { term, configuration } }: DueSnapshot): Promise<void> {
     const { stores, replicator, transitionPublished, clock, logger, observer } = this.#options
     // A replica that begins with the snapshot needs the checkpoint of the newest cosigners, and a lagging replica may
     // still have to sign it. Until it is published, the previous snapshot and the log after it are kept instead.
@@ -298,7 +308,7 @@ export class OwnSnapshots {
     const turn = Math.max(0, configuration.voters.toSorted().indexOf(this.#options.self))
     const stream = this.#paced(concatenated([trailEdge(trail, head.treeSize), pairs]), turn)
     const written = await stores.snapshots
-      .write({ ...head, term, confState }, new Batched(this.#whileThereIsRoom(stream)))
+      .write({ ...head, term, confState }, new Batched(this.#whileThereIsRoom(stream, signer)))
       .catch((error: unknown) => {
         if (!(error instanceof NoRoom || (error instanceof StorageFailedError && error.problem === 'full'))) throw error
       })
@@ -318,15 +328,20 @@ export class OwnSnapshots {
     replicator.offerSnapshot({ index: head.index, digest })
     await this.#prune()
     void this.compact()
+    await signer.sign()
   }
 
   /** The size of a snapshot is known only once it is written. */
-  async *#whileThereIsRoom(pairs: AsyncIterable<SnapshotPair>): AsyncGenerator<readonly SnapshotPair[]> {
+  async *#whileThereIsRoom(
+    pairs: AsyncIterable<SnapshotPair>,
+    signer: BaseSigner,
+  ): AsyncGenerator<readonly SnapshotPair[]> {
     const claim = this.#options.reserve.beginFile()
     for await (const batch of batchesOf(pairs)) {
       let bytes = 0
       for (const [key, value] of batch) bytes += key.length + filledBytes(value)
       if (!claim(bytes)) throw new NoRoom()
+      signer.add(batch)
       yield batch
     }
   }
@@ -400,7 +415,11 @@ export class OwnSnapshots {
     const { compactedIndex } = replicator.status()
     const upTo = this.#coveredIndex
     if (upTo <= compactedIndex) return Promise.resolve()
-    const index = keepsForPeers ? stores.wal.compactionIndex(applied().ledger.group, upTo, retention) : upTo
+    const { group, generation } = applied().ledger
+    // A restored log continues from a state that no entry holds. Without its first entry, a new replica is sent a snapshot.
+    const index = keepsForPeers
+      ? Math.max(Math.sign(generation), stores.wal.compactionIndex(group, upTo, retention))
+      : upTo
     if (index <= compactedIndex) return Promise.resolve()
     this.#compacting = replicator
       .compactTo(index)

@@ -17,6 +17,7 @@ import type { CosignerMember, CosignerSet } from '@cipherlog/format'
 import type { NodeEntry } from '@cipherlog/registry'
 import type { ClusterAdmin, ClusterStatus } from './admin.ts'
 import type { NodeAddress } from '../node-files.ts'
+import { ensureSnapshot } from './restored-log.ts'
 
 /** A replica in the form in which operators list it. */
 export interface NewMember {
@@ -369,6 +370,7 @@ export async function bringIn(
   // Once it is listed, new checkpoints may need it. So a replica that cannot start must fail before.
   await start()
   progress('list')
+  await ensureSnapshot(log)
   await listNode(log, added, role)
   if (!role.forGroups) await listCosigner(log, added, instead === undefined ? undefined : fromHex(instead))
   progress('learn')

@@ -4,7 +4,7 @@
  * `hosts/<host>.json`.
  */
 import { existsSync } from 'node:fs'
-import { rename, rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, systemRandom, toHex } from '@cipherlog/core'
@@ -15,22 +15,22 @@ import {
   parseAddress,
   type ClusterClientOptions,
 } from '@cipherlog/server'
-import { readBytes } from '../../../files.ts'
+import { readBytes, renameDurably, replaceContent } from '../../../files.ts'
 import type { ClusterAdmin } from './admin.ts'
 import { isEarlier, requireReplaceable, type NewMember, type Progress } from './change-members.ts'
 import { endpointsOn } from '../create-cluster.ts'
 import { requireGroupsWithout } from './group-safety.ts'
 import { clusterFiles } from '../layout.ts'
-import { addRemote, beginFrom, checkBackup, othersOf, replaceRemote, type AddedNode } from './local-members.ts'
+import { addRemote, othersOf, replaceRemote, type AddedNode } from './local-members.ts'
 import { readMemberFile } from './member-file.ts'
 import { apiUrl, peersAddress, writeHostFolder } from '../node-files.ts'
+import { copyModules } from './restored-log.ts'
 
 export interface HostOptions {
   /** A name or an IP address that the other hosts and clients reach. */
   readonly host: string
   /** Default: the port of the first endpoint that clients know. */
   readonly basePort?: number | undefined
-  readonly backup?: string | undefined
   readonly forGroups?: boolean | undefined
   readonly force?: boolean | undefined
   /** Peer id of the replica that it replaces. */
@@ -63,7 +63,6 @@ export async function bringInFromHost(
   const api = apiUrl(endpoint!.api, host)
   const peers = peersAddress(endpoint!.peers, host)
   if (!existsSync(description)) {
-    checkBackup(log, options.backup)
     if (instead !== undefined) await requireReplaceable(log, admin, instead)
     if (instead !== undefined && !force) await requireGroupsWithout({ log, admin, progress }, instead)
     const keys = generateNodeKeys(undefined, instead === undefined ? {} : { replaces: fromHex(instead) })
@@ -74,9 +73,9 @@ export async function bringInFromHost(
     for (const left of [unfinished, folder]) await rm(left, { recursive: true, force: true })
     const genesis = await readBytes(join(directory, clusterFiles.genesis))
     await writeHostFolder(unfinished, { keys, ...endpoint!, others, join: true }, genesis)
-    await beginFrom(options.backup, log, { directory: unfinished }, keys)
-    await rename(unfinished, folder)
-    await writeFile(description, `${JSON.stringify(describeMember(keys, log.cluster), undefined, 2)}\n`)
+    await copyModules(log, admin, unfinished)
+    await renameDurably(unfinished, folder)
+    await replaceContent(description, `${JSON.stringify(describeMember(keys, log.cluster), undefined, 2)}\n`)
     return { folder, peerId, api }
   }
   const described = await readMemberFile(description)

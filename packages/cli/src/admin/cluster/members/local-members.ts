@@ -3,7 +3,7 @@
  * updates the endpoints in the profile. For replicas on other machines, the directory holds only the addresses.
  */
 import { existsSync, readFileSync } from 'node:fs'
-import { rename, rm, writeFile } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
@@ -52,6 +52,8 @@ import {
 import { runningPid, stopRunning } from '../processes/pid-file.ts'
 import { readProfile } from '@cipherlog/client/profile'
 import { startNodes } from '../processes/run-nodes.ts'
+import { renameDurably, replaceContent } from '../../../files.ts'
+import { copyModules } from './restored-log.ts'
 
 /** Time to wait for a replica's answer. */
 const apiMsMax = 2_000
@@ -65,8 +67,6 @@ export interface AddedNode extends NodeAddress {
 }
 
 export interface NewNodeOptions {
-  /** Folder of the backup from which the cluster was restored. */
-  readonly backup?: string | undefined
   /** As {@link NewMember.forGroups}. */
   readonly forGroups?: boolean | undefined
   /** Neither checks nor waits for the groups. */
@@ -188,7 +188,7 @@ export async function addLocal(
   const isJoining = ({ files, address }: LocalNode): boolean => joiningOf(files) === `add ${address.peerId}`
   const unfinished = [...others, ...nodes.filter(isJoining)].find(({ keys }) => !isUnlisted(log, keys.peerId))
   if (unfinished?.isDataLost === true)
-    return replaceLocal(unfinished.files, directory, log, admin, progress, options.backup, options.force)
+    return replaceLocal(unfinished.files, directory, log, admin, progress, options.force)
   if (unfinished !== undefined) return joinLocal(unfinished, directory, log, admin, progress, options)
   if (voters.length >= cosignersMax && log.view.current.registry.groups === undefined) {
     throw new CipherlogError(
@@ -196,7 +196,6 @@ export async function addLocal(
       `A cluster with one log has at most ${cosignersMax} replicas; remove one first, or let it have many logs (\`cipherlog cluster groups on\`).`,
     )
   }
-  checkBackup(log, options.backup)
   requireNear(peers)
   // The replica was removed from another machine.
   for (const { files, address } of others) await retire(files, address.peerId)
@@ -225,7 +224,6 @@ export async function replaceLocal(
   log: Cipherlog,
   admin: ClusterAdmin,
   progress: Progress,
-  backup?: string,
   force = false,
 ): Promise<AddedNode> {
   const lost = await localNode(files)
@@ -235,17 +233,16 @@ export async function replaceLocal(
   const isNext =
     members.some((peerId) => isEarlier(fromHex(peerId), lost.keys.peerId)) ||
     joiningOf(files) === `replace ${lost.address.peerId}`
-  if (isNext && !lost.isDataLost) return joinLocal(lost, directory, log, admin, progress, { backup, force })
-  checkBackup(log, backup)
+  if (isNext && !lost.isDataLost) return joinLocal(lost, directory, log, admin, progress, { force })
   await requireReplaceable(log, admin, lost.address.peerId)
   if (!force) await requireGroupsWithout({ log, admin, progress }, lost.address.peerId)
   const keys = generateNodeKeys(undefined, { replaces: lost.keys.peerId })
   await writeNextFiles(files, { keys, others: await othersOf(admin, log, lost.address.peerId) })
-  await writeFile(joiningFile(files), `replace ${toHex(keys.peerId)}`)
+  await replaceContent(joiningFile(files), `replace ${toHex(keys.peerId)}`)
   // The following steps cannot be undone: the old keys are never used again.
   await stopRunning(files)
   await takeNextFiles(files)
-  return joinLocal(await localNode(files), directory, log, admin, progress, { backup, force })
+  return joinLocal(await localNode(files), directory, log, admin, progress, { force })
 }
 
 export async function addRemote(
@@ -332,7 +329,7 @@ export async function removeReplica(
 async function retire(files: NodeFiles, peerId: string): Promise<string> {
   await stopRunning(files)
   const aside = join(dirname(files.directory), peerId)
-  await rename(files.directory, aside)
+  await renameDurably(files.directory, aside)
   return aside
 }
 
@@ -342,7 +339,7 @@ async function joinLocal(
   log: Cipherlog,
   admin: ClusterAdmin,
   progress: Progress,
-  { backup, forGroups, force = false }: NewNodeOptions,
+  { forGroups, force = false }: NewNodeOptions,
 ): Promise<AddedNode> {
   const added: NewMember = {
     member: cosignerMemberOf(keys),
@@ -351,7 +348,7 @@ async function joinLocal(
     forGroups,
   }
   admin.addKeys(keys)
-  await beginFrom(backup, log, files, keys)
+  await copyModules(log, admin, files.directory)
   const votes = await bringIn(log, admin, added, {
     start: async () => {
       if ((await runningPid(files)) !== undefined) return
@@ -366,38 +363,6 @@ async function joinLocal(
   return node
 }
 
-/**
- * A restored log continues from a state that none of its entries holds, so the backup is needed. @throws CipherlogError
- * `ERR_BACKUP_FOLDER`
- */
-export function checkBackup({ view }: Cipherlog, backup: string | undefined): void {
-  const { generation } = view.current.policy
-  if (generation === 0 || backup !== undefined) return
-  throw new CipherlogError(
-    'ERR_BACKUP_FOLDER',
-    `The cluster was restored and is in generation ${generation}; a new replica starts from the backup of that restore, so name it with --backup.`,
-  )
-}
-
-/** Gives a new node of a restored cluster the state from which its log continues, unless it has it. */
-export async function beginFrom(
-  backup: string | undefined,
-  { view }: Cipherlog,
-  { directory }: Pick<NodeFiles, 'directory'>,
-  { peerId }: Pick<NodeKeys, 'peerId'>,
-): Promise<void> {
-  const start = view.current.policy.groupStarts.at(-1)
-  const dataDir = join(directory, 'data')
-  if (start === undefined || backup === undefined || existsSync(dataDir)) return
-  const { writeJoinerData } = await import('../../restore/restore-cluster.ts')
-  const { giveModules } = await import('../../backup/named-files.ts')
-  // Written under another name first, so that it appears complete or not at all.
-  const unfinished = `${dataDir}.new`
-  await rm(unfinished, { recursive: true, force: true })
-  await giveModules(directory, await writeJoinerData(start, { backup, peerId, dataDir: unfinished }))
-  await rename(unfinished, dataDir)
-}
-
 async function writeNew(directory: string, number: number, log: Cipherlog, admin: ClusterAdmin): Promise<NodeFiles> {
   const keys = generateNodeKeys()
   const [api, peers] = await freePorts(2)
@@ -410,9 +375,9 @@ async function writeNew(directory: string, number: number, log: Cipherlog, admin
     others: await othersOf(admin, log, toHex(keys.peerId)),
     join: true,
   })
-  await writeFile(joiningFile(unfinished), `add ${toHex(keys.peerId)}`)
+  await replaceContent(joiningFile(unfinished), `add ${toHex(keys.peerId)}`)
   const files = nodeFiles(directory, number)
-  await rename(unfinished.directory, files.directory)
+  await renameDurably(unfinished.directory, files.directory)
   return files
 }
 

@@ -1,7 +1,7 @@
 import { errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
 import { expect, test } from 'vitest'
-import { operatorsOfBackup } from './restore-cluster.ts'
+import { operatorsOfBackup } from './prepare-restore.ts'
 
 test('an operator who was added after the backup is told which operators must sign the restore', () => {
   const [then, now] = [1, 2].map((byte) => ({ index: 0, secretKey: new Uint8Array(32).fill(byte) }))

@@ -1,0 +1,70 @@
+/** Collects the digests that replicas have signed at their snapshots, and finds those that a quorum has confirmed. */
+import { signersOfBase } from '@cipherlog/audit/rescue'
+import { decode, toHex } from '@cipherlog/core'
+import type { CosignerSet } from '@cipherlog/format'
+import { baseStatement, baseStatements, type SignedBase } from '@cipherlog/format/base'
+import { unlessRejected, type Nodes } from '../../follow/nodes.ts'
+
+/** A shorter log is replayed within seconds, so nobody asks it for a snapshot. */
+const worthwhileLeaves = 10_000
+
+export interface Confirmed extends SignedBase {
+  readonly treeSize: number
+}
+
+const pathOf = (origin: string): string => `/bases/${origin.split('/').at(-2)!}`
+
+/** The statements of one log. */
+export class Statements {
+  readonly #origin: string
+  readonly #nodes: Nodes
+  /** The newest first. */
+  readonly #claims: readonly Confirmed[]
+
+  private constructor(origin: string, nodes: Nodes, claims: readonly Confirmed[]) {
+    this.#origin = origin
+    this.#nodes = nodes
+    this.#claims = claims
+  }
+
+  /** Nodes before 0.4.0 have none. */
+  static async fetch(origin: string, nodes: Nodes): Promise<Statements> {
+    const answers = await Promise.all(nodes.all.map((node) => nodes.request(node, pathOf(origin))))
+    const all = answers.flatMap(
+      (answer) => (answer?.status === 200 && unlessRejected(() => decode(baseStatements, answer.bytes))) || [],
+    )
+    const claims = [...Map.groupBy(all, ({ statement }) => toHex(statement)).values()].flatMap((equal) => {
+      const { statement } = equal[0]!
+      const claimed = unlessRejected(() => decode(baseStatement, statement))
+      const signatures = equal.map(({ signatures: [own] }) => own!)
+      return claimed?.origin === origin ? { ...claimed, statement, signatures } : []
+    })
+    return new Statements(
+      origin,
+      nodes,
+      claims.sort((a, b) => b.treeSize - a.treeSize || b.time - a.time),
+    )
+  }
+
+  /** The newest one of at most `sizeMax` leaves that a quorum has signed, with only the valid signatures. */
+  confirmedBy(set: CosignerSet, sizeMax = Infinity): Confirmed | undefined {
+    for (const { statement, signatures: claimed, treeSize } of this.#claims) {
+      if (treeSize > sizeMax || claimed.length < set.quorum) continue
+      const valid = claimed.filter((each) => signersOfBase({ statement, signatures: [each] }, set).length > 0)
+      const signatures = [...new Map(valid.map((each) => [toHex(each.peerId), each])).values()]
+      if (signatures.length >= set.quorum) return { statement, signatures, treeSize }
+    }
+    return undefined
+  }
+
+  /**
+   * Asks for a snapshot if the present members have confirmed none, as after an upgrade or a change of members.
+   * @returns whether a node has agreed.
+   */
+  async requestUnlessConfirmed(set: CosignerSet, size: number): Promise<boolean> {
+    if ((this.#claims.length === 0 && size < worthwhileLeaves) || this.confirmedBy(set) !== undefined) return false
+    for (const node of this.#nodes.all)
+      if ((await this.#nodes.request(node, pathOf(this.#origin), { method: 'POST' }))?.status === 204) return true
+    return false
+  }
+}

@@ -1,0 +1,85 @@
+/** Finds out what the paths are that an operator has named as sources. */
+import { existsSync } from 'node:fs'
+import { readdir, realpath } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { loadConfig } from '@cipherlog/server'
+import { isBackup } from '@cipherlog/server/backup-folder'
+import { UsageError } from '../../exit-codes.ts'
+import { shown } from '../../terminal/shown-path.ts'
+import { backupAt, backupsAround } from '../backup/kept-backups.ts'
+import { nodeNumbered } from '../cluster/layout.ts'
+import type { SourceFolder } from './sources.ts'
+
+export interface NamedNode {
+  /** A data directory has none. */
+  readonly configFile: string
+  /** Undefined for a folder outside the cluster directory. */
+  readonly files: { readonly number: number } | undefined
+}
+
+/** @throws UsageError if it has no data. */
+export async function nodeSource({
+  configFile,
+  files,
+}: NamedNode): Promise<SourceFolder & { readonly genesisFile: string | undefined }> {
+  const place = dirname(resolve(configFile))
+  const config = existsSync(configFile)
+    ? (await loadConfig({ file: configFile, env: {}, flags: {} })).config
+    : undefined
+  // The paths in the settings of a disk that is mounted elsewhere may lead to another node of this machine.
+  const own = [join(place, 'data'), place]
+  const candidates = files === undefined ? [...own, config?.dataDir] : [config?.dataDir, ...own]
+  const folder = candidates.find((each) => each !== undefined && existsSync(join(each, 'identity.json')))
+  if (folder === undefined)
+    throw new UsageError(
+      `${shown(place)} holds no data of a node; name the folder with its node.toml, or its data directory.`,
+    )
+  const name = files === undefined ? shown(place) : `node ${files.number}`
+  return {
+    name,
+    folder: await realpath(folder),
+    isNode: true,
+    machinesDir: config?.machinesDir,
+    genesisFile: config?.genesisFile,
+  }
+}
+
+const hasData = (folder: string): boolean =>
+  ['identity.json', 'data/identity.json'].some((name) => existsSync(join(folder, name)))
+const nodeAt = (folder: string): NamedNode => ({ configFile: join(folder, 'node.toml'), files: undefined })
+
+/**
+ * @param paths - backups, folders of backups, folders of nodes, a folder of such folders, and numbers of local nodes.
+ * @param until - chooses among a folder of backups. Default: the newest.
+ * @returns each source once. Backups may be encrypted.
+ */
+export async function sourcesAt(
+  directory: string,
+  paths: readonly string[],
+  until: number | undefined,
+): Promise<SourceFolder[]> {
+  const found = new Map<string, SourceFolder>()
+  for (const path of paths) {
+    for (const source of await sourcesOf(directory, path, until)) {
+      const real = existsSync(source.folder) ? await realpath(source.folder) : source.folder
+      if (!found.has(real)) found.set(real, source)
+    }
+  }
+  return [...found.values()]
+}
+
+async function sourcesOf(directory: string, named: string, until: number | undefined): Promise<SourceFolder[]> {
+  const path = resolve(named)
+  if (/^[1-9]\d?$/.test(named) && !existsSync(path)) {
+    const files = await nodeNumbered(directory, Number(named))
+    return [await nodeSource({ configFile: files.configFile, files })]
+  }
+  // The folder of a node on a host of its own has a genesis, like a backup.
+  if (hasData(path) || existsSync(join(path, 'node.toml'))) return [await nodeSource(nodeAt(path))]
+  const inner =
+    isBackup(path) || !existsSync(path) ? [] : (await readdir(path)).filter((name) => /^[1-9]\d?$/.test(name))
+  const nodes = inner.map((name) => join(path, name)).filter(hasData)
+  if (nodes.length > 0) return Promise.all(nodes.map((folder) => nodeSource(nodeAt(folder))))
+  const backups = until === undefined ? [await backupAt(path)] : await backupsAround(path, until)
+  return backups.map((folder) => ({ name: shown(folder), folder, isNode: false }))
+}

@@ -1,0 +1,174 @@
+/** Computes the state with which a restore begins: by an audit of one backup, or by a rescue from any mix of sources. */
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { NoValidBase, type RescuePlan } from '@cipherlog/audit/rescue'
+import type { Tables } from '@cipherlog/audit/store'
+import type { Profile } from '@cipherlog/client/profile'
+import { fromHex, plainBytes } from '@cipherlog/core'
+import { openBackup, type Backup } from '@cipherlog/server'
+import { envelopesIn, envelopesName, readManifest, type Manifest } from '@cipherlog/server/backup-folder'
+import { readTrustPolicy } from '../../files.ts'
+import { basesIn, type BaseFile } from '../backup/bases/base-files.ts'
+import { rebuildCompleted } from '../backup/completed-backup.ts'
+import { UnusableBackupError, type RebuiltBackup } from '../backup/rebuild-backup.ts'
+import { clusterFiles } from '../cluster/layout.ts'
+import type { SourceFolder } from '../rescue/sources.ts'
+import { writeRescued } from '../rescue/write-rescued.ts'
+import type { RestoreOptions } from './restore-cluster.ts'
+import { RestoreProgress } from './restore-progress.ts'
+
+/** A replay takes about this long for a leaf (docs/reference/limits.md). */
+const replayMsPerLeaf = 0.4
+const worthMentioningMs = 3 * 60_000
+
+export interface Rebuilt extends Omit<RebuiltBackup, 'report'> {
+  readonly rootHash: Uint8Array
+  /** The trails that the new nodes get. */
+  readonly backup: Backup
+  /** Set if a rescue has written them, into this folder. */
+  readonly rescued?: { readonly folder: string; readonly plan: RescuePlan }
+  /** The backup from which the new nodes must fetch the leaves before the bases. */
+  readonly seed?: string | undefined
+  /** The time up to which the sources were copied, in milliseconds. */
+  readonly copiedAt: number
+}
+
+interface Work {
+  readonly profile: Profile
+  readonly options: RestoreOptions
+  readonly scratch: string
+  readonly tables: Tables
+  /** Further folders, which may have the trail of an ended group. */
+  readonly others: readonly string[]
+}
+
+/** @throws CipherlogError `ERR_BACKUP_*`, `ERR_AUDIT_INVALID` */
+export async function rebuildSources(work: Work): Promise<Rebuilt> {
+  const { sources, until, fast = false, onDamage, warn, note } = work.options
+  const backups = sources.filter(({ isNode }) => !isNode)
+  const manifests = await Promise.all(backups.map(({ folder }) => readManifest(folder)))
+  for (const { folder } of backups) await openBackup(folder)
+  const bases = await newestBases(backups, until)
+  if (fast && bases === undefined) warn('No source has a base for this restore, so it replays everything.')
+  const savedMs = replayMsPerLeaf * (bases?.leaves ?? 0)
+  if (!fast && work.options.onBatch === undefined && savedMs > worthMentioningMs)
+    note(
+      `This restore replays the whole history. With --fast it would begin at a signed base, and save about ${Math.round(savedMs / 60_000)} minutes.`,
+    )
+  const copiedAt = Math.max(0, ...manifests.map((each) => each?.time ?? 0))
+  const isOrdinary =
+    sources.length === 1 && backups.length === 1 && (await endsTogether(backups[0]!.folder, manifests[0]))
+  const rescue = (withBases: boolean) =>
+    rescueSources(work, { manifests, isOrdinary, bases: withBases ? bases : undefined })
+  if (!isOrdinary || until !== undefined) return { ...(await rescue(fast))!, copiedAt }
+  const quick = fast && bases !== undefined ? await rescue(true) : undefined
+  if (quick !== undefined) return { ...quick, copiedAt }
+  try {
+    return { ...(await audit(work, backups[0]!.folder, await RestoreProgress.of(work.options, 'audit'))), copiedAt }
+  } catch (error) {
+    if (!(error instanceof UnusableBackupError) || !error.isDamaged || work.options.onBatch !== undefined) throw error
+    if (onDamage === undefined)
+      throw error.withAdvice(
+        'Name further sources, or see with --dry-run --force what a restore around the damage would lose.',
+      )
+    onDamage(error.message)
+    return { ...(await rescueSources(work, { manifests, isOrdinary: false, bases: undefined }))!, copiedAt }
+  }
+}
+
+/** A followed backup that has lost its manifest is known by the names of its wraps. */
+async function endsTogether(folder: string, manifest: Manifest | undefined): Promise<boolean> {
+  if (manifest !== undefined) return (manifest.followed ?? manifest.rescued) === undefined
+  return (await envelopesIn(folder)).every(({ length }) => length === envelopesName(0).length)
+}
+
+interface Bases {
+  readonly source: SourceFolder
+  readonly files: readonly BaseFile[]
+  /** The number of leaves that they spare. */
+  readonly leaves: number
+}
+
+/** All bases come from one backup, because the new nodes fetch the older leaves from one folder. */
+async function newestBases(backups: readonly SourceFolder[], until = Infinity): Promise<Bases | undefined> {
+  const found: (Bases & { readonly time: number })[] = []
+  for (const source of backups) {
+    const files = (await basesIn(source.folder)).filter(({ claimed }) => (claimed?.time ?? 0) <= until)
+    const sizes = new Map(files.toReversed().map(({ claimed }) => [claimed?.origin, claimed?.treeSize ?? 0]))
+    const leaves = [...sizes.values()].reduce((sum, size) => sum + size, 0)
+    if (files.length > 0) found.push({ source, files, leaves, time: files[0]!.claimed?.time ?? 0 })
+  }
+  return found.sort((a, b) => b.time - a.time)[0]
+}
+
+async function audit(
+  { profile, options, scratch, tables, others }: Work,
+  folder: string,
+  progress: RestoreProgress,
+  plan?: RescuePlan,
+): Promise<Omit<Rebuilt, 'copiedAt'>> {
+  const { report, ...rebuilt } = await rebuildCompleted(await openBackup(folder), {
+    rescue: plan?.rescue,
+    name: options.sources.map((source) => source.folder).join(', '),
+    onProgress: progress.of('audit'),
+    onBatch: options.onBatch,
+    scratch,
+    tables,
+    // Witnesses sign later than replicas, and a restore takes everything that the backup has.
+    trustPolicy: { ...(await readTrustPolicy(profile.trustPolicyFile)), witnessesRequired: 0 },
+    sources: others,
+  })
+  return { ...rebuilt, rootHash: fromHex(report.rootHash!), ...(plan && { rescued: { folder, plan } }) }
+}
+
+/** @returns undefined if an ordinary backup must be audited after all. */
+async function rescueSources(
+  work: Work,
+  {
+    manifests,
+    isOrdinary,
+    bases,
+  }: { manifests: readonly (Manifest | undefined)[]; isOrdinary: boolean; bases: Bases | undefined },
+): Promise<Omit<Rebuilt, 'copiedAt'> | undefined> {
+  const { profile, options, scratch, tables } = work
+  const { sources, until, onPlan, onBatch, warn } = options
+  const keptSince = Math.min(...manifests.map((each) => each?.followed?.keptSince ?? 0))
+  if (until !== undefined && manifests.length > 0 && until < keptSince)
+    warn(
+      `The backup has replaced values and wraps only since ${new Date(keptSince).toISOString()}. If the restore needs older ones, it fails.`,
+    )
+  // The backup point of many logs, and the end of a survivor, can be older than the copy.
+  const isCurrent = ({ followed, rescued, logs }: Manifest): boolean =>
+    followed !== undefined || (rescued === undefined && logs.every((log) => !log.folder.startsWith('groups/')))
+  const progress = await RestoreProgress.of(options, bases === undefined ? 'rescue and audit' : 'unknown')
+  const folder = join(scratch, 'finished')
+  const written = await writeRescued(folder, {
+    sources,
+    signedGenesis: plainBytes(await readFile(join(profile.directory, clusterFiles.genesis))),
+    until,
+    completeUntil: Math.max(0, ...manifests.map((each) => (each && isCurrent(each) ? each.time : 0))),
+    bases: bases?.files,
+    isOrdinary,
+    tables,
+    onBatch,
+    onProgress: progress.of('rescue'),
+    warn,
+  }).catch((error: unknown) => {
+    if (!(error instanceof NoValidBase)) throw error
+  })
+  const needsNoRescue = isOrdinary && until === undefined
+  const { rebuilt, rescue, gaps = [] } = written?.plan ?? {}
+  if (bases !== undefined && rebuilt === undefined) warn('No base can be used, so the restore replays everything.')
+  if (written === undefined || (needsNoRescue && (rebuilt === undefined || rescue !== undefined || gaps.length > 0)))
+    return undefined
+  const { plan, machines } = written
+  // An operator who has accepted gaps is not asked again, although they may now be described in other words.
+  const [only] = sources.length === 1 ? manifests : []
+  const isHeld = ({ origin, held }: RescuePlan['logs'][number]) =>
+    only!.logs.some((log) => log.origin === origin && log.rescued?.held === held)
+  onPlan(plan, only?.rescued?.gaps.length && plan.logs.every(isHeld) ? plan.gaps : [])
+  if (rebuilt === undefined) return audit(work, folder, progress, plan)
+  const { state, policyChain, groups, rootHash } = rebuilt
+  const states = { state: state!, policyChain: policyChain!, groups, rootHash, machines }
+  return { ...states, backup: await openBackup(folder), rescued: { folder, plan }, seed: bases!.source.folder }
+}

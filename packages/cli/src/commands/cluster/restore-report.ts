@@ -1,0 +1,103 @@
+/** What `cipherlog restore` says at its end. */
+import { join } from 'node:path'
+import { counted } from '@cipherlog/core'
+import { clusterFiles } from '../../admin/cluster/layout.ts'
+import type { PlanSummary } from '../../admin/rescue/plan-text.ts'
+import { partlyErasedWarning } from '../../admin/restore/erasure-scope.ts'
+import type { DryRun, Planned, Restored } from '../../admin/restore/restore-cluster.ts'
+import type { Context } from '../../context.ts'
+import { shown } from '../../terminal/shown-path.ts'
+import { table } from '../../terminal/table.ts'
+
+interface Circumstances {
+  readonly plan: PlanSummary | undefined
+  /** Stopped nodes are among the sources. */
+  readonly hasSurvivors: boolean
+}
+
+export function showDryRun({ output }: Context, found: DryRun, { plan, hasSurvivors }: Circumstances): void {
+  const { generation, logs, newestLeafAt, laterEvents } = found
+  const warnings = warningsOf(found, hasSurvivors)
+  const rows = logs.map(({ origin, size, state }) => [origin, String(size), state.slice(0, 16)])
+  const lines = [
+    table(['log', 'leaves', 'digest of its state'], rows),
+    `A restore would begin generation ${generation}, with the writes up to ${new Date(newestLeafAt).toISOString()}.`,
+    `It has found ${counted(erasureCount(found, plan), 'later erasure')} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
+  ]
+  output.result({ dryRun: true, ...found, plan, warnings }, lines.join('\n'))
+  for (const warning of warnings) output.note(warning)
+}
+
+export function showRestored(
+  { output, directory }: Context,
+  restored: Restored,
+  { plan, hasSurvivors, areLocal }: Circumstances & { readonly areLocal: boolean },
+): void {
+  const { revocations, settings, rotated, nodeWarnings, accessWarnings, setAside, seed } = restored
+  const aside = setAside === undefined ? '' : ` The previous nodes were moved to ${shown(setAside)}.`
+  const how = areLocal
+    ? 'start it with `cipherlog up`'
+    : `move each folder below ${shown(join(directory, 'hosts'))} to its host, start the node there, then run \`cipherlog up\` here`
+  const warnings = [
+    ...revocations.notRepeated.map(({ message }) => `Not repeated, so a right may have returned: ${message}`),
+    ...settings.notRepeated.map(({ message }) => `Not repeated: ${message}`),
+    ...rotated.map(
+      (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
+    ),
+    ...warningsOf(restored, hasSurvivors),
+    ...nodeWarnings,
+    ...accessWarnings,
+    ...(seed === undefined ? [] : afterFast(seed, areLocal)),
+  ]
+  output.result(
+    { ...restored, plan, accessWarnings: undefined, nodeWarnings: undefined, warnings },
+    `Generation ${restored.generation} continues after ${restored.treeSize} leaves; ${how}.${aside}`,
+  )
+  for (const { message } of [...revocations.repeated, ...settings.repeated]) output.note(`Repeated: ${message}`)
+  for (const warning of warnings) output.note(warning)
+  if (erasureCount(restored, plan) > 0)
+    output.note('The names and subjects that were erased after the backup stay erased.')
+  if (restored.erasures !== undefined) {
+    output.note(
+      `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${shown(restored.erasures)}\``,
+    )
+  }
+  output.note(
+    `Another client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its ${clusterFiles.memory} away.`,
+  )
+}
+
+const erasureCount = ({ erased }: Planned, plan: PlanSummary | undefined): number =>
+  erased + (plan?.added.erasures ?? 0)
+
+function afterFast(seed: string, areLocal: boolean): string[] {
+  const mount = areLocal ? '' : ' Mount it on each host under that path, or change storage.seed in its node.toml.'
+  return [
+    `Keep ${seed} until \`cipherlog doctor\` no longer reports history-missing, because the nodes copy the history from it.${mount}`,
+    `The older leaves were not replayed. Run \`cipherlog backup test ${shown(seed)}\` now, which compares the bases with a replay of everything.`,
+  ]
+}
+
+function warningsOf(
+  { mayHaveReturned, searchedUntil, filesLacking, partlyErased }: Planned,
+  hasSurvivors: boolean,
+): string[] {
+  const what = mayHaveReturned
+    .map((kind) => (kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys'))
+    .join(', and ')
+  const time = new Date(searchedUntil).toISOString()
+  const readers = mayHaveReturned.includes('revocations')
+    ? ' A reader that joined after that time is not listed, but still has the keys: run `cipherlog keys rotate NAMESPACE --grace 0s` for each keyset that it could read. Later settings are lost too: if you lengthened a retention, start the nodes with storage.pause_retention until you have repeated that.'
+    : ''
+  const unknown = hasSurvivors
+    ? `The survivors are too few to show that nothing was erased or revoked after ${time}. If something was, repeat it before clients connect.`
+    : `What was taken away after ${time} could not all be searched, so ${what} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.${readers}`
+  return [
+    ...(what === '' ? [] : [unknown]),
+    ...filesLacking.map(
+      (user) =>
+        `The file of ${user} was not found, so its writers get ERR_CEREMONY_MISSING. Register it again with \`cipherlog ceremony register\` or \`cipherlog circuits register\`.`,
+    ),
+    ...partlyErased.map(partlyErasedWarning),
+  ]
+}

@@ -1,0 +1,135 @@
+/** The stream of a base (format/src/base.ts). Replicas and replays use the same filter, so that their digests are equal. */
+import { batchesOf, concatBytes, decode, DecodeError, emptyBytes, encode, readU32, writeU32 } from '@cipherlog/core'
+import { sha256Stream } from '@cipherlog/crypto/hash'
+import {
+  isSnapshotEdge,
+  logEntry,
+  storedEnvelope,
+  storedKeyEvent,
+  storedQuarantine,
+  storedValue,
+  type SnapshotPair,
+  type StoredValue,
+} from '@cipherlog/format'
+import type { Ledger } from '../ledger.ts'
+import type { Proposal } from '../state/entry.ts'
+import { storedEnvelopeOf } from '../state/envelopes.ts'
+import { isGone } from '../state/newest-value.ts'
+import { stateKeys, statePrefixes, transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
+import { decodeStored, type ReadableState, type State } from '../state/state.ts'
+import { snapshotPairs } from './served-pairs.ts'
+
+const [addresses, prepared] = [statePrefixes.memberAddresses[0], transactionPrefixes.prepared[0]]
+const [quarantines, envelopes] = [statePrefixes.quarantines[0], statePrefixes.envelopes[0]]
+const keptEntryBytes = stateKeys.keptEntry(0).length
+const keyBytesMax = 2048
+/** Far above the largest record, which is the sum of a vector. */
+const pairBytesMax = 64 * 1024 * 1024
+
+/** The part of the stream for these pairs of a snapshot. */
+export function encodeBasePairs(pairs: readonly SnapshotPair[]): Uint8Array {
+  const kept: SnapshotPair[] = []
+  let length = 0
+  for (const [key, stored] of pairs) {
+    const [kind] = key
+    if (kind === addresses || kind === prepared || isSnapshotEdge(key)) continue
+    if (kind === quarantines && key.length === keptEntryBytes) continue
+    const value =
+      kind === envelopes
+        ? encode(storedEnvelope, { ...decodeStored(storedEnvelope, stored), wraps: emptyBytes })
+        : stored
+    kept.push([key, value])
+    length += 8 + key.length + value.length
+  }
+  const bytes = new Uint8Array(length)
+  let at = 0
+  for (const [key, value] of kept) {
+    writeU32(bytes, at, key.length)
+    writeU32(bytes, at + 4, value.length)
+    bytes.set(key, at + 8)
+    bytes.set(value, (at += 8 + key.length))
+    at += value.length
+  }
+  return bytes
+}
+
+/** A ledger at a batch record, with its state. */
+export interface LedgerState {
+  readonly ledger: Pick<Ledger, 'role'>
+  readonly state: ReadableState
+}
+
+/** @param time - what has expired by then is left out. */
+export async function* baseStream({ ledger, state }: LedgerState, time: number): AsyncGenerator<Uint8Array> {
+  for await (const pairs of batchesOf(snapshotPairs(state, ledger.role, time))) yield encodeBasePairs(pairs)
+}
+
+export async function digestOfStream(stream: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const hash = sha256Stream()
+  for await (const piece of stream) hash.update(piece)
+  return hash.digest()
+}
+
+/** Puts the pairs of a stream into a state, and passes the stream on. @throws DecodeError */
+export async function* loadBaseStream(
+  stream: AsyncIterable<Uint8Array>,
+  state: Pick<State, 'put'>,
+): AsyncGenerator<Uint8Array> {
+  let rest: Uint8Array = emptyBytes
+  for await (const piece of stream) {
+    rest = concatBytes(rest, piece)
+    while (rest.length >= 8) {
+      const value = 8 + readU32(rest, 0)
+      const end = value + readU32(rest, 4)
+      if (value === 8 || value > 8 + keyBytesMax || end > pairBytesMax)
+        throw new DecodeError('ERR_DECODE_LIMIT', 'A pair of the base has an impossible length.')
+      if (end > rest.length) break
+      state.put(rest.slice(8, value), rest.slice(value, end))
+      rest = rest.subarray(end)
+    }
+    yield piece
+  }
+}
+
+/** Whether a leaf is quarantined, and its quarantine is still to come. */
+export async function awaitsQuarantine(state: ReadableState): Promise<boolean> {
+  for await (const [, value] of state.iterate(statePrefixes.quarantines)) {
+    const { recorded, kept } = decodeStored(storedQuarantine, value)
+    if ((recorded ?? kept) === undefined) return true
+  }
+  return false
+}
+
+/** Gives a lock its bundle again, which a base leaves out. */
+export function putPrepared(state: State, digest: Uint8Array, { signed, body }: Omit<Proposal, 'kind'>): void {
+  state.put(transactionKeys.prepared(digest), encode(logEntry, [signed, body]))
+}
+
+/** The values in a log's own range that a read would return at a time. */
+export async function* liveValues({ ledger, state }: LedgerState, time: number): AsyncGenerator<StoredValue> {
+  const [values] = stateKeys.value('', emptyBytes)
+  const hasErased = ({ envelope }: Pick<StoredValue, 'envelope'>): boolean =>
+    envelope !== undefined && storedEnvelopeOf(state, envelope)?.erased !== undefined
+  for await (const [key, bytes] of snapshotPairs(state, ledger.role, time)) {
+    const value = key[0] === values ? decodeStored(storedValue, bytes) : undefined
+    if (value !== undefined && !isGone(value, time, { hasErased })) yield value
+  }
+}
+
+/** The envelopes whose wraps a reader may need, with the leaves at which they were written. */
+export async function* neededEnvelopes(state: ReadableState): AsyncGenerator<{ id: Uint8Array; leaf: number }> {
+  for await (const [key, value] of state.iterate(statePrefixes.envelopes)) {
+    const { erased, rewrapped, leaf } = decodeStored(storedEnvelope, value)
+    if (erased === undefined && rewrapped === undefined) yield { id: key.slice(1), leaf }
+  }
+}
+
+/** The signed key events in the state of a root log. Nothing is verified. @throws DecodeError */
+export async function keyEventsOfBase(stream: AsyncIterable<Uint8Array>): Promise<Uint8Array[]> {
+  const events: Uint8Array[] = []
+  const put = (key: Uint8Array, value: Uint8Array): void => {
+    if (key[0] === statePrefixes.keyEvents[0]) events.push(decode(storedKeyEvent, value).signed)
+  }
+  for await (const _ of loadBaseStream(stream, { put }));
+  return events
+}

@@ -1,0 +1,74 @@
+/** `backup.json`, which is never encrypted. Nothing signs it, so a restore verifies whatever it takes from there. */
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CipherlogError } from '@cipherlog/core'
+import { z } from 'zod'
+import { asidePattern, backupFiles, parseTrailName } from './layout.ts'
+
+const count = z.number().int().nonnegative()
+
+const log = z.object({
+  folder: z.string().refine((name) => parseTrailName(name) !== undefined),
+  origin: z.string(),
+  size: count,
+  /** In hex, for a log that could still grow. The next backup must extend it. */
+  root: z.string().optional(),
+  /** In a followed backup, this note counts. The file in the trail can be from a round that was not finished. */
+  checkpoint: z.string().optional(),
+  /** After a rescue: the number of leaves that survivors held, and the newest cosigned note. */
+  rescued: z.object({ held: count, checkpoint: z.string().optional() }).optional(),
+})
+
+/** The follower keeps its own progress in further fields. */
+const followed = z.looseObject({
+  /** It has replaced values and wraps from this time on. */
+  keptSince: z.number(),
+  /** The chain that belongs to the root log's note. */
+  policyChain: z.base64().optional(),
+  /** The subfolder that holds the backup while a restored cluster is copied. */
+  instead: z.string().regex(asidePattern).optional(),
+})
+
+const manifest = z.object({
+  version: z.literal(1),
+  /** When it was begun, in milliseconds. A followed backup has every write up to this time. */
+  time: z.number(),
+  /** Recipients of age; none: the files are not encrypted. */
+  encryptedTo: z.array(z.string()).readonly(),
+  logs: z.array(log).readonly(),
+  /** A rescue has finished the logs. Nobody has signed their ends, so a restore finishes them again. */
+  rescued: z
+    .object({ gaps: z.array(z.string()).readonly(), laterEvents: z.array(z.base64()).readonly().optional() })
+    .optional(),
+  /** `backup --follow` has written the logs, which end a little apart. */
+  followed: followed.optional(),
+  /** How far it was checked: `restore` means fully. Earlier versions did not record it. */
+  checked: z.string().optional(),
+})
+
+export type Manifest = z.infer<typeof manifest>
+export type ManifestLog = z.infer<typeof log>
+export type FollowedPart = z.infer<typeof followed>
+
+/**
+ * @returns undefined if the folder has no manifest, like the backups of earlier versions.
+ * @throws CipherlogError `ERR_BACKUP_FOLDER` if it is damaged, or from a later version.
+ */
+export async function readManifest(folder: string): Promise<Manifest | undefined> {
+  const path = join(folder, backupFiles.manifest)
+  const refused = (problem: string): CipherlogError =>
+    new CipherlogError('ERR_BACKUP_FOLDER', `${path} ${problem}.`, { details: { directory: folder } })
+  const advice = 'The other files may be intact: to restore them, move this one away'
+  let json: unknown
+  try {
+    json = JSON.parse(await readFile(path, 'utf8'))
+  } catch (error) {
+    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return undefined
+    throw error instanceof SyntaxError ? refused(`is damaged, because it is not JSON. ${advice}`) : error
+  }
+  const { version } = z.object({ version: count.min(2) }).safeParse(json).data ?? {}
+  if (version !== undefined) throw refused(`has version ${version}, so it needs a later version of Cipherlog`)
+  const { data, error } = manifest.safeParse(json)
+  if (data === undefined) throw refused(`is damaged in "${error.issues[0]!.path.join('.')}". ${advice}`)
+  return data
+}
