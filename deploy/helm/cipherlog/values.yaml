@@ -66,14 +66,14 @@ backup:
   resources:
     requests: { cpu: 100m, memory: 512Mi }
 
-# A continuous backup, on a volume of its own.
+# A continuous backup, on a volume of its own. After you enable it, `cipherlog kubernetes approve` gives it its keys.
 follow:
   enabled: false
   # How long it keeps values and wraps that the cluster has dropped.
   history: 7d
   size: 100Gi
   className: ''
-  # A claim to use instead of a new one. It must be mountable on the machine of the first pod.
+  # A claim to use instead of a new one. It also gets a copy of the first node's keys.
   existingClaim: ''
   # Runs the pod RELEASE-followed, from which you can copy the folder while `enabled` is false.
   reader: false

@@ -12,12 +12,14 @@ metadata:
 spec: {{- include "cipherlog.claim" $follow | nindent 2 }}
 {{- end }}
 ---
-# Like the backup job, the follower authenticates as the first node, and runs on that node's machine.
+# The follower authenticates as the first node, with a copy of its keys from `cipherlog kubernetes approve`. A mount of that
+# node's volume would keep the node from starting on another machine.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ .Release.Name }}-follow
   labels: {{- include "cipherlog.labels" (list . "follow") | nindent 4 }}
+    cipherlog/takes-keys: 'true'
 spec:
   replicas: 1
   # Only one follower can hold the lock of the folder.
@@ -27,15 +29,10 @@ spec:
   template:
     metadata:
       labels: {{- include "cipherlog.labels" (list . "follow") | nindent 8 }}
+        cipherlog/takes-keys: 'true'
       annotations: {{ .Values.podAnnotations | default dict | toJson }}
     spec:
       {{- include "cipherlog.pod" . | nindent 6 }}
-      affinity:
-        podAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: { statefulset.kubernetes.io/pod-name: {{ .Release.Name }}-0 }
       {{- if .Values.sidecars }}
       initContainers: {{- include "cipherlog.sidecars" . | nindent 8 }}
       {{- end }}
@@ -45,24 +42,28 @@ spec:
           workingDir: /scratch
           env: [{ name: TMPDIR, value: /scratch }]
           command: [sh, -ec]
-          # The node listens on all addresses, which `--node` would take for this pod's own.
           args:
             - |
-              until [ -e /data/node/node.toml ]; do sleep 1; done
-              mkdir -p node
-              sed 's/\[::\]/{{ .Release.Name }}-0.{{ include "cipherlog.domain" . }}/' /data/node/node.toml > node/node.toml
-              ln -sf /data/node/node.keys /data/node/genesis.cbor node
-              exec cipherlog backup /followed/{{ .Release.Name }} --follow --node node --history {{ $follow.history }}
+              trap 'exit 1' TERM
+              [ -e /followed/.node/node.toml ] || echo 'This pod waits for its keys; run `cipherlog kubernetes approve`.'
+              until [ -e /followed/.node/node.toml ]; do sleep 1; done
+              exec cipherlog backup /followed/{{ .Release.Name }} --follow --node /followed/.node --history {{ $follow.history }}
+          readinessProbe:
+            exec: { command: [test, -e, /followed/.node/node.toml] }
           resources: {{ $follow.resources | default dict | toJson }}
           volumeMounts:
-            - { name: data, mountPath: /data, readOnly: true }
             - { name: followed, mountPath: /followed }
             - { name: scratch, mountPath: /scratch }
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
+        # Receives new keys, also while the follower fails with the old ones.
+        - name: keys
+          {{- include "cipherlog.container" . | nindent 10 }}
+          command: [sh, -c, "trap exit TERM; sleep infinity & wait"]
+          resources: { requests: { cpu: 1m, memory: 16Mi }, limits: { cpu: 200m, memory: 64Mi } }
+          volumeMounts: [{ name: followed, mountPath: /followed }]
       volumes:
-        - { name: data, persistentVolumeClaim: { claimName: data-{{ .Release.Name }}-0 } }
         - { name: followed, persistentVolumeClaim: { claimName: {{ $claim }} } }
         - { name: scratch, emptyDir: {} }
         {{- range .Values.extraVolumes }}
@@ -83,6 +84,7 @@ spec:
     - name: reader
       {{- include "cipherlog.container" . | nindent 6 }}
       command: [sleep, infinity]
-      volumeMounts: [{ name: followed, mountPath: /followed, readOnly: true }]
+      # The rest of the volume has the keys of the first node.
+      volumeMounts: [{ name: followed, mountPath: /followed/{{ .Release.Name }}, subPath: {{ .Release.Name | quote }}, readOnly: true }]
   volumes: [{ name: followed, persistentVolumeClaim: { claimName: {{ $claim }} } }]
 {{- end }}

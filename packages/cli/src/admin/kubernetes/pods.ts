@@ -9,7 +9,7 @@ import { rm } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
 import { CipherlogError, pollUntil, systemClock, toHex } from '@cipherlog/core'
 import { z } from 'zod'
-import { podOf, scopeOf, volumeOf, type Release } from '../cluster/helm/release.ts'
+import { hostOf, podOf, scopeOf, volumeOf, type Release } from '../cluster/helm/release.ts'
 
 /** Time for pods to get a volume and an image, and to start. */
 export const startLimits = { msMax: 180_000, pollMs: 1_000 }
@@ -20,6 +20,9 @@ const nodesMax = 64
 const zoneLabel = 'topology.kubernetes.io/zone'
 /** The chart refuses to stop a pod whose volume has this annotation. */
 const memberMark = 'cipherlog/member'
+
+/** A folder of the follower's own volume. No release can have its name (deploy/helm/cipherlog/templates/follow.yaml). */
+const followerKeys = '/followed/.node'
 
 const name = z.string().regex(/^[A-Za-z0-9][\w.-]{0,252}$/)
 const labels = z
@@ -52,14 +55,16 @@ export interface Pod {
 }
 
 /** @returns its output. @throws CipherlogError `ERR_KUBERNETES` */
-export function kubectl(args: readonly string[], cwd?: string): Promise<string> {
+export function kubectl(args: readonly string[], cwd?: string, input?: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    execFile('kubectl', args, { cwd, maxBuffer: outputBytesMax }, (cause, stdout, stderr) => {
+    const { stdin } = execFile('kubectl', args, { cwd, maxBuffer: outputBytesMax }, (cause, stdout, stderr) => {
       if (cause === null) return resolve(stdout)
       const why = stderr.trim().slice(-complaintCharactersMax) || cause.message
       const message = cause.code === 'ENOENT' ? 'This command needs kubectl in PATH.' : `kubectl failed: ${why}`
       reject(new CipherlogError('ERR_KUBERNETES', message, { cause }))
     })
+    // If kubectl ends without reading, its exit code and its complaint say more than the broken pipe.
+    stdin!.on('error', () => undefined).end(input)
   })
 }
 
@@ -69,7 +74,7 @@ export class Pods {
 
   constructor(release: Release, run = kubectl) {
     this.release = release
-    this.#kubectl = (args, cwd) => run([...scopeOf(release), ...args], cwd)
+    this.#kubectl = (args, cwd, input) => run([...scopeOf(release), ...args], cwd, input)
   }
 
   /** Waits until every pod runs or waits for approval. `absent` has the names of those that did neither in time. */
@@ -114,6 +119,41 @@ export class Pods {
     const start =
       'cd /data && { [ -e incoming/node.keys ] || cp -p new.keys incoming/node.keys; } && sync -f . && mv -T incoming node'
     await this.#exec(name, 'keys', ['sh', '-c', start])
+  }
+
+  /**
+   * Copies the keys and settings of the first node to the volume of the continuous backup, which authenticates as that node.
+   * They pass through the memory of this process, and touch no disk here.
+   * @returns the follower's pod; undefined if the release has no follower that takes keys.
+   */
+  async equipFollower(limits = startLimits): Promise<string | undefined> {
+    const { release } = this
+    const selector = `--selector=app.kubernetes.io/instance=${release.name},cipherlog/takes-keys`
+    if ((await this.#kubectl(['get', 'deployments', selector, '--output=name'])).trim() === '') return undefined
+    let follower: string | undefined
+    await pollUntil(systemClock, limits, async () => {
+      const { items } = await this.#get(podsSchema, 'pods', selector)
+      follower = items.find(
+        ({ metadata, status }) => metadata.deletionTimestamp === undefined && runs(status.containerStatuses, 'keys'),
+      )?.metadata.name
+      return follower !== undefined
+    })
+    if (follower === undefined) {
+      const message = `The pod of the continuous backup has not started, so it did not get its keys. \`kubectl describe deployment ${release.name}-follow\` says why. Repeat this command afterwards.`
+      throw new CipherlogError('ERR_TIMEOUT', message)
+    }
+    // The follower waits for the last one.
+    const files = 'genesis.cbor node.keys node.toml'
+    const packed = await this.#exec(podOf(release, 0), 'node', ['sh', '-ec', `cd /data/node; tar c ${files} | base64`])
+    const unpack = [
+      `umask 077; mkdir -p ${followerKeys}; cd ${followerKeys}; rm -rf new; mkdir new; cd new`,
+      `base64 -d | tar x ${files}`,
+      // The node listens on all addresses, which `backup --node` would take for the follower's own.
+      `sed -i 's/\\[::\\]/${hostOf(release, 0)}/' node.toml`,
+      `sync -f .; mv ${files} ..; sync -f .`,
+    ].join('\n')
+    await this.#kubectl(['exec', follower, '--stdin', '--container=keys', '--', 'sh', '-ec', unpack], undefined, packed)
+    return follower
   }
 
   /** Deletes the volumes from an ordinal on. Kubernetes keeps each until its pod has stopped. @returns their names. */

@@ -45,6 +45,7 @@ export function addKubernetes(program: CliCommand): void {
       const pods = await podsOf(context)
       await (await import('../../admin/kubernetes/bootstrap.ts')).start(context, pods)
       await (await import('../../admin/kubernetes/approve.ts')).approve(context, pods, options)
+      await equipFollower(context, pods)
     })
 
   kubernetes
@@ -75,10 +76,18 @@ async function init(context: Context, name: string, options: InitArguments): Pro
   const isBegun = JSON.stringify(await readRelease(context.directory)) === JSON.stringify(release)
   if (!isBegun) await bootstrap(context, pods, options)
   await start(context, pods)
+  await equipFollower(context, pods)
   context.output.result(
     { directory: context.directory, release },
     `The cluster is up. Its operator's key exists only in ${shown(context.directory)}, so back that folder up.`,
   )
+}
+
+/** Every change of the first node's keys ends with `init` or `approve`, so both renew the follower's copy. */
+async function equipFollower({ output }: Context, pods: Pods): Promise<void> {
+  output.progress('Looking for a continuous backup …')
+  const follower = await pods.equipFollower()
+  if (follower !== undefined) output.note(`The continuous backup in pod ${follower} has the keys of the first node.`)
 }
 
 async function podsOf(context: Context): Promise<Pods> {
