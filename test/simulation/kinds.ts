@@ -84,6 +84,7 @@ export const kinds: readonly string[] = [
   'revoked client stopped',
   'client added',
   'trail audited',
+  'signed digest compared',
 ]
 
 /** The kinds that must occur in a set of seeds with many logs. */
@@ -94,6 +95,7 @@ export const manyLogsKinds: readonly string[] = [
   'groups merged',
   'group moved',
   'backup restored',
+  'rescued from bases',
   ...['split', 'merge', 'locks'].map((phase) => `rescued (${phase})`),
   'rescue whole',
   'rescue named a gap',
@@ -154,6 +156,7 @@ export const wearKinds: readonly string[] = [
   'group split',
   'power lost',
   'trail audited',
+  'signed digest compared',
 ]
 
 /** Kinds that `counts` lacks. */

@@ -198,7 +198,10 @@ export class ClusterReplay {
     for (const base of bases.values()) waiting.push(startIn((await (await this.#leavesBefore(base)).leaf(0)).signed))
     const isReached = ({ origin, end }: SuccessorStart['predecessors'][number]): boolean =>
       origin === root.name.origin || this.skipped.has(origin) || this.logs.get(origin)?.endsAt(end) === true
-    for (let at; (at = waiting.findIndex(({ predecessors }) => predecessors.every(isReached))) >= 0;) {
+    // The leaves that the rescue adds depend on the order, which must be the same with and without bases.
+    const nextAt = (): number =>
+      waiting.sort((a, b) => a.generation - b.generation).findIndex(({ predecessors }) => predecessors.every(isReached))
+    for (let at; (at = nextAt()) >= 0;) {
       const start = waiting.splice(at, 1)[0]!
       const entry = directory!.present(start.group)
       const origin = originOfGroup(registry, start)

@@ -215,6 +215,8 @@ export class RebuiltLog implements Lineage {
     })
     if (ledger.origin !== this.name.origin || !equalBytes(ledger.presentTree().rootHash, rootHash))
       throw rejected('it has the state of another tree')
+    // The directory may need the order that has ended the group.
+    if (ledger.role.kind === 'group' && ledger.hasEnded) throw rejected('its group had ended')
     this.#tree = await this.before!.range()
     this.before!.release()
     this.lacksData = ledger.range === undefined

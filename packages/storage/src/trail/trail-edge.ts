@@ -26,6 +26,8 @@ import { PackWriter } from './pack-writer.ts'
 import { TrailFiles } from './trail-files.ts'
 import { holdPublished, writeTrailFrom } from './trail-from.ts'
 
+type TreeEnd = Pick<SnapshotManifest, 'treeSize' | 'rootHash' | 'batchRecord'>
+
 /** A tile of the edge, with the hashes that the tree has so far. */
 interface EdgeTile {
   readonly level: number
@@ -75,7 +77,7 @@ export async function* trailEdge(
  * @throws {@link VerificationError} `ERR_SNAPSHOT_TRAIL`.
  */
 export async function readTrailEdge(
-  { treeSize, rootHash, batchRecord }: Pick<SnapshotManifest, 'treeSize' | 'rootHash' | 'batchRecord'>,
+  { treeSize, rootHash, batchRecord }: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
   onLeaf: (leaf: SnapshotLeaf) => Promise<void> = () => Promise.resolve(),
 ): Promise<TrailEdge> {
@@ -155,7 +157,7 @@ function bad(reason: string): VerificationError {
  */
 export async function installFileTrail(
   directory: string,
-  manifest: Pick<SnapshotManifest, 'treeSize' | 'rootHash' | 'batchRecord'>,
+  manifest: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
 ): Promise<void> {
   await opening(`the trail in ${directory}`, () => createDirectory(directory))
@@ -165,7 +167,7 @@ export async function installFileTrail(
 /** As {@link installFileTrail}, on a disk in memory. */
 export function installMemoryTrail(
   disk: MemoryDisk,
-  manifest: SnapshotManifest,
+  manifest: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
 ): Promise<void> {
   return installTrail(disk, manifest, pairs)
@@ -174,7 +176,7 @@ export function installMemoryTrail(
 /** @param manifest - holds the size of the tree and its last leaf. */
 export async function installTrail(
   disk: Disk,
-  manifest: Pick<SnapshotManifest, 'treeSize' | 'rootHash' | 'batchRecord'>,
+  manifest: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
 ): Promise<void> {
   try {

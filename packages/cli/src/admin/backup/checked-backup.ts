@@ -71,13 +71,13 @@ export interface CheckedOptions {
  * @throws as `fetch` and {@link checkBackup}.
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
-  const { to, earlier, recipients } = options
+  const { to, earlier, recipients, previous, bases, fetch, cluster, files, store, onProgress } = options
   if (recipients.length === 0) return fetchUntilUsable(options)
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ ...options, to: plain, earlier: [] })
+    const made = await fetchUntilUsable({ to: plain, earlier: [], previous, bases, fetch, cluster, files, store, onProgress })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })

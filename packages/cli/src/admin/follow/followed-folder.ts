@@ -199,6 +199,8 @@ export class FollowedFolder {
     let { instead } = this.manifest.followed
     if (this.manifest.logs.length > 0) {
       instead = asideName(now)
+      // A run that was killed here has left a part, which the manifest does not name yet.
+      await rm(join(this.path, instead), { recursive: true, force: true })
       await mkdir(join(this.path, instead), { mode: 0o700 })
       const aside = new BackupFolder(join(this.path, instead))
       for await (const path of filesBelow(this.path)) {

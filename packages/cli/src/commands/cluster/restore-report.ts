@@ -63,7 +63,7 @@ export function showRestored(
     )
   }
   output.note(
-    `Another client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its ${clusterFiles.memory} away.`,
+    `Restart running applications and bridges, so that they connect again. A client that saw more than the backup held stops with ERR_POLICY_RESTORED; to accept the loss, move its ${clusterFiles.memory} away.`,
   )
 }
 

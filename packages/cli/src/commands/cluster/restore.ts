@@ -67,7 +67,7 @@ export function addRestore(program: CliCommand): void {
         await requireSilent(context, profile, options.allowRunning === true)
         await ignoreInGit(context.directory)
       }
-      await restore(context, profile, paths, { ...options, hosts, nodes: hosts?.length ?? options.nodes })
+      await restore(context, profile, paths, options)
     })
 }
 
@@ -78,7 +78,8 @@ async function restore(
   options: RestoreArguments,
 ): Promise<void> {
   const { output, directory } = context
-  const { until, erasures = [], force = false, identity } = options
+  const { until, erasures = [], force = false, identity, fast, generation, skipRevocations } = options
+  const { nodes, host, hosts = host, basePort } = options
   // Fails early, before the long audit.
   for (const path of erasures) await access(path)
   const { dryRun, restoreCluster } = await import('../../admin/restore/restore-cluster.ts')
@@ -87,7 +88,7 @@ async function restore(
   const passphrase = await context.passphrase()
   const named = await sourcesAt(directory, paths, until)
   const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
-  if (options.fast === true) await requireReadableSeed(directory, backups)
+  if (fast === true) await requireReadableSeed(directory, backups)
   if (identity !== undefined && !(await isAnyEncrypted(backups, erasures)))
     output.warn('--identity has no effect, because none of these backups is encrypted.')
   const open = { identity, scratch: directory }
@@ -100,7 +101,7 @@ async function restore(
       (folders) =>
         withSources(backups, erasures, open, (searched) =>
           action(profile, {
-            ...options,
+            nodes: hosts?.length ?? nodes, hosts, basePort, generation, skipRevocations, until, fast,
             ...searched,
             sources: named.map((source, i) => ({ ...source, folder: folders[i]! })),
             // The sources themselves know the revocations in the leaves that are left out.
@@ -128,7 +129,7 @@ async function restore(
   const { showDryRun, showRestored } = await import('./restore-report.ts')
   const hasSurvivors = named.some(({ isNode }) => isNode)
   if ('logs' in done) showDryRun(context, done, { plan, hasSurvivors })
-  else showRestored(context, done, { plan, hasSurvivors, areLocal: options.hosts === undefined })
+  else showRestored(context, done, { plan, hasSurvivors, areLocal: hosts === undefined })
 }
 
 /** After `--fast`, the nodes themselves read the backup. */
@@ -164,7 +165,7 @@ interface RestoreArguments {
   readonly identity?: string
   readonly nodes: number
   readonly host?: readonly string[]
-  readonly hosts?: readonly string[] | undefined
+  readonly hosts?: readonly string[]
   readonly basePort?: number
   readonly erasures?: readonly string[]
   readonly skipRevocations?: boolean

@@ -81,14 +81,17 @@ export class Backfill {
   }
 
   #tickOlder(): void {
-    const { olderTrails, onFetched } = this.#options
+    const { olderTrails, onFetched, oldestFirst, logger, onFatal } = this.#options
     for (const generation of olderTrails?.begin === undefined ? [] : olderTrails.keys()) {
       const store = olderTrails!.storeOf!(generation)!
       if (store.trailFrom === 0) continue
       const backfill =
         this.#ofOlder.get(generation) ??
         new Backfill({
-          ...this.#options,
+          olderTrees: () => [],
+          oldestFirst,
+          logger,
+          onFatal,
           ...olderHolders(this.#options, generation),
           trail: () => store,
           olderTrails: undefined,

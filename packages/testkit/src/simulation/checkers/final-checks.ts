@@ -1,5 +1,6 @@
 /** Checks the replicas' disks at the end of a run: trails are valid, and no file holds a client's text. */
-import { auditTrail, trailFiles } from '@cipherlog/audit'
+import { trailFiles } from '@cipherlog/audit'
+import { auditInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { invariant, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { parseCheckpoint, parseNote } from '@cipherlog/merkle/verify'
@@ -12,6 +13,7 @@ import { LogsChecker } from './logs-checker.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import type { WorkloadWorld } from '../actors/workload.ts'
+import { BaseCheck } from './base-check.ts'
 
 export async function searchDisk({ name, disk }: SimulatedReplica, { wire }: WorkloadWorld): Promise<void> {
   const folders = [disk, ...disk.groups.values()]
@@ -28,12 +30,14 @@ export async function searchDisk({ name, disk }: SimulatedReplica, { wire }: Wor
 
 export async function auditDisk(
   replica: SimulatedReplica,
-  fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf'>,
+  fleet: Pick<Fleet, 'directory' | 'living' | 'membersOf' | 'replicas'>,
   { blueprint, counts }: WorkloadWorld,
 ): Promise<void> {
   const { name, disk } = replica
   const groups = groupsBeside(replica, fleet)
-  const report = await auditTrail(trailFiles(await filesOf(disk.stores.trail)), {
+  const bases = new BaseCheck(fleet.replicas.flatMap(({ statements }) => statements))
+  const report = await auditInto(new ReplayStore(memoryTables), trailFiles(await filesOf(disk.stores.trail)), {
+    onBatch: bases.onBatch,
     trustPolicy: blueprint.trustPolicy,
     verifier: oracleVerifier,
     ...(groups.length === 0
@@ -46,6 +50,7 @@ export async function auditDisk(
     findings: report.findings.slice(0, 3),
   })
   counts.add('trail audited')
+  counts.add('signed digest compared', bases.bases.length)
 }
 
 /**

@@ -4,24 +4,19 @@
  */
 import { rebuildInto, memoryTables, ReplayStore } from '@cipherlog/audit/store'
 import { trailFiles } from '@cipherlog/audit'
-import { heldEntries, rescueLogs, type RescuePlan, type RescueSource } from '@cipherlog/audit/rescue'
+import { heldEntries, rescueLogs, type RescuePlan, type RescueSource, type TrailEnd } from '@cipherlog/audit/rescue'
 import { decode, equalBytes, errorCode, invariant, toHex } from '@cipherlog/core'
 import { commandBundle, group0, leafKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
-import {
-  createMemoryDisk,
-  createMemoryStateStore,
-  createMemoryWal,
-  openMemoryTrail,
-  type MemoryDisk,
-  type StateMemory,
-} from '@cipherlog/storage'
+import { createMemoryDisk, createMemoryStateStore, createMemoryWal, installMemoryTrail, openMemoryTrail, trailEdge, type MemoryDisk, type StateMemory, type TrailStore } from '@cipherlog/storage'
 import type { Prng } from '../../prng.ts'
 import type { WorkloadWorld } from '../actors/workload.ts'
+import { ledgerOptions } from '../world/blueprint.ts'
 import { oracleVerifier } from '../world/oracle-verifier.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { diskOf, restore } from './backup-check.ts'
+import { BaseCheck, checkEqualRescues } from './base-check.ts'
 import { filesOf } from './final-checks.ts'
 import type { LogsChecker } from './logs-checker.ts'
 
@@ -42,6 +37,7 @@ export class RescueCheck {
   readonly #prng: Prng
   /** One moment of each phase, each as likely as any other. */
   readonly #moments = new Map<Phase, { seen: number; images: readonly DiskImage[] }>()
+  #replicas: readonly SimulatedReplica[] = []
 
   constructor(world: WorkloadWorld, prng: Prng) {
     this.#world = world
@@ -50,6 +46,7 @@ export class RescueCheck {
 
   /** Call it between the events of a run. It changes nothing in the run. */
   sample(replicas: readonly SimulatedReplica[]): void {
+    this.#replicas = replicas
     if (!this.#prng.chance(0.05)) return
     const orders = replicas
       .flatMap(({ running }) => running?.member.ledger.directory?.entries ?? [])
@@ -124,14 +121,12 @@ export class RescueCheck {
     const { blueprint, counts } = this.#world
     const { trustPolicy } = blueprint
     const [disks, wraps] = [new Map<string, MemoryDisk>(), new Map<string, Uint8Array>()]
+    const check = new BaseCheck(this.#replicas.flatMap(({ statements }) => statements))
+    const common = { sources, trustPolicy, until, tables: memoryTables, tools: { machines: [], verifier: oracleVerifier } }
     let plan: RescuePlan
     try {
       plan = await rescueLogs({
-        sources,
-        trustPolicy,
-        until,
-        tables: memoryTables,
-        tools: { machines: [], verifier: oracleVerifier },
+        ...common,
         createTrail: ({ origin }) => openMemoryTrail(0, disks.set(origin, createMemoryDisk()).get(origin)),
         onWraps: async (id, bytes) => void wraps.set(toHex(id), bytes),
       })
@@ -158,6 +153,7 @@ export class RescueCheck {
       groups,
       wrapsOf,
       rescue: plan.rescue,
+      onBatch: check.onBatch,
     })
     const { problems, findings } = rebuilt.report
     invariant(rebuilt.state !== undefined, 'A rescue cannot be restored.', {
@@ -165,12 +161,25 @@ export class RescueCheck {
       findings: findings.filter(({ code }) => code !== 'rescued').slice(0, 3),
       gaps: plan.gaps,
     })
+    const bases = { stored: check.bases, onRejected: () => {} }
+    const fast = await rescueLogs({ ...common, bases, createTrail: trailWithEnd, onWraps: () => Promise.resolve() })
+    if (fast.rebuilt !== undefined) {
+      await checkEqualRescues({ plan, states: rebuilt }, fast, ledgerOptions, plan.covers.to + 86_400_000)
+      counts.add('rescued from bases')
+    }
     await restore(rebuilt, blueprint, plan.rescue)
     counts.add(plan.gaps.length === 0 ? 'rescue whole' : 'rescue named a gap')
     counts.add('rescue finished a transaction', plan.added.transactions)
     counts.add('rescue took a key event from a group', plan.added.keyEvents)
     return plan
   }
+}
+
+async function trailWithEnd(_: unknown, end: TrailEnd | undefined): Promise<TrailStore> {
+  if (end === undefined) return openMemoryTrail(0)
+  const [disk, { treeSize, rootHash }] = [createMemoryDisk(), end]
+  await installMemoryTrail(disk, { treeSize, rootHash, batchRecord: await end.readEntry(treeSize - 1) }, trailEdge(end, treeSize))
+  return openMemoryTrail(treeSize, disk)
 }
 
 function imageOf({ name, keys, damaged, disk }: SimulatedReplica): DiskImage {

@@ -51,6 +51,7 @@ import type { SimulatedNetwork } from './simulated-network.ts'
 import type { Software } from './software.ts'
 import { oracleVerifier } from './oracle-verifier.ts'
 import type { WireCheck } from '../checkers/wire-check.ts'
+import type { SignedBase } from '@cipherlog/format/base'
 
 /** The header of a frame that another replica's pipeline handles. */
 type PeerMessage = Parameters<NodeGroups['receive']>[1]
@@ -156,6 +157,8 @@ export class SimulatedReplica {
   readonly disk: SimulatedDisk
   /** The software of its next start. */
   software: Software
+  /** The digests that it has signed while its disk was intact, of all logs. */
+  readonly statements: SignedBase[] = []
   /** Error of this host's clock, in ms. */
   clockErrorMs = 0
   /** Its disk was damaged, so it may stop. */
@@ -393,6 +396,10 @@ export class SimulatedReplica {
         signedHead: folder.signedHead(process),
         interimHead,
         joinNotes: folder.joinNotes(process),
+        baseStatements: {
+          read: () => [],
+          write: async (signed) => void (this.damaged || this.statements.push(...signed)),
+        },
         olderTrails,
       },
       raft: { ...raftConfig, leaseMs, quiesceTicks, random: process.prng.float },

@@ -51,7 +51,7 @@ export class Scrubber {
   /** @param isLast - no commit may follow, so the progress is written at once. @returns false if tiles are still due. */
   async run(view: ClusterView, mustStop: (since: number) => boolean, isLast: boolean): Promise<boolean> {
     const [start, progress] = [performance.now(), this.#progress]
-    const { folder } = this.#options
+    const { folder, nodes } = this.#options
     const counts = view.logs.map((log) => Math.ceil((folder.committedOf(log)?.size ?? 0) / tileWidthMax))
     const total = counts.reduce((sum, count) => sum + count, 0)
     const elapsedMs = Math.max(0, Date.now() - progress.at)
@@ -61,12 +61,12 @@ export class Scrubber {
     const met = [...folder.takeDamage(view), ...(isRetryDue ? progress.damaged : [])]
     if (isRetryDue) this.#retryAt = start + retryMs
     for (const { log, tile } of met)
-      if (view.logs[log] !== undefined) await this.#check({ ...this.#options, view, log: view.logs[log], tile })
+      if (view.logs[log] !== undefined) await this.#check({ folder, nodes, view, log: view.logs[log], tile })
     for (; this.#dueTiles >= 1 && !mustStop(start); this.#dueTiles--, progress.tile++) {
       while (progress.tile >= (counts[progress.log] ?? 0))
         Object.assign(progress, { log: progress.log + 1 < counts.length ? progress.log + 1 : 0, tile: 0 })
       if (progress.log === 0 && progress.tile === 0) await this.#checkNamedFiles()
-      await this.#check({ ...this.#options, view, log: view.logs[progress.log]!, tile: progress.tile })
+      await this.#check({ folder, nodes, view, log: view.logs[progress.log]!, tile: progress.tile })
     }
     await folder.saveScrub(structuredClone(progress), isLast && this.#dueTiles < 1)
     return this.#dueTiles < 1

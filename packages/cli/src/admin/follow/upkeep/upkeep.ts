@@ -32,11 +32,12 @@ export class Upkeep {
   private constructor(options: UpkeepOptions, pruner: Pruner) {
     this.#options = options
     this.#pruner = pruner
+    const { folder, nodes, warn } = options
     const forgetErasures = (): Promise<void> => {
       this.#isPruned = false
       return pruner.forget()
     }
-    this.#scrubber = new Scrubber({ ...options, forgetErasures })
+    this.#scrubber = new Scrubber({ folder, nodes, warn, forgetErasures })
     this.#bases = new BaseKeeper(options)
   }
 

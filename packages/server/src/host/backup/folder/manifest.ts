@@ -48,7 +48,6 @@ const manifest = z.object({
 
 export type Manifest = z.infer<typeof manifest>
 export type ManifestLog = z.infer<typeof log>
-export type FollowedPart = z.infer<typeof followed>
 
 /**
  * @returns undefined if the folder has no manifest, like the backups of earlier versions.
