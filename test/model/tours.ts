@@ -81,6 +81,7 @@ export const tour: readonly Step[] = [
   { op: 'restoreUntil', older: 0 },
   { op: 'mergeGroups', group: 0 },
   { op: 'rescue', node: 0, survivors: 'most' },
+  { op: 'outliveRestore', first: 'put' },
   { op: 'restart', node: 0 },
   provenExport,
   { op: 'wait', hours: 2 },
@@ -165,7 +166,9 @@ export const operatorsTour: readonly Step[] = [
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },
   { op: 'removeNode', node: 0, fails: 0 },
+  { op: 'stoppedImport' },
   { op: 'restoreGroup', group: 0, from: 'backup', erases: 'ada' },
+  { op: 'stoppedImport' },
   disclose,
   provenExport,
 ]

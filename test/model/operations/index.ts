@@ -21,6 +21,7 @@ import { racing } from './racing.ts'
 import { reads } from './reads.ts'
 import { replicated } from './replicated.ts'
 import { rescues } from './rescues.ts'
+import { restoredProgress } from './restored-progress.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
 import { schema } from './schema.ts'
@@ -66,6 +67,7 @@ const ofOperators = [
   trailDamage,
   backups,
   followedBackups,
+  restoredProgress,
 ]
 
 export const operations: Readonly<Record<string, Operation>> = Object.fromEntries(
