@@ -29,6 +29,7 @@ const handWritten: readonly (IndexEntry & { readonly files: readonly string[] })
     files: ['command-tree'],
     summary: 'Excerpts: some heads of a bundle, proven under the root of all.',
   },
+  { page: 'backup-folder', files: [], summary: 'The folder of a backup of each kind, and its `backup.json`.' },
   { page: 'peer-frame', files: ['peer-frame'], summary: 'Frames between replicas.' },
 ]
 /** Names of pages that this script leaves alone. */

@@ -152,7 +152,7 @@ test('New software: each node rests in turn while the log goes on', async () => 
 })
 
 test('A quorum that is lost: the last replica becomes the next generation', async () => {
-  const [status, ...restore] = commandsOf('rescue.md', 'Recover from a lost quorum')
+  const [status, ...restore] = commandsOf('restore.md', 'Recover from a lost quorum')
   await shell('cipherlog down --node 1 && cipherlog down --node 3')
   expect((await shell(status!)).match(/no answer/g)).toHaveLength(2)
   for (const command of restore) await shell(command)

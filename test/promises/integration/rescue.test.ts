@@ -1,5 +1,5 @@
 /**
- * All nodes of a cluster with three groups are killed under puts and transfers, and one disk survives (docs/operating/rescue.md).
+ * All nodes of a cluster with three groups are killed under puts and transfers, and one disk survives (docs/operating/restore.md).
  * The tests then look at the restored cluster as clients, auditors and a forger do.
  */
 import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'

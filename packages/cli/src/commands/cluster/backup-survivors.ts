@@ -1,4 +1,4 @@
-/** `cipherlog backup --node` on stopped nodes: keeps everything that any of them holds (docs/operating/rescue.md). */
+/** `cipherlog backup --node` on stopped nodes: keeps everything that any of them holds (docs/operating/restore.md). */
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
