@@ -85,12 +85,14 @@ export interface Problem {
   readonly action?: string | undefined
   /** Clients should go to another replica while it lasts. */
   readonly isUnready?: boolean | undefined
+  /** It is a finding at once, although others with its code must last a while. */
+  readonly isPrompt?: boolean | undefined
   /** Evidence that anyone can verify, such as signed notes. */
   readonly evidence?: readonly string[] | undefined
 }
 
 /** A problem that has lasted, as `/findings` shows it. */
-export interface Finding extends Omit<Problem, 'isUnready'> {
+export interface Finding extends Omit<Problem, 'isUnready' | 'isPrompt'> {
   /** When this node saw it first, in milliseconds since the Unix epoch. */
   readonly since: number
 }

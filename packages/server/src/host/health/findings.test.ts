@@ -57,6 +57,15 @@ test('a finding keeps its start time while its text changes', () => {
   expect(findings.list()).toEqual([{ ...clock, since: begin + world.ms }])
 })
 
+test('missing history is a finding at once only if a backup must stay for it', () => {
+  const { world, findings } = testFindings()
+  const missing: Problem = { code: 'history-missing', severity: 'warning', subject: 'replica c3', says: 'it lacks' }
+  world.problems = [missing]
+  expect(findings.list()).toEqual([])
+  world.problems = [{ ...missing, isPrompt: true }]
+  expect(findings.list()).toEqual([{ ...missing, since: begin }])
+})
+
 test('an election makes a node unready, but is a finding only if it lasts; the worst finding comes first', () => {
   const { world, findings, pass } = testFindings()
   world.problems = [clock, leader]

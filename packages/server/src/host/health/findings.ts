@@ -78,7 +78,7 @@ export class Findings {
   #lasting(): readonly Finding[] {
     return [...this.#known.values()]
       .filter((known) => this.#isFinding(known))
-      .map(({ problem: { isUnready: _, ...problem }, since }) => ({ ...problem, since }))
+      .map(({ problem: { isUnready: _, isPrompt: __, ...problem }, since }) => ({ ...problem, since }))
       .toSorted((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity) || a.since - b.since)
   }
 
@@ -140,7 +140,7 @@ export class Findings {
   }
 
   #isFinding({ problem, monotonicMs }: Known): boolean {
-    return this.#options.clock.monotonic() - monotonicMs >= (shortMs[problem.code] ?? 0)
+    return problem.isPrompt === true || this.#options.clock.monotonic() - monotonicMs >= (shortMs[problem.code] ?? 0)
   }
 
   /**

@@ -234,10 +234,19 @@ export class NodeGroups {
     const { voters, learners, votersOutgoing } = root.replicator.status().configuration
     const nodes = new Set([...voters, ...learners, ...votersOutgoing])
     const problems: Problem[] = []
-    const keep = this.#options.trails?.seed === undefined ? '' : 'keep the backup that `storage.seed` names, and '
+    const hasSeed = this.#options.trails?.seed !== undefined
+    const keep = hasSeed ? 'keep the backup that `storage.seed` names, and ' : ''
     const action = `${keep}stop or replace no other node until this has ended`
+    // An operator deletes that backup as soon as no history is reported missing.
     const warn = (code: ProblemCode, subject: string, says: string, advice = action): void =>
-      void problems.push({ code, severity: 'warning', subject, says, action: advice })
+      void problems.push({
+        code,
+        severity: 'warning',
+        subject,
+        says,
+        action: advice,
+        isPrompt: hasSeed && code === 'history-missing',
+      })
     if (root.trail.trailFrom > 0 || root.backfill.missingTrees.length > 0 || root.olderTrails.areWhole?.() === false)
       warn('history-missing', `replica ${selfId}`, 'this replica lacks a part of the history')
     const { damaged } = this.#running
