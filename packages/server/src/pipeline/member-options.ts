@@ -91,8 +91,8 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catch
   readonly canRewriteLog?: () => boolean
   /** Default: no sweep of retention runs. */
   readonly sweepProgress?: Pick<SweepProgress, 'invalidate'>
-  /** The trail with this origin in the backup that the operator has named, if a backfill may use it now. */
-  readonly seed?: (origin: string) => TrailSource | undefined
+  /** The trail with this origin in each backup that the operator has named, if a backfill may use them now. */
+  readonly seed?: (origin: string) => readonly TrailSource[] | undefined
   /** The groups that can erase in the trail of a log, and do not run here. */
   readonly erasersElsewhere?: (log: Uint8Array) => readonly GroupEntry[]
   readonly oldestFirst?: BackfillOptions['oldestFirst']

@@ -4,8 +4,8 @@
  *
  * Files of the old nodes are moved away and never used again, because their keys may have signed data that the backup lacks.
  */
-import { copyFile, readdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { copyFile, readdir, readFile, realpath } from 'node:fs/promises'
+import { join, sep } from 'node:path'
 import type { RebuiltGroup } from '@cipherlog/audit'
 import type { Profile } from '@cipherlog/client/profile'
 import { toHex } from '@cipherlog/core'
@@ -53,7 +53,7 @@ export async function commitRestore(
   } = prepared
   const { registry, origin, treeSize } = old
   const keys = Array.from({ length: options.nodes }, () => generateNodeKeys())
-  const staged = await stageNodes(profile, keys, prepared, scratch)
+  const staged = await stageNodes(profile, options, keys, prepared, scratch)
   /** File with erasures that a group start has no room for, so that their contents are back. */
   const erasures = rest.length > 0 ? join(profile.directory, `erased-after-backup.${ended}`) : undefined
   if (erasures !== undefined) await replaceContent(erasures, formatErasures(rest))
@@ -101,6 +101,7 @@ async function beginGeneration(prepared: PreparedRestore, keys: readonly NodeKey
 /** Writes the new nodes into a scratch folder, with ports at which no client looks for the cluster. */
 async function stageNodes(
   profile: Profile,
+  { sources }: RestoreOptions,
   keys: readonly NodeKeys[],
   prepared: PreparedRestore,
   scratch: string,
@@ -115,7 +116,13 @@ async function stageNodes(
     keys,
     ports,
     false,
-    keys.map(() => withSeed({}, seed)),
+    keys.map(() =>
+      withSeed(
+        {},
+        seed,
+        sources.map(({ folder }) => folder),
+      ),
+    ),
   )
   const staged = await listNodes(scratch)
   const olderTrails = [...backup.olderTrails, { generation: old.generation, path: backup.trail }]
@@ -128,13 +135,17 @@ async function stageNodes(
   return staged
 }
 
-const withSeed = (settings: TomlTable, seed: string | undefined): TomlTable =>
-  seed === undefined ? settings : { ...settings, storage: { ...(settings['storage'] as TomlTable | undefined), seed } }
+/** The leaves before a base were not read, so any of the sources may have the only intact copy of one. */
+function withSeed(settings: TomlTable, first: string | undefined, sources: readonly string[]): TomlTable {
+  if (first === undefined) return settings
+  const seed = [...new Set([first, ...sources])].join(':')
+  return { ...settings, storage: { ...(settings['storage'] as TomlTable | undefined), seed } }
+}
 
 /** Sets the old nodes aside, and moves the staged ones into their place. */
 async function replaceNodes(
   profile: Profile,
-  { hosts, basePort }: RestoreOptions,
+  { hosts, basePort, sources }: RestoreOptions,
   { ended, modules, seed }: PreparedRestore,
   { keys, staged }: { readonly keys: readonly NodeKeys[]; readonly staged: readonly NodeFiles[] },
 ) {
@@ -150,7 +161,11 @@ async function replaceNodes(
     hosts === undefined ? nodeFiles(directory, number).directory : hostDirectory(directory, number),
   )
   const carried = await carrySettings(directory, folders, hosts === undefined)
-  const settings = carried.settings.map((each) => withSeed(each, seed))
+  const old = join(await realpath(directory), 'nodes')
+  const moved = sources.map(({ folder }) =>
+    folder.startsWith(old + sep) ? `${old}.${ended}${folder.slice(old.length)}` : folder,
+  )
+  const settings = carried.settings.map((each) => withSeed(each, seed, moved))
   const endpoints = await writeNodes(directory, keys, ports, hosts !== undefined, settings)
   for (const [i, node] of staged.entries()) {
     const folder = folders[i]!

@@ -89,7 +89,7 @@ interface Bases {
   readonly leaves: number
 }
 
-/** All bases come from one backup, because the new nodes fetch the older leaves from one folder. */
+/** All bases come from one backup, so that one `backup test` checks them. */
 async function newestBases(backups: readonly SourceFolder[], until = Infinity): Promise<Bases | undefined> {
   const found: (Bases & { readonly time: number })[] = []
   for (const source of backups) {

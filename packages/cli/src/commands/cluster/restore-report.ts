@@ -71,9 +71,9 @@ const erasureCount = ({ erased }: Planned, plan: PlanSummary | undefined): numbe
   erased + (plan?.added.erasures ?? 0)
 
 function afterFast(seed: string, areLocal: boolean): string[] {
-  const mount = areLocal ? '' : ' Mount it on each host under that path, or change storage.seed in its node.toml.'
+  const mount = areLocal ? '' : ' Mount them on each host under their paths, or change storage.seed in its node.toml.'
   return [
-    `Keep ${seed} until \`cipherlog doctor\` no longer reports history-missing, because the nodes copy the history from it.${mount}`,
+    `Keep ${seed} and any other sources until \`cipherlog doctor\` no longer reports history-missing, because the nodes copy the history from them.${mount}`,
     `The older leaves were not replayed. Run \`cipherlog backup test ${shown(seed)}\` now, which compares the bases with a replay of everything.`,
   ]
 }

@@ -15,13 +15,20 @@ export async function trailUpkeepOf({
   diskDamage,
 }: NodeContext): Promise<NodePipelineOptions['trails']> {
   const { scrubBytesPerSecond: bytesPerSecond, seed } = config.storage
-  if (seed !== undefined && !(await readdir(seed).catch((): string[] => [])).includes('trail')) {
-    logger.warn({ seed }, 'storage.seed has no folder `trail`: name one backup that is not encrypted, and mount it')
+  // Only a colon before an absolute path separates, because the name of a backup may contain a time.
+  const folders = seed?.split(/:(?=\/)/)
+  for (const folder of folders ?? []) {
+    if ((await readdir(folder).catch((): string[] => [])).includes('trail')) continue
+    logger.warn(
+      { seed: folder },
+      'storage.seed has no folder `trail`: name one backup that is not encrypted, and mount it',
+    )
   }
+  const seeds = folders?.map(trailSeed)
   return {
     bytesPerSecond,
     marker: await openScrubMarker(join(config.dataDir, 'scrub-note'), logger),
-    seed: seed === undefined ? undefined : trailSeed(seed),
+    seed: seeds && ((origin) => seeds.map((trailOf) => trailOf(origin))),
     oldestFirst: config.archive !== undefined,
     onRepaired: (files) => diskDamage.found(files),
   }

@@ -46,8 +46,8 @@ export interface NodeTrailsOptions
    */
   readonly canPurge: () => boolean
   readonly sweepProgress: Pick<SweepProgress, 'invalidate'>
-  /** The trail with this origin in the backup that the operator has named. */
-  readonly seed?: ((origin: string) => TrailSource) | undefined
+  /** The trail with this origin in each backup that the operator has named. */
+  readonly seed?: ((origin: string) => readonly TrailSource[]) | undefined
   readonly wal: Pick<Wal, 'purge'>
   readonly clock: Pick<Clock, 'monotonic'>
 }
@@ -155,7 +155,7 @@ export class NodeTrails {
     return trail
   }
 
-  #seedOf(group: Uint8Array): TrailSource | undefined {
+  #seedOf(group: Uint8Array): readonly TrailSource[] | undefined {
     const { entries, running, seed } = this.#options
     const entry = entries().find((each) => equalBytes(each.group, group))
     return entry && seed?.(originOfGroup(running()[0]!.ledger.registry, entry))

@@ -12,8 +12,8 @@ export interface TrailHolders {
   readonly source: (peer: string, generation?: number) => TrailSource
   /** The bodies that a backfill leaves out. */
   readonly erased?: ErasedCommands | undefined
-  /** The trail in the backup that the operator has named, if it may be used now. */
-  readonly seed?: ((generation?: number) => TrailSource | undefined) | undefined
+  /** The trail in each backup that the operator has named, if they may be used now. */
+  readonly seed?: ((generation?: number) => readonly TrailSource[] | undefined) | undefined
   /** The groups that can erase bodies in this trail, and have no ledger on this node that would say so. */
   readonly erasersElsewhere?: (() => readonly GroupEntry[]) | undefined
   readonly claimRoom?: TrailCopies['claimRoom']
