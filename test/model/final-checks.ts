@@ -1,5 +1,6 @@
 /** The checks that must pass after any sequence of steps. They run in this order. */
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AuditReport } from '@cipherlog/audit'
@@ -24,7 +25,12 @@ import { checkViews } from './operations/views.ts'
 import { writeEverywhere } from './operations/writes.ts'
 import type { Scene } from './scene.ts'
 
-export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void>>> = {
+interface Choices {
+  readonly endsFast?: boolean | undefined
+  readonly auditor?: string | undefined
+}
+
+export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choices) => Promise<void>>> = {
   async reads(scene) {
     await checkReads(scene)
     await endWatches(scene)
@@ -51,7 +57,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     await resume(scene, await scene.handle('veteran'), undefined)
   },
 
-  async audit(scene) {
+  async audit(scene, { auditor }) {
     const { cluster } = scene
     const backup = join(scene.folder, 'backups/latest')
     // A node need not have every group, so the trails of all logs are audited together as the backup has them.
@@ -73,6 +79,13 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     ]
     assert.deepEqual(outcomeOf(continued), outcomeOf(whole), 'an audit with the store of the backups')
     assert.ok(continued.leavesReplayed < whole.leavesReplayed, 'an audit does not use the store of the backups')
+    if (auditor === undefined) return
+    const words = [auditor, '--dir', cluster.directory, '--json', ...audit]
+    const { status, stdout, stderr } = spawnSync(process.execPath, words, { encoding: 'utf8' })
+    assert.ok(status === 0, `the released auditor refuses the trails: ${stderr}${stdout}`)
+    const released = JSON.parse(stdout) as AuditReport
+    assert.ok(released.valid && released.complete, `the released auditor has not checked everything: ${stdout}`)
+    assert.deepEqual(outcomeOf(released), outcomeOf(whole), 'the audit by a release')
   },
 
   async fsck(scene) {
@@ -82,9 +95,9 @@ export const finalChecks: Readonly<Record<string, (scene: Scene) => Promise<void
     }
   },
 
-  async restored(scene) {
+  async restored(scene, { endsFast }) {
     await stopAll(scene)
-    await restore(scene)
+    await restore(scene, { fast: endsFast })
     await writeEverywhere(scene)
     await checkReads(scene)
   },

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { finalChecks } from './final-checks.ts'
+import { takeSnapshots, untilHistoryIsWhole } from './operations/bases.ts'
 import { operations } from './operations/index.ts'
 import { codeOf, skipped } from './operations/operation.ts'
 import type { Scenario, Step } from './scenario.ts'
@@ -28,6 +29,7 @@ export interface Played {
   readonly failures: readonly Failure[]
   /** The operations of the steps that were not skipped, in their order. */
   readonly taken: readonly string[]
+  readonly fastRestores: Scene['fastRestores']
 }
 
 export interface PlayOptions {
@@ -35,12 +37,16 @@ export interface PlayOptions {
   readonly without: readonly string[]
   /** Prints each step and the logs of nodes on virtual time, and keeps the files of the run. */
   readonly verbose: boolean
+  /** The command `cipherlog` of a release, which must also accept the trails at the end. */
+  readonly auditor?: string | undefined
 }
 
 /** A step that takes longer counts as hanging. */
 const stepMsMax = 12 * 60_000
 /** Operations during which the clock jumps by more than that. */
 const clockJumps = new Set(['wait', 'openPoll', 'mistake'])
+/** Operations that take nodes or their files away, which the manual forbids while history is missing. */
+const needWholeHistory = new Set(['replaceNode', 'removeNode', 'restoreGroup', 'rescue', 'rotTrails'])
 
 /** A read or a final check that fails changes nothing, so the run continues after it. */
 export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Played> {
@@ -82,16 +88,19 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
         continue
       }
       await guarded(step.op, async () => {
+        if (needWholeHistory.has(step.op)) await untilHistoryIsWhole(scene)
         // A stall could also hit a change that is running, and take it past its deadline.
         await (kind === 'read' ? take(scene, step, change === undefined).catch(record) : take(scene, step))
         await change
         change = undefined
         await scene.close(['fresh'])
+        if (step.snapshot === true) await takeSnapshots(scene)
       })
     }
     await guarded(at, async () => change)
     for (const [name, check] of Object.entries(finalChecks)) {
-      if (!options.without.includes(name)) await guarded(`final ${name}`, () => check(scene).catch(record))
+      if (!options.without.includes(name))
+        await guarded(`final ${name}`, () => check(scene, { ...scenario, ...options }).catch(record))
     }
   } catch (error) {
     record(error)
@@ -104,7 +113,7 @@ export async function play(host: Host, scratch: string, scenario: Scenario, opti
     if (options.verbose) console.log(`The files of the run are in ${folder}.`)
     else rmSync(folder, { recursive: true, force: true })
   }
-  return { failures, taken: scene.taken }
+  return { failures, taken: scene.taken, fastRestores: scene.fastRestores }
 }
 
 async function take(scene: Scene, step: Step, mayStall = false): Promise<void> {

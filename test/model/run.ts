@@ -34,6 +34,7 @@ const waiting: (number | Scenario)[] = [...runs]
 const [only, except] = [values.only?.split(','), values.except?.split(',')]
 const pairs = new Pairs((only ?? Object.keys(operations)).filter((name) => except?.includes(name) !== true))
 let [passed, failed] = [0, 0]
+const fast = { all: 0, withBase: 0, altered: 0 }
 
 async function work(_: unknown, lane: number): Promise<void> {
   while (waiting.length > 0) {
@@ -49,6 +50,7 @@ async function work(_: unknown, lane: number): Promise<void> {
     }
     for await (const result of runJob(job)) {
       pairs.add(result.taken)
+      for (const kind of ['all', 'withBase', 'altered'] as const) fast[kind] += result.fastRestores[kind]
       if (result.failures.length === 0) passed++
       else {
         failed++
@@ -61,5 +63,6 @@ async function work(_: unknown, lane: number): Promise<void> {
 
 await Promise.all(Array.from({ length: Number(values.jobs) }, work))
 if (values.scenario === undefined && values.seed === undefined) console.log(pairs.report())
+console.log(`Restores with --fast: ${fast.all}, with a base: ${fast.withBase}, with an altered one: ${fast.altered}`)
 console.log(`${real ? 'With real processes' : 'On virtual time'}: ${passed} passed, ${failed} failed`)
 process.exitCode = failed === 0 && passed > 0 ? 0 : 1

@@ -8,12 +8,16 @@ export interface Step {
   readonly op: string
   /** A change of the cluster is still running while the next call of an application is made. */
   readonly overlaps?: boolean
+  /** After the step, every log takes a snapshot, which becomes the base in the next backup. */
+  readonly snapshot?: boolean
   readonly [argument: string]: unknown
 }
 
 export interface Scenario extends Shape {
   /** The caches of nodes and clients hold about two entries. */
   readonly smallCaches?: boolean
+  /** The restore among the final checks uses `--fast`. */
+  readonly endsFast?: boolean
   readonly steps: readonly Step[]
 }
 
@@ -137,6 +141,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'followBackup',
     'rescue',
     'restoreUntil',
+    'traffic',
     'backup',
     'split',
     'mergeGroups',
@@ -187,7 +192,8 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
         nodes,
         rules,
         smallCaches: seed % 4 === 0 || undefined,
-        steps: indexesFirst(steps, seed).filter(({ op }) => !except.includes(op)),
+        endsFast: seed % 3 === 0 || undefined,
+        steps: withSnapshots(indexesFirst(steps, seed), seed).filter(({ op }) => !except.includes(op)),
       }))
     })
   // As JSON, so that a scenario that was printed runs the same.
@@ -198,6 +204,14 @@ export function scenarioOf(seed: number, { only, except = [] }: Choice = {}): Sc
 function indexesFirst(steps: readonly Step[], seed: number): readonly Step[] {
   if (seed % 2 === 0 || !steps.some(({ op }) => op === 'createIndex')) return steps
   return [...['team', 'mail'].map((index) => ({ op: 'createIndex', namespace: 'people', index })), ...steps]
+}
+
+/** A run that restores with `--fast` takes a snapshot every few steps, so that its bases lie at any distance from the end. */
+function withSnapshots(steps: readonly Step[], seed: number): readonly Step[] {
+  if (seed % 3 !== 0 && !steps.some(({ fast }) => fast === true)) return steps
+  return steps.map((step, i) =>
+    i % (2 + (seed % 5)) === 0 && step.overlaps !== true ? { ...step, snapshot: true } : step,
+  )
 }
 
 /**

@@ -42,6 +42,8 @@ export class Scene {
   readonly safe: Safe
   /** The operations that were not skipped, in their order. */
   readonly taken: string[] = []
+  /** The restores with `--fast`, those that had a base, and those in which one was altered. */
+  readonly fastRestores = { all: 0, withBase: 0, altered: 0 }
   /** For files of this run. */
   readonly folder: string
   /** Ends the run. For failures of work in the background. */
@@ -82,8 +84,8 @@ export class Scene {
     keyrings: new Map<string, Keyring>(),
     /** The backups that a restore can use, the oldest first. */
     backups: [] as KeptBackup[],
-    /** The folder of backups, once the present generation began from one of them. */
-    restoredFrom: undefined as string | undefined,
+    /** The nodes may still be copying the history from the source of a fast restore. */
+    isCopyingHistory: false,
     /** Signing requests that were written and not submitted. */
     requests: [] as { readonly file: string; readonly isOfNames: boolean }[],
     service: undefined as Service | undefined,

@@ -51,7 +51,8 @@ process.on('exit', () => job.verbose || rmSync(scratch, { recursive: true, force
 
 for (const run of job.runs) {
   let scenario = typeof run === 'number' ? scenarioOf(run, job) : run
-  let { failures, taken } = await play(host, scratch, scenario, job)
+  const first = await play(host, scratch, scenario, job)
+  let { failures, taken } = first
   const aim = failures.find(
     ({ kind, message }) => job.shrink !== undefined && `${kind} ${message}`.includes(job.shrink),
   )
@@ -69,6 +70,7 @@ for (const run of job.runs) {
     scenario,
     failures,
     taken,
+    fastRestores: first.fastRestores,
     called: [...called],
     commands: [...commandLines],
     excerpts: excerpts(),

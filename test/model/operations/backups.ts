@@ -1,11 +1,12 @@
 /** Backups and restores. A restore loses later writes, but brings back no erased value and no revoked right unannounced. */
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, truncateSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { filesNamespace } from '../model.ts'
 import type { KeptBackup, Scene } from '../scene.ts'
 import type { Interruption } from '../world/cluster.ts'
 import { followRestore } from './access.ts'
+import { restoreFast, speed, untilHistoryIsWhole, type Speed } from './bases.ts'
 import { erasing } from './erasing.ts'
 import { files } from './files.ts'
 import { endWatches } from './following.ts'
@@ -30,7 +31,7 @@ export const backups = {
   restore: operation(
     'alone',
     4,
-    { older: oneOf(0, 0, 1, 2), survives: oneOf<Survivor>('nodes', 'nodes', 'list', 'nothing'), killedAfter },
+    { older: oneOf(0, 0, 1, 2), survives: oneOf<Survivor>('nodes', 'nodes', 'list', 'nothing'), killedAfter, ...speed },
     async (scene, step) => {
       if (scene.kept.backups.length === 0) return backUp(scene).then(() => skipped)
       await stopAll(scene)
@@ -41,6 +42,7 @@ export const backups = {
 
 export async function backUp(scene: Scene, step: Interruption & { readonly store?: Store } = {}): Promise<void> {
   const { kept } = scene
+  await untilHistoryIsWhole(scene)
   const folder = join(scene.folder, 'backups')
   const store = join(scene.folder, 'replay-store')
   const database = join(store, 'kept')
@@ -75,8 +77,11 @@ export async function stopAll(scene: Scene): Promise<void> {
 /** Continues from the newest backup, or an older one. The nodes must be stopped. */
 export async function restore(
   scene: Scene,
-  step: Interruption & { readonly older?: number; readonly survives?: Survivor } = {},
-  backup: KeptBackup = picked(scene.kept.backups, step.older ?? 0)!,
+  step: Interruption & Speed & { readonly older?: number; readonly survives?: Survivor } = {},
+  backup: Omit<KeptBackup, 'path'> & { readonly path: string | readonly string[] } = picked(
+    scene.kept.backups,
+    step.older ?? 0,
+  )!,
   further: readonly string[] = [],
 ): Promise<void> {
   const { cluster, history, kept, model } = scene
@@ -84,9 +89,18 @@ export async function restore(
   const list = join(scene.folder, `erasures-${scene.next()}`)
   if (survives === 'list') await cluster.command('erase', '--export', list)
   if (survives !== 'nodes') loseAllNodes(scene)
-  const options = ['--nodes', String(cluster.shape.nodes), ...(survives === 'list' ? ['--erasures', list] : [])]
-  const { text } = await cluster.run(step, 'restore', backup.path, ...options, ...further)
-  kept.restoredFrom = dirname(backup.path)
+  const options = [
+    '--nodes',
+    String(cluster.shape.nodes),
+    ...(survives === 'list' ? ['--erasures', list] : []),
+    ...further,
+  ]
+  const sources = [backup.path].flat()
+  kept.isCopyingHistory = false
+  const text =
+    step.fast === true
+      ? await restoreFast(scene, step, sources, options)
+      : (await cluster.run(step, 'restore', ...sources, ...options)).text
   const isKnown = survives !== 'nothing' && backup.history.restores === history.restores
   const lengthened = [...model.stored.retention].filter(
     ([namespace, hours]) => isKnown && hours > (backup.model.stored.retention.get(namespace) ?? Infinity),

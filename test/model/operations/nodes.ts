@@ -26,7 +26,7 @@ export const nodes = {
   addNode: operation('alone', 3, { killedAfter, fails: pick }, async (scene, step) => {
     if ((await scene.cluster.nodes()).length >= nodesMax - 1) return skipped
     const membersMin = await smallestGroup(scene)
-    await scene.cluster.run(step, 'cluster', 'add', ...backupOption(scene))
+    await scene.cluster.run(step, 'cluster', 'add')
     await checkTolerance(scene, membersMin, step.fails)
   }),
 
@@ -155,11 +155,8 @@ async function restoreOnHost(scene: Scene, group: string, node: NodeFiles, list:
   return text
 }
 
-const backupOption = ({ kept }: Scene): string[] =>
-  kept.restoredFrom === undefined ? [] : ['--backup', kept.restoredFrom]
-
 function replace(scene: Scene, { number }: NodeFiles, step: Interruption): Promise<unknown> {
-  return scene.cluster.run(step, 'cluster', 'replace', String(number), ...backupOption(scene))
+  return scene.cluster.run(step, 'cluster', 'replace', String(number))
 }
 
 function move({ cluster }: Scene, group: string, ...options: string[]): Promise<unknown> {

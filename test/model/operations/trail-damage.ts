@@ -40,7 +40,7 @@ export const trailDamage = {
 }
 
 /** Gives each copy of a pack damage in another leaf, which all the other copies have. */
-function flipInTurn(paths: readonly string[], at: number) {
+export function flipInTurn(paths: readonly string[], at: number) {
   const packs = paths.map((path) => readFileSync(path))
   const slots = Array.from({ length: 256 }, (_, slot) => slot)
   const filled = slots.filter((slot) => packs.every((pack) => pack.readUInt32BE(8 * slot + 4) > 0))

@@ -120,7 +120,12 @@ export class Cluster {
     return ran
   }
 
-  async #run<T>(words: readonly string[]): Promise<Ran<T>> {
+  /** What `doctor` reports. It ends with 1 if it has any advice. */
+  async findings(): Promise<readonly { readonly code: string }[]> {
+    return (await this.#run<{ findings: { code: string }[] }>(['doctor'], [0, 1])).result.findings
+  }
+
+  async #run<T>(words: readonly string[], codes: readonly number[] = [0]): Promise<Ran<T>> {
     const printed = { stdout: '', stderr: '' }
     const into = (name: keyof typeof printed) =>
       new Writable({ write: (chunk, _, done) => ((printed[name] += chunk), done()) })
@@ -132,7 +137,8 @@ export class Cluster {
       stopSignal: () => new AbortController().signal,
     })
     const text = `${printed.stderr}${printed.stdout}`.trim()
-    if (code !== 0) throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${text}`.slice(0, 1500))
+    if (!codes.includes(code))
+      throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${text}`.slice(0, 1500))
     return { result: JSON.parse(printed.stdout.trim().split('\n').at(-1) || 'null') as T, text }
   }
 }
