@@ -50,8 +50,8 @@ async function run(line: string): Promise<Outcome> {
   return { code, out, err }
 }
 
-/** The only file that these commands name. */
-const inFolder = (word: string): string => (word === 'saved' ? join(folder, word) : word)
+/** The only files that these commands name. */
+const inFolder = (word: string): string => (word === 'saved' || word === 'backups' ? join(folder, word) : word)
 
 /** A command that must succeed. */
 async function shell(line: string): Promise<string> {
@@ -153,7 +153,7 @@ test('New software: each node rests in turn while the log goes on', async () => 
 
 test('A quorum that is lost: the last replica becomes the next generation', async () => {
   const [status, ...restore] = commandsOf('restore.md', 'Recover from a lost quorum')
-  await shell('cipherlog down --node 1 && cipherlog down --node 3')
+  await shell('cipherlog backup backups --keep 1 && cipherlog down --node 1 && cipherlog down --node 3')
   expect((await shell(status!)).match(/no answer/g)).toHaveLength(2)
   for (const command of restore) await shell(command)
   expect(await shell('cipherlog get orders a')).toBe('1\n')

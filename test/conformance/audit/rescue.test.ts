@@ -1,8 +1,9 @@
 /** Rescues of logs that a real ledger has written and that end at chosen moments, and what verifiers accept afterwards. */
+import { Readable } from 'node:stream'
 import { auditTrail, trailFiles } from '@cipherlog/audit'
-import { rescueLogs, type RescueSource } from '@cipherlog/audit/rescue'
+import { rescueLogs, type RescueSource, type StoredBase } from '@cipherlog/audit/rescue'
 import { memoryTables, rebuildInto, ReplayStore } from '@cipherlog/audit/store'
-import { emptyBytes, encode, fromHex, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import { concatBytes, decode, emptyBytes, encode, fromHex, toBase64, toHex, utf8, utf8ToString } from '@cipherlog/core'
 import {
   commandArguments,
   entryKinds,
@@ -11,21 +12,27 @@ import {
   logEntry,
   mark,
   markReasons,
+  policyChain as policyChainCodec,
+  signedGenesis,
   suites,
   unsignedLeaf,
   type GroupStart,
   type TrustPolicy,
 } from '@cipherlog/format'
+import { baseStatement } from '@cipherlog/format/base'
 import { settleLeaf } from '@cipherlog/format/rescue'
 import {
+  baseStream,
   decisionsProposal,
+  digestOfStream,
   handOverProposal,
   Ledger,
   orderProposal,
   registryProposal,
   storedEnvelopes,
 } from '@cipherlog/machine'
-import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { labels, sha256 } from '@cipherlog/crypto/hash'
+import { publicKeyOf, signLabelled } from '@cipherlog/crypto/signature'
 import { inclusionProof } from '@cipherlog/merkle/tree'
 import { cosignatureKeyType, formatVkey } from '@cipherlog/merkle/verify'
 import {
@@ -40,7 +47,15 @@ import {
   verifyReceipt,
   verifySplitView,
 } from '@cipherlog/registry'
-import { createMemoryDisk, openMemoryTrail, type MemoryDisk } from '@cipherlog/storage'
+import {
+  createMemoryDisk,
+  installMemoryTrail,
+  openMemoryTrail,
+  packTableBytes,
+  readSlot,
+  trailEdge,
+  type MemoryDisk,
+} from '@cipherlog/storage'
 import { keyEvent, Writer, type FixtureCluster } from '@cipherlog/testkit/paper-cluster'
 import { idOf, seedOf } from '@cipherlog/testkit/paper-keys'
 import { describe, expect, test } from 'vitest'
@@ -62,6 +77,8 @@ const policyOf = ({ id }: FixtureCluster): TrustPolicy => ({
   witnesses: [],
   witnessesRequired: 0,
 })
+
+const nodeKeysOf = (name: string) => ({ peerId: idOf(name), answer: seedOf(`${name} answer`) })
 
 /** A log as a disk has it now: a trail up to its last batch record, and all entries. */
 async function copyOf(driver: LedgerDriver) {
@@ -355,18 +372,207 @@ describe('a backup', () => {
     })
   })
 
-  test.for(['tile/body/000', 'tile/bundle/000'])(
-    'with a flipped bit in %s is named, or mended from another',
-    async (path) => {
-      const { cluster, root, group } = await written()
-      const damaged = await copyOf(group)
-      const bytes = damaged.files.get(path)!
-      bytes[bytes.length - 1]! ^= 1
-      const source = await backup(root, damaged)
-      expect((await rescue(cluster, [source])).plan.gaps).toEqual([expect.stringContaining('damaged or missing')])
-      expect((await rescue(cluster, [source, await backup(root, group)])).plan.gaps).toEqual([])
-    },
-  )
+  /** Changes the bytes of the first leaf that has the name. */
+  async function damagedIn(
+    group: LedgerDriver,
+    kind: 'body' | 'bundle',
+    name: string,
+    change: (bytes: Uint8Array) => void,
+  ) {
+    const copy = await copyOf(group)
+    const leaf = group.leaves.find(({ signed }) => Buffer.from(signed).includes(Buffer.from(storedKeyOf(name))))!
+    const pack = copy.files.get(`tile/${kind}/000`)!
+    const { offset, length } = readSlot(pack, leaf.leafIndex)
+    change(pack.subarray(offset, offset + length))
+    return copy
+  }
+  const flipFirst = (bytes: Uint8Array): void => void (bytes[0]! ^= 1)
+
+  test.for([
+    ['a flipped bit', flipFirst],
+    ['a lost sector', (bytes: Uint8Array) => void bytes.fill(0)],
+  ] as const)('with %s in a value loses only that name, and nothing beside another source', async ([, change]) => {
+    const { cluster, root, group } = await written()
+    const source = await backup(root, await damagedIn(group, 'body', 'good', change))
+    const { plan, has } = await rescue(cluster, [source])
+    expect(['good', 'bad', 'erased'].map(has)).toEqual([false, true, false])
+    expect(plan.lostValues).toMatchObject([{ namespace: 'orders', name: toHex(storedKeyOf('good')) }])
+    expect(plan.gaps).toEqual([expect.stringContaining(plan.lostValues[0]!.position)])
+    const mended = await rescue(cluster, [source, await backup(root, group)])
+    expect([mended.plan.gaps, mended.has('good')]).toEqual([[], true])
+  })
+
+  test('with a flipped bit in an erased value loses nothing', async () => {
+    const { cluster, root, group } = await written()
+    const damaged = await damagedIn(group, 'body', 'erased', (bytes) => void (bytes[bytes.length - 1]! ^= 1))
+    const { plan, has } = await rescue(cluster, [await backup(root, damaged)])
+    expect([plan.gaps, has('good'), has('bad')]).toEqual([[], true, true])
+  })
+
+  test('with a flipped bit in signed bytes ends before them, and the plan counts what is lost', async () => {
+    const { cluster, root, group, time } = await written()
+    const source = await backup(root, await damagedIn(group, 'bundle', 'bad', flipFirst))
+    const { plan, has } = await rescue(cluster, [source])
+    expect([plan.gaps, has('good'), has('bad')]).toEqual([[expect.stringContaining('damaged or missing')], true, false])
+    expect(plan.logs[1]).toMatchObject({ lost: 3, time })
+    expect((await rescue(cluster, [source, await backup(root, group)])).plan.gaps).toEqual([])
+  })
+
+  test('with a flipped bit in a tile of hashes loses nothing', async () => {
+    const { cluster, root, group } = await written()
+    const damaged = await copyOf(group)
+    for (const [path, bytes] of damaged.files) if (path.startsWith('tile/0/')) bytes[70]! ^= 4
+    expect((await rescue(cluster, [await backup(root, damaged)])).plan.gaps).toEqual([])
+  })
+
+  test('with a damaged checkpoint still supplies the leaves that another source vouches for', async () => {
+    const { cluster, root, group } = await written()
+    const unsigned = await copyOf(group)
+    unsigned.files.set('checkpoint', utf8(noteOf(group, { replicas: ['r1'] })))
+    const sources = [
+      await backup(root, unsigned),
+      await backup(root, await damagedIn(group, 'bundle', 'good', flipFirst)),
+    ]
+    const { plan, has } = await rescue(cluster, sources)
+    expect([plan.gaps, plan.rescue, has('good')]).toEqual([[], undefined, true])
+  })
+
+  test('whose policy chain has another order of unsigned bytes than its leaves is restored with those of the leaves', async () => {
+    const { cluster, root, group } = await written()
+    const spoilt = await copyOf(root)
+    const [signed, links] = decode(policyChainCodec, spoilt.files.get('policy-chain')!)
+    const [genesis, proofs] = decode(signedGenesis, signed)
+    spoilt.files.set(
+      'policy-chain',
+      encode(policyChainCodec, [encode(signedGenesis, [genesis, proofs.toReversed()]), links]),
+    )
+    const { plan, has } = await rescue(cluster, [await backup(spoilt, group), await survivor(root, group)])
+    expect([plan.gaps, has('good')]).toEqual([[], true])
+  })
+})
+
+describe('a base', () => {
+  /** Two groups with values before and after their bases. */
+  async function withBases() {
+    const parts = await twoGroups()
+    const { root, left, right } = parts
+    await left.put()
+    await left.log.mark()
+    const early = await baseOf(left.log)
+    await right.put()
+    await right.log.mark()
+    await left.put()
+    await left.log.mark()
+    const bases = [await baseOf(root), await baseOf(left.log), await baseOf(right.log)]
+    await right.put()
+    await right.log.mark()
+    return { ...parts, early, bases, logs: [root, parts.group, left.log, right.log] }
+  }
+
+  async function baseOf(
+    { ledger, state }: LedgerDriver,
+    signers = ['r1', 'r2'],
+    change = (bytes: Uint8Array) => bytes,
+  ) {
+    const bytes = change(concatBytes(...(await Array.fromAsync(baseStream({ ledger, state }, ledger.logTime)))))
+    const { origin, treeSize, logTime: time, registry } = ledger
+    const tree = { treeSize, rootHash: ledger.presentTree().rootHash }
+    const statement = encode(baseStatement, {
+      version: 1,
+      cluster: registry.cluster,
+      origin,
+      ...tree,
+      time,
+      digest: sha256(bytes),
+    })
+    const signatures = signers.map((name) => ({
+      peerId: nodeKeysOf(name).peerId,
+      signature: signLabelled(nodeKeysOf(name).answer, labels.base, statement),
+    }))
+    return { name: `base ${treeSize}`, statement, signatures, stream: () => Readable.from([bytes]) }
+  }
+
+  async function fast(cluster: FixtureCluster, source: RescueSource, stored: StoredBase[], until?: number) {
+    const rejected: string[] = []
+    const plan = await rescueLogs({
+      sources: [source],
+      trustPolicy: policyOf(cluster),
+      until,
+      tables: memoryTables,
+      tools: { machines: [], verifier },
+      bases: { stored, onRejected: (sentence) => rejected.push(sentence) },
+      async createTrail(_, end) {
+        const disk = createMemoryDisk()
+        if (end === undefined) return openMemoryTrail(0, disk)
+        const { treeSize, rootHash } = end
+        await installMemoryTrail(
+          disk,
+          { treeSize, rootHash, batchRecord: await end.readEntry(treeSize - 1) },
+          trailEdge(end, treeSize),
+        )
+        return openMemoryTrail(treeSize, disk)
+      },
+      onWraps: async () => {},
+    })
+    return { plan, rejected, used: plan.logs.flatMap(({ base }) => base?.name ?? []) }
+  }
+
+  test('spares the replay of its log and of the groups before it, and gives the same states', async () => {
+    const { cluster, logs, bases, early, group } = await withBases()
+    const source = await backup(...logs)
+    const { plan, used, rejected } = await fast(cluster, source, [early, ...bases])
+    expect([used, rejected]).toEqual([bases.map(({ name }) => name), []])
+    expect(plan.logs.find((log) => log.origin === group.ledger.origin)).toMatchObject({
+      isOlder: true,
+      source: undefined,
+    })
+    for (const [i, { state }] of plan.rebuilt!.groups.entries()) {
+      const [ledger, live] = [(await Ledger.open(state, ledgerOptions))!, logs[2 + i]!]
+      expect(await digestOfStream(baseStream({ ledger, state }, 0))).toEqual(await digestOfStream(baseStream(live, 0)))
+      expect(await Array.fromAsync(storedEnvelopes(state))).toEqual(await Array.fromAsync(storedEnvelopes(live.state)))
+    }
+  })
+
+  test('gives way to an older one if it is altered, or lacks a quorum of the last members', async () => {
+    const { cluster, logs, bases, early, left } = await withBases()
+    const [ofRoot, good, ofRight] = bases as [StoredBase, StoredBase, StoredBase]
+    const forged = await baseOf(left.log, ['r1'], (bytes) => bytes.with(bytes.length - 1, bytes.at(-1)! ^ 1))
+    const altered: [StoredBase, string][] = [
+      [{ ...good, stream: forged.stream }, 'digest'],
+      [{ ...good, stream: () => Readable.from([]) }, 'digest'],
+      [{ ...good, stream: () => Readable.from([new Uint8Array(8).fill(255)]) }, 'digest'],
+      [{ ...forged, signatures: good.signatures }, 'no quorum'],
+      [forged, 'no quorum'],
+      [{ ...forged, signatures: [...forged.signatures, ...forged.signatures] }, 'no quorum'],
+      [await baseOf(left.log, ['r1', 'former']), 'no quorum'],
+      [{ ...good, statement: emptyBytes }, 'damaged'],
+    ]
+    for (const [base, reason] of altered) {
+      const { used, rejected } = await fast(cluster, await backup(...logs), [ofRoot, early, base, ofRight])
+      expect([used, rejected]).toEqual([[ofRoot.name, early.name, ofRight.name], [expect.stringContaining(reason)]])
+    }
+  })
+
+  test('is not used if a live value before it is gone', async () => {
+    const { cluster, logs, bases, left } = await withBases()
+    const damaged = await copyOf(left.log)
+    damaged.files.get('tile/body/000')!.fill(0, packTableBytes)
+    const { plan, used } = await fast(cluster, await backup(logs[0]!, logs[1]!, damaged, logs[3]!), bases)
+    expect([used, plan.lostValues.length]).toEqual([[], 2])
+  })
+
+  test('does not hide an erasure before it from a group that lags', async () => {
+    const { cluster, root, group, left, right } = await withBases()
+    const lagging = await copyOf(right.log)
+    const ofRight = await baseOf(right.log)
+    left.log.now = right.log.now + 5_000
+    await left.erase()
+    await left.log.mark()
+    const source = await backup(root, group, left.log, lagging)
+    const { plan, used } = await fast(cluster, source, [await baseOf(root), await baseOf(left.log), ofRight])
+    expect([used.length, plan.added.erasures]).toEqual([3, 1])
+    expect(plan.rescue).toEqual((await rescue(cluster, [source])).plan.rescue)
+  })
 })
 
 describe('a checkpoint without cosignatures', async () => {

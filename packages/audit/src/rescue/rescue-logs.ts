@@ -217,12 +217,12 @@ async function untilConsistent<T>({ limits, reasons }: Cuts, attempt: () => Prom
 }
 
 function coveredBy(
-  { current }: ClusterReplay,
+  { root, serving }: ClusterReplay,
   { policy }: OpenedSources,
   { until, completeUntil = 0 }: RescueOptions,
 ): RescuePlan['covers'] {
   const from = policy.groupStarts.at(-1)?.start.startedAt ?? policy.genesis.createdAt
-  const to = Math.max(...current.map((log) => completeUntilOf(log, completeUntil)))
+  const to = Math.max(...[root, ...serving].map((log) => completeUntilOf(log, completeUntil)))
   if (until === undefined || (until >= from && until <= to)) return { from, to }
   const advice =
     until < from

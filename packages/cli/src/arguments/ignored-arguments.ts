@@ -53,8 +53,9 @@ function checkRule(rule: ArgumentRule, given: ReadonlySet<string>): string[] {
   const isGiven = (name: string): boolean => given.has(name)
   const beside = rule.with?.find(isGiven)
   if ((rule.with !== undefined && beside === undefined) || rule.without?.some(isGiven) === true) return []
-  const condition = beside === undefined ? `without ${rule.without?.join(' or ')}` : `with ${beside}`
-  const describe = (name: string, advice = ''): string => `${name} has no effect ${condition}. ${advice}`.trimEnd()
+  const without = rule.without === undefined ? '' : ` without ${rule.without.join(' or ')}`
+  const condition = beside === undefined ? without : ` with ${beside}`
+  const describe = (name: string, advice = ''): string => `${name} has no effect${condition}. ${advice}`.trimEnd()
   if ('warn' in rule) return rule.warn.filter(isGiven).map((name) => describe(name, rule.advice))
   const refused = rule.refuse.find(isGiven)
   if (refused !== undefined) throw new UsageError(describe(refused, rule.advice ?? 'Give both, or neither.'))

@@ -5,7 +5,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { addBackupTo, backupAt, backupsIn, makeBackup, newerThan } from './kept-backups.ts'
+import { addBackupTo, backupAt, backupsAround, backupsIn, makeBackup, newerThan } from './kept-backups.ts'
 
 let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-kept '))))
@@ -69,7 +69,7 @@ test('two commands that write the same backup do not mix their files', async () 
 /** Adds a backup with this manifest, and keeps one. */
 const addWith = (manifest: object) =>
   addBackupTo(folder, 1, (to) =>
-    writeFile(join(to, 'backup.json'), JSON.stringify({ version: 1, encryptedTo: [], logs: [], ...manifest })),
+    writeFile(join(to, 'backup.json'), JSON.stringify({ version: 1, time: 0, encryptedTo: [], logs: [], ...manifest })),
   )
 
 test('the last fully checked backup is kept until a newer one is fully checked', async () => {
@@ -85,16 +85,20 @@ test('a backup of an earlier version counts as fully checked', async () => {
   expect(await addWith({ checked: 'files' })).toMatchObject({ removed: [], spared: [{ path }] })
 })
 
-test('the backup from which the current generation was restored is kept', async () => {
-  const log = (name: string, generation: number, size: number) => ({ folder: name, origin: `log/${generation}`, size })
-  const restored = await addWith({ checked: 'restore', logs: [log('trail', 0, 40)] })
-  const later = await addWith({ checked: 'restore', logs: [log('trail-0', 0, 40), log('trail', 1, 8)] })
-  expect(later).toMatchObject({ removed: [], spared: [{ path: restored.path, reason: 'restored' }] })
-  const logs = [log('trail-1', 1, 8), log('trail-0', 0, 40), log('trail', 2, 4)]
-  expect(await addWith({ checked: 'restore', logs })).toMatchObject({
-    removed: [restored.path],
-    spared: [{ path: later.path }],
-  })
+test('a restore to a time takes the first backup after it, and the one before if it is of the same generation', async () => {
+  const paths: string[] = []
+  for (const [time, generation] of [
+    [10, 0],
+    [20, 0],
+    [30, 1],
+    [40, 1],
+  ]) {
+    const logs = [{ folder: 'trail', origin: `log/${generation}`, size: 2 }]
+    const manifest = JSON.stringify({ version: 1, time, encryptedTo: [], logs, checked: 'restore' })
+    paths.push((await addBackupTo(folder, 9, (to) => writeFile(join(to, 'backup.json'), manifest))).path)
+  }
+  const around = async (time: number) => (await backupsAround(folder, time)).map((path) => paths.indexOf(path))
+  expect(await Promise.all([5, 15, 20, 25, 45].map(around))).toEqual([[0], [1, 0], [1, 0], [2], [3, 2]])
 })
 
 test('a followed folder, and what it has set aside later, are newer than what it has set aside', async () => {

@@ -180,7 +180,7 @@ describe('bringIn()', () => {
     const view = {
       registry: { cosignerSets: [{ set: { members: [member] } }], nodes: () => [] },
       laterEvents: {},
-      policy: { cosignerSets: [{ set: { members: [] } }, { set: { members }, transitionSize }] },
+      policy: { generation: 0, cosignerSets: [{ set: { members: [] } }, { set: { members }, transitionSize }] },
     }
     const log = { view: { refresh: () => Promise.resolve(view) } } as unknown as Cipherlog
     const status = {
@@ -226,7 +226,11 @@ describe('bringIn()', () => {
   ): Promise<{ events: unknown[]; changes: string[] }> {
     const set = { members: cosigners.map((peerId) => ({ ...member, peerId })) }
     const registry = { cosignerSets: [{ set }], nodes: () => nodes, groups: {} }
-    const view = { registry, laterEvents: {}, policy: { cosignerSets: [{ set: { members: [member] } }] } }
+    const view = {
+      registry,
+      laterEvents: {},
+      policy: { generation: 0, cosignerSets: [{ set: { members: [member] } }] },
+    }
     const log = { view: { refresh: () => Promise.resolve(view) }, keyring: { operators: () => [] } }
     const events: unknown[] = []
     const noted = (event: object): Promise<AppliedEvent> => {
