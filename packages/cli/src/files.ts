@@ -1,7 +1,7 @@
 /** Reads and writes files that the user names. Errors contain the path. */
 import { fsync, type ReadStream } from 'node:fs'
-import { access, constants, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { access, constants, mkdir, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
@@ -179,6 +179,13 @@ const reasons: Readonly<Record<string, string>> = {
 }
 
 const why = (cause: unknown): string => reasons[(cause as NodeJS.ErrnoException).code ?? ''] ?? ''
+
+/** Creates a folder and those above it, with names that survive a power cut. */
+export async function createFolder(path: string, mode?: number): Promise<void> {
+  const first = await mkdir(resolve(path), { recursive: true, mode })
+  if (first === undefined) return
+  for (let each = resolve(path); each.length >= first.length; each = dirname(each)) await syncDirectory(dirname(each))
+}
 
 /** Makes a new or renamed file survive a power cut. Windows cannot sync a folder. */
 export async function syncDirectory(directory: string): Promise<void> {

@@ -5,13 +5,13 @@
  * Invariant: a folder with such a name is complete. Backups are written, and removed, under other names.
  */
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
+import { mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { errorCode } from '@cipherlog/core'
 import { asidePattern, isBackup, readManifest, rootTrailName, type Manifest } from '@cipherlog/server/backup-folder'
 import { UsageError } from '../../exit-codes.ts'
-import { renameDurably, requireAbsent, syncDirectory } from '../../files.ts'
+import { createFolder, renameDurably, requireAbsent, syncDirectory } from '../../files.ts'
 
 const namePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
 const unfinished = '.unfinished-'
@@ -108,8 +108,7 @@ export async function addBackupTo<T>(
 }> {
   if (isBackup(folder))
     throw new UsageError(`${folder} holds a single backup, and --keep needs a folder for several; name another folder.`)
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await syncDirectory(dirname(folder))
+  await createFolder(folder, 0o700)
   return withLock(join(folder, '.lock'), async (requireHeld) => {
     const leftovers = (await readdir(folder)).filter((name) => name.startsWith(unfinished))
     const complete = await backupsIn(folder)

@@ -2,7 +2,7 @@
  * Creates a cluster in a directory: the replicas' keys, an operator, a first client and reader, the genesis that lists
  * them, and the trust policy that pins it. Starts nothing.
  */
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { createKeyringFile } from '@cipherlog/client'
 import { createGenesis, readerOf } from '@cipherlog/client/operator'
@@ -16,7 +16,7 @@ import { ignoreInGit } from '../../git-ignore.ts'
 import { clusterFiles, hostDirectory } from './layout.ts'
 import { apiUrl, peersAddress, writeHostFolder, writeNodeFiles } from './node-files.ts'
 import { formatProfile, readProfile, type Profile } from '@cipherlog/client/profile'
-import { moveIntoPlace, unlessMissing } from '../../files.ts'
+import { createFolder, moveIntoPlace, unlessMissing } from '../../files.ts'
 
 /** A replica whose keys were made on its host, and stay there. */
 export interface Founder {
@@ -75,7 +75,7 @@ export async function createCluster(directory: string, options: NewCluster): Pro
   const ports =
     addresses === undefined ? await choosePorts(nodes, options.basePort) : endpointsOn(addresses, options.basePort)
   // Created under another name and then moved, so that the cluster appears complete or not at all.
-  await mkdir(dirname(resolve(directory)), { recursive: true })
+  await createFolder(dirname(resolve(directory)))
   const draft = await mkdtemp(join(dirname(resolve(directory)), `.${basename(directory)}-`))
   try {
     await ignoreInGit(draft)

@@ -1,5 +1,4 @@
 /** The loop of `cipherlog backup --follow` (docs/operating/continuous-backup.md). */
-import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { BoundedCache, CipherlogError, equalBytes, errorCode, sleep, systemClock } from '@cipherlog/core'
@@ -9,6 +8,7 @@ import { FollowedFolder, lockName } from './followed-folder.ts'
 import { Nodes, type FollowedNode } from './nodes.ts'
 import { Rounds } from './rounds.ts'
 import { Upkeep } from './upkeep/upkeep.ts'
+import { createFolder } from '../../files.ts'
 
 const roundMs = 1_000
 /** Busy groups take turns to publish, up to ten seconds apart. The follower asks all of them in every second round. */
@@ -57,7 +57,7 @@ export async function followCluster(path: string, options: FollowOptions): Promi
       if (options.once || !['ERR_UNAVAILABLE', 'ERR_TIMEOUT'].includes(errorCode(error) ?? '')) throw error
       warn((error as Error).message)
     })
-    await mkdir(path, { recursive: true, mode: 0o700 })
+    await createFolder(path, 0o700)
     await withLock(join(path, lockName), async (requireLock) => {
       const folder = await FollowedFolder.open(path, options.cluster, options.historyMs, requireLock, nodes)
       try {

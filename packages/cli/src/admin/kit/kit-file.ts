@@ -1,5 +1,5 @@
 /** Reads and writes the file of a recovery kit (docs/reference/formats/recovery-kit.md), and makes a cluster directory from kits. */
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { createKeyringFile, Keyring } from '@cipherlog/client'
 import { openWithSecretText, passphraseIn } from '@cipherlog/client/cluster-folder'
@@ -13,7 +13,7 @@ import { requireEmpty } from '../cluster/create-cluster.ts'
 import { clusterFiles } from '../cluster/layout.ts'
 import { recordGeneration } from '../restore/generation.ts'
 import { UsageError } from '../../exit-codes.ts'
-import { moveIntoPlace, readBytes, replaceContent, writeNew } from '../../files.ts'
+import { createFolder, moveIntoPlace, readBytes, replaceContent, writeNew } from '../../files.ts'
 import { ignoreInGit } from '../../git-ignore.ts'
 
 const fileBytesMax = 64 * 1024 * 1024
@@ -66,7 +66,7 @@ export async function recoverDirectory(directory: string, kits: readonly Recover
   const { name } = Registry.fromGenesis(genesis).genesis
   const token = kits.find((kit) => kit.token !== undefined)?.token
   await requireEmpty(directory)
-  await mkdir(dirname(directory), { recursive: true })
+  await createFolder(dirname(directory))
   const draft = await mkdtemp(join(dirname(directory), `.${basename(directory)}-`))
   const file = (key: keyof typeof clusterFiles): string => join(draft, clusterFiles[key])
   try {
