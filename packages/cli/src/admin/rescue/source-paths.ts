@@ -68,9 +68,21 @@ export async function sourcesAt(
   return [...found.values()]
 }
 
+/** A restore that was killed may have moved the nodes away already. Only the operator knows whether those are the newest. */
+async function requireNotSetAside(directory: string, number: string): Promise<void> {
+  if (existsSync(join(directory, 'nodes', number, 'node.toml'))) return
+  const names = (await readdir(directory)).filter((name) => /^nodes\.\d+$/.test(name))
+  const aside = names.map((name) => join(directory, name, number)).filter(hasData)
+  if (aside.length === 0) return
+  throw new UsageError(
+    `There is no node ${number}, but a restore has set one aside: ${aside.map((folder) => shown(folder)).join(', ')}. If that restore was interrupted, name the folder instead of the number.`,
+  )
+}
+
 async function sourcesOf(directory: string, named: string, until: number | undefined): Promise<SourceFolder[]> {
   const path = resolve(named)
   if (/^[1-9]\d?$/.test(named) && !existsSync(path)) {
+    await requireNotSetAside(directory, named)
     const files = await nodeNumbered(directory, Number(named))
     return [await nodeSource({ configFile: files.configFile, files })]
   }
