@@ -1,5 +1,5 @@
 /** A rescue loses nothing that a survivor holds, and a restore to a point in time loses exactly the later writes. */
-import { globSync, rmSync } from 'node:fs'
+import { cpSync, globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { NodeFiles } from '@cipherlog/cli/cluster'
 import type { Scene } from '../scene.ts'
@@ -50,6 +50,13 @@ export const rescues = {
         const path = join(scene.folder, `rescued-${scene.next()}`)
         await cluster.command('backup', path, ...sources.flatMap((number) => ['--node', number]))
         sources = [path]
+      } else if (step.killedAfter !== undefined) {
+        // A restore moves the numbered nodes away, so only disks that are mounted elsewhere have the same names in a second run.
+        sources = survivors.map(({ directory }) => {
+          const path = join(scene.folder, `rescued-${scene.next()}`)
+          cpSync(directory, path, { recursive: true })
+          return path
+        })
       }
       await restore(scene, step, { path: [...sources, ...backups], model: model.backup(), history: { ...history } })
       if (isMix) await deleteSources(scene)
