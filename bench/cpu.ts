@@ -61,8 +61,14 @@ export function ownCpuSeconds(): number {
 }
 
 /** Memory that a process holds, its threads and their heaps included. */
-export async function residentMegabytes(pid: number): Promise<number> {
-  const [, kibibytes] = /^VmRSS:\s+(\d+) kB$/m.exec(await readFile(`/proc/${pid}/status`, 'utf8')) ?? []
+export const residentMegabytes = (pid: number): Promise<number> => megabytesOf(pid, 'VmRSS')
+
+/** The most memory that a process has held. */
+export const peakMegabytes = (pid: number): Promise<number> => megabytesOf(pid, 'VmHWM')
+
+async function megabytesOf(pid: number, field: string): Promise<number> {
+  const status = await readFile(`/proc/${pid}/status`, 'utf8')
+  const [, kibibytes] = new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(status) ?? []
   if (kibibytes === undefined) throw new Error(`process ${pid} has ended`)
   return (Number(kibibytes) * 1024) / 1e6
 }

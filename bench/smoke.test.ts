@@ -89,7 +89,8 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['indexes', 3],
     ['tenants', 2],
     ['growth', 8, '--release', '46edb00b'],
-    ['history', 2, '--release', 'a354453f'],
+    ['history', 2, '--only', 'nodes', '--release', 'a354453f'],
+    ['history', 2, '--only', 'first-copy,follow,fast,backfill,restore,single,restore-single'],
   ]
   test.each(benches)(
     'of %s prints its tables as JSON and as Markdown, and leaves nothing behind',

@@ -33,7 +33,7 @@ const namespaces = [
   { name: 'events', machine: 'log', retention: { keepMs: 1000 } },
 ] as const
 /** It is written before the history, and never replaced. */
-const oldestName = 'oldest'
+export const oldestName = 'oldest'
 const proposalsAtOnce = 256
 
 interface Template {
@@ -142,6 +142,17 @@ async function proposeCopy(
 async function writeLiveValues(log: Cipherlog): Promise<void> {
   for (const kv of [log.kv('notes'), log.kv('prices')]) {
     for (let i = 0; i < liveNames; i++) await kv.put(nameOf(i), valueOf(nameOf(i), valueBytes))
+  }
+}
+
+export const recentLeavesOf = ({ quick }: BenchContext): number => (quick ? 100 : 5000)
+
+/** Replaces live values, with one leaf for each put. */
+export async function writeRecentLeaves(log: Cipherlog, context: BenchContext): Promise<void> {
+  const notes = log.kv('notes')
+  for (let i = 0; i < recentLeavesOf(context); i++) {
+    const name = nameOf(i % liveNames)
+    await notes.put(name, valueOf(name, valueBytes))
   }
 }
 

@@ -1,16 +1,15 @@
 /** The ways in which a log grows, and the calls that growth.ts measures for each. Every answer is checked. */
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
 import type { Cipherlog } from '@cipherlog/client'
 import { generateSigningKey } from '@cipherlog/crypto/signature'
 import { roles, type KeyOperation } from '@cipherlog/format'
 import { possessionOf } from '@cipherlog/registry'
 import { submitKeyEvents } from '../key-events.ts'
+import { runCommand } from './command.ts'
 import type { Figure } from './meter.ts'
 import { below, checkValue, nameOf, repeat, valueOf } from './records.ts'
-import { passphrase, type Deployment } from './software.ts'
+import type { Deployment } from './software.ts'
 
 /** One node with the empty namespaces `records` and `flags`. */
 export interface Scene {
@@ -176,23 +175,4 @@ async function measureExport({ deployment, measure, note }: Scene, size: number)
     note('value: client CPU, ms', cpuMs / size)
     note('peak memory of the command, MB', peakBytes / 1e6)
   })
-}
-
-async function runCommand({ software, directory }: Deployment, ...words: string[]) {
-  const args = [
-    '--import',
-    import.meta.resolve('./report-usage.ts'),
-    software.command,
-    '--dir',
-    directory,
-    '--json',
-    ...words,
-  ]
-  const env = { ...process.env, CIPHERLOG_PASSPHRASE: passphrase }
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, args, { env })
-  const usage = JSON.parse(stderr.trimEnd().split('\n').at(-1)!) as Record<
-    'cpuMs' | 'receivedBytes' | 'peakBytes',
-    number
-  >
-  return { stdout, ...usage }
 }

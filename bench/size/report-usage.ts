@@ -11,5 +11,8 @@ process.on('exit', () => {
   // On Linux, `maxRSS` includes the memory that the parent had when it forked.
   const status = existsSync('/proc/self/status') ? readFileSync('/proc/self/status', 'utf8') : ''
   const peakBytes = Number(/VmHWM:\s+(\d+)/.exec(status)?.[1] ?? process.resourceUsage().maxRSS) * 1024
-  writeSync(2, `\n${JSON.stringify({ cpuMs: ownCpuSeconds() * 1000, receivedBytes, peakBytes })}\n`)
+  const io = existsSync('/proc/self/io') ? readFileSync('/proc/self/io', 'utf8') : ''
+  const [readBytes, writtenBytes] = io.match(/\d+/g)?.map(Number) ?? []
+  const usage = { cpuMs: ownCpuSeconds() * 1000, receivedBytes, peakBytes, readBytes, writtenBytes }
+  writeSync(2, `\n${JSON.stringify(usage)}\n`)
 })
