@@ -70,9 +70,9 @@ async function unsyncedBy(command: string, args: string[]): Promise<string[]> {
     [...paths]
       .filter((path) => path.startsWith(folder) && existsSync(path))
       .map((path) => `${what} ${relative(folder, path)}`)
-  // A lock or a process id means nothing after a power cut.
+  // A lock, a process id or a diagnostic log means nothing after a power cut.
   return [...kept(contents, 'content of'), ...kept(names, 'name of')].filter(
-    (each) => !/(lock|\.pid|\.log)$/i.test(each),
+    (each) => !/(lock|\.pid|[./]log)$/i.test(each),
   )
 }
 

@@ -50,6 +50,11 @@ export class RetentionPeriods {
     this.#periods.set(namespace, periods)
   }
 
+  /** For a replay that begins at a base, and so has not seen the earlier events. */
+  seePresent(namespace: string, keepMs: number | undefined): void {
+    this.#periods.set(namespace, [{ from: 0, keepMs }, ...(this.#periods.get(namespace) ?? [])])
+  }
+
   #periodsOf(namespace: string): readonly Period[] {
     return this.#periods.get(this.#indexed.get(namespace) ?? namespace) ?? []
   }

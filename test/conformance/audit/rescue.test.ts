@@ -78,6 +78,7 @@ const policyOf = ({ id }: FixtureCluster): TrustPolicy => ({
   witnessesRequired: 0,
 })
 
+const all = <T>(items: AsyncIterable<T>): Promise<T[]> => Readable.from(items).toArray()
 const nodeKeysOf = (name: string) => ({ peerId: idOf(name), answer: seedOf(`${name} answer`) })
 
 /** A log as a disk has it now: a trail up to its last batch record, and all entries. */
@@ -386,11 +387,13 @@ describe('a backup', () => {
     change(pack.subarray(offset, offset + length))
     return copy
   }
-  const flipFirst = (bytes: Uint8Array): void => void (bytes[0]! ^= 1)
+  function flipFirst(bytes: Uint8Array): void {
+    bytes[0]! ^= 1
+  }
 
   test.for([
     ['a flipped bit', flipFirst],
-    ['a lost sector', (bytes: Uint8Array) => void bytes.fill(0)],
+    ['a lost sector', (bytes: Uint8Array): unknown => bytes.fill(0)],
   ] as const)('with %s in a value loses only that name, and nothing beside another source', async ([, change]) => {
     const { cluster, root, group } = await written()
     const source = await backup(root, await damagedIn(group, 'body', 'good', change))
@@ -473,9 +476,10 @@ describe('a base', () => {
     { ledger, state }: LedgerDriver,
     signers = ['r1', 'r2'],
     change = (bytes: Uint8Array) => bytes,
-  ) {
-    const bytes = change(concatBytes(...(await Array.fromAsync(baseStream({ ledger, state }, ledger.logTime)))))
-    const { origin, treeSize, logTime: time, registry } = ledger
+    time = ledger.logTime,
+  ): Promise<StoredBase> {
+    const bytes = change(concatBytes(...(await all(baseStream({ ledger, state }, time)))))
+    const { origin, treeSize, registry } = ledger
     const tree = { treeSize, rootHash: ledger.presentTree().rootHash }
     const statement = encode(baseStatement, {
       version: 1,
@@ -529,7 +533,7 @@ describe('a base', () => {
     for (const [i, { state }] of plan.rebuilt!.groups.entries()) {
       const [ledger, live] = [(await Ledger.open(state, ledgerOptions))!, logs[2 + i]!]
       expect(await digestOfStream(baseStream({ ledger, state }, 0))).toEqual(await digestOfStream(baseStream(live, 0)))
-      expect(await Array.fromAsync(storedEnvelopes(state))).toEqual(await Array.fromAsync(storedEnvelopes(live.state)))
+      expect(await all(storedEnvelopes(state))).toEqual(await all(storedEnvelopes(live.state)))
     }
   })
 
@@ -545,6 +549,7 @@ describe('a base', () => {
       [forged, 'no quorum'],
       [{ ...forged, signatures: [...forged.signatures, ...forged.signatures] }, 'no quorum'],
       [await baseOf(left.log, ['r1', 'former']), 'no quorum'],
+      [await baseOf(left.log, undefined, undefined, left.log.now + 86_400_000), 'its time'],
       [{ ...good, statement: emptyBytes }, 'damaged'],
     ]
     for (const [base, reason] of altered) {
@@ -559,6 +564,33 @@ describe('a base', () => {
     damaged.files.get('tile/body/000')!.fill(0, packTableBytes)
     const { plan, used } = await fast(cluster, await backup(logs[0]!, logs[1]!, damaged, logs[3]!), bases)
     expect([used, plan.lostValues.length]).toEqual([[], 2])
+  })
+
+  test('is not used if its time is later than that of the next leaf', async () => {
+    const { cluster, logs, bases, left } = await withBases()
+    const ahead = await baseOf(left.log, undefined, undefined, left.log.now + 86_400_000)
+    await left.put()
+    await left.log.mark()
+    const { rejected } = await fast(cluster, await backup(...logs), [ahead, ...bases])
+    expect(rejected).toEqual([expect.stringContaining('its time')])
+  })
+
+  test('explains a later ciphertext of zeros only by an erasure', async () => {
+    const { cluster, root, group, bases, left, right } = await withBases()
+    const { treeSize: leaf } = left.log.ledger
+    for (let i = 0; i < 2; i++) await left.put()
+    await left.log.mark()
+    async function withZeros() {
+      const copy = await copyOf(left.log)
+      const { offset, length } = readSlot(copy.files.get('tile/body/000')!, leaf)
+      copy.files.get('tile/body/000')!.fill(0, offset, offset + length)
+      const { used, plan } = await fast(cluster, await backup(root, group, copy, right.log), bases)
+      return [used.length, plan.lostValues.length]
+    }
+    expect(await withZeros()).toEqual([0, 1])
+    await left.erase()
+    await left.log.mark()
+    expect(await withZeros()).toEqual([3, 0])
   })
 
   test('does not hide an erasure before it from a group that lags', async () => {

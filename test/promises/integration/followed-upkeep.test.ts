@@ -1,6 +1,7 @@
 /** A followed backup repairs its own files from the nodes, and keeps bases. */
 import { cp, glob, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { connectCluster, cosignerMemberOf, readNodeKeys } from '@cipherlog/server'
 import { packTableBytes, readSlot } from '@cipherlog/storage'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -12,6 +13,9 @@ import { createWorld, type World } from '../../support/world.ts'
 let world: World
 /** The leaves of an erased value and of a live one, both in the first tile. */
 let erased: number, live: number
+/** The requests that the nodes have got. */
+const asked: string[] = []
+const all = <T>(items: AsyncIterable<T>): Promise<T[]> => Readable.from(items).toArray()
 const pathOf = (...names: string[]): string => join(world.cluster.directory, ...names)
 
 async function connect(hides: RegExp | undefined): Promise<FollowedNode[]> {
@@ -23,7 +27,13 @@ async function connect(hides: RegExp | undefined): Promise<FollowedNode[]> {
         keys,
         accept: [cosignerMemberOf(keys).tlsKey],
       })
-      return { ...client, backup: (path, options) => client.backup(hides?.test(path) ? '/nothing' : path, options) }
+      return {
+        ...client,
+        backup(path, options) {
+          asked.push(`${options?.method ?? 'GET'} ${path}`)
+          return client.backup(hides?.test(path) ? '/nothing' : path, options)
+        },
+      }
     }),
   )
 }
@@ -70,9 +80,7 @@ const inLeaf = (leaf: () => number, edit: (body: Buffer) => void) => (file: stri
 async function contentOf(name: string) {
   const read = async (pattern: string) =>
     Promise.all(
-      (await Array.fromAsync(glob(pattern, { cwd: pathOf(name) })))
-        .sort()
-        .map((file) => readFile(pathOf(name, file), 'hex')),
+      (await all(glob(pattern, { cwd: pathOf(name) }))).sort().map((file) => readFile(pathOf(name, file), 'hex')),
     )
   return [await read('trail/tile/*/000'), await read('envelopes/*'), await read('genesis.cbor')]
 }
@@ -114,7 +122,7 @@ const damages: [what: string, file: string, damage: (file: string) => Promise<vo
 
 test.for(damages)('%s is repaired, and nothing erased comes back', async ([what, pattern, damage]) => {
   await cp(pathOf('intact'), pathOf(what), { recursive: true })
-  const files = await Array.fromAsync(glob(pattern, { cwd: pathOf(what) }))
+  const files = await all(glob(pattern, { cwd: pathOf(what) }))
   expect(files).not.toEqual([])
   for (const file of files) await damage(pathOf(what, file))
   await follow(what)
@@ -143,4 +151,45 @@ test('each snapshot brings a base, the previous one stays, and a damaged one is 
   expect(await follow('based')).toEqual([expect.stringContaining('was damaged')])
   const [again] = await basesIn(pathOf('based'))
   expect([again!.claimed!.treeSize, await isIntact(again!)]).toEqual([second, true])
+})
+
+test.for(['generation', 'copied', 'trail'])(
+  'a flipped bit in the name of the field %s removes nothing',
+  async (field) => {
+    await cp(pathOf('intact'), pathOf(field), { recursive: true })
+    await change(pathOf(field, 'backup.json'), (bytes) => void (bytes[bytes.indexOf(`"${field}":`) + 2]! ^= 1))
+    await expect(follow(field)).rejects.toMatchObject({ code: 'ERR_BACKUP_FOLDER' })
+    expect(await contentOf(field)).toEqual(await contentOf('intact'))
+  },
+)
+
+test('nobody is asked for erased wraps, which a faulty node may still have', async () => {
+  await cp(pathOf('intact'), pathOf('asking'), { recursive: true })
+  await follow('asking')
+  asked.length = 0
+  await follow('asking')
+  expect(asked.filter((request) => request.includes('/wraps/'))).toEqual([])
+  expect(asked).not.toEqual([])
+})
+
+test.for([
+  ['few nodes can sign a digest', /bases/, 0],
+  ['no quorum ever confirms one', /^$/, 1],
+] as const)('the requests for a snapshot stay few if %s', async ([name, hides, count]) => {
+  asked.length = 0
+  // The other nodes repeat the statements of the first one, which are no quorum.
+  const connectOne = async () => {
+    const [first, ...others] = await connect(undefined)
+    const repeating = (node: FollowedNode): FollowedNode => ({
+      ...node,
+      backup: (path, options) =>
+        hides.test(path) ? node.backup('/nothing') : (path.includes('/bases/') ? first! : node).backup(path, options),
+    })
+    return [first!, ...others.map(repeating)]
+  }
+  const options = { once: true, signal: new AbortController().signal, onCurrent() {}, warn() {} }
+  await followCluster(pathOf(name), { ...options, cluster: world.log.cluster, connect: connectOne })
+  const requests = asked.filter((request) => request.startsWith('POST /bases/')).length
+  // A slow machine may reach the end of the first pause.
+  expect(requests).toBeOneOf([count, 2 * count])
 })

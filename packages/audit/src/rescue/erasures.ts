@@ -139,20 +139,25 @@ function erasedInLeaf({ record, signed }: TrailLeaf, registry: Registry): Erased
 
 /** Overwrites the bodies in the new trail of a log that the serving logs have erased. No node would do it for a `settle` leaf. */
 export async function overwriteErased(trail: TrailSink, size: number, serving: readonly RebuiltLog[]): Promise<void> {
-  const ledgers = serving.map(({ ledger }) => ledger).filter(({ erasures }) => erasures.newest !== undefined)
-  for (let first = trail.trailFrom; first < size && ledgers.length > 0; first += tileWidthMax) {
+  if (serving.every(({ ledger }) => ledger.erasures.newest === undefined)) return
+  for (let first = trail.trailFrom; first < size; first += tileWidthMax) {
     const bodies = []
     for (let leaf = first; leaf < Math.min(size, first + tileWidthMax); leaf++) {
       if (kindOf(await trail.readEntry(leaf)) !== leafKinds.commandBundle) continue
-      const bundle = bundleIn(await trail.readSigned(leaf))
-      const owners = bundle.heads.map(({ namespace, key }) =>
-        ledgers.find(({ role }) => rangeContains(role.kept!, routingKeyOf(namespace, key))),
-      )
-      const commands = [...new Set(owners)].flatMap(
-        (owner) => owner?.erasures.of(leaf, bundle).filter((at) => owners[at] === owner) ?? [],
-      )
-      if (commands.length > 0) bodies.push({ leaf, commands: commands.sort((a, b) => a - b) })
+      const commands = erasedCommands(leaf, bundleIn(await trail.readSigned(leaf)), serving)
+      if (commands.length > 0) bodies.push({ leaf, commands })
     }
     if (bodies.length > 0) await trail.erase(bodies)
   }
+}
+
+/** The commands of a leaf that the log with their name has erased, in order. */
+export function erasedCommands(leaf: number, bundle: CommandBundle, serving: readonly RebuiltLog[]): number[] {
+  const ledgers = serving.map(({ ledger }) => ledger).filter(({ erasures }) => erasures.newest !== undefined)
+  const owners = bundle.heads.map(({ namespace, key }) =>
+    ledgers.find(({ role }) => rangeContains(role.kept!, routingKeyOf(namespace, key))),
+  )
+  return [...new Set(owners)]
+    .flatMap((owner) => owner?.erasures.of(leaf, bundle).filter((at) => owners[at] === owner) ?? [])
+    .sort((a, b) => a - b)
 }

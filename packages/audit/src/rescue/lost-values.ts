@@ -17,7 +17,10 @@ import type { Leaf } from '@cipherlog/machine'
 import { decodeKeyEvent, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { ErasedBodies } from '../erased-bodies.ts'
 import type { Tables } from '../store/tables.ts'
+import type { BaseChoice } from './bases/base-choice.ts'
+import { erasedCommands } from './erasures.ts'
 import type { RebuiltLog } from './rebuilt-log.ts'
+import { bundleIn } from './trail-copy.ts'
 
 export interface LostValue {
   /** Of the log that had its name. */
@@ -32,8 +35,8 @@ export interface LostValue {
 export interface LossOptions {
   readonly now?: number | undefined
   readonly until?: number | undefined
-  /** The reason for a ciphertext of zeros may lie before a base, so only those count that were found damaged. */
-  readonly hasBases: boolean
+  /** Set if a replay has begun at a base. */
+  readonly bases: BaseChoice | undefined
 }
 
 export class LostValues {
@@ -69,16 +72,22 @@ export class LostValues {
   async settle(
     root: RebuiltLog,
     serving: readonly RebuiltLog[],
-    { now = 0, until, hasBases }: LossOptions,
+    { now = 0, until, bases }: LossOptions,
   ): Promise<LostValue[]> {
     const { registry, directory } = root.ledger
     this.bodies.retention.seeTime(Math.max(now, root.published?.time ?? 0))
+    for (const { name, retention } of bases === undefined ? [] : registry.namespaces())
+      this.bodies.retention.seePresent(name, retention?.keepMs)
     const lost: LostValue[] = []
     const names = new Map(serving.map((log) => [log, new Map<string, ListedErasures['names'][number]>()]))
     for (const { generation, leaf, command, namespace, key } of this.bodies.unexplained(directory !== undefined)) {
       const log = this.#logs.get(generation)!
       const isDamaged = log.damaged.has(leaf)
-      if (hasBases && !isDamaged) continue
+      if (bases !== undefined && !isDamaged) {
+        // The reason may begin before a base. If the state does not show it, only a replay of everything can tell.
+        if (erasedCommands(leaf, bundleIn(await log.trail.readSigned(leaf)), serving).includes(command)) continue
+        throw bases.allRejected(`no source has the ciphertext at ${log.name.origin}#${leaf}.${command}`)
+      }
       if (until !== undefined && !isDamaged && this.bodies.retention.hasLimit(namespace)) {
         const message = `The retention of ${namespace} has since dropped a value that this time needs. Add an older backup to the sources, or choose a later time.`
         throw new CipherlogError('ERR_BACKUP_TIME', message, { details: { namespace } })

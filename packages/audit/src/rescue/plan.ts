@@ -1,5 +1,5 @@
 /** The account that a rescue gives of itself: where each log ends, and what it could not make whole. */
-import { toHex } from '@cipherlog/core'
+import { toBase64, toHex } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { RebuiltState } from '../audit-trail.ts'
@@ -22,8 +22,10 @@ export interface PlannedLog extends LogName {
   readonly time: number
   /** The newest cosigned note of the sources. */
   readonly checkpoint: string | undefined
-  /** Set if the replay began at a base. Peer ids are in hex. */
-  readonly base?: { readonly name: string; readonly size: number; readonly signers: readonly string[] } | undefined
+  /** Set if the replay began at a base. Peer ids are in hex, and the signed statement is in base64. */
+  readonly base?:
+    | { readonly name: string; readonly size: number; readonly signers: readonly string[]; readonly statement: string }
+    | undefined
 }
 
 export interface RescuePlan {
@@ -79,7 +81,12 @@ export function plannedLogs(
       lost: until === undefined ? Math.max(0, proven - held, mayGoOn ? claimedOf(log) - held : 0) : 0,
       time: name.isOlder ? completeUntilOf(log) : Math.min(until ?? Infinity, completeUntilOf(uncut, completeUntil)),
       checkpoint: published?.note,
-      base: base && { name: base.stored.name, size: base.treeSize, signers: base.signers },
+      base: base && {
+        name: base.stored.name,
+        size: base.treeSize,
+        signers: base.signers,
+        statement: toBase64(base.stored.statement),
+      },
     }
   })
   const skipped = [...cluster.skipped.values()].map(({ name, end: { treeSize: size } }): PlannedLog => {

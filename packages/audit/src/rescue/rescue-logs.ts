@@ -10,7 +10,7 @@ import type { RescuedLog } from '@cipherlog/format/rescue'
 import { fillWraps } from '@cipherlog/machine'
 import { rescuedNote, rescueRules, tailOf, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { BaseChoice, NoValidBase, type BaseOptions } from './bases/base-choice.ts'
-import { findWrapDigests, lookBack, proveValues } from './bases/skipped-leaves.ts'
+import { checkTimeOfBase, findWrapDigests, lookBack, proveValues } from './bases/skipped-leaves.ts'
 import { ClusterReplay, type ReplayOptions } from './cluster-replay.ts'
 import { settleDirectory } from './directory.ts'
 import { overwriteErased } from './erasures.ts'
@@ -120,6 +120,7 @@ async function rescueWith(
         unsigned.base?.rejected('no valid checkpoint follows it') ??
         bases!.allRejected('the root log has no valid checkpoint')
       )
+    for (const log of whole.based) await checkTimeOfBase(log, options.now)
     const gaps = [...(options.gaps ?? []), ...(await gapsOfLogs(whole, sources, cuts.reasons, { isPublished, until }))]
     const covers = coveredBy(whole, sources, options)
     const sizes = new Map(
@@ -136,7 +137,11 @@ async function rescueWith(
     if (!endsTogether) gaps.push(...tornTransactions(cluster))
     const hasBases = cluster.based.length > 0
     const { dropped, ...added } = await finish(cluster, sources, endsTogether)
-    const lostValues = await cluster.values.settle(cluster.root, cluster.serving, { now: options.now, until, hasBases })
+    const lostValues = await cluster.values.settle(cluster.root, cluster.serving, {
+      now: options.now,
+      until,
+      bases: hasBases ? bases : undefined,
+    })
     gaps.push(...gapsOfValues(lostValues))
     if (dropped.length > 0 && !isPublished && until === undefined) {
       gaps.push(

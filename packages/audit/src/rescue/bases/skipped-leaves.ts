@@ -19,6 +19,13 @@ const lookBackMs = 15 * 60_000
 const timeOf = (record: Uint8Array): number =>
   (kindOf(record) === leafKinds.batchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).logTime
 
+/** A base lacks what has expired by its time, so a time in the future would drop live values unnoticed. @throws Restart */
+export async function checkTimeOfBase({ base, held, trail, ledger }: RebuiltLog, now = 0): Promise<void> {
+  const { treeSize, time, rejected } = base!
+  const timeMax = held > treeSize ? timeOf(await trail.readEntry(treeSize)) : Math.max(now, ledger.logTime)
+  if (time > timeMax) throw rejected('its time is later than that of the log')
+}
+
 /**
  * Shows the rescue the transactions and erasures shortly before the end of each group, as far as they lie before the bases. It then
  * finishes the logs as it would after a replay of everything.

@@ -127,6 +127,14 @@ export class ContentIndex {
     this.#setEnvelope(id, envelope)
   }
 
+  /** Whether the wraps of a command that was indexed have been removed since. */
+  hasRemovedWraps(head: CommandHead, log: number, leaf: number): boolean {
+    const own = toHex(labelledHash(labels.envelopeId, head.args!))
+    const rewrap = rewrapIn(head)
+    const envelope = this.#envelope(rewrap === undefined ? own : toHex(rewrap.envelope))
+    return envelope?.wraps.every((each) => each.id !== own || each.log !== log || each.leaf !== leaf) ?? false
+  }
+
   /** @param name - the result of {@link nameOf}. It is skipped if another group has it. */
   async eraseName(log: number, name: string): Promise<void> {
     const [namespace, key] = name.split(' ')

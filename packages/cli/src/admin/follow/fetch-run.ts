@@ -7,7 +7,14 @@
 import { hash } from 'node:crypto'
 import { toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { verdicts, type BackedUpEnvelope, type CommandBundle, type Seen, type SnapshotLeaf } from '@cipherlog/format'
+import {
+  verdicts,
+  type BackedUpEnvelope,
+  type CommandBundle,
+  type CommandHead,
+  type Seen,
+  type SnapshotLeaf,
+} from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
 import { followLeaves, followWraps, wrapsAskedMax } from '@cipherlog/server'
@@ -45,13 +52,17 @@ export async function fetchRun(request: RunRequest): Promise<Run | undefined> {
 }
 
 /** The wraps of the envelopes that these leaves have added. */
-export function wrapsWantedBy(leaves: readonly Pick<FetchedLeaf, 'entry' | 'bundle'>[]): Wanted[] {
+export function wrapsWantedBy<Leaf extends Pick<FetchedLeaf, 'entry' | 'bundle'>>(
+  leaves: readonly Leaf[],
+  isRemoved?: (leaf: Leaf, head: CommandHead) => boolean,
+): Wanted[] {
   const wanted = new Map<string, Wanted>()
-  for (const { entry, bundle } of leaves) {
+  for (const leaf of leaves) {
+    const { entry, bundle } = leaf
     const decided = bundle?.heads.some(({ wraps }) => wraps) ? verdictsOfLeaf(entry) : []
     for (const [i, verdict] of decided.entries()) {
       const { args, wraps } = bundle!.heads[i]!
-      if (!args || !wraps || verdict !== verdicts.applied) continue
+      if (!args || !wraps || verdict !== verdicts.applied || isRemoved?.(leaf, bundle!.heads[i]!)) continue
       const id = labelledHash(labels.envelopeId, args)
       wanted.set(toHex(id), { id, digest: toHex(wraps.sha256) })
     }

@@ -57,6 +57,10 @@ interface FollowedManifest extends Manifest {
   readonly followed: NonNullable<Manifest['followed']> & z.infer<typeof progress>
 }
 
+/** The follower removes what its progress does not cover, so a flipped bit there must not reach the committed leaves. */
+const isConsistent = ({ logs, followed: { generation, copied } }: FollowedManifest): boolean =>
+  logs.every(({ folder, size }) => generation !== undefined && (copied[folder]?.size ?? -1) >= size)
+
 const defaultHistoryMs = 7 * 86_400_000
 
 export class FollowedFolder {
@@ -89,7 +93,7 @@ export class FollowedFolder {
       !name.startsWith(lockName) && !['lost+found', `${backupFiles.manifest}.part`].includes(name)
     if (found?.followed === undefined && (await readdir(path)).some(isForeign))
       throw new UsageError(`${path} is neither empty nor a followed backup; name a new folder.`)
-    if (found !== undefined && !progress.safeParse(found.followed).success)
+    if (found !== undefined && !(progress.safeParse(found.followed).success && isConsistent(found)))
       throw new CipherlogError(
         'ERR_BACKUP_FOLDER',
         `${join(path, backupFiles.manifest)} is damaged. Keep the folder for a restore, and follow into a new one.`,

@@ -16,6 +16,7 @@ import {
   suites,
   unsignedLeaf,
   verdicts,
+  type CommandHead,
   type KeyOperation,
   type ListedErasures,
 } from '@cipherlog/format'
@@ -107,6 +108,11 @@ export class Pruner {
   /** Forgets what was removed, so that the next runs remove all of it again. */
   forget(): Promise<void> {
     return this.#rebuild(this.#progress.limited)
+  }
+
+  hasRemovedWraps({ logs }: ClusterView, log: number, leaf: number, head: CommandHead): boolean {
+    const isIndexed = leaf < (this.#progress.logs[log]?.size ?? 0)
+    return isIndexed && new ContentIndex(this.#store, logs).hasRemovedWraps(head, log, leaf)
   }
 
   /** Goes back to the saved progress, after a run has met a damaged file. */

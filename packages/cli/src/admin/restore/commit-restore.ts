@@ -34,6 +34,7 @@ import { recordRepeated } from './repeated-erasures.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 import { lostEvents } from './revocations/lost-events.ts'
 import { repeatEvents } from './revocations/repeat.ts'
+import { recordBases } from './unchecked-bases.ts'
 
 export type Committed = Awaited<ReturnType<typeof commitRestore>>
 
@@ -69,6 +70,7 @@ export async function commitRestore(
     skipsRevocations: options.skipRevocations === true,
     onStart: () => options.onStep?.('Repeating the revocations and settings …'),
   })
+  await recordBases(profile.directory, { restored: old.generation, generation }, prepared.rescued?.plan)
   await recordGeneration(profile.directory, generation)
   return { ...(await replaceNodes(profile, options, prepared, { keys, staged })), erasures, ...outcome }
 }

@@ -8,7 +8,7 @@ import type { Cipherlog, Counter, Vector } from '@cipherlog/client'
 import { describeVersions, lostVersions } from '@cipherlog/client/recovery-kit'
 import type { Finding } from '../doctor/finding.ts'
 import { judgeKits } from '../kit/key-findings.ts'
-import { errorCode, systemRandom, readU32 } from '@cipherlog/core'
+import { CipherlogError, errorCode, readU32, systemRandom } from '@cipherlog/core'
 import { encodeTrustPolicy } from '@cipherlog/registry'
 import { BaseComparison } from '../backup/bases/compare-bases.ts'
 import { connectAs } from '../cluster/connect.ts'
@@ -16,6 +16,7 @@ import { listNodes } from '../cluster/layout.ts'
 import { readProfile, type Profile } from '@cipherlog/client/profile'
 import { generationMax } from './generation.ts'
 import { restoreCluster, type RestoreOptions } from './restore-cluster.ts'
+import { forgetBases, uncheckedBases, uncheckedFile } from './unchecked-bases.ts'
 import { startNodes, stopNodes } from '../cluster/processes/run-nodes.ts'
 import { readTrustPolicy } from '../../files.ts'
 
@@ -68,7 +69,7 @@ export async function testBackup(
     const trustPolicy = { ...(await readTrustPolicy(profile.trustPolicyFile)), witnesses: [], witnessesRequired: 0 }
     await writeFile(join(directory, 'trust-policy.cbor'), encodeTrustPolicy(trustPolicy))
     await copyFile(join(profile.directory, 'genesis.cbor'), join(directory, 'genesis.cbor'))
-    const bases = await BaseComparison.open(backup, warn)
+    const bases = await BaseComparison.open(backup, await uncheckedBases(profile.directory), warn)
     const { treeSize } = await restoreCluster(
       {
         ...profile,
@@ -92,6 +93,11 @@ export async function testBackup(
         onUnknownErasures: () => Promise.resolve(),
       },
     )
+    if (bases.lacksUsed) {
+      const message = `The cluster was restored with --fast, and this backup does not reach the bases that ${uncheckedFile(profile.directory)} lists. Test the source of that restore, or a later backup.`
+      throw new CipherlogError('ERR_BACKUP_BASE', message)
+    }
+    await forgetBases(profile.directory)
     onStep('Starting a node …')
     const nodes = await startNodes(await listNodes(directory))
     try {

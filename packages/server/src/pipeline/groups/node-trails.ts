@@ -157,6 +157,8 @@ export class NodeTrails {
 
   #seedOf(group: Uint8Array): readonly TrailSource[] | undefined {
     const { entries, running, seed } = this.#options
+    // A backup has bodies that were erased since, and only the ledger of their group knows which.
+    if (!this.runsEveryGroup) return undefined
     const entry = entries().find((each) => equalBytes(each.group, group))
     return entry && seed?.(originOfGroup(running()[0]!.ledger.registry, entry))
   }

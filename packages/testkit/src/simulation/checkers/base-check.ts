@@ -29,13 +29,21 @@ export class BaseCheck {
       const { rootHash, time, digest } = decode(baseStatement, signed.statement)
       // A replica that had applied an entry before its quarantine had another tree.
       if (!equalBytes(rootHash, batch.rootHash)) continue
-      const pieces = await Array.fromAsync(baseStream(batch, time))
+      const pieces: Uint8Array[] = []
+      for await (const piece of baseStream(batch, time)) pieces.push(piece)
       const stream = async function* () {
         yield* pieces
       }
-      invariant(equalBytes(await digestOfStream(stream()), digest), 'A replica has signed another state than a replay computes.', { name })
+      invariant(
+        equalBytes(await digestOfStream(stream()), digest),
+        'A replica has signed another state than a replay computes.',
+        { name },
+      )
       this.bases.push({ ...signed, name, stream })
-      this.#signed.set(name, this.#signed.get(name)!.filter((each) => each !== signed))
+      this.#signed.set(
+        name,
+        this.#signed.get(name)!.filter((each) => each !== signed),
+      )
     }
   }
 }
@@ -55,11 +63,21 @@ export async function checkEqualRescues(
       const ledger = (await Ledger.open(each, options))!
       digests.push(`${ledger.origin} ${toHex(await digestOfStream(baseStream({ ledger, state: each }, time)))}`)
     }
-    const serving = logs.filter(({ serves }) => serves).map(({ origin, size, held, cosigned }) => `${origin} ${size} ${held} ${cosigned}`)
-    const tails = rescue?.logs.map(({ origin, end, held, partsFrom }) => `${origin} ${toHex(end.rootHash)} ${held} ${partsFrom}`)
+    const serving = logs
+      .filter(({ serves }) => serves)
+      .map(({ origin, size, held, cosigned }) => `${origin} ${size} ${held} ${cosigned}`)
+    const tails = rescue?.logs.map(
+      ({ origin, end, held, partsFrom }) => `${origin} ${toHex(end.rootHash)} ${held} ${partsFrom}`,
+    )
     return [...serving, ...(tails ?? []), ...digests, JSON.stringify({ hasGaps: gaps.length > 0, added, covers })]
   }
   const [expected, found] = [await describe(full.plan, full.states), await describe(fast, fast.rebuilt!)]
-  const [lacking, further] = [expected.filter((line) => !found.includes(line)), found.filter((line) => !expected.includes(line))]
-  invariant(lacking.length + further.length === 0, 'A rescue from bases differs from one that replays everything.', { lacking, further })
+  const [lacking, further] = [
+    expected.filter((line) => !found.includes(line)),
+    found.filter((line) => !expected.includes(line)),
+  ]
+  invariant(lacking.length + further.length === 0, 'A rescue from bases differs from one that replays everything.', {
+    lacking,
+    further,
+  })
 }

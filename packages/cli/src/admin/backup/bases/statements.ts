@@ -21,7 +21,11 @@ export class Statements {
   /** The newest first. */
   readonly #claims: readonly Confirmed[]
 
-  private constructor(origin: string, nodes: Nodes, claims: readonly Confirmed[]) {
+  /** The number of nodes that can sign a digest. */
+  readonly #answers: number
+
+  private constructor(origin: string, nodes: Nodes, claims: readonly Confirmed[], answers: number) {
+    this.#answers = answers
     this.#origin = origin
     this.#nodes = nodes
     this.#claims = claims
@@ -43,6 +47,7 @@ export class Statements {
       origin,
       nodes,
       claims.sort((a, b) => b.treeSize - a.treeSize || b.time - a.time),
+      answers.filter((answer) => answer?.status === 200).length,
     )
   }
 
@@ -62,6 +67,7 @@ export class Statements {
    * @returns whether a node has agreed.
    */
   async requestUnlessConfirmed(set: CosignerSet, size: number): Promise<boolean> {
+    if (this.#answers < set.quorum) return false
     if ((this.#claims.length === 0 && size < worthwhileLeaves) || this.confirmedBy(set) !== undefined) return false
     for (const node of this.#nodes.all)
       if ((await this.#nodes.request(node, pathOf(this.#origin), { method: 'POST' }))?.status === 204) return true

@@ -10,7 +10,7 @@ import { withScratchTables } from '@cipherlog/storage'
 import { basesIn, isIntact, otherStateWarning, writeBase, type BaseFile } from '../../backup/bases/base-files.ts'
 import { Statements, type Confirmed } from '../../backup/bases/statements.ts'
 import { withRescueTools } from '../../rescue/rescue-tools.ts'
-import { ownersOf, type ClusterView } from '../cluster-view.ts'
+import { ownersOf, type ClusterView, type KnownLog } from '../cluster-view.ts'
 import { workName, type FollowedFolder } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
 
@@ -38,6 +38,8 @@ export class BaseKeeper {
   readonly #intact = new Set<string>()
   /** After a difference, the replay begins once at the first leaves, in case the previous base was wrong. */
   #hasDiffered = false
+  /** By origin: the last request for a snapshot that has not led to a base. */
+  readonly #requests = new Map<string, { readonly at: number; readonly pauseMs: number }>()
   #running: Promise<unknown> | undefined
   #next = { at: 0, members: '' }
   #isStopped = false
@@ -76,9 +78,9 @@ export class BaseKeeper {
         )
         const confirmed = statements.confirmedBy(members, size)
         if (confirmed !== undefined && confirmed.treeSize > (own?.claimed!.treeSize ?? 0)) wanted.set(origin, confirmed)
-        if ((own ?? confirmed) === undefined)
-          isSettled &&=
-            !(await statements.requestUnlessConfirmed(members, size)) && statements.confirmedBy(members) === undefined
+        if ((own ?? confirmed) !== undefined) this.#requests.delete(origin)
+        else if (statements.confirmedBy(members) !== undefined || (await this.#request(log, statements, size)))
+          isSettled = false
       }
       if (wanted.size > 0) await this.#write(view, wanted, bases)
       for (const { path } of outdated(await basesIn(folder.path), view, folder)) await rm(path)
@@ -88,6 +90,15 @@ export class BaseKeeper {
       warn(`The backup gets no new base, so a restore takes longer: ${(error as Error).message}`)
       return true
     }
+  }
+
+  /** A snapshot is costly, and may never be confirmed, so the pause doubles with each request. @returns whether one is awaited. */
+  async #request({ origin, members }: KnownLog, statements: Statements, size: number): Promise<boolean> {
+    const { at = -Infinity, pauseMs = waitMs } = this.#requests.get(origin) ?? {}
+    if (performance.now() < at + pauseMs) return true
+    if (!(await statements.requestUnlessConfirmed(members, size))) return false
+    this.#requests.set(origin, { at: performance.now(), pauseMs: Math.min(dayMs, 2 * pauseMs) })
+    return true
   }
 
   async #intactBases(): Promise<BaseFile[]> {

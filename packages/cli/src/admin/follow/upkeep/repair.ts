@@ -21,6 +21,7 @@ import { headOf, ownersOf, type ClusterView, type KnownLog } from '../cluster-vi
 import { fetchLeaves, fetchWraps, wrapsWantedBy, type FetchedLeaf } from '../fetch-run.ts'
 import type { FollowedFolder } from '../followed-folder.ts'
 import { unlessRejected, type Nodes } from '../nodes.ts'
+import type { Pruner } from '../pruner.ts'
 import { trailsOnNodes } from './node-files.ts'
 
 export interface TileWork {
@@ -112,25 +113,24 @@ async function treeBefore(trail: TrailStore, tile: number): Promise<CompactRange
 }
 
 /** Compares the wraps of a tile with the digests in its leaves, and fetches those that are missing and still needed. */
-export async function checkWraps({
-  folder,
-  nodes,
-  view,
-  log,
-  tile,
-}: TileWork): Promise<'intact' | 'repaired' | 'damaged'> {
+export async function checkWraps(
+  { folder, nodes, view, log, tile }: TileWork,
+  pruner: Pick<Pruner, 'hasRemovedWraps'>,
+): Promise<'intact' | 'repaired' | 'damaged'> {
   const { trail, tree } = await folder.copyOf(log)
   const leaves = []
   for (const index of await trail.searchSigned(tile, utf8(envelopeOperation))) {
     const entry = await trail.readEntry(index)
-    leaves.push({ entry, bundle: bundleOfLeaf({ entry, signed: await trail.readSigned(index) }) })
+    leaves.push({ index, entry, bundle: bundleOfLeaf({ entry, signed: await trail.readSigned(index) }) })
   }
   const wanted = wrapsWantedBy(leaves)
   const { envelopes, isDamaged } = await folder.wraps.read(log.number, tile)
   const signed = new Set(wanted.map(({ id, digest }) => toHex(id) + digest))
   const intact = envelopes.filter(({ id, wraps }) => signed.has(toHex(id) + hash('sha256', wraps)))
   const held = new Set(intact.map(({ id }) => toHex(id)))
-  const missing = wanted.filter(({ id }) => !held.has(toHex(id)))
+  // One faulty node could otherwise bring erased wraps back.
+  const needed = wrapsWantedBy(leaves, ({ index }, head) => pruner.hasRemovedWraps(view, log.number, index, head))
+  const missing = needed.filter(({ id }) => !held.has(toHex(id)))
   const hasDamage = isDamaged || intact.length < envelopes.length
   const isCurrent = (claim: ClusterView['claims'][number]): boolean =>
     ownersOf(log).every((owner) => (headOf(claim, owner)?.size ?? Infinity) >= (folder.committedOf(owner)?.size ?? 0))

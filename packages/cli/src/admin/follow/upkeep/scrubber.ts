@@ -9,6 +9,7 @@ import { folderSource } from '../../backup/named-files.ts'
 import { titleOf, type ClusterView } from '../cluster-view.ts'
 import type { FollowedFolder, ScrubProgress } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
+import type { Pruner } from '../pruner.ts'
 import { checkWraps, repairTrail, unlessDamaged, type TileWork } from './repair.ts'
 
 /** A pass over the whole folder takes at most this long, and a tile is read at least this often. */
@@ -22,6 +23,7 @@ const damagedMax = 256
 export interface ScrubberOptions {
   readonly folder: FollowedFolder
   readonly nodes: Nodes
+  readonly pruner: Pick<Pruner, 'hasRemovedWraps'>
   /** Makes all erasures run again. */
   readonly forgetErasures: () => Promise<void>
   readonly warn: (sentence: string) => void
@@ -73,13 +75,14 @@ export class Scrubber {
   }
 
   async #check(work: TileWork): Promise<void> {
-    const { folder, forgetErasures, warn } = this.#options
+    const { folder, pruner, forgetErasures, warn } = this.#options
     const { log, tile } = work
     const { trail } = await folder.copyOf(log)
     await trail.scrub(tile, { erased: (_, bundle, body) => zeroedInLeaf(bundle, body), beforeRead: () => {} })
     const wrong = trail.takeDamage().get(tile)
     const isIntact = wrong === undefined || (await repairTrail(work, forgetErasures))
-    const wraps = isIntact && tile * tileWidthMax < trail.size ? await unlessDamaged(checkWraps(work)) : 'intact'
+    const wraps =
+      isIntact && tile * tileWidthMax < trail.size ? await unlessDamaged(checkWraps(work, pruner)) : 'intact'
     // The reads of the repair have met the same damage.
     trail.takeDamage()
     const path = wrong === undefined ? `the wraps of tile ${tile} in ${titleOf(log)}` : `${log.folder}/${wrong}`

@@ -37,7 +37,7 @@ export class Upkeep {
       this.#isPruned = false
       return pruner.forget()
     }
-    this.#scrubber = new Scrubber({ folder, nodes, warn, forgetErasures })
+    this.#scrubber = new Scrubber({ folder, nodes, pruner, warn, forgetErasures })
     this.#bases = new BaseKeeper(options)
   }
 
