@@ -137,7 +137,8 @@ export class Cluster {
       stopSignal: () => new AbortController().signal,
     })
     const text = `${printed.stderr}${printed.stdout}`.trim()
-    if (!codes.includes(code))
+    // A backup compares the digests that the replicas have signed with its replay, and only warns of a difference.
+    if (!codes.includes(code) || text.includes('has signed another state'))
       throw new Error(`cipherlog ${words.join(' ')} ended with ${code}: ${text}`.slice(0, 1500))
     return { result: JSON.parse(printed.stdout.trim().split('\n').at(-1) || 'null') as T, text }
   }
