@@ -28,4 +28,14 @@ export type { StoredAnswer } from './state/sessions.ts'
 export { decisionsProposal, isTooLate } from './transactions/decisions.ts'
 export type { Lock } from './transactions/locks.ts'
 export { machineOf, type LoadedMachine } from './machines/defined.ts'
-export { awaitsQuarantine, baseStream, digestOfStream, encodeBasePairs, keyEventsOfBase, liveValues, loadBaseStream, neededEnvelopes, putPrepared } from './logs/base-stream.ts'
+export {
+  awaitsQuarantine,
+  baseStream,
+  digestOfStream,
+  encodeBasePairs,
+  keyEventsOfBase,
+  liveValues,
+  loadBaseStream,
+  neededEnvelopes,
+  putPrepared,
+} from './logs/base-stream.ts'

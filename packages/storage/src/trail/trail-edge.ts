@@ -174,11 +174,7 @@ export function installMemoryTrail(
 }
 
 /** @param manifest - holds the size of the tree and its last leaf. */
-export async function installTrail(
-  disk: Disk,
-  manifest: TreeEnd,
-  pairs: AsyncIterable<SnapshotPair>,
-): Promise<void> {
+export async function installTrail(disk: Disk, manifest: TreeEnd, pairs: AsyncIterable<SnapshotPair>): Promise<void> {
   try {
     await holdPublished(disk)
     const files = new TrailFiles(disk)

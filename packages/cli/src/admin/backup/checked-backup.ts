@@ -77,7 +77,17 @@ export async function checkedBackup(options: CheckedOptions): Promise<FetchedBac
   const scratch = await scratchFor(options.target)
   try {
     const plain = join(scratch, 'plain')
-    const made = await fetchUntilUsable({ to: plain, earlier: [], previous, bases, fetch, cluster, files, store, onProgress })
+    const made = await fetchUntilUsable({
+      to: plain,
+      earlier: [],
+      previous,
+      bases,
+      fetch,
+      cluster,
+      files,
+      store,
+      onProgress,
+    })
     return { ...made, newFiles: await encryptBackup(plain, { to, earlier, recipients }) }
   } finally {
     await rm(scratch, { recursive: true, force: true })

@@ -101,7 +101,13 @@ async function restore(
       (folders) =>
         withSources(backups, erasures, open, (searched) =>
           action(profile, {
-            nodes: hosts?.length ?? nodes, hosts, basePort, generation, skipRevocations, until, fast,
+            nodes: hosts?.length ?? nodes,
+            hosts,
+            basePort,
+            generation,
+            skipRevocations,
+            until,
+            fast,
             ...searched,
             sources: named.map((source, i) => ({ ...source, folder: folders[i]! })),
             // The sources themselves know the revocations in the leaves that are left out.

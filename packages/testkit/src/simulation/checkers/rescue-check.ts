@@ -9,7 +9,17 @@ import { decode, equalBytes, errorCode, invariant, toHex } from '@cipherlog/core
 import { commandBundle, group0, leafKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
 import { transactionId } from '@cipherlog/format/transaction'
 import { followedEventsIn, storedEnvelopes } from '@cipherlog/machine'
-import { createMemoryDisk, createMemoryStateStore, createMemoryWal, installMemoryTrail, openMemoryTrail, trailEdge, type MemoryDisk, type StateMemory, type TrailStore } from '@cipherlog/storage'
+import {
+  createMemoryDisk,
+  createMemoryStateStore,
+  createMemoryWal,
+  installMemoryTrail,
+  openMemoryTrail,
+  trailEdge,
+  type MemoryDisk,
+  type StateMemory,
+  type TrailStore,
+} from '@cipherlog/storage'
 import type { Prng } from '../../prng.ts'
 import type { WorkloadWorld } from '../actors/workload.ts'
 import { ledgerOptions } from '../world/blueprint.ts'
@@ -122,7 +132,13 @@ export class RescueCheck {
     const { trustPolicy } = blueprint
     const [disks, wraps] = [new Map<string, MemoryDisk>(), new Map<string, Uint8Array>()]
     const check = new BaseCheck(this.#replicas.flatMap(({ statements }) => statements))
-    const common = { sources, trustPolicy, until, tables: memoryTables, tools: { machines: [], verifier: oracleVerifier } }
+    const common = {
+      sources,
+      trustPolicy,
+      until,
+      tables: memoryTables,
+      tools: { machines: [], verifier: oracleVerifier },
+    }
     let plan: RescuePlan
     try {
       plan = await rescueLogs({
@@ -178,7 +194,11 @@ export class RescueCheck {
 async function trailWithEnd(_: unknown, end: TrailEnd | undefined): Promise<TrailStore> {
   if (end === undefined) return openMemoryTrail(0)
   const [disk, { treeSize, rootHash }] = [createMemoryDisk(), end]
-  await installMemoryTrail(disk, { treeSize, rootHash, batchRecord: await end.readEntry(treeSize - 1) }, trailEdge(end, treeSize))
+  await installMemoryTrail(
+    disk,
+    { treeSize, rootHash, batchRecord: await end.readEntry(treeSize - 1) },
+    trailEdge(end, treeSize),
+  )
   return openMemoryTrail(treeSize, disk)
 }
 

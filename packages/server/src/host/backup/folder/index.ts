@@ -1,4 +1,19 @@
 /** The folder of a backup, of every kind (docs/reference/formats/backup-folder.md): its names, its manifest and its durable writes. */
-export { asideName, asidePattern, backupFiles, baseName, dataPattern, envelopesIn, envelopesName, followedEnvelopesName, groupTrailName, isBackup, olderTrailName, parseTrailName, rootTrailName, trailsIn } from './layout.ts'
+export {
+  asideName,
+  asidePattern,
+  backupFiles,
+  baseName,
+  dataPattern,
+  envelopesIn,
+  envelopesName,
+  followedEnvelopesName,
+  groupTrailName,
+  isBackup,
+  olderTrailName,
+  parseTrailName,
+  rootTrailName,
+  trailsIn,
+} from './layout.ts'
 export { readManifest, type Manifest, type ManifestLog } from './manifest.ts'
 export { BackupFolder, EnvelopeFiles } from './writer.ts'
