@@ -405,6 +405,30 @@ describe('a backup', () => {
     expect([mended.plan.gaps, mended.has('good')]).toEqual([[], true])
   })
 
+  test.for([
+    ['flipped bits', 'flipped bits'],
+    ['zeros', 'flipped bits'],
+    ['zeros', 'zeros'],
+  ])('with %s in one value of a bundle, and another with %s in the next, lose nothing together', async (kinds) => {
+    const { cluster, root, group, alice } = await transacting()
+    const writer = new Writer(cluster, 'alice', group.ledger)
+    await group.apply(opening(writer, group, 5))
+    const leaf = group.ledger.treeSize
+    await group.apply(writer.bundle(['one', 'two'].map((name) => writer.put(name, alice.envelope))))
+    await group.mark()
+    const sources = kinds.map(async (kind, half) => {
+      const copy = await copyOf(group)
+      const pack = copy.files.get('tile/body/000')!
+      const { offset, length } = readSlot(pack, leaf)
+      const value = pack.subarray(offset + (half * length) / 2, offset + ((half + 1) * length) / 2)
+      if (kind === 'zeros') value.fill(0)
+      else flipFirst(value)
+      return backup(root, copy)
+    })
+    const { plan, has } = await rescue(cluster, await Promise.all(sources))
+    expect([plan.gaps, has('one'), has('two')]).toEqual([[], true, true])
+  })
+
   test('with a flipped bit in an erased value loses nothing', async () => {
     const { cluster, root, group } = await written()
     const damaged = await damagedIn(group, 'body', 'erased', (bytes) => void (bytes[bytes.length - 1]! ^= 1))
@@ -556,6 +580,16 @@ describe('a base', () => {
       const { used, rejected } = await fast(cluster, await backup(...logs), [ofRoot, early, base, ofRight])
       expect([used, rejected]).toEqual([[ofRoot.name, early.name, ofRight.name], [expect.stringContaining(reason)]])
     }
+  })
+
+  test('is not used if one of the last leaves before it is damaged', async () => {
+    const { cluster, logs, bases, left } = await withBases()
+    const damaged = await copyOf(left.log)
+    const pack = damaged.files.get('tile/body/000')!
+    pack[pack.length - 1]! ^= 1
+    const source = await backup(logs[0]!, logs[1]!, damaged, logs[3]!)
+    const { rejected, plan } = await fast(cluster, source, bases)
+    expect([rejected[0], plan.lostValues.length]).toEqual([expect.stringContaining('is damaged or missing'), 1])
   })
 
   test('is not used if a live value before it is gone', async () => {

@@ -95,7 +95,7 @@ export async function restoreFast(
   assert.ok(!used.some(({ name }) => name === victim?.name), 'a restore uses an altered base')
   if (victim === undefined) assert.deepEqual(used, usable, 'the bases of a restore and of its dry run')
   if (used.length === 0) assert.match(text, /replays everything/, 'a restore does not say that it has no base')
-  else assert.match(text, /Keep .* history-missing/, 'a restore does not say that its source must stay')
+  else assert.match(text, /Keep .* lacks a part of the history/, 'a restore does not say that its source must stay')
   kept.isCopyingHistory = used.length > 0
   fastRestores.all++
   if (usable.length > 0) fastRestores.withBase++

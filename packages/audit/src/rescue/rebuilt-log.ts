@@ -34,7 +34,7 @@ import type { ChosenBase } from './bases/base-choice.ts'
 import type { ProvenLeaves } from './bases/proven-leaves.ts'
 import { Restart } from './restart.ts'
 import { proposalOf, unusable, type OpenedSources } from './sources.ts'
-import { unlessInvalid, zeroedHeads, type IntactLeaf, type TrailCopy } from './trail-copy.ts'
+import { joined, unlessInvalid, zeroedHeads, type IntactLeaf, type TrailCopy } from './trail-copy.ts'
 
 export interface LogName {
   readonly origin: string
@@ -235,6 +235,12 @@ export class RebuiltLog implements Lineage {
         (best === undefined || (leaf.zeroed < best.leaf.zeroed && equalBytes(leaf.record, best.leaf.record)))
       )
         best = { copy, leaf }
+    }
+    for (const copy of this.copies) {
+      if (best === undefined || best.leaf.zeroed === 0) break
+      const isOther = copy !== best.copy && index < copy.limit
+      const other = isOther ? ((await copy.leaf(index)) ?? (await copy.salvaged(index))) : undefined
+      if (other !== undefined) best = { copy: best.copy, leaf: joined(best.leaf, other) }
     }
     return best
   }

@@ -208,7 +208,9 @@ async function untilConsistent<T>({ limits, reasons }: Cuts, attempt: () => Prom
   for (;;) {
     try {
       return await attempt()
-    } catch (error) {
+    } catch (thrown) {
+      // A new trail reads the leaves before a base, and reports any failure as its own.
+      const error = thrown instanceof Error && thrown.cause instanceof Restart ? thrown.cause : thrown
       if (!(error instanceof Restart)) throw error
       if (error.cut === undefined) continue
       const { origin, size, because } = error.cut

@@ -137,7 +137,9 @@ export async function openSources(
     .sort((a, b) => b.policy.generation - a.policy.generation || b.links.length - a.links.length)
   const [newest] = valid
   if (newest === undefined)
-    throw unusable('No source has a valid policy chain of this cluster; name another node or a backup')
+    throw unusable(
+      'No source has a valid policy chain of this cluster; name another node or a backup. A restored node has none until it has run',
+    )
   const [copies, logs]: [TrailCopy[], OpenedSources['logs'][number][]] = [[], []]
   const [wraps, events] = [tables.create(), new KnownEvents()]
   const addWraps = (bytes: Uint8Array): Promise<void> => (wraps.put(sha256(bytes), bytes), tables.settle())

@@ -216,6 +216,15 @@ function countZeroed({ record, signed, body }: TrailLeaf): number | undefined {
   return findWrongBody(heads, bodies) === undefined ? zeroed.length : undefined
 }
 
+/** Fills the ciphertexts that one copy of a leaf lacks from another. Each has a ciphertext either intact or as zeros. */
+export function joined(leaf: IntactLeaf, { record, body: other }: IntactLeaf): IntactLeaf {
+  const { body } = leaf
+  if (!body || !other || !equalBytes(record, leaf.record) || equalBytes(body, other)) return leaf
+  const both = { ...leaf, body: body.map((byte, i) => byte | other[i]!) }
+  const zeroed = countZeroed(both) ?? Infinity
+  return zeroed < leaf.zeroed ? { ...both, zeroed, run: [both] } : leaf
+}
+
 /** The commands of a bundle whose bodies are zeros. */
 export function zeroedHeads({ signed, body }: IntactLeaf): CommandHead[] {
   const { heads } = bundleIn(signed)

@@ -108,7 +108,10 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog backup': ['cipherlog backup /mnt/backups --keep 7'],
   'cipherlog backup test': ['cipherlog backup test /mnt/backups'],
   'cipherlog backup open': ['cipherlog backup open /mnt/backups decrypted --identity backup.key'],
-  'cipherlog restore': ['cipherlog restore /mnt/backups', 'cipherlog restore /mnt/backups --hosts a.lan,b.lan,c.lan'],
+  'cipherlog restore': [
+    'cipherlog restore 2 /mnt/followed /mnt/backups --dry-run',
+    'cipherlog restore /mnt/backups --hosts a.lan,b.lan,c.lan',
+  ],
 
   'cipherlog clients': ['cipherlog clients list'],
   'cipherlog clients add': [

@@ -130,7 +130,9 @@ async function openNode(
     return heldEntries(wal, contents)
   }
   const entries = await unlessDamaged(openEntries, (why) =>
-    onGap(`The write-ahead log of ${name} cannot be read, so its newest writes may be missing: ${why}`),
+    onGap(
+      `The write-ahead log of ${name} cannot be read, so its newest writes may be missing: ${why.replace(/\.?$/, '.')}`,
+    ),
   )
   const events = new Map<string, Uint8Array>()
   return {

@@ -26,6 +26,8 @@ export interface LostChanges extends Pick<Changes, 'erasures' | 'events'>, Pick<
   readonly mayHaveReturned: readonly ('revocations' | 'erasures')[]
   /** The log time at which the backup ends, or the newest source. */
   readonly searchedUntil: number
+  /** The number of leaves that the nodes of the cluster directory have beyond the restored logs. */
+  readonly laterLeavesHere: number
 }
 
 /** An origin without its group and generation. */
@@ -84,7 +86,11 @@ export async function lostChanges(
     registry,
     logTime,
   )
+  const later = new Map<string, number>()
+  for (const { origin: log, size } of local.ends)
+    if (endOf(log) > 0) later.set(log, Math.max(later.get(log) ?? 0, size - endOf(log)))
   return {
+    laterLeavesHere: [...later.values()].reduce((sum, count) => sum + count, 0),
     erasures: listed,
     partlyErased,
     events,

@@ -49,7 +49,10 @@ export interface RestoreOptions extends SearchOptions {
 }
 
 /** What is known after the first phase. */
-export interface Planned extends Pick<LostChanges, 'mayHaveReturned' | 'searchedUntil' | 'partlyErased'> {
+export interface Planned extends Pick<
+  LostChanges,
+  'mayHaveReturned' | 'searchedUntil' | 'partlyErased' | 'laterLeavesHere'
+> {
   readonly generation: number
   /** Number of leaves in the root log. */
   readonly treeSize: number
@@ -119,7 +122,7 @@ async function whenPrepared<T>(
 }
 
 function plannedOf({ generation, old, lost, erasures: { first }, filesLacking, seed }: PreparedRestore): Planned {
-  const { mayHaveReturned, partlyErased, searchedUntil } = lost
+  const { mayHaveReturned, partlyErased, searchedUntil, laterLeavesHere } = lost
   const erased = first.names.length + first.subjects.length
   return {
     generation,
@@ -130,5 +133,6 @@ function plannedOf({ generation, old, lost, erasures: { first }, filesLacking, s
     mayHaveReturned,
     partlyErased,
     searchedUntil,
+    laterLeavesHere,
   }
 }

@@ -13,16 +13,19 @@ interface Circumstances {
   readonly plan: PlanSummary | undefined
   /** Stopped nodes are among the sources. */
   readonly hasSurvivors: boolean
+  /** The operator has asked to leave later writes out. */
+  readonly goesBack: boolean
 }
 
-export function showDryRun({ output }: Context, found: DryRun, { plan, hasSurvivors }: Circumstances): void {
+export function showDryRun({ output }: Context, found: DryRun, circumstances: Circumstances): void {
+  const { plan } = circumstances
   const { generation, logs, newestLeafAt, laterEvents } = found
-  const warnings = warningsOf(found, hasSurvivors)
+  const warnings = warningsOf(found, circumstances)
   const rows = logs.map(({ origin, size, state }) => [origin, String(size), state.slice(0, 16)])
   const lines = [
     table(['log', 'leaves', 'digest of its state'], rows),
     `A restore would begin generation ${generation}, with the writes up to ${new Date(newestLeafAt).toISOString()}.`,
-    `It has found ${counted(erasureCount(found, plan), 'later erasure')} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
+    `It has found ${hasErasures(found, plan) ? 'later erasures, which it repeats,' : 'no later erasure'} and ${counted(laterEvents, 'later key event')}. Nothing was changed.`,
   ]
   output.result({ dryRun: true, ...found, plan, warnings }, lines.join('\n'))
   for (const warning of warnings) output.note(warning)
@@ -31,8 +34,9 @@ export function showDryRun({ output }: Context, found: DryRun, { plan, hasSurviv
 export function showRestored(
   { output, directory }: Context,
   restored: Restored,
-  { plan, hasSurvivors, areLocal }: Circumstances & { readonly areLocal: boolean },
+  circumstances: Circumstances & { readonly areLocal: boolean },
 ): void {
+  const { plan, areLocal } = circumstances
   const { revocations, settings, rotated, nodeWarnings, accessWarnings, setAside, seed } = restored
   const aside = setAside === undefined ? '' : ` The previous nodes were moved to ${shown(setAside)}.`
   const how = areLocal
@@ -44,7 +48,7 @@ export function showRestored(
     ...rotated.map(
       (keyset) => `The ${keyset} has a new version. This keyring may have the only copy of its secret, so back it up.`,
     ),
-    ...warningsOf(restored, hasSurvivors),
+    ...warningsOf(restored, circumstances),
     ...nodeWarnings,
     ...accessWarnings,
     ...(seed === undefined ? [] : afterFast(seed, areLocal)),
@@ -55,8 +59,7 @@ export function showRestored(
   )
   for (const { message } of [...revocations.repeated, ...settings.repeated]) output.note(`Repeated: ${message}`)
   for (const warning of warnings) output.note(warning)
-  if (erasureCount(restored, plan) > 0)
-    output.note('The names and subjects that were erased after the backup stay erased.')
+  if (hasErasures(restored, plan)) output.note('The names and subjects that were erased after the backup stay erased.')
   if (restored.erasures !== undefined) {
     output.note(
       `There were too many erasures to repeat at once, so some erased data is back. Erase it before anyone writes, with \`cipherlog erase --list ${shown(restored.erasures)}\``,
@@ -67,20 +70,20 @@ export function showRestored(
   )
 }
 
-const erasureCount = ({ erased }: Planned, plan: PlanSummary | undefined): number =>
-  erased + (plan?.added.erasures ?? 0)
+const hasErasures = ({ erased }: Planned, plan: PlanSummary | undefined): boolean =>
+  erased + (plan?.added.erasures ?? 0) > 0
 
 function afterFast(seed: string, areLocal: boolean): string[] {
   const mount = areLocal ? '' : ' Mount them on each host under their paths, or change storage.seed in its node.toml.'
   return [
-    `Keep ${seed} and any other sources until \`cipherlog doctor\` no longer reports history-missing, because the nodes copy the history from them.${mount}`,
+    `Keep ${seed} and any other sources, also old nodes, as long as \`cipherlog doctor\` says that a replica lacks a part of the history, because the nodes copy the history from them.${mount}`,
     `The older leaves were not replayed. Run \`cipherlog backup test ${shown(seed)}\` now, which compares the bases with a replay of everything.`,
   ]
 }
 
 function warningsOf(
-  { mayHaveReturned, searchedUntil, filesLacking, partlyErased }: Planned,
-  hasSurvivors: boolean,
+  { mayHaveReturned, searchedUntil, filesLacking, partlyErased, laterLeavesHere }: Planned,
+  { hasSurvivors, goesBack }: Circumstances,
 ): string[] {
   const what = mayHaveReturned
     .map((kind) => (kind === 'erasures' ? 'erased data' : 'revoked clients, grants, readers, operators and keys'))
@@ -92,7 +95,9 @@ function warningsOf(
   const unknown = hasSurvivors
     ? `The survivors are too few to show that nothing was erased or revoked after ${time}. If something was, repeat it before clients connect.`
     : `What was taken away after ${time} could not all be searched, so ${what} may have returned. Restore again with a newer source in --erasures, or repeat those changes before clients connect.${readers}`
+  const forgotten = `The old nodes in the cluster directory have later leaves (${laterLeavesHere}), which this restore leaves out. To keep the writes among them, restore with the folder of those nodes as a further source.`
   return [
+    ...(laterLeavesHere === 0 || goesBack ? [] : [forgotten]),
     ...(what === '' ? [] : [unknown]),
     ...filesLacking.map(
       (user) =>

@@ -133,9 +133,9 @@ async function restore(
   output.progress(undefined)
   if (force && !plan?.gaps.length && !isMended) output.warn('--force has no effect, because the backup is whole.')
   const { showDryRun, showRestored } = await import('./restore-report.ts')
-  const hasSurvivors = named.some(({ isNode }) => isNode)
-  if ('logs' in done) showDryRun(context, done, { plan, hasSurvivors })
-  else showRestored(context, done, { plan, hasSurvivors, areLocal: hosts === undefined })
+  const circumstances = { plan, hasSurvivors: named.some(({ isNode }) => isNode), goesBack: until !== undefined }
+  if ('logs' in done) showDryRun(context, done, circumstances)
+  else showRestored(context, done, { ...circumstances, areLocal: hosts === undefined })
 }
 
 /** After `--fast`, the nodes themselves read the backup. */

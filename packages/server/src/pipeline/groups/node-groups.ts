@@ -224,7 +224,8 @@ export class NodeGroups {
     const { selfId } = this.#options
     const others = files.length === 1 ? '' : `, and of ${files.length - 1} more`
     const says = `no replica has supplied to ${selfId} an intact copy of the trail file ${files[0]}${others}`
-    const action = 'start the nodes that are down and replace none; if all are up, name a backup in `storage.seed`'
+    const action =
+      'start the nodes that are down and replace none; if all are up, name a backup in `storage.seed`, at a path that the node can read'
     return [{ code: 'trail-damaged', severity: 'warning', subject: `replica ${selfId}`, says, action }]
   }
 
@@ -235,7 +236,9 @@ export class NodeGroups {
     const nodes = new Set([...voters, ...learners, ...votersOutgoing])
     const problems: Problem[] = []
     const hasSeed = this.#options.trails?.seed !== undefined
-    const keep = hasSeed ? 'keep the backup that `storage.seed` names, and ' : ''
+    const keep = hasSeed
+      ? 'keep the backup at the path in `storage.seed`, where the node must be able to read it, and '
+      : ''
     const action = `${keep}stop or replace no other node until this has ended`
     // An operator deletes that backup as soon as no history is reported missing.
     const warn = (code: ProblemCode, subject: string, says: string, advice = action): void =>

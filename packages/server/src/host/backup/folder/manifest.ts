@@ -57,7 +57,7 @@ export async function readManifest(folder: string): Promise<Manifest | undefined
   const path = join(folder, backupFiles.manifest)
   const refused = (problem: string): CipherlogError =>
     new CipherlogError('ERR_BACKUP_FOLDER', `${path} ${problem}.`, { details: { directory: folder } })
-  const advice = 'The other files may be intact: to restore them, move this one away'
+  const advice = 'The other files may be intact: to restore them, move this file away'
   let json: unknown
   try {
     json = JSON.parse(await readFile(path, 'utf8'))
