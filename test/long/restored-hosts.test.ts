@@ -58,7 +58,7 @@ test('a rehearsal needs an option while the cluster runs, and a restore keeps se
   ).toMatchObject({
     generation: 70,
     settings: { repeated: [{ kind: 'setRetention', namespace: 'trail' }], notRepeated: [] },
-    warnings: [expect.stringContaining('--identity has no effect')],
+    warnings: [expect.stringContaining('have later leaves'), expect.stringContaining('--identity has no effect')],
   })
   const settings = await readFile(file('admin/nodes/1/node.toml'), 'utf8')
   expect([settings.includes('priority = 3'), settings.includes('pause_retention')]).toEqual([true, false])

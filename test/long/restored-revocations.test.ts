@@ -101,7 +101,11 @@ test('a revocation, a removed grant, new keys and new operators survive restores
   // Only the nodes that the first restore has set aside know the revocations now.
   const restored = await cipherlog<Restored>('restore', backup, '--nodes', '2')
   expect(kindsOf(restored.revocations.repeated)).toEqual(kinds)
-  expect(restored).toMatchObject({ generation: 2, mayHaveReturned: [], warnings: [] })
+  expect(restored).toMatchObject({
+    generation: 2,
+    mayHaveReturned: [],
+    warnings: [expect.stringContaining('have later leaves')],
+  })
   expect(await rights()).toEqual([false, false, true, false])
 
   // All nodes are lost, and so is the keyring with the only secret of the lost rotation of `own`.
