@@ -85,7 +85,7 @@ export function addCluster(program: CliCommand): void {
           return replaceRemote(context.directory, log, admin, instead, elsewhere, progress, options.force)
         }
         const files = await nodeHere(context, replica)
-        return replaceLocal(files, context.directory, log, admin, progress, options.force)
+        return replaceLocal(files, context.directory, log, admin, progress, undefined, options.force)
       })
       showAdded(context, added, replica)
     })

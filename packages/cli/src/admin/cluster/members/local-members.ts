@@ -67,6 +67,8 @@ export interface AddedNode extends NodeAddress {
 }
 
 export interface NewNodeOptions {
+  /** Has no effect, because a new replica of a restored cluster gets everything from the others. */
+  readonly backup?: string | undefined
   /** As {@link NewMember.forGroups}. */
   readonly forGroups?: boolean | undefined
   /** Neither checks nor waits for the groups. */
@@ -188,7 +190,7 @@ export async function addLocal(
   const isJoining = ({ files, address }: LocalNode): boolean => joiningOf(files) === `add ${address.peerId}`
   const unfinished = [...others, ...nodes.filter(isJoining)].find(({ keys }) => !isUnlisted(log, keys.peerId))
   if (unfinished?.isDataLost === true)
-    return replaceLocal(unfinished.files, directory, log, admin, progress, options.force)
+    return replaceLocal(unfinished.files, directory, log, admin, progress, undefined, options.force)
   if (unfinished !== undefined) return joinLocal(unfinished, directory, log, admin, progress, options)
   if (voters.length >= cosignersMax && log.view.current.registry.groups === undefined) {
     throw new CipherlogError(
@@ -224,6 +226,7 @@ export async function replaceLocal(
   log: Cipherlog,
   admin: ClusterAdmin,
   progress: Progress,
+  _backup?: NewNodeOptions['backup'],
   force = false,
 ): Promise<AddedNode> {
   const lost = await localNode(files)
