@@ -5,7 +5,8 @@
  *
  * Its stream has the pairs of the snapshot in order of key, each as the length of its key (u32), the length of its value (u32), the
  * key and the value. It leaves out the trail edge, prepared bundles (`b`), and what no replay reproduces: addresses (`a`) and the
- * entries that cannot be quarantined (`u` with 8 further bytes). Envelopes have empty wraps. So a base holds nothing erasable.
+ * entries that cannot be quarantined (`u` with 8 further bytes). Successors (`E`) have no addresses, and envelopes have empty
+ * wraps. So a base holds nothing erasable.
  */
 import { array, bytes, record, text, uint, type TypeOf } from '@cipherlog/core'
 import { digest, peerId, signature, timeMs } from './common.ts'

@@ -11,11 +11,12 @@ import {
   type SnapshotPair,
   type StoredValue,
 } from '@cipherlog/format'
+import { storedSuccessors } from '@cipherlog/format/group-state'
 import type { Ledger } from '../ledger.ts'
 import type { Proposal } from '../state/entry.ts'
 import { storedEnvelopeOf } from '../state/envelopes.ts'
 import { isGone } from '../state/newest-value.ts'
-import { stateKeys, statePrefixes, transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
+import { groupKeys, stateKeys, statePrefixes, transactionKeys, transactionPrefixes } from '../state/state-keys.ts'
 import { decodeStored, type ReadableState, type State } from '../state/state.ts'
 import { snapshotPairs } from './served-pairs.ts'
 
@@ -26,6 +27,13 @@ const keyBytesMax = 2048
 /** Far above the largest record, which is the sum of a vector. */
 const pairBytesMax = 64 * 1024 * 1024
 
+function valueInBase(kind: number | undefined, stored: Uint8Array): Uint8Array {
+  if (kind === envelopes) return encode(storedEnvelope, { ...decodeStored(storedEnvelope, stored), wraps: emptyBytes })
+  if (kind !== groupKeys.successors[0]) return stored
+  const successors = decodeStored(storedSuccessors, stored).map((each) => ({ ...each, addresses: [] }))
+  return encode(storedSuccessors, successors)
+}
+
 /** The part of the stream for these pairs of a snapshot. */
 export function encodeBasePairs(pairs: readonly SnapshotPair[]): Uint8Array {
   const kept: SnapshotPair[] = []
@@ -34,10 +42,7 @@ export function encodeBasePairs(pairs: readonly SnapshotPair[]): Uint8Array {
     const [kind] = key
     if (kind === addresses || kind === prepared || isSnapshotEdge(key)) continue
     if (kind === quarantines && key.length === keptEntryBytes) continue
-    const value =
-      kind === envelopes
-        ? encode(storedEnvelope, { ...decodeStored(storedEnvelope, stored), wraps: emptyBytes })
-        : stored
+    const value = valueInBase(kind, stored)
     kept.push([key, value])
     length += 8 + key.length + value.length
   }
