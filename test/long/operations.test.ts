@@ -99,14 +99,13 @@ test('Damaged disks: an entry that is lost comes from the others', async () => {
 })
 
 test('Damaged disks: a node in doubt asks the others before it takes part', async () => {
-  const [fsck, up, status, again] = commandsOf('disks.md', 'Repair a damaged disk', 1)
   await shell('cipherlog down --node 3')
   await loseEnd(await node(3))
-  expect((await run(fsck!)).out).toContain('NEEDS RECOVERY')
-  await shell(up!)
-  expect(await shell(status!)).toMatch(/voter/)
+  expect((await run('cipherlog node fsck 3')).out).toContain('NEEDS RECOVERY')
+  await shell('cipherlog up --detach')
+  expect(await shell('cipherlog cluster status')).toMatch(/voter/)
   await healed()
-  expect((await run(again!)).out).not.toContain('NEEDS RECOVERY')
+  expect((await run('cipherlog down --node 3 && cipherlog node fsck 3')).out).not.toContain('NEEDS RECOVERY')
   await shell('cipherlog up --detach')
 })
 
