@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { passphrase, type Software } from './software.ts'
 
-/** What report-usage.ts prints. */
+/** The figures that report-usage.ts prints. */
 export interface CommandUsage {
   readonly cpuMs: number
   readonly peakBytes: number

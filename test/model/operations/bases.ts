@@ -115,7 +115,7 @@ export async function untilHistoryIsWhole({ cluster, kept }: Scene): Promise<voi
 
 const basesOf = ({ plan }: Outcome): Base[] => plan?.logs.flatMap(({ base }) => base ?? []) ?? []
 
-/** Whoever reads a stopped node takes its lock, which holds no data. */
+/** A command that reads a stopped node takes its lock, which holds no data. */
 function contentsOf(folder: string): string[] {
   const names = readdirSync(folder, { recursive: true, encoding: 'utf8' })
   return names

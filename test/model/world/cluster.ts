@@ -120,7 +120,7 @@ export class Cluster {
     return ran
   }
 
-  /** What `doctor` reports. It ends with 1 if it has any advice. */
+  /** The findings of `doctor`, which ends with 1 if it has any advice. */
   async findings(): Promise<readonly { readonly code: string }[]> {
     return (await this.#run<{ findings: { code: string }[] }>(['doctor'], [0, 1])).result.findings
   }

@@ -23,12 +23,12 @@ import type { RebuiltLog } from './rebuilt-log.ts'
 import { bundleIn } from './trail-copy.ts'
 
 export interface LostValue {
-  /** Of the log that had its name. */
+  /** The origin of the log that had its name. */
   readonly origin: string
   readonly namespace: string
   /** Blinded, in hex. */
   readonly name: string
-  /** Of the command. */
+  /** The position of the command. */
   readonly position: string
 }
 

@@ -48,7 +48,7 @@ export interface RestoreOptions extends SearchOptions {
   readonly note: (sentence: string) => void
 }
 
-/** What is known after the first phase. */
+/** The result of the first phase. */
 export interface Planned extends Pick<
   LostChanges,
   'mayHaveReturned' | 'searchedUntil' | 'partlyErased' | 'laterLeavesHere'

@@ -1,6 +1,6 @@
 /**
  * Remembers the bases at which a fast restore has begun, until `backup test` has compared them with a replay. The backup's own files
- * cannot tell, because whoever has falsified a base could remove it afterwards.
+ * cannot tell, because an attacker who has falsified a base could remove it afterwards.
  */
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** What `cipherlog restore` says at its end. */
+/** The final output of `cipherlog restore`. */
 import { join } from 'node:path'
 import { counted } from '@cipherlog/core'
 import { clusterFiles } from '../../admin/cluster/layout.ts'

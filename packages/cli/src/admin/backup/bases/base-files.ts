@@ -17,7 +17,7 @@ const headerBytesMax = 8192
 
 export interface BaseFile extends StoredBase {
   readonly path: string
-  /** What its statement claims; undefined if the beginning of the file is damaged. */
+  /** Its unverified statement; undefined if the beginning of the file is damaged. */
   readonly claimed: BaseStatement | undefined
 }
 

@@ -1,4 +1,4 @@
-/** What a new replica of a restored cluster needs from the others, because it cannot begin with the genesis. */
+/** Prepares a new replica of a restored cluster with the help of the others, because it cannot begin with the genesis. */
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import type { ClusterAdmin } from './admin.ts'

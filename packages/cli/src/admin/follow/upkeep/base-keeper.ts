@@ -168,7 +168,7 @@ export class BaseKeeper {
 
 const serving = ({ logs, root }: ClusterView) => logs.filter((log) => log === root || log.end === undefined)
 
-/** Of each log, the two newest bases stay, the first one of each day of the history, and the last one before it. */
+/** Each log keeps its two newest bases, the first one of each day of the history, and the last one before the history. */
 function outdated(bases: readonly BaseFile[], view: ClusterView, { manifest }: FollowedFolder): BaseFile[] {
   const since = manifest.time - manifest.followed.historyMs
   const byLog = Map.groupBy(bases, ({ claimed }) => claimed?.origin)

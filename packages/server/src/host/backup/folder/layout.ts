@@ -16,7 +16,7 @@ export const backupFiles = {
 
 /** The top-level names that hold what was copied from the cluster, or computed from it. */
 export const dataPattern = /^(?:genesis\.cbor|trail(?:-\d+)?|groups|envelopes|bases|ceremonies|machines)$/
-/** What a followed folder held before a restore. */
+/** The subfolder with the content that a followed folder held before a restore. */
 export const asidePattern = /^before-restore-(\d{1,15})$/
 export const asideName = (time: number): string => `before-restore-${time}`
 
