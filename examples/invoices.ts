@@ -20,43 +20,36 @@ await using own = await openOwnLog({ buyers: 'kv', invoices: 'kv', attachments: 
 const { log } = own
 const attachments = log.files('attachments')
 
-// The triggers keep the text index current. A changed record is deleted and inserted again.
 const db = await log.sql(['buyers', 'invoices'], {
-  schema: `
-    create index by_due on invoices (value->>'due');
-    create virtual table texts using fts5(text, tokenize = porter);
-    create trigger added after insert on invoices
-      begin insert into texts (rowid, text) values (new.id, new.value->>'text'); end;
-    create trigger removed after delete on invoices
-      begin delete from texts where rowid = old.id; end;`,
+  columns: { buyers: { email: 'text' }, invoices: { buyer: 'text', total: 'integer', due: 'date' } },
+  search: { invoices: ['text'] },
+  schema: 'create index by_due on invoices (due)',
 })
 
-async function printOverdue(today: string): Promise<void> {
+async function printOverdue(today: Date): Promise<void> {
   const { rows } = await db.table(
-    `select i.name, b.value->>'email', i.value->>'total' total
-     from invoices i join buyers b on b.name = i.value->>'buyer'
-     where i.value->>'due' < ? order by total desc`,
+    'select i.name, email, total from invoices i join buyers b on b.name = buyer where due < ? order by total desc',
     [today],
   )
   for (const row of rows) console.log('overdue:', row.join(' '))
 }
 
 async function search(words: string): Promise<string> {
-  const { rows } = await db.table('select name from texts(?) join invoices on id = texts.rowid order by name', [words])
-  return rows.join(', ')
+  const rows = await db.search<{ name: string }>('invoices', words)
+  return rows.map(({ name }) => name).join(', ')
 }
 
 const invoices: Record<string, Invoice> = {
   'inv-1': { buyer: 'ida', total: 9_500, due: '2026-10-15', text: 'Repair of the garden gate' },
   'inv-2': { buyer: 'tom', total: 120_000, due: '2026-11-01', text: 'Two new windows' },
-  'inv-3': { buyer: 'tom', total: 48_000, due: '2027-01-10', text: 'Roof repairs after the storm' },
+  'inv-3': { buyer: 'tom', total: 48_000, due: '2027-01-10', text: 'Repair of the roof after the storm' },
 }
 for (const name of ['ida', 'tom']) await log.kv('buyers').put(name, { email: `${name}@example.com` }, { subject: name })
 for (const [name, invoice] of Object.entries(invoices)) {
   await log.kv<Invoice>('invoices').put(name, invoice, { subject: invoice.buyer })
 }
 
-await printOverdue('2026-12-01')
+await printOverdue(new Date('2026-12-01'))
 console.log('about repairs:', await search('repair'))
 
 // A stream works too, such as createReadStream('scan.pdf') or the body of a request.

@@ -3,11 +3,12 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Keyring, type SqlView } from '@cipherlog/client'
-import { systemClock } from '@cipherlog/core'
+import { CipherlogError, systemClock } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { eventually } from '../../packages/testkit/src/eventually.ts'
-import { interceptedDial } from '../support/intercept.ts'
+import { sendRaw } from '../support/dishonest/writer.ts'
+import { interceptedDial, type Interceptor } from '../support/intercept.ts'
 import { createWorld, type World } from '../support/world.ts'
 
 let world: World
@@ -38,11 +39,11 @@ test('a file is opened again without a list, and loses erased values without a q
   for (const subject of ['ada', 'bob']) await orders.put(subject, `order of ${subject}`, { subject })
   await world.log.log('audit').append('visit of ada', { subject: 'ada' })
   await (await log.sql(['orders', 'audit'], { file })).close()
-  expect([isOnDisk('visit of ada'), calls.delete('list')]).toEqual([true, true])
+  expect([isOnDisk('visit of ada'), calls.delete('confirm')]).toEqual([true, true])
   await world.log.eraseSubject('ada')
   await orders.put('ada', 'again', { subject: 'ada' })
   const view = await log.sql(['audit', 'orders'], { file })
-  expect([isOnDisk('of ada'), calls.has('list')]).toEqual([false, false])
+  expect([isOnDisk('of ada'), calls.has('confirm')]).toEqual([false, false])
   expect(await valuesOf(view, 'orders')).toEqual(['again', 'order of bob'])
   await orders.erase('bob')
   await eventually(() => expect(isOnDisk('of bob')).toBe(false))
@@ -145,4 +146,94 @@ test('a name has one row after the name key is replaced', async () => {
   expect(await valuesOf(view, 'renamed')).toEqual(['b', 'c', 'd', 'new a'])
   await Promise.all([kv.put('b', 'new b'), kv.delete('c'), kv.erase('d')])
   expect(await valuesOf(view, 'renamed')).toEqual(['new a', 'new b'])
+})
+
+test('a record of the wrong type fails queries until it is replaced, and the view keeps its other rows', async () => {
+  const [stock, file, calls] = [await create('stock'), join(folder, 'stock.db'), new Set<string>()]
+  await stock.put('bolt', { count: '12', label: 'M8 bolt' })
+  const log = await world.connect({ dial: interceptedDial(({ method }, send) => (calls.add(method), send())) })
+  const options = { file, columns: { stock: { count: 'integer' } }, search: { stock: ['label'] } } as const
+  let view = await log.sql(['stock'], options)
+  calls.clear()
+  const { position } = await stock.put('nut', { count: 'many', label: 'M8 nut' })
+  await expect(view.search('stock', 'm8')).rejects.toMatchObject({ code: 'ERR_SQL', details: { position } })
+  await view.close()
+  const onProblem = vi.fn()
+  view = await log.sql(['stock'], { ...options, onProblem })
+  expect(await view.search('stock', 'm8')).toMatchObject([{ name: 'bolt', count: 12 }])
+  expect(onProblem.mock.calls).toMatchObject([[{ position }]])
+  await stock.put('nut', { count: 3, label: 'M8 nut' })
+  await view.close()
+  view = await log.sql(['stock'], options)
+  expect([(await view.search('stock', 'm8', { limit: 1 })).length, calls.has('confirm')]).toEqual([1, false])
+  expect(await view.query('select sum(count) total from stock')).toEqual([{ total: 15 }])
+  await view.close()
+  view = await log.sql(['stock'], { file, columns: { stock: { label: 'text' } } })
+  expect(await view.query('select max(label) last from stock')).toEqual([{ last: 'M8 nut' }])
+  await expect(view.search('stock', 'm8')).rejects.toThrow('option search')
+  await view.close()
+})
+
+test('the column id has the order of a log, whose load skips the leaves before its creation', async () => {
+  await create('steps', { machine: 'log' })
+  const append = (from: number) =>
+    Promise.all(Array.from({ length: 15 }, (_, i) => world.log.log('steps').append(from + i)))
+  await append(0)
+  const starts: number[] = []
+  const dial = interceptedDial(({ method, args }, send) => {
+    const { fromLeaf, bodies } = (args[0] ?? {}) as { fromLeaf: number; bodies?: object }
+    if (method === 'readLeaves' && 'namespaces' in (bodies ?? {})) starts.push(fromLeaf)
+    return send()
+  })
+  const [view] = await Promise.all([(await world.connect({ dial })).sql(['steps']), append(15)])
+  await append(30)
+  const { entries } = await world.log.read({ namespace: 'steps' })
+  const { rows } = await view.table("select value->>'$' from steps order by id")
+  expect(rows.flat()).toEqual(entries.map(({ value }) => value))
+  expect(entries[0]!.leaf - Math.min(...starts)).toBeLessThan(8)
+})
+
+test('a record without a readable name fails a view with advice that needs no name', async () => {
+  await create('nameless')
+  await sendRaw(world.log, { namespace: 'nameless', name: 'x', key: new Uint8Array(32).fill(7), wraps: 'flipped' })
+  await expect(world.log.sql(['nameless'])).rejects.toThrow(/the record at \S+#\d+\.\d+, .*onProblem/)
+  expect(await valuesOf(await world.log.sql(['nameless'], { onProblem() {} }), 'nameless')).toEqual([])
+})
+
+describe('beside one faulty replica of three', () => {
+  let three: World
+  beforeAll(async () => {
+    three = await createWorld({ nodes: 3 })
+    for (const name of ['x', 'y']) await three.log.kv('orders').put(name, name)
+  }, 60_000)
+  afterAll(() => three?.close())
+  const connect = (around: Interceptor) => three.connect({ dial: interceptedDial(around) })
+  const refuse = (code: string) => Promise.reject(new CipherlogError(code, 'The replica refuses.'))
+
+  test('a load is complete although that replica claims that it cannot confirm, and all lists are empty', async () => {
+    const log = await connect(({ address, method }, send) => {
+      if (method === 'confirm' && address === three.cluster.endpoints[0]) return refuse('ERR_UNIMPLEMENTED')
+      return method === 'list' ? (send() as Promise<object>).then((page) => ({ ...page, values: [] })) : send()
+    })
+    expect(await valuesOf(await log.sql(['orders']), 'orders')).toEqual(['x', 'y'])
+  })
+
+  test('a view loads from a plain list if no replica can confirm', async () => {
+    const log = await connect(({ method }, send) => (method === 'confirm' ? refuse('ERR_UNIMPLEMENTED') : send()))
+    expect(await valuesOf(await log.sql(['orders']), 'orders')).toEqual(['x', 'y'])
+  })
+
+  test.each(['ERR_POLICY_RESTORED', 'ERR_TRAIL_NOT_HERE'])('%s does not make a view discard its rows', async (code) => {
+    let [refusals, loads] = [0, 0]
+    const log = await connect(({ method }, send) => {
+      if (method === 'confirm' || method === 'list') loads++
+      return method === 'envelope' && refusals-- > 0 ? refuse(code) : send()
+    })
+    const view = await log.sql(['orders'], { onProblem() {} })
+    ;[refusals, loads] = [12, 0]
+    await three.log.kv('orders').put('z', code, { subject: code })
+    await eventually(async () => expect(await valuesOf(view, 'orders')).toEqual([code, 'x', 'y']))
+    expect([refusals < 12, loads]).toEqual([true, 0])
+    await view.close()
+  })
 })

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { request } from 'node:http'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { run } from '@cipherlog/cli'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
@@ -15,7 +16,7 @@ let cluster: ProcessCluster
 beforeAll(async () => {
   cluster = await startProcesses({ nodes: 1 })
   await createKv(cluster, 'cars')
-  await cluster.log.kv('cars').put('=a,b', { km: 9007199254740993n })
+  await cluster.log.kv('cars').put('=a,b', { km: 9007199254740993n, name: "L'Été", by: { day: '2031-05-06' } })
 })
 afterAll(() => cluster.close())
 
@@ -23,8 +24,8 @@ const env = { CIPHERLOG_PASSPHRASE: passphrase }
 const numbers = 'with recursive n(i) as (select 1 union all select i + 1 from n)'
 const endless = `${numbers} select count(*) from n`
 
-async function sql(words: string[], input = '', isTTY = false) {
-  const io = testIo(env, input)
+async function sql(words: string[], input: string | Buffer = '', isTTY = false) {
+  const io = { ...testIo(env), stdin: Readable.from([Buffer.from(input)]) }
   Object.assign(io.stdin, { isTTY })
   const code = await run(['--dir', cluster.directory, 'sql', '--namespace', 'cars', ...words], io)
   return { code, out: io.out(), err: io.err() }
@@ -49,6 +50,47 @@ test('a script ends at its first error, and a prompt continues', async () => {
   expect(await sql(['--json'], input)).toEqual({ code: 1, out: '{"a":";"}\n', err })
   expect(await sql(['--json'], input, true)).toEqual({ code: 0, out: '{"a":";"}\n{"b":2}\n', err })
   expect(await sql(['--format', 'csv'], 'select 1 a where false')).toMatchObject({ code: 0, out: 'a\n' })
+})
+
+test('a script is decoded as an import is', async () => {
+  const script = "select count(*) n from cars where value->>'name' = 'L''Été';\r\n"
+  for (const encoding of ['utf8', 'utf16le'] as const)
+    expect(await sql(['--json'], Buffer.from(`\ufeff${script}`, encoding))).toMatchObject({ code: 0, out: '{"n":1}\n' })
+  const refused = await sql(['--json'], Buffer.from(script, 'latin1'))
+  expect(refused).toEqual({
+    code: 78,
+    out: '',
+    err: expect.stringContaining('line 1: it is not text in UTF-8') as string,
+  })
+})
+
+test.each(['csv', 'json'])('a result in many pieces is whole with --format %s', async (format) => {
+  const { out } = await sql([`${numbers} select i from n limit 30000`, '--format', format])
+  const found =
+    format === 'csv' ? out.split('\n').slice(1, -1).map(Number) : (JSON.parse(out) as { i: number }[]).map(({ i }) => i)
+  expect(found).toEqual(Array.from({ length: 30_000 }, (_, i) => i + 1))
+})
+
+test('the command and the agent take columns and searches', async () => {
+  const flags = (prefix: string) => [
+    ...['cars.model=text:name', 'cars.sold=date:["by","day"]'].flatMap((column) => [`${prefix}column`, column]),
+    `${prefix}search`,
+    'cars.model',
+  ]
+  const row = { model: "L'Été", sold: '2031-05-06' }
+  expect(JSON.parse((await sql([...flags('--'), '--words', "l'ete", '--json'])).out)).toMatchObject(row)
+  const query = ['select 7 / ? part from cars where sold = ?', '2.0', '2031-05-06T02:00+02:00', '--json']
+  expect((await sql([...flags('--'), ...query])).out).toBe('{"part":3.5}\n')
+  expect((await sql(['select 1', '--column', 'cars.name=text'])).err).toContain('cars.my_name=text:name')
+  expect(await sql(['select 1', '--column', 'cars.km=date'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('"=a,b"') as string,
+  })
+  const agent = await startAgent(cluster.directory, '--sql', 'cars', ...flags('--sql-'))
+  onTestFinished(async () => void (await agent.stop()))
+  const search = (table: string) => agent.call('POST', '/v1/sql/search', { body: { table, words: "L'ÉTÉ" } })
+  expect((await search('cars')).json).toMatchObject({ rows: [row] })
+  expect((await search('vans')).status).toBe(400)
 })
 
 test('the agent ends an endless query, serves other calls meanwhile, and then answers the waiting queries', async () => {

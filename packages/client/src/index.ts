@@ -12,7 +12,17 @@ export type { FindOptions } from './indexes/find.ts'
 export type { Transaction, TransactionFound, TransactionPutOptions, TransactionRead } from './transactions/attempt.ts'
 export type { TransactionDone } from './transactions/transactions.ts'
 export type { AppendLog, AppendOptions } from './values/append-log.ts'
-export type { QueryOptions, SqlOptions, SqlParameter, SqlTable, SqlValue, SqlView } from './sql/sql-view.ts'
+export type {
+  ColumnType,
+  QueryOptions,
+  SearchOptions,
+  SqlColumn,
+  SqlOptions,
+  SqlParameter,
+  SqlTable,
+  SqlValue,
+  SqlView,
+} from './sql/sql-view.ts'
 export type { Counter, CounterReading } from './sums/counter.ts'
 export type { CommandFacts, ReplicatedMachine, ReplicateOptions } from './replicate/definition.ts'
 export type { Replicated } from './replicate/replicated.ts'

@@ -10,11 +10,21 @@ import { isOwed } from './reads.ts'
 import { writeEverywhere } from './writes.ts'
 
 const namespaces = [...kvNamespaces, ...logNamespaces]
+const columns = { n: 'integer', team: 'text', share: { type: 'real', field: 'n' } } as const
+const declared = {
+  columns: Object.fromEntries(namespaces.map((name) => [name, columns])),
+  search: Object.fromEntries(namespaces.map((name) => [name, ['team']])),
+}
 const everyRow = [
-  ...kvNamespaces.map((name) => `select '${name}' namespace, name, partition, value, position from ${name}`),
-  ...logNamespaces.map((name) => `select '${name}', '', partition, value, position from ${name}`),
+  ...kvNamespaces.map(
+    (name) => `select '${name}' namespace, name, partition, value, position, n, team, share from ${name}`,
+  ),
+  ...logNamespaces.map((name) => `select '${name}', '', partition, value, position, n, team, share from ${name}`),
 ].join(' union all ')
-type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & { partition: string | null }
+type Row = Record<'namespace' | 'name' | 'value' | 'position', string> & {
+  partition: string | null
+  team: string | null
+}
 
 const fileOf = ({ folder }: Scene): string => join(folder, 'view.db')
 /** By handle, because a view ends with its handle. */
@@ -23,7 +33,7 @@ const running = new WeakMap<object, SqlView>()
 export const views = {
   view: operation('write', 5, {}, async (scene) => {
     const log = await scene.handle('veteran')
-    if (!running.has(log)) running.set(log, await log.sql(namespaces))
+    if (!running.has(log)) running.set(log, await log.sql(namespaces, declared))
     await checkView(scene, running.get(log)!)
   }),
 
@@ -31,7 +41,7 @@ export const views = {
   viewFile: operation('write', 5, { by, killedAfter: oneOf(undefined, undefined, 5, 30, 200) }, async (scene, step) => {
     const [log, file] = [await scene.handle(step.by), fileOf(scene)]
     if (step.killedAfter !== undefined) {
-      const opening = log.sql(namespaces, { file })
+      const opening = log.sql(namespaces, { ...declared, file })
       for (let turn = 0; turn < step.killedAfter; turn++) await new Promise(setImmediate)
       const parts = [file, `${file}-wal`].filter(existsSync)
       for (const part of parts) copyFileSync(part, `${part}.left`)
@@ -56,7 +66,7 @@ export const views = {
       )
       const mayFail = (await log.view.logs.newestOf()).some(({ view }) => view.signers.members.length < 3)
       try {
-        await checkView(scene, await log.sql(namespaces, { file: fileOf(scene) }))
+        await checkView(scene, await log.sql(namespaces, { ...declared, file: fileOf(scene) }))
       } catch (error) {
         const code = codeOf(error) ?? ''
         if (!mayFail || !(code === 'ERR_TIMEOUT' || failureOf(step.lie).test(code))) throw error
@@ -78,7 +88,7 @@ export async function checkViews(scene: Scene): Promise<void> {
 
 async function checkFile(scene: Scene, log: Cipherlog): Promise<void> {
   const file = fileOf(scene)
-  const view = await log.sql(namespaces, { file })
+  const view = await log.sql(namespaces, { ...declared, file })
   try {
     const bytes = Buffer.concat([file, `${file}-wal`].filter(existsSync).map((part) => readFileSync(part)))
     const { commands } = scene.model.stored
@@ -109,7 +119,25 @@ async function checkView({ model }: Scene, view: SqlView): Promise<void> {
       partition: partition ?? null,
       value,
       position,
+      ...cellsOf(value),
     })),
     'the rows of a view',
   )
+  // The retention of a record can end between two queries.
+  const isKept = (row: Row): boolean => !appends.some((each) => each.position === row.position && !isOwed(each))
+  for (const namespace of namespaces) {
+    const found = await view.search<Row>(namespace, 'RED', { linearizable: false })
+    const red = rows.filter((row) => row.namespace === namespace && row.team?.toLowerCase() === 'red')
+    const positionsOf = (all: Row[]) =>
+      all
+        .filter(isKept)
+        .map(({ position }) => position)
+        .sort()
+    assert.deepEqual(positionsOf(found), positionsOf(red), `a search in ${namespace}`)
+  }
+}
+
+function cellsOf(value: unknown) {
+  const { n = null, team = null } = (value ?? {}) as { readonly n?: number; readonly team?: string }
+  return { n, team, share: n }
 }

@@ -37,7 +37,13 @@ const ofBackup = [
 const limits = ['--lost', '--settle', '--move-again', '--cold', '--node-millicores', '--state-mib', '--orders-max']
 
 export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = {
-  agent: [{ refuse: ['--sql-file', '--sql-schema', '--sql-timeout', '--sql-skip-unreadable'], without: ['--sql'] }],
+  agent: [
+    {
+      refuse: ['--sql-column', '--sql-search', '--sql-file', '--sql-schema', '--sql-timeout', '--sql-skip-unreadable'],
+      without: ['--sql'],
+    },
+    { refuse: ['--sql-expiry-rewrite'], without: ['--sql-file'] },
+  ],
   erase: [
     {
       refuse: ['NAMESPACE', '--partition'],

@@ -18,7 +18,8 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog list': ['cipherlog list orders --prefix order-4 --limit 20', 'cipherlog list revenue'],
   'cipherlog sql': [
     'cipherlog sql --namespace cars "select count(*) from cars"',
-    'cipherlog sql --namespace cars --file cars.db',
+    'cipherlog sql --namespace cars --column cars.km=integer --file cars.db',
+    'cipherlog sql --namespace cars --search cars.model --words "volvo 240"',
   ],
   'cipherlog find': ['cipherlog find cars plate AB-123', 'cipherlog find cars model Volvo 2019 --limit 20'],
   'cipherlog history': ['cipherlog history orders order-42 --limit 5', 'cipherlog history revenue eu'],

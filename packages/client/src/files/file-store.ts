@@ -52,7 +52,7 @@ export class FileStore {
     const { host, manifests } = this.#layout
     await readWithDeadline(host.replicas, options, () => this.#checkNamespace())
     // This also refuses wrong names and options before the bytes are sent.
-    if (manifests.toPut(name, { meta }, ofValue).content.length > metaBytesMax) {
+    if (manifests.toPut(name, { meta: meta as NonNullable<Manifest['meta']> }, ofValue).content.length > metaBytesMax) {
       throw new RangeError('meta must not exceed 64 KiB; store the rest as a value or a file of its own')
     }
     await this.#sweepIfDue({ timeoutMs, signal })

@@ -19,13 +19,21 @@ const argumentsOf = ({ stored: { head } }: StoredEntry) => head.args && decode(c
 
 export const erasesSubject = ({ op, key }: StoredEntry): boolean => op === 'erase' && key === undefined
 
-/** @returns the value if it cannot be opened. Its name then has no row. */
+export interface Effect {
+  /** The value cannot be opened. Its name has no row. */
+  readonly unopened?: UnreadableValue
+  /** The value does not fit the table, which keeps the problem in place of a row. */
+  readonly misfit?: UnreadableValue | undefined
+  /** The file may have bytes of erased values. */
+  readonly leavesRemains?: boolean
+}
+
 export function applyEntry(
   source: Source,
   tables: ReadonlyMap<string, Table>,
   leaf: FollowedLeaf,
   entry: StoredEntry,
-): UnreadableValue | undefined {
+): Effect {
   const { view, reader } = source.context
   const { registry } = view.current
   const { namespace, op, position, client, problem, logTime: time } = entry
@@ -33,32 +41,37 @@ export function applyEntry(
     const subjectId = subjectIdOf(registry.cluster, argumentsOf(entry)!.subject!)
     // Another group may have a later write under the subject.
     const origins = [...originsUpTo(leaf.view.lineage, leaf.generation)]
-    for (const { name, keyset } of definitionsOf(source))
-      if (equalBytes(keyset, entry.stored.head.keyset)) tables.get(name)!.removeSubject(subjectId, origins)
-    return undefined
+    const covered = definitionsOf(source).filter(({ keyset }) => equalBytes(keyset, entry.stored.head.keyset))
+    return {
+      leavesRemains: covered.map(({ name }) => tables.get(name)!.removeSubject(subjectId, origins)).includes(true),
+    }
   }
   const table = tables.get(namespace)!
   const key = op === 'append' ? position : entry.key!
-  if (op === 'delete' || op === 'erase' || problem === 'ERR_ERASED') return void table.remove(key)
-  if (op !== 'put' && op !== 'append') return undefined
+  if (op === 'delete' || op === 'erase' || problem === 'ERR_ERASED') {
+    table.remove(key)
+    // Also if no row has gone, because an erasure covers the values that were replaced earlier.
+    return { leavesRemains: op === 'erase' }
+  }
+  if (op !== 'put' && op !== 'append') return {}
   if (problem === 'ERR_POLICY_READ') throw notGranted(namespace)
   if (entry.value === undefined) {
     table.remove(key)
-    const message = `The view cannot open ${describeRecord(entry)}; get its key, or skip such records.`
-    return {
-      position,
-      client,
-      error: new CipherlogError(problem ?? 'ERR_OPEN_FAILED', message, { details: { position } }),
-    }
+    const error = new CipherlogError(problem ?? 'ERR_OPEN_FAILED', `The view cannot open ${describeRecord(entry)}.`, {
+      details: { position },
+    })
+    return { unopened: { position, client, error } }
   }
   if (op === 'append') {
     const keepMs = registry.namespace(namespace)!.retention?.keepMs
-    return void table.put({ key, record: entry, time, expires: keepMs === undefined ? undefined : time + keepMs })
+    return {
+      misfit: table.put({ key, record: entry, time, expires: keepMs === undefined ? undefined : time + keepMs }),
+    }
   }
   if (!reader.names.isKeyOf(entry, entry.name!, entry.key!)) {
     table.remove(key)
-    return { position, client, error: wrongName(entry) }
+    return { unopened: { position, client, error: wrongName(entry) } }
   }
   const expiry = argumentsOf(entry)?.expiry
-  return void table.put({ key, record: entry, time, expires: expiry && expiryTime(expiry, time) })
+  return { misfit: table.put({ key, record: entry, time, expires: expiry && expiryTime(expiry, time) }) }
 }

@@ -6,18 +6,36 @@
  */
 import { CipherlogError } from '@cipherlog/core'
 import { checkArgument } from '../model/arguments.ts'
-import { isBytes, isDate } from '../model/realm.ts'
-import type { SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
+import { isBytes, isDate, kindOf } from '../model/realm.ts'
+import { dateOf } from './column-types.ts'
+import { foldCase, type DeclaredColumns } from './columns.ts'
+import type { ColumnType, SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
 
 export interface CheckedQuery {
   readonly text: string
   readonly values: readonly SqlValue[]
+  /** The statement only shows the plan of a query. */
+  readonly isExplain: boolean
 }
 
-/** A comment, a quoted text or name, a numbered parameter, a word, or one other character (sqlite.org/tokenreq.html). */
-const token = /--[^\n]*|\/\*.*?(?:\*\/|$)|'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[\w$\x80-\uffff]+|[^ \t\n\f\r]/gs
+/** A byte order mark, a comment, a quoted text or name, a numbered parameter, a word, or one other character (sqlite.org/tokenreq.html). */
+const token =
+  /\ufeff|--[^\n]*|\/\*.*?(?:\*\/|$)|'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[\w$\x80-\uffff]+|[^ \t\n\f\r]/gs
 
-const tokensOf = (text: string): string[] => (text.match(token) ?? []).filter((each) => !/^(?:--|\/\*)/.test(each))
+const tokensOf = (text: string): string[] =>
+  (text.match(token) ?? []).filter((each) => !/^(?:\ufeff|--|\/\*)/.test(each))
+
+export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`
+
+/** No namespace has a space in its name. */
+export const textIndexNameOf = (namespace: string): string => quoted(`search ${namespace}`)
+
+/** The query of a search. Its parameters are the words and the limit. */
+export const searchQueryOf = (namespace: string): string =>
+  `select t.* from ${textIndexNameOf(namespace)}(words(?)) s join ${quoted(namespace)} t on t.id = s.rowid order by s.rank, t.id limit ?`
+
+/** A parameter that is bound as a real, also if it is a whole number. */
+export const realParameter = (value: number): SqlParameter => Object(value) as number
 
 export const sqlError = (message: string, cause?: unknown): CipherlogError =>
   new CipherlogError('ERR_SQL', message, { cause })
@@ -38,30 +56,84 @@ export function splitStatements(text: string): { readonly statements: string[]; 
 }
 
 /** @throws CipherlogError `ERR_SQL`; TypeError, RangeError on invalid parameters. */
-export function checkQuery(text: string, parameters: readonly SqlParameter[]): CheckedQuery {
+export function checkQuery(
+  text: string,
+  parameters: readonly SqlParameter[],
+  columns: DeclaredColumns = new Map(),
+): CheckedQuery {
   checkArgument('the query', text, 'string')
   checkArgument('the parameters of a query', parameters, 'Array')
+  // SQLite would ignore the rest.
+  if (text.includes('\0'))
+    throw sqlError('The query has the character U+0000; if it comes from a file, save that as UTF-8.')
   const tokens = tokensOf(text)
   if (!/^(?:explain (?:query plan )?)?(?:select|with|values) /i.test(tokens.slice(0, 5).join(' ')))
     throw sqlError('A view is read-only; begin the query with select, with or values.')
-  // SQLite would ignore the rest.
-  if (tokens.slice(0, -1).includes(';') || text.includes('\0')) throw sqlError('Give one statement for each query.')
+  if (tokens.slice(0, -1).includes(';')) throw sqlError('Give one statement for each query.')
   if (tokens.some((each) => /^(?:[:@$#]|\?\d)/.test(each)))
     throw sqlError('Parameters have no names or numbers; write each one as ?.')
   // SQLite would take null for a missing one.
   const count = tokens.filter((each) => each === '?').length
   if (count !== parameters.length)
     throw sqlError(`Give one parameter for each ? of the query: ${count}, not ${parameters.length}.`)
-  return { text, values: Array.from(parameters, bindable) }
+  const words = tokens.map(nameOf)
+  if (parameters.some(isBytes)) checkBytesMatch(words, columnsOfType(columns, 'bytes'))
+  const dates = comparedParameters(words, columnsOfType(columns, 'date'))
+  const values = Array.from(
+    parameters,
+    (each, i) => (dates.has(i) ? dateOf(each ?? '') : undefined) ?? bindable(each, i),
+  )
+  return { text, values, isExplain: words[0] === 'explain' }
+}
+
+/** A word or a quoted name as SQLite compares it. Other tokens keep their first character. */
+const nameOf = (token: string): string =>
+  foldCase(/^["`[]/.test(token) ? token.slice(1, -1).replaceAll('""', '"') : token)
+
+/** The names that have this type in every table that declares them. */
+function columnsOfType(columns: DeclaredColumns, type: ColumnType): ReadonlySet<string> {
+  const all = [...columns.values()].flat()
+  const others = new Set(all.filter((each) => each.type !== type).map(({ name }) => foldCase(name)))
+  return new Set(all.map(({ name }) => foldCase(name)).filter((name) => !others.has(name)))
+}
+
+/** SQLite finds no bytes equal to their hex digits, and reports no error. */
+function checkBytesMatch(words: readonly string[], columnsOfBytes: ReadonlySet<string>): void {
+  const extracts = words.some((word, i) => word === 'json_extract' || (word === '-' && words[i + 1] === '>'))
+  if (!extracts || words.some((word) => ['hex', 'unhex', 'blob'].includes(word) || columnsOfBytes.has(word))) return
+  throw new TypeError(
+    'a parameter of the query is a Uint8Array, but a value has its bytes in hex; write lower(hex(?)), or declare a column of bytes',
+  )
+}
+
+/** In {@link comparisons}, each token is one letter: C for one of the columns, L for a text, o for an operator, and w for the rest. */
+const letters = new Map([
+  ...Object.entries({ between: 'b', and: 'a', in: 'i', is: 's', not: 'n' }),
+  ...Array.from('<>=!', (each) => [each, 'o'] as const),
+  ...Array.from('?(),.', (each) => [each, each] as const),
+])
+const comparisons = /C(?:o+|sn?)\?|Cn?b[?L]a[?L]?|Cn?i\([?L,]+|\?(?:o+|sn?)(?:w\.)?(?=C)/g
+
+/** The indexes of the parameters that the query compares directly with one of these columns. */
+function comparedParameters(words: readonly string[], columns: ReadonlySet<string>): ReadonlySet<number> {
+  if (columns.size === 0) return new Set()
+  const letterOf = (word: string, i: number): string =>
+    columns.has(word) && words[i + 1] !== '.' ? 'C' : (letters.get(word) ?? (word.startsWith("'") ? 'L' : 'w'))
+  const marked = words
+    .map(letterOf)
+    .join('')
+    .replaceAll(comparisons, (found) => found.replaceAll('?', '!'))
+  return new Set((marked.match(/[?!]/g) ?? []).flatMap((mark, index) => (mark === '!' ? [index] : [])))
 }
 
 function bindable(parameter: SqlParameter, index: number): SqlValue {
+  if (typeof parameter === 'object' && kindOf(parameter) === 'Number') return Number(parameter)
   // Node binds every number as a real, and the text of that is 5.0.
   if (typeof parameter === 'boolean' || Number.isSafeInteger(parameter)) return BigInt(parameter as number)
   // SQLite compares a number with a text without an error, so either form would give wrong rows for some column.
   if (isDate(parameter))
     throw new TypeError(
-      `parameter ${index + 1} of the query is a Date; pass getTime() for the columns time and expires, or toISOString() for a date in a value`,
+      `parameter ${index + 1} of the query is a Date; compare it directly with a column of the type date, or pass getTime() for the columns time and expires, or toISOString() for a date in a value`,
     )
   if (parameter === null || isBytes(parameter)) return parameter
   if (typeof parameter !== 'bigint') checkArgument(`parameter ${index + 1} of the query`, parameter, 'string', 'number')

@@ -6,15 +6,21 @@ import { decodeKeyEvent, erasureEndsBatchSince } from '@cipherlog/registry'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { ProvenView, RegistryView } from '../verify/registry-view.ts'
 import type { LogContext } from '../watch/log-entry.ts'
+import type { DeclaredColumns } from './columns.ts'
 import type { SqlOptions } from './sql-view.ts'
+import type { TableLayout } from './table.ts'
 
 /** Raise it when the tables change. A file of another version is loaded again. */
-const layoutVersion = 1
+const layoutVersion = 2
 
 export interface Source extends Pick<SqlOptions, 'onProblem'> {
   readonly context: LogContext
   readonly namespaces: readonly string[]
+  readonly columns: DeclaredColumns
   readonly schema: string
+  readonly expiryRewriteMs: number
+  /** Whether the runtime cannot return text with U+0000, so that such records have no rows. */
+  readonly cutsText: boolean
 }
 
 /** @throws PolicyError `ERR_POLICY_NAMESPACE` unless each namespace has records of the application. */
@@ -31,6 +37,14 @@ export async function requireNamespaces({ context: { view }, namespaces }: Sourc
 
 export function definitionsOf({ context, namespaces }: Source): NamespaceDefinition[] {
   return namespaces.map((name) => context.view.current.registry.namespace(name)!)
+}
+
+export function layoutsOf(source: Source): TableLayout[] {
+  return definitionsOf(source).map(({ name, machine }) => ({
+    namespace: name,
+    isLog: machine === 'log',
+    columns: source.columns.get(name)!,
+  }))
 }
 
 export function mayRead(
@@ -60,8 +74,10 @@ export function basisOf(source: Source): string {
     erasesAtOnce: registry.rulesVersion >= erasureEndsBatchSince,
     client: self && toHex(self),
     schema: source.schema,
+    cutsText: source.cutsText,
     namespaces: definitionsOf(source).map(({ name, machine, keyset, ordered, retention }) => ({
       name,
+      columns: source.columns.get(name),
       mayRead: mayRead(source, view.current, name),
       nameKey: machine === 'kv' && ordered !== true ? reader.names.versionsOf(name).current : undefined,
       keepMs: machine === 'log' ? retention?.keepMs : undefined,

@@ -2,6 +2,13 @@
 import type { CallOptions } from '../model/deadline.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 
+export type ColumnType = 'text' | 'integer' | 'real' | 'boolean' | 'date' | 'bytes'
+
+/** By default a column shows the field of its own name. `field` names another one, or the path to a nested one. */
+export type SqlColumn =
+  | ColumnType
+  | { readonly type: ColumnType; readonly field?: string | readonly string[] | undefined }
+
 /** `timeoutMs` and `signal` limit the first load. By default it fails only when it makes no progress. */
 export interface SqlOptions extends CallOptions {
   /**
@@ -9,9 +16,18 @@ export interface SqlOptions extends CallOptions {
    * one view can use it at a time. Default: the view is in memory.
    */
   readonly file?: string | undefined
+  /**
+   * With `file`: expired rows leave the tables at once, but the file is rewritten for them at most once in this time, and at `close`.
+   * Erasures do not wait for it. Default: 0.
+   */
+  readonly expiryRewriteMs?: number | undefined
+  /** By namespace: further columns, each with a field of the values. A record with a field of another type is a problem. */
+  readonly columns?: Readonly<Record<string, Readonly<Record<string, SqlColumn>>>> | undefined
+  /** By namespace: the columns in which {@link SqlView.search} looks. One that is not declared becomes a column of text. */
+  readonly search?: Readonly<Record<string, readonly string[]>> | undefined
   /** SQL statements that create indexes, views, triggers and FTS5 tables. They run on the empty tables, before each load. */
   readonly schema?: string | undefined
-  /** Called for a value that cannot be opened, which then has no row. Without this callback, queries fail. */
+  /** Called for a value that cannot be opened or does not fit the columns, which then has no row. Without this callback, queries fail. */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
 }
 
@@ -21,11 +37,16 @@ export interface QueryOptions extends CallOptions {
   readonly linearizable?: boolean | undefined
 }
 
+export interface SearchOptions extends QueryOptions {
+  /** The maximum number of rows. Default: all. */
+  readonly limit?: number | undefined
+}
+
 /** An integer is a bigint only if a number cannot hold it. */
 export type SqlValue = null | number | bigint | string | Uint8Array
 
-/** A boolean becomes 1 or 0, as the field of a value does. */
-export type SqlParameter = SqlValue | boolean
+/** A boolean becomes 1 or 0, as the field of a value does. A `Date` must be compared with a column of the type `date`. */
+export type SqlParameter = SqlValue | boolean | Date
 
 export interface SqlTable {
   readonly columns: readonly string[]
@@ -47,6 +68,22 @@ export interface SqlView extends AsyncDisposable {
   ): Promise<Row[]>
   /** As {@link SqlView.query}, but returns the names of the columns, and an array for each row. */
   table(text: string, parameters?: readonly SqlParameter[], options?: QueryOptions): Promise<SqlTable>
+  /**
+   * As {@link SqlView.table}, for a result that is too large to keep. `visit` gets one row after the other, and cannot wait.
+   * @returns the names of the columns.
+   */
+  each(
+    text: string,
+    parameters: readonly SqlParameter[],
+    visit: (row: readonly SqlValue[], columns: readonly string[]) => void,
+    options?: QueryOptions,
+  ): Promise<readonly string[]>
+  /**
+   * The rows of a table that have all these words in the columns of the option `search`, the best match first. Case and accents
+   * do not matter, and no character is an operator.
+   * @throws RangeError if the table has no such column; otherwise as {@link SqlView.query}.
+   */
+  search<Row = Record<string, SqlValue>>(table: string, words: string, options?: SearchOptions): Promise<Row[]>
   /** Stops following the log, and releases the file. Closing the log does that too. */
   close(): Promise<void>
 }

@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { systemClock, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import type { NamespaceDefinition } from '@cipherlog/format'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Value } from '../model/content.ts'
+import type { Column } from './columns.ts'
 import { Database } from './database.ts'
 import { checkQuery, objectsOf, splitStatements } from './query.ts'
-import type { SqlParameter } from './sql-view.ts'
+import type { SqlParameter, SqlValue } from './sql-view.ts'
 import { Store } from './store.ts'
 
 let folder: string
@@ -20,22 +20,29 @@ afterEach(() => {
   rmSync(folder, { recursive: true })
 })
 
-const notes = [{ name: 'notes', machine: 'kv' } as NamespaceDefinition]
+const notes = [{ namespace: 'notes', isLog: false, columns: [] }]
+const client = new Uint8Array(16)
 const coded = (code: string) => expect.objectContaining({ code }) as Error
 const words = 'create virtual table words using fts5(text);'
 const adding =
   'create trigger a after insert on notes begin insert into words (rowid, text) values (new.id, new.value); end;'
 const removing = 'create trigger r after delete on notes begin delete from words where rowid = old.id; end;'
 
-function open(file?: string, schema = '') {
+function open(file?: string, schema = '', columns: readonly Column[] = []) {
+  const layouts = notes.map((each) => ({ ...each, columns }))
   const database = new Database(file && join(folder, file))
   opened.push(database)
   const store = new Store(database, systemClock)
-  if (store.state.basis === undefined) store.reset(notes, schema, 'basis')
-  else store.resume(notes)
+  if (store.state.basis === undefined) store.reset(layouts, schema, 'basis')
+  else store.resume(layouts)
   const put = (name: string, value: Value, expires?: number) =>
-    store.tables.get('notes')!.put({ key: name, record: { name, value, position: 'log#1.0' }, time: 1, expires })
-  const select = (text: string, ...parameters: SqlParameter[]) => database.select(checkQuery(text, parameters))
+    store.tables
+      .get('notes')!
+      .put({ key: name, record: { name, value, position: 'log#1.0', client }, time: 1, expires })
+  const select = (text: string, ...parameters: SqlParameter[]) => {
+    const rows: (readonly SqlValue[])[] = []
+    return { columns: database.select(checkQuery(text, parameters), (row) => rows.push(row)), rows }
+  }
   return { store, put, select }
 }
 
@@ -62,6 +69,10 @@ test.each([
   expect(readdirSync(folder)).toEqual([])
 })
 
+test('a query may begin with a byte order mark', () => {
+  expect(open().select('\ufeff/* saved by an editor */ select 1').rows).toEqual([[1]])
+})
+
 test('a query learns no address of native code', () => {
   expect(open().select('select fts3_tokenizer(?)', 'simple').rows).toEqual([[null]])
 })
@@ -70,7 +81,7 @@ test('parameters equal the fields that were written with the same values', () =>
   const { store, put, select } = open()
   const [name, fields] = [`'); drop table notes; --`, [2n ** 63n - 1n, 7, 0.5, true, 'søren "x"', null]]
   store.change(() => put(name, [...fields, Buffer.of(171), NaN, new Date(5)]))
-  for (const [i, field] of [...fields, 'ab', 'NaN', new Date(5).toISOString()].entries())
+  for (const [i, field] of [...fields, 'ab', null, new Date(5).toISOString()].entries())
     expect(select('select name from notes where value->>? is ?; -- ?', i, field).rows).toEqual([[name]])
   expect(select("select value->>0, value->>1, ? || ';?' from notes", 5).rows).toEqual([[fields[0], 7, '5;?']])
   expect(() => select('select ?', undefined as never)).toThrow(TypeError)
@@ -82,7 +93,13 @@ test('parameters equal the fields that were written with the same values', () =>
 test('rows that are added together equal those that are added singly', () => {
   const rows = Array.from({ length: 150 }, (_, i) => ({
     key: Uint8Array.of(i),
-    record: { name: `n${i}`, value: [i, { big: BigInt(i) }][i % 2], position: `log#${i}.0`, subjectId: `s${i % 3}` },
+    record: {
+      name: `n${i}`,
+      value: [i, { big: BigInt(i) }][i % 2],
+      position: `log#${i}.0`,
+      subjectId: `s${i % 3}`,
+      client,
+    },
     time: i,
     expires: i % 5 === 0 ? i : undefined,
   }))
@@ -116,8 +133,92 @@ test('a later program removes expired values from all pages and indexes of the f
   expect(later.select('select count(*) from words(?)', kept[0]!).rows).toEqual([[1]])
 })
 
+const textIndexes = [
+  ['fts3(text)', 'fts4aux(words)'],
+  ['fts4(text)', 'fts4aux(words)'],
+  ['/* a comment */ fts5(text)', 'fts5vocab(words, instance)'],
+  ['fts5(text, prefix = 6)', 'fts5vocab(words, row)'],
+  ["fts5(text, content = '', contentless_delete = 1)", 'fts5vocab(words, row)'],
+]
+
+test.each([
+  ...textIndexes.map((each) => [undefined, ...each]),
+  ...textIndexes.slice(0, -1).map((each) => ['a.db', ...each]),
+])('no table of the view %s with %s shows a removed word, before or after a rewrite', (file, index, vocabulary) => {
+  const schema = `create virtual table words using ${index}; create virtual table terms using ${vocabulary}; ${adding} ${removing}
+    create view hidden as select * from ${index!.includes('fts5') ? 'words_data' : 'words_segdir'}`
+  const { store, put, select } = open(file, schema, [{ name: 'text', type: 'text', path: [], isSearched: true }])
+  store.change(() => (put('a', 'measles', 5), put('b', 'whooping'), put('c', 'fracture')))
+  const everything = (): string =>
+    select("select name from sqlite_schema where type in ('table', 'view')")
+      .rows.map(([name]) => {
+        try {
+          return select(`select * from "${name as string}"`)
+            .rows.flat()
+            .map((cell) => (cell instanceof Uint8Array ? Buffer.from(cell) : cell))
+            .join()
+        } catch (error) {
+          expect((error as Error).message).toContain('can have erased words')
+          return ''
+        }
+      })
+      .join()
+  expect(everything()).toMatch(/measles.*whooping/s)
+  store.expire(5)
+  store.change((state) => (store.tables.get('notes')!.remove('b'), (state.hasRemains = true)))
+  expect(everything()).not.toMatch(/easle|hoopi/)
+  store.removeRemains()
+  expect(everything()).not.toMatch(/easle|hoopi/)
+  expect(() => select('select * from hidden')).toThrow('can have erased words')
+  expect(select("select count(*) from words where words match 'fracture'").rows).toEqual([[1]])
+})
+
+test("a rewrite keeps the row numbers of an application's table", () => {
+  const { store, put, select } = open('a.db', `create table words (text); ${adding} ${removing}`)
+  store.change(() => [1, 2, 3, 4].forEach((n) => put(`n${n}`, n, n % 2 === 1 ? 5 : undefined)))
+  store.expire(5)
+  store.removeRemains()
+  expect(select('select name, text from notes join words on words.rowid = id').rows).toEqual([
+    ['n2', '2'],
+    ['n4', '4'],
+  ])
+})
+
+test('only a subject that the file has held leaves traces, also if its value was replaced', () => {
+  const { store, put } = open('a.db')
+  const table = store.tables.get('notes')!
+  const record = { name: 'a', value: 1, position: 'log#1.0', client, subjectId: 'held' }
+  store.change(() => {
+    table.put({ key: 'a', record, time: 1, expires: undefined })
+    put('a', 2)
+    expect(['stranger', 'held'].map((subject) => table.removeSubject(subject, ['log']))).toEqual([false, true])
+  })
+})
+
+test('the rewrite for expired values waits for its interval, and that for an erasure does not', () => {
+  let now = 0
+  const database = new Database(join(folder, 'a.db'))
+  opened.push(database)
+  const store = new Store(database, { ...systemClock, monotonic: () => now })
+  store.reset(notes, '', 'basis')
+  const isLeftAfter = (ms: number, mark: 'hasExpired' | 'hasRemains') => {
+    store.change((state) => (state[mark] = true))
+    now += ms
+    store.removeRemainsIfDue(60_000)
+    return store.state[mark]
+  }
+  expect([isLeftAfter(59_999, 'hasExpired'), isLeftAfter(1, 'hasExpired'), isLeftAfter(1, 'hasRemains')]).toEqual([
+    true,
+    false,
+    false,
+  ])
+})
+
 test('a schema that would keep erased values is refused', () => {
   expect(() => open(undefined, words + adding)).toThrow('after delete')
+  expect(() => open(undefined, words + adding, [{ name: 'a', type: 'text', path: [], isSearched: true }])).toThrow(
+    'after delete',
+  )
   expect(() => open('a.db', "create virtual table w using fts5(text, content='')")).toThrow('option content')
 })
 

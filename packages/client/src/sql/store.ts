@@ -5,9 +5,9 @@
  * still has erased bytes is marked.
  */
 import type { TimedClock } from '@cipherlog/core'
-import type { NamespaceDefinition } from '@cipherlog/format'
+import type { UnreadableValue } from '../read/listing.ts'
 import type { Database } from './database.ts'
-import { Table } from './table.ts'
+import { Table, type TableLayout } from './table.ts'
 
 /** After a rewrite of the file, the next one waits this many times as long as that one took. */
 const rewritePauseFactor = 20
@@ -19,8 +19,10 @@ export interface ViewState {
   cursor?: string | undefined
   /** The latest expiry time of a removed row. */
   expiredUntil?: number
-  /** Bytes of erased or expired values may be in the file. */
+  /** Bytes of erased values may be in the file. */
   hasRemains?: boolean
+  /** Bytes of expired values may be in the file. */
+  hasExpired?: boolean
 }
 
 export class Store {
@@ -29,6 +31,7 @@ export class Store {
   readonly #clock: TimedClock
   #state: ViewState = {}
   #rewriteAt = -Infinity
+  #rewrittenAt = -Infinity
 
   constructor(database: Database, clock: TimedClock) {
     this.#database = database
@@ -44,25 +47,29 @@ export class Store {
   }
 
   /** Uses the tables that the database has. */
-  resume(namespaces: readonly NamespaceDefinition[]): void {
+  resume(layouts: readonly TableLayout[]): void {
     this.#database.use('write', () => {
-      for (const { name, machine } of namespaces)
-        this.tables.set(name, new Table(this.#database, name, machine === 'log'))
+      for (const layout of layouts) this.tables.set(layout.namespace, new Table(this.#database, layout))
     })
   }
 
+  /** The records that do not fit their tables. @param limit - for each table; default: all. */
+  problems(limit?: number): UnreadableValue[] {
+    return this.#database.use('read', () => [...this.tables.values()].flatMap((table) => table.problems(limit)))
+  }
+
   /** Replaces all that the database has with empty tables. */
-  reset(namespaces: readonly NamespaceDefinition[], schema: string, basis: string): void {
+  reset(layouts: readonly TableLayout[], schema: string, basis: string): void {
     this.tables.clear()
     const recreate = (): void => {
       this.#database.dropAll()
       this.#createState()
-      for (const { name, machine } of namespaces) Table.create(this.#database, name, machine === 'log')
+      for (const layout of layouts) Table.create(this.#database, layout)
       this.#database.addSchema(schema)
     }
     this.#commit({ basis, hasRemains: true }, recreate)
     this.removeRemains()
-    this.resume(namespaces)
+    this.resume(layouts)
   }
 
   /** Runs one transaction, in which `work` may change the tables and the state. */
@@ -77,22 +84,28 @@ export class Store {
     this.change((state) => {
       for (const table of tables) table.expire(now)
       state.expiredUntil = Math.max(due, state.expiredUntil ?? 0)
-      state.hasRemains = true
+      state.hasExpired = true
     })
   }
 
   removeRemains(): void {
-    if (this.#state.hasRemains !== true || this.#database.file === undefined) return
+    const { hasRemains = false, hasExpired = false } = this.#state
+    if (!(hasRemains || hasExpired) || this.#database.file === undefined) return
     const start = this.#clock.monotonic()
     this.#database.rewrite()
-    this.change((state) => (state.hasRemains = false))
-    const end = this.#clock.monotonic()
+    this.change((state) => {
+      state.hasRemains = state.hasExpired = false
+      for (const table of this.tables.values()) table.forgetSubjects()
+    })
+    const end = (this.#rewrittenAt = this.#clock.monotonic())
     this.#rewriteAt = end + rewritePauseFactor * (end - start)
   }
 
   /** Values may expire all the time, and the program must still do its work. */
-  removeRemainsIfDue(): void {
-    if (this.#clock.monotonic() >= this.#rewriteAt) this.removeRemains()
+  removeRemainsIfDue(expiryRewriteMs: number): void {
+    const now = this.#clock.monotonic()
+    const isWanted = this.#state.hasRemains === true || now >= this.#rewrittenAt + expiryRewriteMs
+    if (isWanted && now >= this.#rewriteAt) this.removeRemains()
   }
 
   #commit(state: ViewState, work: (state: ViewState) => void): void {

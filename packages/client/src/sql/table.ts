@@ -1,95 +1,170 @@
 /**
  * The rows of one namespace. Queries read a table with its name. A second table has what the log's commands know of each row,
- * such as its stored key, and a deletion there deletes the row.
+ * such as its stored key, and a deletion there deletes the row. A record that does not fit the columns has a problem there instead
+ * of a row, so the problem ends when the record is replaced, erased or expired.
  *
  * Invariants: names and values are always bound, and never become SQL text. Rows are inserted and deleted but never updated, so
  * two triggers of an application see every change.
  */
 import type { StatementSync } from 'node:sqlite'
-import { toHex } from '@cipherlog/core'
+import { CipherlogError, fromHex, toHex } from '@cipherlog/core'
 import type { Value } from '../model/content.ts'
 import { isBytes } from '../model/realm.ts'
+import type { UnreadableValue } from '../read/listing.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
-import { quoted, type Database } from './database.ts'
+import { cellOf, columnTypes } from './column-types.ts'
+import { collision, fieldOf, foldCase, type Column } from './columns.ts'
+import { isFaultOfSql, type Database } from './database.ts'
+import { quoted } from './query.ts'
 import type { SqlValue } from './sql-view.ts'
+import { textIndexOf } from './text-search.ts'
+
+export interface TableLayout {
+  readonly namespace: string
+  readonly isLog: boolean
+  readonly columns: readonly Column[]
+}
 
 export interface Row {
   /** The stored key under the current name key, or the position of an append. */
   readonly key: Uint8Array | string
   /** The stored key of the value, if that is under an earlier name key. */
   readonly earlierKey?: Uint8Array | undefined
-  readonly record: Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'position' | 'subjectId'>
+  readonly record: Pick<WatchEntry, 'name' | 'partition' | 'tags' | 'value' | 'position' | 'client' | 'subjectId'>
   readonly time: number
   readonly expires: number | undefined
 }
 
+interface Problem {
+  readonly code: string
+  readonly message: string
+  /** In hex. */
+  readonly client: string
+  readonly details: { readonly position: string; readonly namespace: string; readonly column?: string }
+}
+
+/** The cells of one record in both tables. */
+interface Cells {
+  readonly ofKey: SqlValue[]
+  /** Empty if there is a problem. */
+  readonly ofRow: SqlValue[]
+  readonly problem: Problem | undefined
+}
+
+export const howToSkip = 'skip such records with `onProblem` (`--skip-unreadable` for the command)'
+
 /** Running a statement costs more than storing one small row. */
-const rowsPerInsert = 64
+const rowsPerInsertMax = 64
+/** SQLite's limit for one statement. */
+const parametersMax = 32_766
+const keyWidth = 7
 
 const repeated = (text: string, count: number): string => new Array<string>(count).fill(text).join()
 
 /** No namespace has a space in its name. */
-const namesOf = (namespace: string) => ({ rows: quoted(namespace), keys: quoted(`_keys ${namespace}`) })
+const namesOf = (namespace: string) => ({
+  rows: quoted(namespace),
+  keys: quoted(`_keys ${namespace}`),
+  gone: quoted(`_gone ${namespace}`),
+})
+
+const builtInOf = (isLog: boolean) => ({
+  id: 'integer primary key',
+  [isLog ? 'tags' : 'name']: 'text',
+  partition: 'text',
+  value: 'text',
+  position: 'text',
+  time: 'integer',
+  expires: 'integer',
+})
 
 export class Table {
-  readonly #statements: Readonly<
-    Record<
-      'addKey' | 'addKeys' | 'addRow' | 'addRows' | 'remove' | 'removeEarlier' | 'removeSubject' | 'lastDue' | 'expire',
-      StatementSync
-    >
-  >
-  readonly #isLog: boolean
+  readonly #statements
+  readonly #layout: TableLayout
+  readonly #database: Database
+  readonly #rowsPerInsert: number
   #lastId: number
 
-  static create(database: Database, namespace: string, isLog: boolean): void {
-    const { rows, keys } = namesOf(namespace)
+  /** @throws RangeError if a declared column has the name of a built-in one. */
+  static create(database: Database, { namespace, isLog, columns }: TableLayout): void {
+    const { rows, keys, gone } = namesOf(namespace)
+    const named = (kind: string): string => quoted(`_${kind} ${namespace}`)
+    const builtIn = builtInOf(isLog)
+    const taken = columns.find(({ name }) => ['rowid', ...Object.keys(builtIn)].includes(foldCase(name)))
+    if (taken !== undefined) throw collision(namespace, taken, `the built-in column ${foldCase(taken.name)}`)
+    const definitions = [
+      ...Object.entries(builtIn).map((each) => each.join(' ')),
+      ...columns.map(({ name, type }) => `${quoted(name)} ${columnTypes[type].affinity}`),
+    ]
+    // A file keeps traces of deleted rows until it is rewritten, so it notes their subjects.
+    const noteSubject =
+      database.file === undefined ? '' : `insert or ignore into ${gone} select old.subject where old.subject not null;`
     database.exec(`
-      create table ${rows} (id integer primary key, ${isLog ? 'tags' : 'name'} text, partition text, value text,
-        position text, time integer, expires integer);
-      create table ${keys} (key primary key, id integer, earlier, subject, origin, expires integer) without rowid;
-      create trigger ${quoted(`_delete ${namespace}`)} after delete on ${keys} begin delete from ${rows} where id = old.id; end`)
-    for (const column of ['earlier', 'subject', 'expires'])
-      database.exec(`create index ${quoted(`_${column} ${namespace}`)} on ${keys} (${column}) where ${column} not null`)
+      create table ${rows} (${definitions.join()});
+      create table ${keys} (key primary key, id integer, earlier, subject, origin, expires integer, problem) without rowid;
+      create table ${gone} (subject primary key) without rowid;
+      create trigger ${named('delete')} after delete on ${keys}
+        begin delete from ${rows} where id = old.id; ${noteSubject} end;
+      ${textIndexOf(namespace, columns)}`)
+    for (const column of ['earlier', 'subject', 'expires', 'problem'])
+      database.exec(`create index ${named(column)} on ${keys} (${column}) where ${column} not null`)
+    if (!isLog) database.exec(`create index ${named('name')} on ${rows} (name)`)
   }
 
-  constructor(database: Database, namespace: string, isLog: boolean) {
-    const { rows, keys } = namesOf(namespace)
-    const columns = `id, ${isLog ? 'tags' : 'name'}, partition, value, position, time, expires`
-    const adding = (table: string, width: number, count: number) =>
+  constructor(database: Database, layout: TableLayout) {
+    const { rows, keys, gone } = namesOf(layout.namespace)
+    const columns = [...Object.keys(builtInOf(layout.isLog)), ...layout.columns.map(({ name }) => quoted(name))]
+    const adding = (table: string, width: number, count: number): StatementSync =>
       database.prepare(`insert into ${table} values ${repeated(`(${repeated('?', width)})`, count)}`)
     const removing = (condition: string) => database.prepare(`delete from ${keys} where ${condition}`)
+    this.#rowsPerInsert = Math.min(rowsPerInsertMax, Math.floor(parametersMax / columns.length))
     this.#statements = {
-      addKey: adding(keys, 6, 1),
-      addKeys: adding(keys, 6, rowsPerInsert),
-      addRow: adding(`${rows} (${columns})`, 7, 1),
-      addRows: adding(`${rows} (${columns})`, 7, rowsPerInsert),
+      addKey: adding(keys, keyWidth, 1),
+      addKeys: adding(keys, keyWidth, this.#rowsPerInsert),
+      addRow: adding(`${rows} (${columns.join()})`, columns.length, 1),
+      addRows: adding(`${rows} (${columns.join()})`, columns.length, this.#rowsPerInsert),
       remove: removing('key = ?'),
       removeEarlier: removing('earlier = ?'),
       removeSubject: removing('subject = ? and origin in (select value from json_each(?))'),
+      forgetSubject: database.prepare(`delete from ${gone} where subject = ?`),
+      forgetSubjects: database.prepare(`delete from ${gone}`),
       lastDue: database.prepare(`select max(expires) time from ${keys} where expires <= ?`),
       expire: removing('expires <= ?'),
+      problems: database.prepare(`select problem from ${keys} where problem not null limit ?`),
     }
-    this.#isLog = isLog
+    this.#layout = layout
+    this.#database = database
     this.#lastId = Number(database.prepare(`select max(id) id from ${rows}`).get()!['id'])
   }
 
-  put(row: Row): void {
+  /** @returns the problem of a record that gets no row. */
+  put(row: Row): UnreadableValue | undefined {
     const { addKey, addRow, remove } = this.#statements
-    const { ofKeys, ofRows } = this.#cellsOf([row])
-    remove.run(row.key)
-    addKey.run(...ofKeys)
-    addRow.run(...ofRows)
+    const { ofKey, ofRow, problem } = this.#cellsOf(row)
+    try {
+      remove.run(row.key)
+      addKey.run(...ofKey)
+      if (problem === undefined) addRow.run(...ofRow)
+    } catch (cause) {
+      if (!isFaultOfSql(cause)) throw cause
+      const { message, details } = this.#problemOf(row, 'ERR_SQL', `breaks the schema: ${cause.message}`)
+      throw new CipherlogError('ERR_SQL', `${message} Correct the record or the schema.`, { cause, details })
+    }
+    return problem && unreadableOf(problem)
   }
 
   /** As {@link Table.put}, for rows whose keys are all new. */
   addAll(rows: readonly Row[]): void {
-    let at = 0
-    for (; at + rowsPerInsert <= rows.length; at += rowsPerInsert) {
-      const { ofKeys, ofRows } = this.#cellsOf(rows.slice(at, at + rowsPerInsert))
-      this.#statements.addKeys.run(...ofKeys)
-      this.#statements.addRows.run(...ofRows)
+    for (let at = 0; at < rows.length; at += this.#rowsPerInsert) {
+      const some = rows.slice(at, at + this.#rowsPerInsert)
+      if (some.length < this.#rowsPerInsert || !this.#addTogether(some)) for (const row of some) this.put(row)
     }
-    for (const row of rows.slice(at)) this.put(row)
+  }
+
+  /** The records that have no row. @param limit - default: all. */
+  problems(limit = -1): UnreadableValue[] {
+    const found = this.#statements.problems.all(limit)
+    return found.map(({ problem }) => unreadableOf(JSON.parse(problem as string) as Problem))
   }
 
   remove(key: Row['key']): void {
@@ -97,9 +172,18 @@ export class Table {
     this.#statements.removeEarlier.run(key)
   }
 
-  /** Removes the rows of a subject that were written in one of these logs. */
-  removeSubject(subjectId: string, origins: readonly string[]): void {
+  /**
+   * Removes the rows of a subject that were written in one of these logs.
+   * @returns whether the file may have traces of the subject.
+   */
+  removeSubject(subjectId: string, origins: readonly string[]): boolean {
     this.#statements.removeSubject.run(subjectId, JSON.stringify(origins))
+    return this.#statements.forgetSubject.run(subjectId).changes > 0
+  }
+
+  /** Call it when the file has no traces of deleted rows. */
+  forgetSubjects(): void {
+    this.#statements.forgetSubjects.run()
   }
 
   /** The latest expiry time that has passed; -Infinity if no row has one. */
@@ -111,19 +195,74 @@ export class Table {
     this.#statements.expire.run(now)
   }
 
-  #cellsOf(rows: readonly Row[]): { readonly ofKeys: SqlValue[]; readonly ofRows: SqlValue[] } {
-    const [ofKeys, ofRows] = [new Array<SqlValue>(), new Array<SqlValue>()]
-    for (const { key, earlierKey = null, record, time, expires = null } of rows) {
-      const { name, tags = {}, partition = null, value, position, subjectId = null } = record
-      const id = ++this.#lastId
-      const origin = subjectId && position.slice(0, position.lastIndexOf('#'))
-      ofKeys.push(key, id, earlierKey, subjectId, origin, expires)
-      const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
-      ofRows.push(id, this.#isLog ? JSON.stringify(tags) : name!, partition, json, position, time, expires)
+  /** @returns false if a record is at fault. Adding the rows singly then names it. */
+  #addTogether(rows: readonly Row[]): boolean {
+    const cells = rows.map((row) => this.#cellsOf(row))
+    if (cells.some(({ problem }) => problem !== undefined)) return false
+    this.#statements.addKeys.run(...cells.flatMap(({ ofKey }) => ofKey))
+    try {
+      this.#statements.addRows.run(...cells.flatMap(({ ofRow }) => ofRow))
+      return true
+    } catch (error) {
+      // A trigger can roll the whole transaction back.
+      if (isFaultOfSql(error) && this.#database.isInTransaction) return false
+      throw error
     }
-    return { ofKeys, ofRows }
+  }
+
+  #cellsOf(row: Row): Cells {
+    const { key, earlierKey = null, record, time, expires = null } = row
+    const { name, tags = {}, partition = null, value, position, subjectId = null } = record
+    const { isLog, columns } = this.#layout
+    const id = ++this.#lastId
+    const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
+    const ofRow: SqlValue[] = [id, isLog ? JSON.stringify(tags) : name!, partition, json, position, time, expires]
+    let problem: Problem | undefined
+    for (const { name: column, type, path } of columns) {
+      const cell = cellOf(type, fieldOf(value, path))
+      if (cell === undefined) {
+        const fault = `does not fit the column ${column}, which takes ${columnTypes[type].takes}. Correct the record or the type, or ${howToSkip}`
+        problem = this.#problemOf(row, 'ERR_SQL', fault, column)
+        break
+      }
+      ofRow.push(cell)
+    }
+    if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags]) + json)) {
+      const fault = `has the character U+0000, at which this runtime cuts the text of a result. Use Node.js 24.21 or later, or ${howToSkip}`
+      problem = this.#problemOf(row, 'ERR_UNSUPPORTED_RUNTIME', fault)
+    }
+    const origin = subjectId && position.slice(0, position.lastIndexOf('#'))
+    const ofKey = [
+      key,
+      problem ? null : id,
+      earlierKey,
+      subjectId,
+      origin,
+      expires,
+      problem ? JSON.stringify(problem) : null,
+    ]
+    return { ofKey, ofRow: problem ? [] : ofRow, problem }
+  }
+
+  #problemOf(
+    { record: { name, partition, position, client } }: Row,
+    code: string,
+    fault: string,
+    column?: string,
+  ): Problem {
+    const { namespace, isLog } = this.#layout
+    const record = isLog ? 'The record' : `The record ${JSON.stringify(name)}`
+    const where = partition === undefined ? namespace : `${namespace}, partition ${JSON.stringify(partition)},`
+    const details = { position, namespace, ...(column !== undefined && { column }) }
+    return { code, message: `${record} of ${where} at ${position} ${fault}.`, client: toHex(client), details }
   }
 }
+
+function unreadableOf({ code, message, client, details }: Problem): UnreadableValue {
+  return { position: details.position, client: fromHex(client), error: new CipherlogError(code, message, { details }) }
+}
+
+const hasNul = (json: string): boolean => json.replaceAll('\\\\', '').includes('\\u0000')
 
 /** Whether a value needs no replacer, which makes `JSON.stringify` several times slower. */
 function isJson(value: unknown): boolean {
@@ -132,10 +271,15 @@ function isJson(value: unknown): boolean {
   return !isBytes(value) && Object.values(value).every(isJson)
 }
 
-/** Types that JSON lacks appear as the agent shows them. `value` has passed `toJSON`, which a date and a Buffer have. */
+/** TypeScript does not know this function of ECMAScript 2026 yet. */
+const rawJson = (text: string): unknown => (JSON as unknown as { rawJSON(text: string): unknown }).rawJSON(text)
+
+/**
+ * Bytes appear as the agent shows them, and the infinities and NaN as SQLite writes them. `value` has passed `toJSON`, which a date
+ * and a Buffer have.
+ */
 function asJson(this: Readonly<Record<string, Value>>, name: string, value: unknown): unknown {
   if (typeof value === 'object') return isBytes(this[name]) ? toHex(this[name]) : value
-  // TypeScript does not know this function of ECMAScript 2026 yet.
-  if (typeof value === 'bigint') return (JSON as unknown as { rawJSON(text: string): unknown }).rawJSON(String(value))
-  return typeof value === 'number' && !Number.isFinite(value) ? String(value) : value
+  if (typeof value === 'bigint') return rawJson(String(value))
+  return value === Infinity || value === -Infinity ? rawJson(value > 0 ? '9e999' : '-9e999') : value
 }

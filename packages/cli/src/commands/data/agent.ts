@@ -9,13 +9,17 @@ import { UsageError } from '../../exit-codes.ts'
 import { readText } from '../../files.ts'
 import { sidecarSecret } from '../../session.ts'
 import { printError } from '../../terminal/output.ts'
+import { columnHelp, columnOptionsOf, searchHelp } from './sql-columns.ts'
 
 interface AgentFlags {
   readonly socket?: string
   readonly port?: number
   readonly tokenFile?: string
   readonly sql?: readonly string[]
+  readonly sqlColumn?: readonly string[]
+  readonly sqlSearch?: readonly string[]
   readonly sqlFile?: string
+  readonly sqlExpiryRewrite?: number
   readonly sqlSchema?: string
   readonly sqlTimeout?: number
   readonly sqlSkipUnreadable?: true
@@ -38,10 +42,20 @@ export function addAgent(program: CliCommand): void {
     .option('--port <port>', 'listen on this port of 127.0.0.1 instead; requires --token-file', integer(0, 65_535))
     .option('--token-file <file>', 'callers must send the token in this file as `Authorization: Bearer TOKEN`')
     .option('--sql <namespace>', 'serve SQL queries on a copy of this namespace; repeatable', collect)
+    .option('--sql-column <column>', columnHelp, collect)
+    .option('--sql-search <column>', searchHelp, collect)
     .option('--sql-file <file>', 'keep that copy in this file, which is not encrypted; default: in memory')
-    .option('--sql-schema <file>', 'a file of SQL statements that create indexes, views and tables for text search')
+    .option(
+      '--sql-expiry-rewrite <seconds>',
+      'rewrite that file for expired values at most once in this time; default: 0',
+      integer(0, 604_800),
+    )
+    .option('--sql-schema <file>', 'a file of SQL statements that create indexes and views')
     .option('--sql-timeout <seconds>', 'end a query that runs longer; default: 10', integer(1, 3600))
-    .option('--sql-skip-unreadable', 'leave out the records that cannot be opened, with a warning for each')
+    .option(
+      '--sql-skip-unreadable',
+      'leave out the records that cannot be opened or do not fit a column, with a warning for each',
+    )
     .handle(async (context, flags: AgentFlags) => {
       const { socket, port, tokenFile } = flags
       const { output, directory } = context
@@ -99,13 +113,15 @@ async function credentialsOf(context: Context): Promise<Credentials> {
 
 /** The view that the flags ask for. It is not started yet. */
 async function viewOf(context: Context, credentials: Credentials, flags: AgentFlags) {
-  const { sql: namespaces, sqlFile: file, sqlSchema, sqlTimeout = 10 } = flags
+  const { sql: namespaces, sqlFile: file, sqlSchema, sqlExpiryRewrite, sqlTimeout = 10 } = flags
   if (namespaces === undefined) return undefined
   const { output } = context
   const { ViewProcess } = await import('../../services/agent/sql/view-process.ts')
   const schema = sqlSchema === undefined ? undefined : await readText(sqlSchema)
+  const { columns, search } = columnOptionsOf(namespaces, flags.sqlColumn, flags.sqlSearch)
+  const options = { file, expiryRewriteMs: sqlExpiryRewrite && sqlExpiryRewrite * 1000, columns, search, schema }
   return new ViewProcess({
-    settings: { credentials, namespaces, file, schema, skipsUnreadable: flags.sqlSkipUnreadable === true },
+    settings: { credentials, namespaces, options, skipsUnreadable: flags.sqlSkipUnreadable === true },
     queryMsMax: sqlTimeout * 1000,
     onSkipped(record) {
       output.warn(`The view has skipped ${record}.`)

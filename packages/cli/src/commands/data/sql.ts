@@ -1,7 +1,8 @@
 /** `cipherlog sql`: runs queries on a local copy of namespaces. */
 import { createInterface } from 'node:readline'
+import { Readable } from 'node:stream'
 import type { ReadStream } from 'node:tty'
-import type { SqlParameter, SqlTable, SqlValue, UnreadableValue } from '@cipherlog/client'
+import type { SqlParameter, SqlTable, SqlValue, SqlView, UnreadableValue } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { collect, oneOf } from '../../arguments/arguments.ts'
 import { parseExactJson, toStrictJson } from '../../arguments/exact-json.ts'
@@ -9,17 +10,24 @@ import type { CliCommand, Context } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { csvCell } from '../../export/csv-cells.ts'
 import { readText } from '../../files.ts'
+import { readLines } from '../../import/lines.ts'
 import { withReadOnlyLog } from '../../session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
-import { printError } from '../../terminal/output.ts'
+import { forTerminal, printError } from '../../terminal/output.ts'
 import { table } from '../../terminal/table.ts'
+import { columnHelp, columnOptionsOf, searchHelp } from './sql-columns.ts'
 
 const formats = ['table', 'csv', 'json'] as const
+/** Rows are printed in pieces of about this length. */
+const pieceLength = 65_536
 
 interface SqlFlags {
   readonly namespace: readonly string[]
   readonly format?: (typeof formats)[number]
   readonly file?: string
+  readonly column?: readonly string[]
+  readonly search?: readonly string[]
+  readonly words?: string
   readonly schema?: string
   readonly skipUnreadable?: true
 }
@@ -37,56 +45,97 @@ export function addSql(program: CliCommand): void {
       'one for each ? of the query: a number, true, false, null, or text; digits within double quotes are text',
     )
     .requiredOption('--namespace <name>', 'a kv or log namespace, which becomes a table; repeatable', collect)
+    .option('--column <column>', columnHelp, collect)
+    .option('--search <column>', searchHelp, collect)
+    .option('--words <words>', 'instead of a query: print the rows that have all these words, the best match first')
     .option('--format <format>', `${formats.join(', ')}; default: table`, (text) => oneOf(text, formats, 'format'))
     .option('--file <file>', 'keep the copy in this file, which is not encrypted, so that the next run starts faster')
-    .option('--schema <file>', 'a file of SQL statements that create indexes, views and tables for text search')
-    .option('--skip-unreadable', 'leave out the records that cannot be opened, with a warning for each')
+    .option('--schema <file>', 'a file of SQL statements that create indexes and views')
+    .option(
+      '--skip-unreadable',
+      'leave out the records that cannot be opened or do not fit a column, with a warning for each',
+    )
     .handle(runSql)
 }
 
 async function runSql(context: Context, query: string | undefined, texts: string[], flags: SqlFlags): Promise<void> {
   const { output } = context
   if (output.json && flags.format !== undefined) throw new UsageError('Give --json or --format, not both.')
-  const parameters = texts.map(parameterOf)
+  const { checkQuery, realParameter, searchQueryOf } = await importQueries()
+  const { columns, search = {} } = columnOptionsOf(flags.namespace, flags.column, flags.search)
+  let parameters = texts.map((text) => parameterOf(text, realParameter))
+  if (flags.words !== undefined) {
+    const searched = Object.keys(search).filter((name) => search[name]!.length > 0)
+    if (query !== undefined || searched.length !== 1)
+      throw new UsageError('With --words, give no query, and name the columns of one table with --search.')
+    query = searchQueryOf(searched[0]!)
+    parameters = [flags.words, -1]
+  }
   // A slip is reported before the load, which can take minutes.
-  if (query !== undefined) (await importQueries()).checkQuery(query, parameters)
+  if (query !== undefined) checkQuery(query, parameters)
   const schema = flags.schema === undefined ? undefined : await readText(flags.schema)
-  const { describeRecord } = await import('@cipherlog/client/watch/unreadable')
-  const warn = (problem: UnreadableValue) => output.warn(`Skipped ${describeRecord(problem)}: ${problem.error.code}.`)
+  const { describeSkipped } = await import('../../services/agent/sql/skipped.ts')
+  const warn = (problem: UnreadableValue) => output.warn(`Skipped ${describeSkipped(problem)}.`)
   await withReadOnlyLog(context, async (log) => {
     output.progress('Loading …')
-    const view = await log.sql(flags.namespace, { file: flags.file, schema, onProblem: flags.skipUnreadable && warn })
+    const onProblem = flags.skipUnreadable && warn
+    const view = await log.sql(flags.namespace, { file: flags.file, columns, search, schema, onProblem })
     output.progress(undefined)
-    // A warning must not become a field of a row.
-    const run = async (text: string) =>
-      print(context, await view.table(text, parameters).finally(() => output.flush()), flags)
+    const run = (text: string) =>
+      print(context, (visit) => view.each(text, parameters, visit), flags).finally(() => output.flush())
     await (query === undefined ? readStatements(context, run) : run(query))
     await view.close()
   })
 }
 
-/** An object or a list stays text, which is how SQLite's functions take JSON. */
-function parameterOf(text: string): SqlParameter {
+/** An object or a list stays text, which is how SQLite's functions take JSON. As in SQL, 100.0 is no integer. */
+function parameterOf(text: string, asReal: (value: number) => SqlParameter): SqlParameter {
   const value = /^\s*[[{]/.test(text) ? undefined : parseExactJson(text, 'A parameter, ')
+  if (typeof value === 'number' && /[.e]/i.test(text)) return asReal(value)
   return value === undefined ? text : (value as SqlParameter)
 }
 
-async function print({ output }: Context, result: SqlTable, { format }: SqlFlags): Promise<void> {
+type Rows = (visit: Parameters<SqlView['each']>[2]) => ReturnType<SqlView['each']>
+
+/** Only a table needs all rows at once, for the widths of its columns. */
+async function print({ output, stdout }: Context, each: Rows, { format = 'table' }: SqlFlags): Promise<void> {
   const { objectsOf } = await importQueries()
-  const { columns, rows } = result
-  const shown = (cell: SqlValue): string => (cell === null ? '' : onOneLine(formatValue(cell)))
-  if (output.json) for (const row of objectsOf(result)) output.result(row, '')
-  else if (format === 'json') output.result(result, toStrictJson(objectsOf(result)))
-  // Readers of CSV skip an empty line.
-  else if (format === 'csv') for (const row of [columns, ...rows]) output.result(row, row.map(csvCell).join() || '""')
-  else
-    output.result(
-      result,
-      table(
-        columns.map(onOneLine),
-        rows.map((row) => row.map(shown)),
-      ),
+  const objectOf = (row: readonly SqlValue[], columns: SqlTable['columns']) => objectsOf({ columns, rows: [row] })[0]!
+  if (output.json) {
+    await each((row, columns) => {
+      // A warning must not become a field of a row.
+      output.flush()
+      output.result(objectOf(row, columns), '')
+    })
+    return
+  }
+  if (format === 'table') {
+    const rows: string[][] = []
+    const columns = await each((row) =>
+      rows.push(row.map((cell) => (cell === null ? '' : onOneLine(formatValue(cell))))),
     )
+    return output.result(rows, table(columns.map(onOneLine), rows))
+  }
+  // Readers of CSV skip an empty line.
+  const csvLine = (row: readonly SqlValue[]): string => `${row.map(csvCell).join() || '""'}\n`
+  const beginningOf = (columns: SqlTable['columns']): string => (format === 'csv' ? csvLine(columns) : '[')
+  let [piece, isFirst] = ['', true]
+  // A query cannot wait for a slow pipe. Bytes that wait there take no room in the heap.
+  const write = (text: string) => stdout.write(Buffer.from(forTerminal(stdout, text)))
+  const columns = await each((row, names) => {
+    if (isFirst) piece = beginningOf(names)
+    piece += format === 'csv' ? csvLine(row) : `${isFirst ? '' : ','}${toStrictJson(objectOf(row, names))}`
+    isFirst = false
+    if (piece.length < pieceLength) return
+    write(piece)
+    piece = ''
+  })
+  write(`${isFirst ? beginningOf(columns) : piece}${format === 'csv' ? '' : ']\n'}`)
+}
+
+/** The decoder of `readline` would keep a byte order mark, and replace the bytes of another encoding without an error. */
+async function* decoded(stdin: Context['stdin']): AsyncGenerator<string> {
+  for await (const lines of readLines(stdin, 'Standard input')) yield lines.map(({ text }) => `${text}\n`).join('')
 }
 
 /** A prompt continues after an error, and a script ends at its first one. */
@@ -107,7 +156,8 @@ async function readStatements(context: Context, run: (text: string) => Promise<v
     if (isRaw && isOpen) (stdin as ReadStream).setRawMode(true)
   }
   if (terminal) output.note('End each query with a semicolon. Ctrl-D leaves.')
-  const lines = createInterface({ input: stdin, terminal, prompt: 'sql> ', ...(terminal && { output: stderr }) })
+  const input = terminal ? stdin : Readable.from(decoded(stdin))
+  const lines = createInterface({ input, terminal, prompt: 'sql> ', ...(terminal && { output: stderr }) })
   let [pending, isOpen] = ['', true]
   lines.once('close', () => (isOpen = false))
   try {

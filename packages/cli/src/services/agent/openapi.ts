@@ -5,13 +5,13 @@ import { fileRoutes } from './file-routes.ts'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
 import { anyValue, fileAnswer, fileBody, requestHeaders, route, written, type Route } from './route.ts'
-import { sqlRoute } from './sql/sql-route.ts'
+import { sqlRoutes } from './sql/sql-route.ts'
 import { valueRoutes } from './value-routes.ts'
 
 export const routes: readonly Route[] = [
   ...valueRoutes,
   ...fileRoutes,
-  sqlRoute,
+  ...sqlRoutes,
   ...logRoutes,
   route({
     id: 'describe',

@@ -1,19 +1,19 @@
 /** The messages between the agent and the process of its view: first the settings, and then one query at a time. */
-import type { SqlParameter, SqlValue } from '@cipherlog/client'
+import type { SqlOptions, SqlParameter, SqlValue } from '@cipherlog/client'
 import type { Credentials } from '../credentials.ts'
 import type { Failure } from '../errors.ts'
 
 export interface ViewSettings {
   readonly credentials: Credentials
   readonly namespaces: readonly string[]
-  readonly file: string | undefined
-  readonly schema: string | undefined
+  readonly options: Pick<SqlOptions, 'file' | 'expiryRewriteMs' | 'columns' | 'search' | 'schema'>
   readonly skipsUnreadable: boolean
 }
 
 export interface ViewQuery {
-  readonly text: string
-  readonly parameters: readonly SqlParameter[]
+  readonly statement:
+    | { readonly text: string; readonly parameters: readonly SqlParameter[] }
+    | { readonly table: string; readonly words: string; readonly limit: number }
   readonly linearizable: boolean | undefined
   readonly timeoutMs: number | undefined
 }

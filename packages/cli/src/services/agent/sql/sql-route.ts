@@ -1,26 +1,52 @@
-/** The agent's call for SQL (docs/coding/sql.md). */
+/** The agent's calls for SQL (docs/coding/sql-tools.md). */
 import type { SqlParameter } from '@cipherlog/client'
 import { z } from 'zod'
 import { RequestError } from '../errors.ts'
 import { anyValue, callQuery, flag, route } from '../route.ts'
+import type { ViewQuery } from './messages.ts'
+import type { ViewProcess } from './view-process.ts'
 
-export const sqlRoute = route({
-  id: 'sql',
-  method: 'POST',
-  path: '/v1/sql',
-  summary: 'Run a query on the namespaces of `cipherlog agent --sql`',
-  query: z.strictObject({
-    ...callQuery,
-    linearizable: flag.describe('With `false`, the query does not wait for the newest writes.'),
-  }),
-  body: z.strictObject({
-    query: z.string().describe('One `select` of SQLite.'),
-    parameters: z.array(anyValue).default([]).describe('A text, a number, a boolean or null for each `?`.'),
-  }),
-  answer: z.strictObject({ rows: z.array(z.looseObject({})) }),
-  async handle({ sql, query: { timeoutMs, linearizable }, body }) {
-    if (sql === undefined) throw new RequestError(404, 'This agent has no view. Start it with --sql NAMESPACE.')
-    const parameters = body.parameters as SqlParameter[]
-    return { json: { rows: await sql.query({ text: body.query, parameters, timeoutMs, linearizable }) }, isRead: true }
-  },
+const query = z.strictObject({
+  ...callQuery,
+  linearizable: flag.describe('With `false`, the query does not wait for the newest writes.'),
 })
+const answer = z.strictObject({ rows: z.array(z.looseObject({})) })
+
+async function ask(sql: ViewProcess | undefined, request: ViewQuery) {
+  if (sql === undefined) throw new RequestError(404, 'This agent has no view. Start it with --sql NAMESPACE.')
+  return { json: { rows: await sql.query(request) }, isRead: true } as const
+}
+
+export const sqlRoutes = [
+  route({
+    id: 'sql',
+    method: 'POST',
+    path: '/v1/sql',
+    summary: 'Run a query on the namespaces of `cipherlog agent --sql`',
+    query,
+    body: z.strictObject({
+      query: z.string().describe('One `select` of SQLite.'),
+      parameters: z.array(anyValue).default([]).describe('A text, a number, a boolean or null for each `?`.'),
+    }),
+    answer,
+    handle({ sql, query: { timeoutMs, linearizable }, body }) {
+      const statement = { text: body.query, parameters: body.parameters as SqlParameter[] }
+      return ask(sql, { statement, timeoutMs, linearizable })
+    },
+  }),
+  route({
+    id: 'search',
+    method: 'POST',
+    path: '/v1/sql/search',
+    summary: 'Find the rows that have all the words in the columns of `cipherlog agent --sql-search`',
+    query,
+    body: z.strictObject({
+      table: z.string().describe('A namespace of the view.'),
+      words: z.string().describe('Text as a user has typed it. No character is an operator.'),
+      limit: z.int().min(1).default(100).describe('The maximum number of rows. The best match comes first.'),
+    }),
+    answer,
+    handle: ({ sql, query: { timeoutMs, linearizable }, body }) =>
+      ask(sql, { statement: body, timeoutMs, linearizable }),
+  }),
+]

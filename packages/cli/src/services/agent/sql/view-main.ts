@@ -1,12 +1,12 @@
 /** The program that holds the agent's SQL view. It ends when the agent closes their channel. */
 import { Worker } from 'node:worker_threads'
 import type { Cipherlog, SqlView, UnreadableValue } from '@cipherlog/client'
-import { describeRecord } from '@cipherlog/client/watch/unreadable'
 import { CipherlogError } from '@cipherlog/core'
 import { toStrictJson } from '../../../arguments/exact-json.ts'
 import { connectorOf } from '../credentials.ts'
 import { failureOf } from '../errors.ts'
 import { queryMiBMax, type Rows, type ViewQuery, type ViewReply, type ViewSettings } from './messages.ts'
+import { describeSkipped } from './skipped.ts'
 
 /** As a page of a list. */
 const answerBytesMax = 4 * 2 ** 20
@@ -18,22 +18,32 @@ let view: SqlView
 /** Sending fails only if the agent is gone, which ends this process too. */
 const reply = (message: ViewReply) => new Promise((resolve) => process.send!(message, resolve))
 
-async function open({ credentials, namespaces, file, schema, skipsUnreadable }: ViewSettings): Promise<Rows> {
-  const report = (problem: UnreadableValue) => void reply({ is: 'skipped', record: describeRecord(problem) })
+async function open({ credentials, namespaces, options, skipsUnreadable }: ViewSettings): Promise<Rows> {
+  const report = (problem: UnreadableValue) => void reply({ is: 'skipped', record: describeSkipped(problem) })
   const connect = await connectorOf(credentials)
   log = await connect({})
-  view = await log.sql(namespaces, { file, schema, onProblem: skipsUnreadable ? report : undefined })
+  const { file, expiryRewriteMs, columns, search, schema } = options
+  view = await log.sql(namespaces, {
+    file,
+    expiryRewriteMs,
+    columns,
+    search,
+    schema,
+    onProblem: skipsUnreadable ? report : undefined,
+  })
   return []
 }
 
-async function query({ text, parameters, linearizable, timeoutMs }: ViewQuery): Promise<Rows> {
+async function query({ statement, linearizable, timeoutMs }: ViewQuery): Promise<Rows> {
   // A wait for the cluster must not count as the time of the statement.
   await view.query('select 1', [], { linearizable, timeoutMs })
   await reply({ is: 'running' })
   Atomics.store(limitMiB, 0, process.memoryUsage.rss() / 2 ** 20 + queryMiBMax)
   Atomics.notify(limitMiB, 0)
   try {
-    const rows = await view.query(text, parameters, { linearizable: false })
+    const rows = await ('text' in statement
+      ? view.query(statement.text, statement.parameters, { linearizable: false })
+      : view.search(statement.table, statement.words, { limit: statement.limit, linearizable: false }))
     let bytes = 0
     if (rows.every((row) => (bytes += Buffer.byteLength(toStrictJson(row))) <= answerBytesMax)) return rows
     throw new CipherlogError('ERR_SQL_LIMIT', `The result exceeds ${answerBytesMax} bytes; give the query a limit.`)
@@ -44,7 +54,7 @@ async function query({ text, parameters, linearizable, timeoutMs }: ViewQuery): 
 
 async function answer(request: ViewSettings | ViewQuery): Promise<void> {
   try {
-    await reply({ is: 'rows', rows: await ('text' in request ? query(request) : open(request)) })
+    await reply({ is: 'rows', rows: await ('statement' in request ? query(request) : open(request)) })
   } catch (thrown) {
     const { error } = failureOf(thrown)
     // Node prints the error and ends the process.

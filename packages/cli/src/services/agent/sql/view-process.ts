@@ -44,7 +44,7 @@ export class ViewProcess {
     // Only a query replaces a process that has failed to start, or whose cluster was restored.
     this.#checks ??= setInterval(() => {
       if (this.#waiting > 0 || this.#isClosed) return
-      this.query({ text: 'select 1', parameters: [], linearizable: true, timeoutMs: undefined }).catch(
+      this.query({ statement: { text: 'select 1', parameters: [] }, linearizable: true, timeoutMs: undefined }).catch(
         (error: unknown) => this.#isClosed || this.#options.onError(error),
       )
     }, checkMs).unref()

@@ -1,0 +1,240 @@
+import { DatabaseSync } from 'node:sqlite'
+import { systemClock, toHex } from '@cipherlog/core'
+import fc from 'fast-check'
+import { expect, onTestFinished, test } from 'vitest'
+import type { Value } from '../model/content.ts'
+import { cellOf } from './column-types.ts'
+import { declaredColumns } from './columns.ts'
+import { Database } from './database.ts'
+import { checkQuery, realParameter, searchQueryOf } from './query.ts'
+import type { ColumnType, SqlOptions, SqlParameter, SqlValue } from './sql-view.ts'
+import { Store } from './store.ts'
+
+function open(records: readonly Value[], options: Pick<SqlOptions, 'columns' | 'search' | 'schema'>, cutsText = false) {
+  const database = Object.assign(new Database(undefined), cutsText && { cutsText })
+  onTestFinished(() => database.close())
+  const store = new Store(database, systemClock)
+  const columns = declaredColumns(['cars'], options)
+  store.reset([{ namespace: 'cars', isLog: false, columns: columns.get('cars')! }], options.schema ?? '', 'basis')
+  const table = store.tables.get('cars')!
+  const rows = records.map((value, i) => ({
+    key: `c${i}`,
+    record: { name: `c${i}`, value, position: `log#${i}.0`, client: new Uint8Array(16) },
+    time: 1,
+    expires: undefined,
+  }))
+  store.change(() => table.addAll(rows))
+  const select = (text: string, ...parameters: SqlParameter[]) => {
+    const found: (readonly SqlValue[])[] = []
+    database.select(checkQuery(text, parameters, columns), (row) => found.push(row))
+    return found
+  }
+  return { store, table, select }
+}
+
+/** A cell of a plain table, and the forms in which writers store it. */
+type Sample = readonly [cell: SqlValue, ...fields: Value[]]
+const dayMs = 86_400_000
+const samples: Readonly<Record<ColumnType, fc.Arbitrary<Sample>>> = {
+  integer: fc
+    .oneof(fc.bigInt(-1200n, 1200n), fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n))
+    .map((n) => [n, n, `${n}`, `${n}.00`, Number.isSafeInteger(Number(n)) ? Number(n) : n]),
+  real: fc
+    .oneof(
+      fc.double({ noNaN: true }),
+      fc.integer({ min: -9999, max: 9999 }).map((cents) => cents / 100),
+    )
+    .map((x) => (Number.isFinite(x) ? [x, x, String(x), x.toExponential().toUpperCase()] : [x, x])),
+  text: fc.oneof(fc.string({ unit: 'grapheme' }), fc.nat(2000).map(String)).map((text) => [text, text]),
+  boolean: fc.boolean().map((is) => [Number(is), is, String(is), String(is).toUpperCase(), String(Number(is))]),
+  date: fc.tuple(fc.integer({ min: -400, max: 400 }), fc.oneof(fc.constant(0), fc.nat(dayMs - 1))).map(([day, ms]) => {
+    const date = new Date(day * dayMs + ms)
+    const inIndia = new Date(date.getTime() + 5.5 * 3_600_000).toISOString().replace('Z', '+05:30')
+    const cell = date.toISOString().slice(0, ms === 0 ? 10 : undefined)
+    return [cell, date, cell, date.toISOString(), inIndia.replace('T', ' ')]
+  }),
+  bytes: fc.uint8Array({ minLength: 1 }).map((bytes) => [bytes, bytes, toHex(bytes), toHex(bytes).toUpperCase()]),
+}
+const types = Object.keys(samples) as ColumnType[]
+
+test('queries on declared columns equal those on a plain table with the same types', () => {
+  const fieldOf = (type: ColumnType) =>
+    fc.oneof(
+      {
+        weight: 5,
+        arbitrary: fc
+          .tuple(samples[type], fc.nat())
+          .map(([[cell, ...forms], i]) => ({ cell, field: forms[i % forms.length] })),
+      },
+      {
+        weight: 1,
+        arbitrary: fc
+          .constantFrom(undefined, null, type === 'text' ? null : '')
+          .map((field) => ({ cell: null, field })),
+      },
+    )
+  const records = fc.array(fc.tuple(...types.map(fieldOf)), { minLength: 1, maxLength: 150, size: 'max' })
+  const columns = { cars: Object.fromEntries(types.map((type) => [`a_${type}`, { type, field: ['in', type] }])) }
+  const property = fc.property(records, fc.nat(), (all, pick) => {
+    const valueOf = (fields: (typeof all)[number]) =>
+      Object.fromEntries(fields.flatMap(({ field }, i) => (field === undefined ? [] : [[types[i]!, field]])))
+    const { store, select } = open(
+      all.map((fields) => ({ in: valueOf(fields) })),
+      { columns },
+    )
+    expect(store.problems()).toEqual([])
+    using plain = new DatabaseSync(':memory:')
+    plain.exec(
+      'create table cars (name text, a_integer integer, a_real real, a_text text, a_boolean integer, a_date text, a_bytes blob)',
+    )
+    const insert = plain.prepare('insert into cars values (?, ?, ?, ?, ?, ?, ?)')
+    for (const [i, fields] of all.entries()) insert.run(`c${i}`, ...fields.map(({ cell }) => cell))
+    for (const [i, type] of types.entries()) {
+      const [column, { cell }] = [`a_${type}`, all[pick % all.length]![i]!]
+      const queries: [string, ...SqlValue[]][] = [
+        [`select name, typeof(${column}), quote(${column}) from cars order by ${column}, name`],
+        [`select quote(min(${column})), quote(max(${column})), count(distinct ${column}) || '' from cars`],
+        [`select name from cars where ${column} > 1000 or ${column} = '1' or ${column} = '1970-01-02' order by name`],
+        [`select a.name, b.name other from cars a join cars b using (${column}) where a.name < 'c2' order by 1, 2`],
+        ...['=', '<', '>='].map((is): [string, SqlValue] => [
+          `select name from cars where ${column} ${is} ? order by name`,
+          cell,
+        ]),
+      ]
+      for (const [text, ...parameters] of queries) {
+        const expected = plain
+          .prepare(text)
+          .all(...parameters)
+          .map(Object.values)
+        expect(select(text, ...parameters), text).toEqual(expected)
+      }
+    }
+  })
+  fc.assert(property, { seed: 63, numRuns: 40 })
+})
+
+test.each<[ColumnType, Value[]]>([
+  ['integer', [1.5, '1.000', '1,000', ' 7', '0x10', '1e3', 2n ** 63n, '9223372036854775808', 1e19, true, [7], NaN]],
+  ['real', ['1,5', '9007199254740993', 2n ** 53n + 1n, '1e999', '1e-999', 'Infinity', '.', NaN, false, '$5']],
+  ['boolean', ['yes', 2, 'tru', [true], {}]],
+  ['date', ['2026-02-30', '01/02/2026', '2026-03-01T10:00', '2026-03-01T24:00Z', '2026-03-01T10:00+25:00', 1.7e12]],
+  ['date', ['2026-03-01T10:00:00.0001Z', '2026-3-1', new Date(8e15), '9999-12-31T23:00-02:00']],
+  ['text', [5, true, new Date(0), Uint8Array.of(1), ['a']]],
+  ['bytes', ['abc', 'zz', [1], 12]],
+])('a column of the type %s neither guesses nor rounds', (type, fields) => {
+  expect(fields.filter((field) => cellOf(type, field) !== undefined)).toEqual([])
+})
+
+test('a record that does not fit has a problem that names it, until it is removed', () => {
+  const records = Array.from({ length: 130 }, (_, km) => ({ km: km === 70 ? 'n/a' : km }))
+  const { store, table, select } = open(records, { columns: { cars: { km: 'integer' } } })
+  expect(select('select count(*), count(km) from cars')).toEqual([[129, 129]])
+  const error = {
+    code: 'ERR_SQL',
+    details: { column: 'km' },
+    message: expect.stringContaining('"c70" of cars') as string,
+  }
+  expect(store.problems()).toMatchObject([{ position: 'log#70.0', error }])
+  store.change(() => table.remove('c70'))
+  expect(store.problems()).toEqual([])
+})
+
+test('a record that breaks a trigger is named, also among many', () => {
+  const schema = `create table parts (id integer primary key, part);
+    create trigger a after insert on cars begin insert into parts values (new.id, json(new.value->>'parts')); end;
+    create trigger r after delete on cars begin delete from parts where id = old.id; end`
+  const records = Array.from({ length: 64 }, (_, i) => ({ parts: i === 40 ? '[wheel' : '[]' }))
+  expect(() => open(records, { schema })).toThrow('"c40" of cars at log#40.0 breaks the schema: malformed JSON')
+})
+
+test('where the runtime cuts text at U+0000, a record with that character is a problem', () => {
+  const { store } = open(['a\0b', 'a\\u0000b', { in: ['\\\0'] }], {}, true)
+  expect(store.problems().map(({ position, error }) => `${position} ${error.code}`)).toEqual([
+    'log#0.0 ERR_UNSUPPORTED_RUNTIME',
+    'log#2.0 ERR_UNSUPPORTED_RUNTIME',
+  ])
+})
+
+test.each<[Pick<SqlOptions, 'columns' | 'search'>, string]>([
+  [
+    { columns: { cars: { Time: 'date' } } },
+    `built-in column time; rename it, as in my_Time: { type: 'date', field: "Time" }`,
+  ],
+  [{ search: { cars: ['name'] } }, 'built-in column name'],
+  [{ columns: { cars: { km: 'real', KM: 'text' } } }, 'SQL ignores case'],
+  [{ columns: { cars: { km: 'int' as never } } }, 'one of the types'],
+  [{ columns: { cars: { km: { type: 'real', path: 'a' } as never } } }, 'no option path'],
+  [{ columns: { cars: ['km'] as never } }, 'plain object'],
+  [{ columns: { car: {} } }, 'no table car'],
+  [{ columns: { cars: { km: 'real' } }, search: { cars: ['km'] } }, 'must be text'],
+])('the declaration %j is refused', (options, says) => {
+  expect(() => open([], options)).toThrow(says)
+})
+
+test('any name can be a column, and a field is never inherited', () => {
+  const columns = { cars: { 'a"; --': 'text', constructor: 'text' as const, tags: 'text', rank: 'text' } } as const
+  const { select } = open([{ 'a"; --': 'x', tags: 'y' }, 5], { columns, search: { cars: ['rank', 'a"; --'] } })
+  expect(select('select "a""; --", constructor, tags from cars')).toEqual([
+    ['x', null, 'y'],
+    [null, null, null],
+  ])
+})
+
+test('a parameter that is compared with a column of dates can be a Date, or any spelling of one', () => {
+  const [day, noon] = [new Date('2031-05-06'), new Date('2031-05-06T12:00Z')]
+  const { select } = open([{ sold: day }, { sold: noon }], { columns: { cars: { sold: 'date' } } })
+  const count = (condition: string, ...parameters: SqlParameter[]) =>
+    select(`select count(*) from cars c where ${condition}`, ...parameters)[0]![0]
+  expect(count("sold = '2031-05-06'")).toBe(1)
+  expect(count('c."Sold" >= ?', day.toISOString())).toBe(2)
+  expect(count('? < c.sold and name != ?', day, '2031-05-06T00:00:00.000Z')).toBe(1)
+  expect(count('sold between ? and ?', day, '2031-05-06 14:00+02:00')).toBe(2)
+  expect(count("sold not in ('x', ?, ?)", day, noon)).toBe(0)
+  expect(count("sold is not null and value->>'sold' = ?", day.toISOString())).toBe(1)
+  expect(() => count('sold < ? and ? < time', day, day)).toThrow('parameter 2')
+})
+
+test('bytes, infinities and reals in a query give the right rows or an error', () => {
+  const vin = Uint8Array.of(0, 255)
+  const { select } = open([{ vin, range: Infinity }, { range: -Infinity }, { range: NaN }], {
+    columns: { cars: { vin: 'bytes' } },
+  })
+  expect(() => select("select value->>'vin' v from cars where v = ?", vin)).toThrow('lower(hex(?))')
+  expect(select("select name from cars where value->>'vin' = lower(hex(?))", vin)).toEqual([['c0']])
+  expect(select("select value->>'range' from cars where vin = ?", vin)).toEqual([[Infinity]])
+  expect(select("select value->>'range' from cars")).toEqual([[Infinity], [-Infinity], [null]])
+  expect(select('select 5 / ?, 5 / ?', 2, realParameter(2))).toEqual([[2, 2.5]])
+})
+
+test('a name is found by an index, also from its decomposed form', () => {
+  const { select } = open([1], {})
+  expect(select('explain query plan select * from cars where name = nfc(?)', 'c0').join()).toContain('USING INDEX')
+  expect(select('select nfc(?), nfc(null), nfc(7)', 'Zu\u0308rich')).toEqual([['Z\xfcrich', null, '7']])
+})
+
+const notes = [
+  ["D'Arcy saw the SARS-CoV-2 test", 'ada@example.org'],
+  ['Cre\u0300me near or not, and "quoted"', '東京都の車'],
+  ['किताब', 'test test test'],
+  ['कातिब ❤️love', 'Сове́т'],
+]
+
+test.each([
+  ['d’arcy sars-cov-2', ['c0']],
+  ['test ADA@example.org', ['c0']],
+  ['test', ['c2', 'c0']],
+  ['creme NEAR OR NOT AND', ['c1']],
+  ['"quoted (cr\xe8me - c0:', []],
+  ['"quoted (cr\xe8me - *', ['c1']],
+  ['京都', ['c1']],
+  ['किताब', ['c2']],
+  ['love совет', ['c3']],
+  ['tes*', []],
+  [' ', []],
+])('a search for %j takes the words as text', (words, names) => {
+  const { select } = open(
+    notes.map(([a, b]) => ({ a: a!, b: b! })),
+    { search: { cars: ['a', 'b'] } },
+  )
+  expect(select(searchQueryOf('cars'), words, -1).map(([, name]) => name)).toEqual(names)
+})

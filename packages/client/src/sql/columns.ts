@@ -1,0 +1,79 @@
+/** Checks the options `columns` and `search` of a view, and finds the field of each declared column in a value. */
+import { checkArgument, checkOptions } from '../model/arguments.ts'
+import type { Value } from '../model/content.ts'
+import { isPlain, kindOf } from '../model/realm.ts'
+import { columnTypes } from './column-types.ts'
+import type { ColumnType, SqlColumn, SqlOptions } from './sql-view.ts'
+
+export interface Column {
+  readonly name: string
+  readonly type: ColumnType
+  /** The names that lead from the value to the field. */
+  readonly path: readonly string[]
+  readonly isSearched: boolean
+}
+
+/** By namespace. */
+export type DeclaredColumns = ReadonlyMap<string, readonly Column[]>
+
+/** SQLite ignores the case of ASCII letters in names. */
+export const foldCase = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase())
+
+/** @throws TypeError, RangeError on a wrong declaration. */
+export function declaredColumns(
+  namespaces: readonly string[],
+  { columns = {}, search = {} }: Pick<SqlOptions, 'columns' | 'search'>,
+): DeclaredColumns {
+  const [typed, searched] = [new Map(entriesOf('columns', columns)), new Map(entriesOf('search', search))]
+  const stranger = [...typed.keys(), ...searched.keys()].find((name) => !namespaces.includes(name))
+  if (stranger !== undefined)
+    throw new RangeError(`the view has no table ${stranger}; add that namespace, or leave out its columns`)
+  return new Map(namespaces.map((name) => [name, columnsOf(name, typed.get(name), searched.get(name))]))
+}
+
+function columnsOf(table: string, typed: Readonly<Record<string, SqlColumn>> = {}, searched: readonly string[] = []) {
+  checkArgument(`search.${table}`, searched, 'Array')
+  for (const name of searched) checkArgument(`a column of search.${table}`, name, 'string')
+  const declared = new Map(entriesOf(`columns.${table}`, typed))
+  for (const name of searched) if (!declared.has(name)) declared.set(name, 'text')
+  const names = new Set<string>()
+  return [...declared].map(([name, column]): Column => {
+    const what = `the column ${name} of ${table}`
+    checkArgument(what, column, 'string', 'object')
+    if (typeof column === 'object') checkOptions('column', column, { type: ['string'], field: ['string', 'Array'] })
+    const { type, field = name } = typeof column === 'string' ? { type: column } : column
+    if (!Object.hasOwn(columnTypes, type))
+      throw new RangeError(`${what} needs one of the types ${Object.keys(columnTypes).join(', ')}`)
+    const path = [field].flat()
+    for (const step of path) checkArgument(`the field of ${what}`, step, 'string')
+    if (name === '' || name.includes('\0')) throw new RangeError(`a column of ${table} needs a name without U+0000`)
+    if (names.has(foldCase(name))) throw collision(table, { name, type, path }, 'another one, since SQL ignores case')
+    names.add(foldCase(name))
+    const isSearched = searched.includes(name)
+    if (isSearched && type !== 'text') throw new RangeError(`${what} is searched, so its type must be text`)
+    return { name, type, path, isSearched }
+  })
+}
+
+function entriesOf<T>(what: string, record: Readonly<Record<string, T>>): [string, T][] {
+  // An array or a map would count as empty.
+  if (kindOf(record) !== 'Object') throw new TypeError(`${what} must be a plain object`)
+  return Object.entries(record)
+}
+
+export function collision(table: string, { name, type, path }: Omit<Column, 'isSearched'>, other: string): RangeError {
+  const field = JSON.stringify(path.length === 1 ? path[0] : path)
+  return new RangeError(
+    `the column ${name} of ${table} collides with ${other}; rename it, as in my_${name}: { type: '${type}', field: ${field} }, or for the command ${table}.my_${name}=${type}:${path.length === 1 ? path[0] : field}`,
+  )
+}
+
+/** Undefined if the value has no such field. */
+export function fieldOf(value: Value | undefined, path: readonly string[]): Value | undefined {
+  let field = value
+  for (const name of path) {
+    if (typeof field !== 'object' || field === null || !isPlain(field) || !Object.hasOwn(field, name)) return undefined
+    field = (field as Readonly<Record<string, Value>>)[name]
+  }
+  return field
+}
