@@ -32,6 +32,7 @@ export {
   type KeyRange,
   type RootAttestation,
 } from './verify/group-directory.ts'
+export { directoryHash, hasDirectory, openDirectory, openLastBatch, wrongDirectory } from './verify/whole-directory.ts'
 export { openRootRecord, syncRegistry, type SyncedEvent, type SyncedRegistry } from './verify/root-attestation.ts'
 export {
   afterAnswer,

@@ -6,7 +6,7 @@
  *
  * An unreachable server does not make the trail invalid. The audit waits for it.
  */
-import { BoundedCache, CipherlogError, utf8, utf8ToString } from '@cipherlog/core'
+import { BoundedCache, utf8, utf8ToString } from '@cipherlog/core'
 import {
   bodyPath,
   bundlePath,
@@ -19,12 +19,10 @@ import {
 } from '@cipherlog/merkle/verify'
 import { pathAt } from '../listing/tile-runs.ts'
 import type { TrailFile, TrailSource } from '../trail-source.ts'
-import { AnswerTooLong, boundedAnswer } from './bounded-answer.ts'
+import { fetchRange, isAbsent, sourceError, type FetchOptions } from './fetch-file.ts'
 
 /** Bytes that one request asks for. Most files have fewer. */
 const pieceBytes = 4_194_304
-/** The limit for a whole file, from a server that does not support range requests. */
-const fileBytesMax = 1_073_741_824
 /** The size of the cache of fetched pieces. A trail up to this size is fetched once for both passes. */
 const heldBytesMax = 134_217_728
 /** Tiles that are fetched before the audit asks for them. */
@@ -33,16 +31,8 @@ const tilesAhead = 2
 const missingMax = 1024
 /** A browser keeps the state of its replay in memory. */
 const browserLeavesMax = 16_777_216
-const waitMsMax = 10_000
 
-export interface HttpTrailOptions {
-  readonly fetch: typeof fetch
-  /** Ends all requests. */
-  readonly signal: AbortSignal
-  /** Ends early with the signal. */
-  readonly wait: (ms: number, signal: AbortSignal) => Promise<void>
-  /** Called when the server stops answering, and with undefined when it answers again. */
-  readonly onSilence: (why: string | undefined) => void
+export interface HttpTrailOptions extends FetchOptions {
   /** A longer trail is refused. Default: the limit of a browser. */
   readonly leavesMax?: number
 }
@@ -201,9 +191,7 @@ class HttpTrail implements TrailSource {
       { start: 0, length: pieceBytes },
       this.#options,
     )
-    if (status === 404 || status === 410) return undefined
-    // This is how a bucket that may not be listed answers for a missing file.
-    if (status === 403 && this.#mirrored !== undefined) return undefined
+    if (isAbsent(status, this.#mirrored !== undefined)) return undefined
     if (status === 206 && fileBytes === undefined && bytes.length === pieceBytes) {
       throw sourceError(`The size of ${path} is unknown; the server's CORS rule must expose the header Content-Range`)
     }
@@ -211,39 +199,6 @@ class HttpTrail implements TrailSource {
     if (status === 416) return { bytes: new Uint8Array(), fileBytes: 0 }
     if (status === 200 || status === 206) return { bytes, fileBytes: fileBytes ?? bytes.length }
     throw sourceError(`The server refuses ${path} (status ${status})`)
-  }
-}
-
-/** Repeats the request until the server answers. */
-export async function fetchRange(
-  url: string,
-  path: string,
-  { start, length }: { readonly start: number; readonly length: number },
-  { fetch, signal, wait, onSilence }: HttpTrailOptions,
-): Promise<{ readonly status: number; readonly bytes: Uint8Array; readonly fileBytes: number | undefined }> {
-  const headers = { range: `bytes=${start}-${start + length - 1}` }
-  for (let waitMs = 500; ; waitMs = Math.min(waitMsMax, waitMs * 2)) {
-    let why: string
-    try {
-      const response = await fetch(url + path, { headers, signal, credentials: 'omit' })
-      const { status } = response
-      if (status < 500 && status !== 429) {
-        const bounded = boundedAnswer(response, status === 206 ? length : fileBytesMax)
-        const bytes = new Uint8Array(await bounded.arrayBuffer())
-        onSilence(undefined)
-        const total = /\/(\d+)$/.exec(response.headers.get('content-range') ?? '')?.[1]
-        return { status, bytes, fileBytes: total === undefined ? undefined : Number(total) }
-      }
-      why = `status ${status}`
-    } catch (error) {
-      if (error instanceof AnswerTooLong) throw sourceError(`The server sent more of ${path} than was requested`)
-      // Browsers report every failure of a connection, a certificate or CORS as a TypeError.
-      if (!(error instanceof TypeError)) throw error
-      why = 'no answer'
-    }
-    onSilence(why)
-    await wait(waitMs, signal)
-    signal.throwIfAborted()
   }
 }
 
@@ -296,8 +251,4 @@ function pathsAhead(path: string, tiles: number): string[] {
   return Array.from({ length: Math.min(tilesAhead, tiles - tile.index - 1) }, (_, i) => tile.index + i + 1).flatMap(
     (index) => [entriesPath(index), tilePath(0, index), bundlePath(index), bodyPath(index)],
   )
-}
-
-function sourceError(what: string): CipherlogError {
-  return new CipherlogError('ERR_AUDIT_SOURCE', `${what}.`)
 }

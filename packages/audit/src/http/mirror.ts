@@ -6,9 +6,10 @@
  */
 import { CipherlogError, utf8ToString } from '@cipherlog/core'
 import type { TrailSource } from '../trail-source.ts'
-import { fetchRange, httpTrail, type HttpTrailOptions, type MirroredNotes } from './http-trail.ts'
+import { fetchWhole, type FetchOptions } from './fetch-file.ts'
+import { httpTrail, type HttpTrailOptions, type MirroredNotes } from './http-trail.ts'
 
-const indexBytesMax = 16_777_216
+const indexBytesMax = 33_554_432
 /** The end of an origin, in the first line of a checkpoint: cluster, group and generation. */
 const folderPattern = /^[^\n]*\/([0-9a-f]{16}\/([0-9a-f]{32})\/(\d{1,15}))\n/
 
@@ -25,26 +26,55 @@ export interface MirroredTrails {
   readonly groups: readonly MirroredTrail[]
 }
 
+/** A log in the index. */
+interface ListedLog extends MirroredNotes {
+  readonly id: string
+  readonly generation: number
+  /** Its folder below the mirror. */
+  readonly folder: string
+}
+
+export interface MirrorIndex {
+  readonly root: ListedLog
+  readonly older: readonly ListedLog[]
+  readonly groups: readonly ListedLog[]
+  /** A `GetGroupsResponse` in base64. */
+  readonly directory: string | undefined
+}
+
+/** As {@link mirrorIndex}, with a source for each log. */
+export async function mirroredTrails(url: string, options: HttpTrailOptions): Promise<MirroredTrails | undefined> {
+  const index = await mirrorIndex(url, options)
+  const open = ({ id, generation, folder, ...notes }: ListedLog): MirroredTrail => ({
+    id,
+    generation,
+    source: httpTrail(`${url.replace(/\/$/, '')}/${folder}`, options, notes),
+  })
+  return (
+    index && { trail: open(index.root).source, olderGenerations: index.older.map(open), groups: index.groups.map(open) }
+  )
+}
+
 /**
  * @param url - the folder that holds `logs.json`.
  * @returns undefined if the URL is not that of a mirror.
  * @throws CipherlogError `ERR_AUDIT_SOURCE` if the index is malformed.
  */
-export async function mirroredTrails(url: string, options: HttpTrailOptions): Promise<MirroredTrails | undefined> {
+export async function mirrorIndex(url: string, options: FetchOptions): Promise<MirrorIndex | undefined> {
   const base = url.endsWith('/') ? url : `${url}/`
-  const { status, bytes } = await fetchRange(base, 'logs.json', { start: 0, length: indexBytesMax }, options)
+  const { status, bytes } = await fetchWhole(base, 'logs.json', indexBytesMax, options)
   // A static host may answer every request with a page of its own.
-  if ((status !== 200 && status !== 206) || bytes[0] !== '{'.charCodeAt(0)) return undefined
+  if (status !== 200 || bytes[0] !== '{'.charCodeAt(0)) return undefined
   const malformed = (cause?: unknown): CipherlogError =>
     new CipherlogError('ERR_AUDIT_SOURCE', `${base}logs.json is damaged, or needs a newer version of Cipherlog.`, {
       cause,
     })
-  const open = (listed: unknown): MirroredTrail => {
+  const open = (listed: unknown): ListedLog => {
     const { checkpoint, witnessed } = (listed ?? {}) as Partial<Record<keyof MirroredNotes, unknown>>
     if (typeof checkpoint !== 'string' || (witnessed !== undefined && typeof witnessed !== 'string')) throw malformed()
     const [, folder, id, generation] = folderPattern.exec(checkpoint) ?? []
     if (id === undefined) throw malformed()
-    return { id, generation: Number(generation), source: httpTrail(base + folder!, options, { checkpoint, witnessed }) }
+    return { id, generation: Number(generation), folder: folder!, checkpoint, witnessed }
   }
   let index: Readonly<Record<string, unknown>>
   try {
@@ -52,7 +82,12 @@ export async function mirroredTrails(url: string, options: HttpTrailOptions): Pr
   } catch (cause) {
     throw malformed(cause)
   }
-  const { version, root, older, groups } = index
+  const { version, root, older, groups, directory } = index
   if (version !== 1 || !Array.isArray(older) || !Array.isArray(groups)) throw malformed()
-  return { trail: open(root).source, olderGenerations: older.map(open), groups: groups.map(open) }
+  return {
+    root: open(root),
+    older: older.map(open),
+    groups: groups.map(open),
+    directory: typeof directory === 'string' ? directory : undefined,
+  }
 }

@@ -30,7 +30,7 @@ export function fetchWithAnyCertificate(): typeof fetch {
 /** @param failed - is aborted with the error, because the search for further trails skips a server that fails. */
 export function fetchWithKnownCertificate(failed: AbortController): typeof fetch {
   const refuse = (url: string, why: string): never => {
-    const message = `${new URL(url).origin} has no certificate from a known CA (${why}). Name its CA in NODE_EXTRA_CA_CERTS, or leave out --verify-certificate and use --max-age.`
+    const message = `${new URL(url).origin} has no certificate from a known CA (${why}). Name its CA in NODE_EXTRA_CA_CERTS, or leave out --verify-certificate.`
     failed.abort(new CipherlogError('ERR_UNAVAILABLE', message))
     throw failed.signal.reason
   }

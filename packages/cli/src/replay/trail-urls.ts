@@ -1,7 +1,8 @@
 /** Trails on web servers, for `cipherlog audit`: all logs of a node or of its mirror, or a single trail. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { TrailSource } from '@cipherlog/audit'
-import { fetchRange, httpTrail, type HttpTrailOptions } from '@cipherlog/audit/http-trail'
+import { fetchRange } from '@cipherlog/audit/fetch-file'
+import { httpTrail, type HttpTrailOptions } from '@cipherlog/audit/http-trail'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside } from '@cipherlog/audit/trails-beside'
 import { CipherlogError, equalBytes } from '@cipherlog/core'

@@ -5,13 +5,12 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { GroupEntry, KeyOperation, PlacementLimits } from '@cipherlog/format'
-import type { Registry } from '@cipherlog/registry'
+import { hasDirectory, type Registry } from '@cipherlog/registry'
 import { withDeadline } from '../model/deadline.ts'
 import { memberAt } from '../transport/quorum-read.ts'
 import type { Cipherlog } from '../cipherlog.ts'
 import { noResult } from '../model/errors.ts'
 import type { Connection, ReplicaStatus } from '../transport/connection.ts'
-import { hasDirectory } from '../verify/directory.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 
 /** Time for each replica to answer. */

@@ -4,26 +4,20 @@
  *
  * Invariant: a part of the directory has, with each of its groups, all logs that the group succeeds.
  */
-import { compareBytes, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
+import { compareBytes, decode, toHex } from '@cipherlog/core'
+import { entryProof, type GroupEntry } from '@cipherlog/format'
 import {
-  batchRecord as batchRecordCodec,
-  directoryRootAlgorithm,
-  entryProof,
-  groupEntry,
-  type BatchRecord,
-  type GroupEntry,
-} from '@cipherlog/format'
-import { CompactRange } from '@cipherlog/merkle/tree'
-import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
-import { openEntry, rangeContains, type VerifiedCheckpoint } from '@cipherlog/registry'
+  hasDirectory,
+  openDirectory,
+  openEntry,
+  openLastBatch,
+  rangeContains,
+  wrongDirectory,
+  type VerifiedCheckpoint,
+} from '@cipherlog/registry'
 import type { Connection } from '../transport/connection.ts'
 import type { LogId, LogView } from './log-view.ts'
 import { BehindError } from '../transport/replicas.ts'
-
-/** Whether a state of the root log has a directory. If it does, the root log serves no data itself. */
-export function hasDirectory({ stateRoot }: Pick<BatchRecord, 'stateRoot'>): boolean {
-  return stateRoot?.[0] === directoryRootAlgorithm
-}
 
 export class Directory {
   /** The entries in order of their numbers. */
@@ -64,38 +58,26 @@ export class Directory {
   static async fetch(connection: Connection, root: LogView, routingKeys?: readonly Uint8Array[]): Promise<Directory> {
     if (connection.groups === undefined) throw new BehindError('The replica knows of one log only; ask another one.')
     const seenSize = root.trusted.head!.treeSize
-    const {
-      checkpoint: note,
-      lastLeaf,
-      proof,
-      entries: encoded,
-      entryProofs,
-      nodes,
-    } = await connection.groups(routingKeys)
-    const checkpoint = await root.accept(connection, note)
-    const { size: treeSize, rootHash } = checkpoint
+    const answer = await connection.groups(routingKeys)
+    const { entryProofs, nodes } = answer
+    const checkpoint = await root.accept(connection, answer.checkpoint)
+    const treeSize = checkpoint.size
     if (treeSize < seenSize) {
       throw new BehindError(
         `The replica's group directory covers ${treeSize} leaves, but this client has seen ${seenSize}; ask another replica.`,
       )
     }
-    verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
-    const { stateRoot } = decode(batchRecordCodec, lastLeaf, 1024)
-    if (stateRoot?.[0] !== directoryRootAlgorithm) throw new BehindError('The replica has no directory yet.')
+    const batch = openLastBatch(checkpoint, answer)
+    if (!hasDirectory(batch)) throw new BehindError('The replica has no directory yet.')
     const addresses = new Map(nodes.map(({ peerId, apiAddress }) => [peerId, apiAddress]))
     if (routingKeys !== undefined && entryProofs !== undefined) {
-      const entries = entryProofs.map((bytes) => openEntry(decode(entryProof, bytes), { stateRoot }))
+      const entries = entryProofs.map((bytes) => openEntry(decode(entryProof, bytes), batch))
       if (entries.some(({ number }, i) => number <= (entries[i - 1]?.number ?? -1)))
         throw wrongDirectory('has entries out of order')
       const part = new Directory({ entries, isWhole: false, checkpoint, addresses })
       return part.#isPartOf(routingKeys) ? part : Directory.fetch(connection, root)
     }
-    const range = new CompactRange()
-    for (const entry of encoded) range.append(leafHash(entry))
-    if (!equalBytes(range.root(), stateRoot[1])) throw wrongDirectory('does not match the root log')
-    const entries = encoded.map((entry) => decode(groupEntry, entry))
-    if (entries.some(({ number }, i) => number !== i)) throw wrongDirectory('has entries out of order')
-    return new Directory({ entries, isWhole: true, checkpoint, addresses })
+    return new Directory({ entries: openDirectory(answer.entries, batch), isWhole: true, checkpoint, addresses })
   }
 
   /** Whether it has exactly the logs of the keys. A further one could be used, and would be missing from the next part. */
@@ -188,8 +170,4 @@ export class Directory {
     })
     return line.filter(({ successors }) => successors === undefined)
   }
-}
-
-function wrongDirectory(what: string): VerificationError {
-  return new VerificationError('ERR_VERIFY_GROUP', `The directory of groups ${what}; ask another replica.`)
 }

@@ -2,10 +2,9 @@
 import { html, render } from 'lit-html'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { NamespaceDefinition } from '@cipherlog/format'
-import { rangeContains, routingKeyOf } from '@cipherlog/registry'
+import { hasDirectory, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { Shell } from '../shell/shell.ts'
 import type { ClusterWatch } from '../watch/cluster-watch.ts'
-import { hasGroups } from '../watch/groups.ts'
 import type { NodeClient } from '../watch/node-client.ts'
 import type { Proven, RootProof } from '../watch/root-proof.ts'
 import { pollView, type Verification } from './poll-view.ts'
@@ -70,7 +69,7 @@ export function mountPolls(element: HTMLElement, shell: Shell): void {
 /** The reachable nodes that have the log of a poll. */
 function sourcesOf({ nodes, groups }: ClusterWatch, { batchRecord }: Proven, poll: string): Source[] {
   const here = nodes.filter(({ answer }) => answer === 'here')
-  if (!hasGroups(batchRecord)) return here.map(({ client }) => ({ node: client, group: undefined }))
+  if (!hasDirectory(batchRecord)) return here.map(({ client }) => ({ node: client, group: undefined }))
   const group = groups.find(({ entry }) => rangeContains(entry, routingKeyOf(poll)))
   const members = group?.entry.members.members.map(({ peerId }) => toHex(peerId)) ?? []
   return here

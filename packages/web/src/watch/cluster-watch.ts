@@ -3,8 +3,8 @@
  */
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { Peer, StatusResponse } from '@cipherlog/api'
-import type { VerifiedCheckpoint } from '@cipherlog/registry'
-import { hasGroups, pollGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
+import { hasDirectory, type VerifiedCheckpoint } from '@cipherlog/registry'
+import { pollGroup, readGroups, unaskedGroup, type ReadGroups, type WatchedGroup } from './groups.ts'
 import { knownLogs, type KnownLog } from './known-logs.ts'
 import { Load } from './load.ts'
 import { LogEndReader, type LogEnds, type LogSource } from './log-ends.ts'
@@ -149,7 +149,7 @@ export class ClusterWatch {
   /** All logs, including those that have ended; undefined until they are verified. */
   get logs(): readonly KnownLog[] | undefined {
     const proven = this.#proof?.proven
-    if (proven === undefined || (hasGroups(proven.batchRecord) && this.#list === undefined)) return undefined
+    if (proven === undefined || (hasDirectory(proven.batchRecord) && this.#list === undefined)) return undefined
     return knownLogs(proven, this.#list?.entries ?? [], this.#groups)
   }
 
@@ -289,7 +289,7 @@ export class ClusterWatch {
       })
     }
     const proven = this.#proof?.proven
-    if (proven === undefined || hasGroups(proven.batchRecord)) return []
+    if (proven === undefined || hasDirectory(proven.batchRecord)) return []
     const { checkpoint } = proven
     const node = here.find(({ checked }) => sizeOf(checked) >= checkpoint.size)?.client
     return node === undefined ? [] : [{ node, checkpoint }]
@@ -298,7 +298,7 @@ export class ClusterWatch {
   async #keepPollingGroups(): Promise<void> {
     for (;;) {
       const proven = this.#proof?.proven
-      if (proven !== undefined && hasGroups(proven.batchRecord)) await this.#pollGroups()
+      if (proven !== undefined && hasDirectory(proven.batchRecord)) await this.#pollGroups()
       await pause(proven === undefined ? soonMs : groupsMs)
     }
   }

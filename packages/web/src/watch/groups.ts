@@ -3,17 +3,16 @@
  * checkpoint of the root log (docs/reference/formats/group-directory.md). The leader of a group is only a claim of its
  * members. Each member's checkpoint is verified, and all must belong to one history.
  */
-import { CipherlogError, decode, equalBytes, toHex, VerificationError } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
+import type { GroupEntry } from '@cipherlog/format'
 import {
-  batchRecord as batchRecordCodec,
-  directoryRootAlgorithm,
-  groupEntry,
-  type BatchRecord,
-  type GroupEntry,
-} from '@cipherlog/format'
-import { CompactRange } from '@cipherlog/merkle/tree'
-import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
-import { originOfGroup, verifyCheckpointOrEnd, type PolicyView, type VerifiedCheckpoint } from '@cipherlog/registry'
+  openDirectory,
+  openLastBatch,
+  originOfGroup,
+  verifyCheckpointOrEnd,
+  type PolicyView,
+  type VerifiedCheckpoint,
+} from '@cipherlog/registry'
 import { leadersOf, type Said } from './leader.ts'
 import type { NodeClient } from './node-client.ts'
 import type { SeenTrees } from './seen-trees.ts'
@@ -47,24 +46,13 @@ export interface ReadGroups {
   readonly note: string
 }
 
-/** Whether the root log has handed its data over to groups. */
-export const hasGroups = ({ stateRoot }: Pick<BatchRecord, 'stateRoot'>): boolean =>
-  stateRoot?.[0] === directoryRootAlgorithm
-
 /** @throws VerificationError, PolicyError, DecodeError if the directory is not the one that the root log names. */
 export async function readGroups(node: Pick<NodeClient, 'groups'>, policy: PolicyView): Promise<ReadGroups> {
   const witnessed = policy.trustPolicy.witnessesRequired > 0
-  const { checkpoint: note, lastLeaf, proof, entries: encoded, nodes } = await node.groups(witnessed)
+  const answer = await node.groups(witnessed)
+  const { checkpoint: note, nodes } = answer
   const checkpoint = policy.verifyCheckpoint(note)
-  const { size: treeSize, rootHash } = checkpoint
-  verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
-  const record = decode(batchRecordCodec, lastLeaf, 1024)
-  const range = new CompactRange()
-  for (const entry of encoded) range.append(leafHash(entry))
-  if (!hasGroups(record) || !equalBytes(range.root(), record.stateRoot![1])) {
-    throw new VerificationError('ERR_VERIFY_GROUP', 'The list of groups does not match the root log.')
-  }
-  const entries = encoded.map((entry) => decode(groupEntry, entry))
+  const entries = openDirectory(answer.entries, openLastBatch(checkpoint, answer))
   const serving = entries.filter(({ successors }) => successors === undefined)
   return {
     serving: serving.toSorted((a, b) => compareHex(a.from, b.from)),

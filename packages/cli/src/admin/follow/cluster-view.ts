@@ -1,17 +1,11 @@
 /** Turns the claims of the nodes into what operators and quorums have signed: the logs of the cluster, and their checkpoints. */
-import { BoundedCache, decode, encode, equalBytes, toBase64, toHex } from '@cipherlog/core'
+import { BoundedCache, encode, equalBytes, toBase64, toHex } from '@cipherlog/core'
+import { group0, groupEntry, type CosignerSet, type GroupEntry, type Seen } from '@cipherlog/format'
 import {
-  batchRecord,
-  directoryRootAlgorithm,
-  group0,
-  groupEntry,
-  type CosignerSet,
-  type GroupEntry,
-  type Seen,
-} from '@cipherlog/format'
-import { CompactRange } from '@cipherlog/merkle/tree'
-import { leafHash, verifyInclusion } from '@cipherlog/merkle/verify'
-import {
+  directoryHash,
+  hasDirectory,
+  openDirectory,
+  openLastBatch,
   openPolicyChain,
   originOfGroup,
   verifyCheckpointOrEnd,
@@ -63,7 +57,7 @@ export class ClusterViewer {
   readonly #refused = new BoundedCache<string, true>(16)
   readonly #notes = new BoundedCache<string, Note>(4096)
   /** By root hash. A node's directory can be ahead of its checkpoint, so an earlier round may have brought the right one. */
-  readonly #directories = new BoundedCache<string, readonly GroupEntry[]>(16)
+  readonly #directories = new BoundedCache<string, readonly Uint8Array[]>(16)
 
   constructor(cluster: Uint8Array, nodes: Nodes) {
     this.#cluster = cluster
@@ -81,10 +75,10 @@ export class ClusterViewer {
           newestFirst(a.rootNote, b.rootNote),
       )
     const current = opened.filter(({ policy }) => policy.origin === opened[0]!.policy.origin)
-    for (const { claim, policy, rootNote, directoryRoot } of current) {
-      const entries = directoryRoot === undefined ? [] : this.#directories.get(directoryRoot)
-      if (entries === undefined) continue
-      const logs = logsOf(policy, entries)
+    for (const { claim, policy, rootNote, batch } of current) {
+      const encoded = hasDirectory(batch) ? this.#directories.get(toHex(batch.stateRoot![1])) : []
+      if (encoded === undefined) continue
+      const logs = logsOf(policy, hasDirectory(batch) ? openDirectory(encoded, batch) : [])
       return {
         policy,
         policyChain: claim.policyChain,
@@ -110,22 +104,13 @@ export class ClusterViewer {
     this.#policies.set(name, policy)
     const text = claim.trails.find(({ folder }) => folder === rootTrailName)?.checkpoint ?? ''
     const rootNote = { ...policy.verifyCheckpoint(text), text }
-    const { origin, size: treeSize, rootHash } = rootNote
+    const { origin, size: treeSize } = rootNote
     if (origin !== policy.origin || treeSize < (policy.cosignerSets.at(-1)!.transitionSize ?? 0))
       throw faulty('Its checkpoint is older than its policy chain')
-    verifyInclusion({
-      leafIndex: treeSize - 1,
-      treeSize,
-      rootHash,
-      leafHash: leafHash(claim.batchRecord),
-      proof: claim.path,
-    })
-    const tree = new CompactRange()
-    for (const entry of claim.directory) tree.append(leafHash(encode(groupEntry, entry)))
-    if (tree.size > 0) this.#directories.set(toHex(tree.root()), claim.directory)
-    const { stateRoot } = decode(batchRecord, claim.batchRecord)
-    const directoryRoot = stateRoot?.[0] === directoryRootAlgorithm ? toHex(stateRoot[1]) : undefined
-    return { claim, policy, rootNote, directoryRoot }
+    const batch = openLastBatch(rootNote, { lastLeaf: claim.batchRecord, proof: claim.path })
+    const encoded = claim.directory.map((entry) => encode(groupEntry, entry))
+    if (encoded.length > 0) this.#directories.set(toHex(directoryHash(encoded)), encoded)
+    return { claim, policy, rootNote, batch }
   }
 
   /** The valid notes of a log, the best first. Around a move, honest nodes also have notes of other members. */

@@ -19,6 +19,7 @@ interface WatchOptions {
   readonly every: number
   readonly depth: string
   readonly once?: boolean
+  readonly verifyCertificate?: true
 }
 
 const depths = ['checkpoints', 'records'] as const
@@ -37,6 +38,7 @@ export function addAuditWatch(audit: CliCommand): void {
     .option('--state <file>', 'the file that keeps the verified state; default: audit-watch.json beside the policy')
     .addOption(new Option('--every <time>', 'time between two checks').argParser(parseDuration).default(10_000, '10s'))
     .option('--depth <depth>', 'checkpoints; or records, which also hashes every record', 'records')
+    .option('--verify-certificate', 'as for `audit verify`')
     .option('--once', 'check once and exit')
     .handle(async ({ output, directory, stopSignal }, urls: readonly string[], options: WatchOptions) => {
       const depth = oneOf(options.depth, depths, 'depth')
@@ -45,13 +47,16 @@ export function addAuditWatch(audit: CliCommand): void {
       const endpoints = urls.length > 0 ? urls : (await readProfile(directory)).endpoints
       const wrong = endpoints.find((url) => !/^https?:$/.test(URL.canParse(url) ? new URL(url).protocol : ''))
       if (wrong !== undefined) throw new UsageError(`${wrong} is not a URL such as https://10.0.0.1:7443.`)
+      const plain = options.verifyCertificate && endpoints.find((url) => !url.startsWith('https://'))
+      if (plain !== undefined)
+        throw new UsageError(`--verify-certificate is for URLs that begin with https://, unlike ${plain}.`)
       const [{ LogWatch }, { remoteTrail }] = await Promise.all([
         import('../../services/monitor/log-watch.ts'),
         import('../../services/monitor/remote-trail.ts'),
       ])
       const stop = stopSignal()
       const watch = new LogWatch({
-        trails: endpoints.map(remoteTrail),
+        trails: endpoints.map((url) => remoteTrail(url, options.verifyCertificate)),
         trustPolicy: await readTrustPolicy(policyFile),
         depth,
         state: await readState(stateFile),

@@ -10,21 +10,13 @@ import {
   decode,
   emptyBytes,
   encode,
-  equalBytes,
   fromBase64,
   PolicyError,
   toBase64,
   toHex,
   utf8ToString,
 } from '@cipherlog/core'
-import {
-  batchRecord,
-  directoryRootAlgorithm,
-  entryProof,
-  groupEntry,
-  type GroupEntry,
-  type TrustPolicy,
-} from '@cipherlog/format'
+import { entryProof, type GroupEntry, type TrustPolicy } from '@cipherlog/format'
 import { CompactRange, inclusionProof, tileHeight } from '@cipherlog/merkle/tree'
 import {
   formatTlogProof,
@@ -33,15 +25,17 @@ import {
   parseCheckpoint,
   parseNote,
   tileWidthMax,
-  verifyInclusion,
 } from '@cipherlog/merkle/verify'
 import {
+  hasDirectory,
   isLostTree,
-  tailOf,
+  openDirectory,
   openEntry,
+  openLastBatch,
   openPolicyChain,
   openRootAttestation,
   originOfGroup,
+  tailOf,
   verifyCheckpointOrEnd,
   type PolicyView,
 } from '@cipherlog/registry'
@@ -58,7 +52,7 @@ import {
   type View,
   type WatchDepth,
 } from './followed-log.ts'
-import { remoteTrail, type RemoteTrail } from './remote-trail.ts'
+import type { RemoteTrail } from './remote-trail.ts'
 
 /** The list of groups that a replica shows. */
 export interface GroupList {
@@ -97,9 +91,9 @@ export function openGroupList(bytes: Uint8Array, policy: PolicyView, policyChain
   if (answer === undefined) return undefined
   const { checkpoint: note, lastLeaf, proof, entries: encoded, nodes } = answer
   const checkpoint = policy.verifyCheckpoint(note)
-  const { size: treeSize, rootHash } = checkpoint
-  verifyInclusion({ leafIndex: treeSize - 1, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
-  if (!namesGroups(lastLeaf)) return undefined
+  const batch = openLastBatch(checkpoint, answer)
+  if (!hasDirectory(batch)) return undefined
+  const entries = openDirectory(encoded, batch)
   const tree = new CompactRange()
   const tiles = new Map<string, Uint8Array>()
   for (const entry of encoded) {
@@ -109,12 +103,7 @@ export function openGroupList(bytes: Uint8Array, policy: PolicyView, policyChain
       tiles.set(tile, concatBytes(tiles.get(tile) ?? emptyBytes, hash))
     })
   }
-  if (!equalBytes(tree.root(), decode(batchRecord, lastLeaf).stateRoot![1])) {
-    throw fault('shows another list of groups than the root log names')
-  }
-  const entries = encoded.map((entry) => decode(groupEntry, entry))
-  if (entries.some(({ number }, i) => number !== i)) throw fault('shows a list of groups that is out of order')
-  const rootTlogProof = formatTlogProof({ index: treeSize - 1, proof, checkpoint: note })
+  const rootTlogProof = formatTlogProof({ index: checkpoint.size - 1, proof, checkpoint: note })
   return {
     view: { checkpoint, signed: { checkpoint: note, policyChain } },
     policy,
@@ -136,19 +125,15 @@ function parse(bytes: Uint8Array): MessageShape<typeof GetGroupsResponseSchema> 
   }
 }
 
-const namesGroups = (lastLeaf: Uint8Array): boolean =>
-  decode(batchRecord, lastLeaf, 1024).stateRoot?.[0] === directoryRootAlgorithm
-
 /** Whether the newest batch of the root log says that there are groups. */
 export async function hasGroups(trail: RemoteTrail, { checkpoint }: View): Promise<boolean> {
-  const { size: treeSize, rootHash } = checkpoint
+  const treeSize = checkpoint.size
   const leafIndex = treeSize - 1
   const [tile, offset] = [Math.floor(leafIndex / tileWidthMax), leafIndex % tileWidthMax]
   const lastLeaf = (await trail.readEntries(tile, offset + 1))[offset]
   if (lastLeaf === undefined) throw fault('lacks records of its tree')
   const proof = await inclusionProof(leafIndex, treeSize, tilesOf(trail, treeSize))
-  verifyInclusion({ leafIndex, treeSize, rootHash, leafHash: leafHash(lastLeaf), proof })
-  return namesGroups(lastLeaf)
+  return hasDirectory(openLastBatch(checkpoint, { lastLeaf, proof }))
 }
 
 export interface GroupLogsOptions {
@@ -237,7 +222,9 @@ function hostsOf({ members }: GroupEntry, { addresses }: GroupList, trails: read
       : []
   const nodes = new Set([...addresses.values()].flatMap(at))
   const own = members.members.flatMap(({ peerId }) => at(addresses.get(toHex(peerId))))
-  return [...new Set(own)].map(remoteTrail).concat(trails.filter(({ url }) => !nodes.has(new URL(url).origin)))
+  return [...new Set(own)]
+    .map((url) => trails[0]!.at(url))
+    .concat(trails.filter(({ url }) => !nodes.has(new URL(url).origin)))
 }
 
 /** The checkpoint that was seen before, verified again with the data that was stored with it. */

@@ -18,7 +18,7 @@ import {
   type WatchDepth,
 } from './followed-log.ts'
 import { followGroups, hasGroups, openGroupList, type GroupReport } from './group-logs.ts'
-import { mirroredTrail, type RemoteTrail } from './remote-trail.ts'
+import type { RemoteTrail } from './remote-trail.ts'
 
 export type { GroupReport, WatchDepth }
 
@@ -87,7 +87,7 @@ export class LogWatch {
     // A host that fails here is asked as a plain trail, and that reports its fault.
     const trails = await Promise.all(
       this.#options.trails.map(
-        async (trail) => (await recordingFaults(new Map(), trail.url, () => mirroredTrail(trail.url))) ?? trail,
+        async (trail) => (await recordingFaults(new Map(), trail.url, () => trail.mirrored())) ?? trail,
       ),
     )
     const asked = await Promise.all(

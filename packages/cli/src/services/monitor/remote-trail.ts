@@ -1,15 +1,17 @@
 /**
  * A trail on a web server in C2SP's layout (https://c2sp.org/tlog-tiles): that of a node, or a copy on any static host.
- * Everything that comes is verified, so any certificate will do.
+ * Everything that comes is verified, so by default any certificate will do.
  */
-import { once } from 'node:events'
-import { get as httpGet, type IncomingMessage } from 'node:http'
-import { get as httpsGet } from 'node:https'
-import { CipherlogError, fromBase64, utf8ToString } from '@cipherlog/core'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fetchWhole, isAbsent, type FetchOptions } from '@cipherlog/audit/fetch-file'
+import { mirrorIndex } from '@cipherlog/audit/mirror'
+import { CipherlogError, fromBase64 } from '@cipherlog/core'
 import { tileBytes, type ReadTile } from '@cipherlog/merkle/tree'
 import { entriesPath, entryBytesMax, parseEntryBundle, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
+import { fetchWithAnyCertificate, fetchWithKnownCertificate } from '../../replay/trail-fetch.ts'
 
 const answerMsMax = 10_000
+const retryMs = 100
 /** Nodes keep the list of groups below 10 MiB. */
 const groupsBytesMax = 16_777_216
 /** An empty question in binary (https://connectrpc.com/docs/protocol). */
@@ -26,22 +28,37 @@ export interface RemoteTrail {
   groups(): Promise<Uint8Array | undefined>
   /** Another log on the same host. @param log - the end of its origin: cluster, group and generation. */
   beside(log: string): RemoteTrail
+  /** A trail on another host, with the same rule for certificates. */
+  at(url: string): RemoteTrail
+  /** The root log of a mirror, as its index shows it now; undefined if there is no index. @throws CipherlogError `ERR_UNAVAILABLE` */
+  mirrored(): Promise<RemoteTrail | undefined>
 }
 
 /** @param url - the URL of a node, such as https://127.0.0.1:7101, or of the folder that holds `checkpoint`. */
-export const remoteTrail = (url: string): RemoteTrail => trailAt(url, [404])
+export function remoteTrail(url: string, verifyCertificate = false): RemoteTrail {
+  const withAny = fetchWithAnyCertificate()
+  // A refused certificate is the fault of one host, and does not end the requests to others.
+  return trailAt(url, false, () => (verifyCertificate ? fetchWithKnownCertificate(new AbortController()) : withAny))
+}
 
-/** @param absences - the status codes that stand for a missing file. */
-function trailAt(url: string, absences: readonly number[]): RemoteTrail {
+function trailAt(url: string, isMirror: boolean, newFetch: () => typeof fetch): RemoteTrail {
   const { origin, pathname } = new URL(url)
-  const base = pathname === '/' ? `${origin}/trail` : `${origin}${pathname.replace(/\/+$/, '')}`
-  const get = (path: string, bytesMax: number): Promise<Uint8Array | undefined> =>
-    fetchFile(`${base}/${path}`, bytesMax, absences)
+  const given = `${origin}${pathname.replace(/\/*$/, '/')}`
+  const base = pathname === '/' ? `${origin}/trail/` : given
+  const getIn = async (folder: string, path: string, bytesMax: number): Promise<Uint8Array | undefined> => {
+    const { status, bytes } = await briefly(folder + path, newFetch(), (options) =>
+      fetchWhole(folder, path, bytesMax, options),
+    )
+    if (isAbsent(status, isMirror)) return undefined
+    if (status !== 200) throw unavailable(`${folder}${path} answers ${status}`)
+    return bytes
+  }
+  const get = (path: string, bytesMax: number) => getIn(base, path, bytesMax)
   /** Partial files may have gone once the full one is there. */
   const grown = async (pathOf: (width?: number) => string, width: number, bytesMax: number): Promise<Uint8Array> => {
     const part = width === tileWidthMax ? undefined : await get(pathOf(width), bytesMax)
     const file = part ?? (await get(pathOf(), bytesMax))
-    if (file === undefined) throw unavailable(`${base}/${pathOf()} is missing`)
+    if (file === undefined) throw unavailable(`${base}${pathOf()} is missing`)
     return file
   }
   return {
@@ -54,66 +71,35 @@ function trailAt(url: string, absences: readonly number[]): RemoteTrail {
       return parseEntryBundle(bytes).slice(0, width)
     },
     groups: async () =>
-      base.endsWith('/trail') ? fetchFile(`${base.slice(0, -'trail'.length)}${groupsPath}`, groupsBytesMax) : undefined,
-    beside: (log) => remoteTrail(`${base}/${log}`),
+      base.endsWith('/trail/') ? getIn(base.slice(0, -'trail/'.length), groupsPath, groupsBytesMax) : undefined,
+    beside: (log) => trailAt(base + log, false, newFetch),
+    at: (other) => trailAt(other, false, newFetch),
+    async mirrored() {
+      const index = await briefly(given, newFetch(), (options) => mirrorIndex(given, options))
+      if (index === undefined) return undefined
+      const beside = (log: string): RemoteTrail => trailAt(given + log, true, newFetch)
+      const groups = async () => (index.directory === undefined ? undefined : fromBase64(index.directory))
+      return { ...beside(index.root.folder), url, groups, beside }
+    },
   }
 }
 
-/**
- * The root log of a node's mirror, as its index shows it now (docs/operating/mirror.md).
- * @returns undefined if `url` has no such index.
- * @throws CipherlogError `ERR_UNAVAILABLE`
- */
-export async function mirroredTrail(url: string): Promise<RemoteTrail | undefined> {
-  const base = url.replace(/\/+$/, '')
-  const bytes = await fetchFile(`${base}/logs.json`, 2 * groupsBytesMax)
-  if (bytes === undefined) return undefined
-  let index: { root?: { checkpoint?: unknown } | null; directory?: unknown } | null
-  try {
-    index = JSON.parse(utf8ToString(bytes)) as typeof index
-  } catch {
-    // A static host may answer every request with a page of its own.
-    return undefined
-  }
-  const [note, directory] = [index?.root?.checkpoint, index?.directory]
-  const folder = typeof note === 'string' ? /^[^\n]*\/([\da-f]{16}\/0{32}\/\d{1,15})\n/.exec(note)?.[1] : undefined
-  if (folder === undefined) return undefined
-  // A bucket that the reader may not list answers 403 for a missing file.
-  const beside = (log: string): RemoteTrail => trailAt(`${base}/${log}`, [403, 404])
-  const groups = async () => (typeof directory === 'string' ? fromBase64(directory) : undefined)
-  return { ...beside(folder), url, groups, beside }
-}
-
-async function fetchFile(
+/** Tries a request only twice, because the next check comes soon, and the other hosts must not wait for this one. */
+async function briefly<T>(
   url: string,
-  bytesMax: number,
-  absences: readonly number[] = [404],
-): Promise<Uint8Array | undefined> {
-  const signal = AbortSignal.timeout(answerMsMax)
+  fetch: FetchOptions['fetch'],
+  ask: (options: FetchOptions) => Promise<T>,
+): Promise<T> {
+  const silences: unknown[] = []
   try {
-    const request = url.startsWith('https:')
-      ? httpsGet(url, { signal, rejectUnauthorized: false })
-      : httpGet(url, { signal })
-    const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
-    if (absences.includes(response.statusCode ?? 0)) {
-      response.resume()
-      return undefined
-    }
-    if (response.statusCode !== 200) {
-      response.destroy()
-      throw unavailable(`${url} answers ${response.statusCode}`)
-    }
-    const chunks: Uint8Array[] = []
-    let bytes = 0
-    for await (const chunk of response as AsyncIterable<Uint8Array>) {
-      bytes += chunk.length
-      if (bytes > bytesMax) throw unavailable(`${url} has over ${bytesMax} bytes`)
-      chunks.push(chunk)
-    }
-    return new Uint8Array(Buffer.concat(chunks))
+    return await ask({
+      fetch,
+      signal: AbortSignal.timeout(answerMsMax),
+      onSilence: (why) => void silences.push(why),
+      wait: () => (silences.length === 1 ? sleep(retryMs) : Promise.reject(new Error(String(silences.at(-1))))),
+    })
   } catch (cause) {
-    if (cause instanceof CipherlogError) throw cause
-    throw unavailable(`${url} cannot be read: ${(cause as Error).message}`, cause)
+    throw unavailable(`${url} cannot be read: ${(cause as Error).message.replace(/\.$/, '')}`, cause)
   }
 }
 
