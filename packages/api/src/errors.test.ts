@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import {
   CipherlogError,
@@ -7,7 +8,6 @@ import {
   PolicyError,
   ProposalOutcomeUnknownError,
   RefusedError,
-  VerificationError,
 } from '@cipherlog/core'
 import { Code, ConnectError } from '@connectrpc/connect'
 import { describe, expect, it } from 'vitest'
@@ -27,14 +27,13 @@ describe('errors on the wire', () => {
   it('keep their code, message, details and class', () => {
     const cases: readonly (readonly [CipherlogError, new (...args: never[]) => CipherlogError, Code])[] = [
       [new DecodeError('ERR_DECODE_VALUE', 'Bad.', { details: { path: 'a' } }), DecodeError, Code.InvalidArgument],
-      [new VerificationError('ERR_VERIFY_X', 'No.', { details: {} }), VerificationError, Code.FailedPrecondition],
-      [new PolicyError('ERR_KEY_UNPROVEN', 'Old.', { details: {} }), PolicyError, Code.FailedPrecondition],
+      [new PolicyError('ERR_POLICY_READ', 'No.', { details: {} }), PolicyError, Code.FailedPrecondition],
       [
         new RefusedError('ERR_SEQUENCE_CONFLICT', 'Other bytes.', { details: { expected: '7' } }),
         RefusedError,
         Code.FailedPrecondition,
       ],
-      [new RefusedError('ERR_SOMETHING_NEW', 'Fix it.', { details: {} }), RefusedError, Code.FailedPrecondition],
+      [new RefusedError('ERR_REGISTRY_NEW', 'Fix it.', { details: {} }), RefusedError, Code.FailedPrecondition],
       [new NotLeaderError('00ff'), NotLeaderError, Code.Unavailable],
       [new ProposalOutcomeUnknownError(), ProposalOutcomeUnknownError, Code.DeadlineExceeded],
       [new CipherlogError('ERR_NOT_FOUND', 'None.', { details: {} }), CipherlogError, Code.NotFound],
@@ -94,13 +93,35 @@ describe('errors on the wire', () => {
     expect(error.details['d0']).toHaveLength(1024)
   })
 
-  it.each(['ERR_REJECTED_CHANGED', 'ERR_OPEN_FAILED', 'ERR_KEY_MISSING', 'ERR_NOT_UNIQUE', 'ERR_VERIFY_COMMIT'])(
-    'never have the code %s, which only a client can conclude',
-    (code) => {
-      for (const refused of [false, true])
-        expect(fromErrorDetail(create(ErrorDetailSchema, { code, refused })).code).toBe('ERR_INTERNAL')
-    },
-  )
+  it.each([
+    'ERR_REJECTED_CHANGED',
+    'ERR_OPEN_FAILED',
+    'ERR_KEY_MISSING',
+    'ERR_NOT_UNIQUE',
+    'ERR_VERIFY_COMMIT',
+    'ERR_VERIFY_SPLIT_VIEW',
+    'ERR_POLICY_RESTORED',
+    'ERR_POLICY_GENERATION',
+    'ERR_FILE_GONE',
+    'ERR_SOMETHING_NEW',
+  ])('never have the code %s, which no node sends', (code) => {
+    const received = (refused: boolean) =>
+      fromErrorDetail(create(ErrorDetailSchema, { code, message: 'Why.', refused }))
+    expect(received(false)).toMatchObject({ code: 'ERR_INTERNAL', message: 'Why.', details: { cause: code } })
+    expect(received(true)).toMatchObject({
+      name: 'RefusedError',
+      code: 'ERR_REFUSED',
+      message: 'Why.',
+      details: { cause: code },
+    })
+  })
+
+  it('keep the code of every documented refusal', () => {
+    const page = readFileSync(new URL('../../../docs/ERRORS.md', import.meta.url), 'utf8')
+    const codes = [...page.matchAll(/^\| `(ERR_\w+)` \| [\w, ]*RefusedError/gm)].map(([, code]) => code!)
+    expect(codes.length).toBeGreaterThan(50)
+    expect(codes.map((code) => overTheWire(new RefusedError(code, 'No.')).code)).toEqual(codes)
+  })
 
   it('without a Cipherlog detail get their code from the Connect status', () => {
     expect(fromConnectError(new ConnectError('x', Code.Unavailable)).code).toBe('ERR_UNAVAILABLE')

@@ -55,11 +55,17 @@ const classOf = (code: string) =>
 
 const codePattern = /^ERR_[A-Z0-9_]{1,60}$/
 /**
- * Codes that a client concludes from what it has verified or opened. No replica sends them. Callers would take one for a fact,
- * and for example repeat an update that was applied.
+ * The codes that nodes of any release send. A client concludes every other code from what it has verified or opened, and its
+ * callers would take it for a fact: they would discard a view after a "restore", or repeat an update that was applied.
  */
-const ofClients =
-  /^ERR_(?:REJECTED_|OPEN_|INDEX_|VERIFY_(?:NAME|COMMIT|COMMITMENT)$|(?:KEY_MISSING|NOT_UNIQUE|CELL_FAILED|CLOSED)$)/
+const ofReplicas =
+  /^ERR_(?:(?:DECISION|DECODE|GROUP|MEMBERSHIP|NOT_(?:FOUND|LEADER|PUBLISHED)|OTHER|PROOF|QUARANTINE|REGISTRY|REQUEST|SEQUENCE|SESSION|TRANSFER)(?:_|$)|(?:BODY_DIGEST|BUSY|CANCELED|CLIENT_UNKNOWN|DISK_FULL|ERASED|GATE|INTERNAL|KEYS_LOCKED|KIND|ORIGIN|OUTCOME_UNKNOWN|POLICY_READ|REFUSED|RULES_UNSUPPORTED|SIGNATURE|TIMEOUT|TOO_LARGE|TRAIL_NOT_HERE|UNAVAILABLE|UNIMPLEMENTED)$)/
+
+/** Whether one replica can cause an error with this code by merely naming it. */
+export function isCodeOfReplicas(code: string): boolean {
+  return ofReplicas.test(code)
+}
+
 /** Largest length of a message or detail from a peer. Longer ones are truncated. */
 const textLengthMax = 1024
 const detailsMax = 32
@@ -102,13 +108,19 @@ function detailText(value: unknown): string {
   )
 }
 
-/** The error that `detail` describes. It comes from a server and is not verified. */
+/**
+ * The error that `detail` describes. It comes from a server and is not verified. A code that replicas do not send moves to
+ * `details.cause`, so a refusal of a later release keeps its message and its class.
+ */
 export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): CipherlogError {
-  const code = codePattern.test(detail.code) && !ofClients.test(detail.code) ? detail.code : 'ERR_INTERNAL'
+  const isWellFormed = codePattern.test(detail.code)
+  const otherwise = detail.refused ? 'ERR_REFUSED' : 'ERR_INTERNAL'
+  const code = isWellFormed && isCodeOfReplicas(detail.code) ? detail.code : otherwise
   const details: Record<string, unknown> = {}
   for (const [name, value] of Object.entries(detail.details).slice(0, detailsMax)) {
     details[name] = value.slice(0, textLengthMax)
   }
+  if (isWellFormed && code !== detail.code) details['cause'] = detail.code
   if (detail.retryAfterMs > 0) details['retryAfterMs'] = detail.retryAfterMs
   if (code === 'ERR_NOT_LEADER') {
     const leaderId = details['leaderId']

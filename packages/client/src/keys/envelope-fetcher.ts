@@ -21,7 +21,8 @@ import { keyEnvelope, wraps as wrapsCodec, type KeyEnvelope, type Wrap } from '@
 import { isProblemOfValue } from '../model/value-problems.ts'
 import type { Connection } from '../transport/connection.ts'
 import { quorumRead } from '../transport/quorum-read.ts'
-import { BehindError, faultOf } from '../transport/replicas.ts'
+import { faultOf } from '../transport/faults.ts'
+import { BehindError } from '../transport/replicas.ts'
 import { SharedRequests } from '../transport/shared-requests.ts'
 import type { OpenLog } from '../verify/logs.ts'
 
@@ -68,10 +69,10 @@ export class EnvelopeFetcher {
     } catch (error) {
       if (!isErased(error) && (!isProblemOfValue(error) || isFinal?.(error) === true)) throw error
     }
-    const ask = (connection: Connection) =>
-      envelopeOn(connection, id).catch((error: unknown) => (isErased(error) ? error : Promise.reject(error as Error)))
     const errors: CipherlogError[] = []
-    for (const answer of await this.#singles.take(() => quorumRead(this.#log, 'quorum', ask))) {
+    for (const answer of await this.#singles.take(() =>
+      quorumRead(this.#log, 'quorum', (connection) => envelopeOn(connection, id)),
+    )) {
       try {
         if (answer instanceof CipherlogError) errors.push(answer)
         else return await use(answer)
@@ -96,8 +97,10 @@ export class EnvelopeFetcher {
     return (await requests.add(id)).get(toHex(id)) ?? this.#fetchOne(id)
   }
 
-  #fetchOne(id: Uint8Array): Promise<FetchedEnvelope> {
-    return this.#singles.take(() => this.#log.replicas.read((connection) => envelopeOn(connection, id)))
+  async #fetchOne(id: Uint8Array): Promise<FetchedEnvelope> {
+    const answer = await this.#singles.take(() => this.#log.replicas.read((connection) => envelopeOn(connection, id)))
+    if (answer instanceof CipherlogError) throw answer
+    return answer
   }
 
   async #fetchMany(namespace: string, ids: Uint8Array[]): Promise<Fetched> {
@@ -136,8 +139,12 @@ export function envelopeIdOf(fixed: Uint8Array): Uint8Array {
   return labelledHash(labels.envelopeId, fixed)
 }
 
-async function envelopeOn(connection: Connection, id: Uint8Array): Promise<FetchedEnvelope> {
-  const answer = await connection.envelope(id)
+/** The claim of an erasure is a result, because it is put to a quorum and not to one replica after another. */
+async function envelopeOn(connection: Connection, id: Uint8Array): Promise<FetchedEnvelope | CipherlogError> {
+  const answer = await connection
+    .envelope(id)
+    .catch((error: unknown) => (isErased(error) ? error : Promise.reject(error as Error)))
+  if (answer instanceof CipherlogError) return answer
   if (equalBytes(envelopeIdOf(answer.fixed), id)) return decodeEnvelope(answer)
   throw new VerificationError('ERR_VERIFY_ENVELOPE', 'The replica returned the wrong envelope; ask another one.')
 }

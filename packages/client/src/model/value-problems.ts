@@ -24,9 +24,9 @@ export function isProblemOfValue(error: unknown): error is CipherlogError {
   return error instanceof DecodeError || codes.has(error.code)
 }
 
-/** Whether a quorum has called the envelope of a value erased. One replica can send that code in answer to any request. */
+/** Whether a quorum has called the envelope of a value erased. No other call passes that code on from one replica. */
 export function isErasure(error: unknown): boolean {
-  return error instanceof CipherlogError && error.code === 'ERR_ERASED' && !ofRequests.has(error)
+  return error instanceof CipherlogError && error.code === 'ERR_ERASED'
 }
 
 /** @param put - the writer of the value, and its position if that is known. */

@@ -117,12 +117,12 @@ export class EventSender {
   /** Builds on the newest proven event, unless another is given. */
   async build(operation: KeyOperation, after?: ChainPosition): Promise<Uint8Array> {
     const { view, clock } = this.log
-    const { registry, batchRecord } = await view.fresh()
-    const { treeSize, rootHash } = view.trusted.head!
+    // One replica can pass an interim checkpoint off as the head, but not as one that ends with a batch record.
+    const { registry, batchRecord, checkpoint } = await view.fresh()
     return buildKeyEvent({
       after: after ?? registry,
       operation,
-      seen: { treeSize, rootHash },
+      seen: { treeSize: checkpoint.size, rootHash: checkpoint.rootHash },
       notAfter: Math.max(clock.now(), batchRecord.logTime) + eventMsMax,
     })
   }

@@ -15,7 +15,7 @@ import { isProblemOfValue, wrongName } from '../model/value-problems.ts'
 import { olderState } from '../transport/replicas.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import { locate, parsePosition, type Location } from '../verify/positions.ts'
-import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
+import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
 import { notKnown } from './listing.ts'
 import type { ProvenPut } from './proven-put.ts'
 import { factsOf, readFrom, type OpenedContent, type Read, type ReadContext, type Reader } from './reader.ts'
@@ -312,11 +312,8 @@ async function readPage(
 async function logTimeAt({ view: { logs } }: ReadContext, position: string): Promise<number> {
   return logs.readingSuccessorOf(await logs.require(parsePosition(position).origin), async ({ view, replicas }) => {
     const { generation, leaf } = await locate(view.lineage, position)
-    return replicas.read(async (connection) => {
-      const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, publishedMsMax, generation))
-      await proveLeaf(view, connection, { index: leaf, record, tlogProof })
-      return logTimeOf(record)
-    })
+    const wanted = { index: leaf, generation, waitMs: publishedMsMax }
+    return logTimeOf((await replicas.read((connection) => fetchRecord(view, connection, wanted))).record)
   })
 }
 

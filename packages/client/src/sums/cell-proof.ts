@@ -134,7 +134,12 @@ async function readCellOf(log: OpenLog, wanted: WantedCell, asked: 'one' | 'quor
     const { cell, record } = verifyCellProof(proven, wanted, view.group)
     const { index } = parseTlogProof(proven.tlogProof)
     const { batchRecord, tlogProof } = proven
-    const checkpoint = await proveLeaf(view, connection, { index, record: batchRecord, tlogProof })
+    const checkpoint = await proveLeaf(view, connection, {
+      origin: view.trusted.origin,
+      index,
+      record: batchRecord,
+      tlogProof,
+    })
     if (checkpoint.size < seenSize || (known !== undefined && index < known.leaf)) throw olderState(namespace)
     return { cell, log: view, batchLeaf: index, batchRecord: record, treeSize: checkpoint.size }
   }

@@ -67,6 +67,11 @@ export class ConnectionEvents {
     this.#notify({ kind: 'disconnected', error })
   }
 
+  /** The endpoint that last applied a proposal. */
+  get leader(): string | undefined {
+    return this.#leader
+  }
+
   /** The endpoint has applied a proposal. */
   led(endpoint: string): void {
     this.answered(endpoint)

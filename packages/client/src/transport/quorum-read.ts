@@ -9,7 +9,8 @@ import type { Connection } from './connection.ts'
 import { Answers } from './hedged-request.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
-import { BehindError, faultOf } from './replicas.ts'
+import { faultOf } from './faults.ts'
+import { BehindError } from './replicas.ts'
 
 /** Replicas that answer a read; see `GetOptions.replicas`. */
 export type ReplicasAsked = 'one' | 'quorum' | 'all'

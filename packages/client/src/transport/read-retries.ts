@@ -5,7 +5,8 @@
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { eachWithDeadline, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
-import { faultOf, type Replicas } from './replicas.ts'
+import { faultOf, isLoneClaim } from './faults.ts'
+import type { Replicas } from './replicas.ts'
 
 /** Whether the same read may succeed later although neither the caller nor an operator has changed anything. */
 export function isTransient(error: unknown): boolean {
@@ -52,14 +53,18 @@ export async function retryTransient<T>(
   }
 }
 
-/** As {@link retryTransient}, but resolves to undefined after an abort, because nobody waits for the error then. */
+/**
+ * As {@link retryTransient}, but resolves to undefined after an abort, because nobody waits for the error then.
+ * Without a time limit it also outlasts the refusal of one replica while the others are down.
+ */
 export function retryUntilAborted<T>(
   replicas: Replicas,
   timeoutMs: number,
   signal: AbortSignal,
   read: () => Promise<T>,
 ): Promise<T | undefined> {
-  return retryTransient(replicas, { timeoutMs, signal }, read).catch((error: unknown) => {
+  const passes = (error: unknown) => isTransient(error) || (timeoutMs === Infinity && isLoneClaim(error))
+  return retryTransient(replicas, { timeoutMs, signal }, read, passes).catch((error: unknown) => {
     if (signal.aborted) return undefined
     throw error
   })

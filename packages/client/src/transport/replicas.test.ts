@@ -10,6 +10,8 @@ import {
   VerificationError,
 } from '@cipherlog/core'
 import type { Connection } from './connection.ts'
+import { isLoneClaim } from './faults.ts'
+import { retryUntilAborted } from './read-retries.ts'
 import { Replicas } from './replicas.ts'
 import { JumpingClock, TestLog } from '../fixtures/test-log.fixture.ts'
 import { waitingClock } from '../fixtures/waiting-clock.fixture.ts'
@@ -45,10 +47,37 @@ describe('read()', () => {
     ['is behind', new CipherlogError('ERR_REPLICA_BEHIND', 'x')],
     ['shows a foreign key', new PolicyError('ERR_POLICY_ENDPOINT', 'x')],
     ['has not applied what is asked for', new CipherlogError('ERR_NOT_FOUND', 'x')],
+    ['refuses', new RefusedError('ERR_SIGNATURE', 'x')],
+    ['calls the request invalid', new CipherlogError('ERR_REQUEST_INVALID', 'x')],
     ['hands out what does not decode', new DecodeError('ERR_DECODE_VALUE', 'x')],
     ['hands out what does not verify', new VerificationError('ERR_VERIFY_INCLUSION', 'x')],
   ])('tries the next replica after one that %s', async (_what, error) => {
     expect(await ask(replicasOf(), [error])).toEqual([first, second])
+  })
+
+  test.each([0, 1, 2])('throws the refusal of most replicas, if number %i sends another', async (liar) => {
+    const errors = [0, 1, 2].map((i) => new CipherlogError(i === liar ? 'ERR_REQUEST_INVALID' : 'ERR_NOT_FOUND', 'x'))
+    const error = await ask(replicasOf(), errors).catch((thrown: unknown) => thrown)
+    expect(error).toMatchObject({ code: 'ERR_NOT_FOUND' })
+    expect(isLoneClaim(error)).toBe(false)
+  })
+
+  test('marks a refusal as the claim of one replica while the others are down, and a reader without a limit outlasts it', async () => {
+    const replicas = replicasOf(testLog.endpoints, 10_000, new JumpingClock())
+    let refusals = 0
+    const read = () =>
+      replicas.read(async (_, at) => {
+        if (at !== first && refusals < 4) throw new CipherlogError('ERR_UNAVAILABLE', 'x')
+        if (at !== first) return at
+        refusals++
+        throw new RefusedError('ERR_REFUSED', 'x')
+      })
+    const { signal } = new AbortController()
+    expect(isLoneClaim(await retryUntilAborted(replicas, 60_000, signal, read).catch((error: unknown) => error))).toBe(
+      true,
+    )
+    expect(await retryUntilAborted(replicas, Infinity, signal, read)).not.toBe(first)
+    expect(refusals).toBeGreaterThanOrEqual(4)
   })
 
   test('finds a log that has moved off its known nodes, even if a node was replaced and the first look-up is stale', async () => {
@@ -118,7 +147,7 @@ describe('read()', () => {
   })
 
   test.each([
-    ['a refusal', new RefusedError('ERR_SIGNATURE', 'x')],
+    ['a conclusion of the client', new CipherlogError('ERR_KEY_MISSING', 'x')],
     ['a fork', new VerificationError('ERR_VERIFY_SPLIT_VIEW', 'x')],
     ['a fault of our own', new TypeError('x')],
   ])('%s is thrown at once', async (_what, error) => {

@@ -8,14 +8,12 @@
 import type { Proposal, ProposalAnswer } from '@cipherlog/api'
 import {
   CipherlogError,
-  DecodeError,
   equalBytes,
   errorCode,
   NotLeaderError,
   PolicyError,
   ProposalOutcomeUnknownError,
   toHex,
-  VerificationError,
   type Random,
   type TimedClock,
 } from '@cipherlog/core'
@@ -25,6 +23,7 @@ import { noteFailedRequest } from '../model/value-problems.ts'
 import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import type { Connection, Dial, ReplicaStatus } from './connection.ts'
+import { faultOf, WithoutAnswer } from './faults.ts'
 import { Answers, HedgeDelay, SignsOfLife } from './hedged-request.ts'
 import { NodeRoutes, type NamedNode } from './node-routes.ts'
 import { signing } from './signed-connection.ts'
@@ -384,7 +383,7 @@ export class Replicas {
 
   /**
    * Runs `ask` on one replica after another until it succeeds. If an answer is late, the next one is asked too, and the
-   * first answer counts. Faults of single replicas are retried until `readMsMax` has passed. A replica that has sent
+   * first answer counts. Faults of single replicas are retried until `readMsMax` has passed. A replica that refuses, has sent
    * invalid data, or is too old to support the request, is not asked again.
    * @param ask - may run on several replicas at a time.
    * @param options.worksMs - time that a healthy replica may need for the answer, such as for the next checkpoint.
@@ -431,7 +430,7 @@ export class Replicas {
     /** Endpoints that have refused the connection since the last other event. */
     const refused = new Set<string>()
     const noLeader = new NoLeader()
-    const without = new WithoutAnswer()
+    const without = new WithoutAnswer(Math.min(this.#addresses.length, this.#pinned?.size ?? Infinity) > 1)
     const answers = new Answers<T>(clock)
     answers.add(first.address, first.answer, start)
     let waitMs = hedgeMs
@@ -659,69 +658,8 @@ export class NoLeader {
   }
 }
 
-/**
- * Tracks replicas that cannot answer, because their software does not support the request or because they have sent
- * invalid data. Once there is one, every other replica gets only a few attempts, so that the read does not wait for
- * those that are down.
- */
-class WithoutAnswer {
-  error: CipherlogError | undefined
-  /** By address. */
-  readonly #attemptsLeft = new Map<string, number>()
-
-  record(address: string, error: unknown, isInvalid: boolean): void {
-    if (!(error instanceof CipherlogError)) return
-    if (isInvalid || error.code === 'ERR_UNIMPLEMENTED') {
-      this.error = error
-      this.#attemptsLeft.set(address, 0)
-    }
-    // The first attempt may meet a connection from before the replica was restarted.
-    const isAway = error.code === 'ERR_UNAVAILABLE' || error.code === 'ERR_POLICY_ENDPOINT'
-    // The remains of an ended group may never have a leader or a trail again. The caller asks the root log instead.
-    if (isAway || this.error?.code === 'ERR_GROUP_ENDED')
-      this.#attemptsLeft.set(address, (this.#attemptsLeft.get(address) ?? 3) - 1)
-  }
-
-  /** Addresses that need not be asked again. */
-  get done(): readonly string[] {
-    if (this.error === undefined) return []
-    return [...this.#attemptsLeft].filter(([, left]) => left <= 0).map(([address]) => address)
-  }
-}
-
 /** `leaderId` of the error, if it is one. */
 export function leaderIdOf(error: NotLeaderError): string | undefined {
   const { leaderId } = error.details
   return typeof leaderId === 'string' ? leaderId : undefined
-}
-
-const transient: ReadonlySet<string> = new Set([
-  'ERR_UNAVAILABLE',
-  'ERR_TIMEOUT',
-  'ERR_CANCELED',
-  'ERR_NOT_LEADER',
-  'ERR_BUSY',
-  'ERR_INTERNAL',
-  'ERR_NOT_PUBLISHED',
-  'ERR_OUTCOME_UNKNOWN',
-  'ERR_REPLICA_BEHIND',
-  'ERR_POLICY_ENDPOINT',
-  'ERR_UNIMPLEMENTED',
-  // The replica started from a snapshot, and other replicas have the missing data.
-  'ERR_TRAIL_NOT_HERE',
-])
-
-/**
- * Classifies an error. `transient`: this replica fails at the moment. `invalid`: its data is invalid, but another
- * replica may have valid data. `final`: no retry can help.
- */
-export function faultOf(error: unknown): 'transient' | 'invalid' | 'final' {
-  if (!(error instanceof CipherlogError)) return 'final'
-  if (transient.has(error.code)) return 'transient'
-  // A fork is evidence, and answers of other replicas do not change it.
-  if (error.code === 'ERR_VERIFY_SPLIT_VIEW') return 'final'
-  // Another replica may have applied it already, or may know that the log has not ended.
-  if (error.code === 'ERR_NOT_FOUND' || error.code === 'ERR_GROUP_ENDED') return 'invalid'
-  const isInvalid = error instanceof DecodeError || error instanceof VerificationError || error instanceof PolicyError
-  return isInvalid ? 'invalid' : 'final'
 }

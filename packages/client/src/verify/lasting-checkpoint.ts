@@ -4,10 +4,9 @@
  */
 import { leafKinds, type Seen } from '@cipherlog/format'
 import { leafHash, nodeHash, parseTlogProof } from '@cipherlog/merkle/verify'
-import { BehindError } from '../transport/replicas.ts'
 import type { OpenLog } from './logs.ts'
 import type { ProvenView } from './registry-view.ts'
-import { logTimeOf, proofIn, proveLeaf } from './stored-command.ts'
+import { fetchRecord, logTimeOf } from './stored-command.ts'
 
 const hourMs = 3_600_000
 
@@ -35,14 +34,11 @@ interface IncludedLeaf {
   readonly treeSize: number
 }
 
-function fetchLeaf({ view, replicas }: OpenLog, index: number): Promise<IncludedLeaf> {
-  return replicas.read(async (connection) => {
-    const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(index, 0))
-    const { size, origin } = await proveLeaf(view, connection, { index, record, tlogProof })
-    if (origin !== view.trusted.origin)
-      throw new BehindError('The replica has proven a leaf from before a restore; ask another one.')
-    return { record, proof: parseTlogProof(tlogProof).proof, treeSize: size }
-  })
+async function fetchLeaf({ view, replicas }: OpenLog, index: number): Promise<IncludedLeaf> {
+  const { record, tlogProof, checkpoint } = await replicas.read((connection) =>
+    fetchRecord(view, connection, { index }),
+  )
+  return { record, proof: parseTlogProof(tlogProof).proof, treeSize: checkpoint.size }
 }
 
 /** The root of the tree that ends with a leaf. The left siblings in its inclusion proof (RFC 9162 §2.1.3) cover all earlier leaves. */

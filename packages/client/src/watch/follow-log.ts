@@ -1,10 +1,11 @@
 /** Reads the leaves of one log. {@link file://./watch.ts} combines all logs. */
 import type { WatchedLeaf } from '@cipherlog/api'
-import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
+import { CipherlogError, errorCode, sleep, toHex, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
 import type { Connection, RangeQuery, WatchQuery } from '../transport/connection.ts'
 import { isTransient, retryUntilAborted } from '../transport/read-retries.ts'
-import { faultOf } from '../transport/replicas.ts'
+import { faultOf } from '../transport/faults.ts'
+import { BehindError } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { backupPointBefore, restored } from '../verify/positions.ts'
 import { logTimeOf } from '../verify/stored-command.ts'
@@ -26,6 +27,8 @@ export interface CaughtUp {
 const roundsMax = 5
 /** An idle watch gets no message, so only its duration shows that it was served. A failure to connect takes less time. */
 const servedMsMin = 10_000
+/** An endless proven stream leaves a replica that is silent for this long. The time doubles, because the line may be slow. */
+const silentMsMin = 3000
 
 export interface FollowOptions<S extends Step> {
   readonly reading: Reading<S>
@@ -57,6 +60,11 @@ export async function* followLog<S extends Step>(
   }
   let next = firstLeaf
   let doubted = 0
+  /** The replicas that have refused or lied since the last leaf. One that has several addresses counts once. */
+  const refusers = new Set<string>()
+  /** A reader without a time limit waits for replicas that are down, rather than end on the word of a minority. */
+  const areEnough = ({ size }: ReadonlySet<string>): boolean =>
+    idleMsMax < Infinity || size >= Math.min(replicas.addresses.length, view.signers.quorum)
   let receivedAt = clock.monotonic()
   /** Replicas that have not kept this log. */
   const lacking = new Set<string>()
@@ -69,12 +77,18 @@ export async function* followLog<S extends Step>(
     const address = addresses[(addresses.indexOf(preferred) + replicaOffset + attempt) % addresses.length]!
     const nobodyKept = lacking.size >= addresses.length
     if (treeSize !== undefined && (next >= treeSize || (nobodyKept && fromOldest && next === 0))) return undefined
-    if (nobodyKept || (lacking.size > 0 && attempt >= roundsMax * addresses.length)) {
+    if (
+      nobodyKept ||
+      (lacking.size > 0 &&
+        attempt >= roundsMax * addresses.length &&
+        (reading.proven === undefined || areEnough(lacking)))
+    ) {
       throw notKept(origin, nobodyKept)
     }
     const askedAt = clock.monotonic()
+    let asked: Connection | undefined
     try {
-      const connection = replicas.connection(address)
+      const connection = (asked = replicas.connection(address))
       // A replica that does not support older logs would serve the newest one instead.
       if (treeSize !== undefined && (await connection.status()).olderGenerations?.includes(generation) !== true) {
         if (!wasRestoredSince(view, generation)) throw notHereYet(origin)
@@ -85,9 +99,16 @@ export async function* followLog<S extends Step>(
       const leaves = withEnvelopesAhead(context, namespace, signal, (left) => {
         const claimed =
           treeSize === undefined && (tellsEnd || partEnd !== undefined)
-            ? presentThenNew(connection, query, partEnd && { lastLeaf: partEnd.lastLeaf }, left)
+            ? presentThenNew(
+                connection,
+                { ...query, sizeMin: verifiedSize(view) },
+                partEnd && { lastLeaf: partEnd.lastLeaf },
+                left,
+              )
             : connection.watch(query, left)
-        return reading.proven?.({ part, connection, fromLeaf: next, treeSize, leaves: claimed }) ?? claimed
+        const hasEnd = treeSize !== undefined || tellsEnd || partEnd !== undefined
+        const silentMsMax = hasEnd && idleMsMax === Infinity ? silentMsMin * 2 ** Math.min(attempt, 6) : undefined
+        return reading.proven?.({ part, connection, fromLeaf: next, treeSize, silentMsMax, leaves: claimed }) ?? claimed
       })
       for await (const leaf of leaves) {
         const isInOrder =
@@ -118,6 +139,7 @@ export async function* followLog<S extends Step>(
         next = leaf.leaf + 1
         attempt = 0
         doubted = 0
+        refusers.clear()
         full.clear()
         const done = leaf.leaf === firstLeaf ? commandsDone : 0
         const wanted = leaf.leaf === partEnd?.lastLeaf ? partEnd.commands : Infinity
@@ -137,15 +159,16 @@ export async function* followLog<S extends Step>(
       const isFull = code === 'ERR_BUSY' && (error as CipherlogError).details['limit'] === 'watches'
       if (isFull || clock.monotonic() < askedAt + servedMsMin) full.add(address)
       else full.clear()
-      if (isFull && full.size >= addresses.length) throw error
-      // One replica can send any code, so a proven stream believes a lasting error only when all others fail too.
+      // In a proven stream, one replica can also cause errors of the client, with true proofs of an earlier generation.
       const isClaim =
         reading.proven !== undefined && error instanceof CipherlogError && code !== 'ERR_VERIFY_SPLIT_VIEW'
       if (signsOfRestore.has(code) || (isClaim && code === 'ERR_POLICY_GENERATION')) await requireSameGeneration(view)
       // The root log names the successors of an ended log a moment later. Until then the reader cannot continue.
       const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : isTransient(error) ? 'transient' : faultOf(error)
-      if ((fault === 'final' && !isClaim) || (fault !== 'transient' && ++doubted >= replicas.addresses.length))
-        throw error
+      if ((fault === 'final' && !isClaim) || error === replicas.restored) throw error
+      if (isFull || fault !== 'transient') refusers.add(asked?.peerKey ? toHex(asked.peerKey) : address)
+      if (isFull && full.size >= addresses.length && (reading.proven === undefined || areEnough(refusers))) throw error
+      if (fault !== 'transient' && ++doubted >= replicas.addresses.length && areEnough(refusers)) throw error
       if (clock.monotonic() > receivedAt + idleMsMax) throw error
       await sleep(clock, replicas.backoff(attempt, error))
     }
@@ -205,18 +228,29 @@ const blockLeaves = 64
  */
 async function* presentThenNew(
   connection: Connection,
-  query: WatchQuery,
+  { sizeMin, ...query }: WatchQuery & { readonly sizeMin: number },
   range: { readonly lastLeaf: number } | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<WatchedLeaf> {
   let next = query.fromLeaf
   const lastLeaf = Math.min(range?.lastLeaf ?? Infinity, Number.MAX_SAFE_INTEGER)
   for await (const leaf of presentLeaves(connection, { ...query, lastLeaf }, signal)) {
+    if (leaf.record.length === 0) requireSize(leaf.leaf, Math.min(sizeMin, lastLeaf + 1))
     next = leaf.record.length === 0 ? leaf.leaf : leaf.leaf + 1
     yield leaf
   }
   const namespace = range === undefined ? query.namespace : undefined
   yield* connection.watch({ ...query, fromLeaf: next, namespace }, signal)
+}
+
+/** The number of leaves that the handle has verified in this log. No later answer may name an earlier end. */
+export const verifiedSize = ({ trusted }: LogView): number => trusted.newest?.treeSize ?? 0
+
+export function requireSize(claimed: number, verified: number): void {
+  if (claimed >= verified) return
+  throw new BehindError(
+    `The replica's log has ${claimed} leaves, but this client has seen ${verified}; ask another one.`,
+  )
 }
 
 /** As {@link Connection.readLeaves}, with a fallback for replicas whose software does not support it. */

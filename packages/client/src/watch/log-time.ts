@@ -4,7 +4,7 @@
  */
 import { isDate } from '../model/realm.ts'
 import type { OpenLog } from '../verify/logs.ts'
-import { logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
+import { fetchRecord, logTimeOf } from '../verify/stored-command.ts'
 
 /** A date, or milliseconds since 1970. */
 export type Moment = Date | number
@@ -35,14 +35,8 @@ export async function leafAt(
   let [low, high] = [0, size]
   while (low < high) {
     const middle = Math.floor((low + high) / 2)
-    const isEarlier = await replicas.read(async (connection) => {
-      const ofOlder = isNewest ? [] : [generation]
-      const bytes = await connection.receipt(middle, 0, ...ofOlder)
-      const { leafRecord: record, tlogProof } = proofIn(bytes)
-      await proveLeaf(view, connection, { index: middle, record, tlogProof })
-      return logTimeOf(record) < ms
-    })
-    if (isEarlier) low = middle + 1
+    const { record } = await replicas.read((connection) => fetchRecord(view, connection, { index: middle, generation }))
+    if (logTimeOf(record) < ms) low = middle + 1
     else high = middle
   }
   return { leaf: low, isAhead: isNewest && low === size }

@@ -13,9 +13,8 @@ import { disclosableOperation, notDisclosable } from '../verify/disclosure.ts'
 import { headerLine, recordLine, Trailer, unreadableLine } from '../verify/export-lines.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Connection } from '../transport/connection.ts'
-import { awaitPublished, logTimeOf, proofIn, proveLeaf } from '../verify/stored-command.ts'
+import { awaitPublished, fetchRecord, logTimeOf } from '../verify/stored-command.ts'
 import { ClientSession, type SessionOptions } from '../write/session.ts'
-import { mayRead } from './disclose.ts'
 import { contextsFor, type LogContext, type StoredEntry } from './log-entry.ts'
 import { leafAt, millisecondsOf, type Moment } from './log-time.ts'
 import { describeRecord, hasEveryKey, isFaultOfWriter } from './unreadable.ts'
@@ -70,16 +69,12 @@ export async function* provenExport(
   }
   const version = range.skipUnreadable === true ? 2 : 1
   yield added(headerLine({ version, namespace, partitionId: selection && toHex(selection.partition), since, until }))
-  const self = whole.session?.identity.client
-  const hadGrant = await mayRead(view, self, namespace)
-  let [records, leftOut, unreadable, withheld] = [0, 0, 0, false]
-  for await (const entry of follow(log, { namespace, since, until }, signal, whole.readMsMax)) {
+  let [records, leftOut, unreadable] = [0, 0, 0]
+  // An audit would blame the exporter for a record that one replica has left out.
+  for await (const entry of follow(log, { namespace, since, until, proven: true }, signal, whole.readMsMax)) {
     if (entry.caughtUp === true || entry.op !== appendOperation) continue
     if (entry.verdict !== verdicts.applied) continue
-    // A replica does not say why it withholds a body. From a client that may read, it withholds only what is gone.
-    const isWithheld = entry.problem === 'ERR_POLICY_READ' && hadGrant
-    withheld ||= isWithheld
-    if (isWithheld || entry.problem === 'ERR_ERASED') {
+    if (entry.problem === 'ERR_ERASED') {
       leftOut++
     } else if (entry.problem !== undefined) {
       const isOfAll = await opensForNobody(log, whole.keyring, entry as StoredEntry)
@@ -99,7 +94,6 @@ export async function* provenExport(
   // An iteration that was stopped ends as if there were no more.
   replicas.connection()
   signal.throwIfAborted()
-  if (withheld && !(await mayRead(view, self, namespace))) throw incomplete('some records', 'its grant has ended')
   // The auditor needs a checkpoint that covers the erasures, and the time at which retention has dropped a record.
   if (leftOut > 0) await inEachLog((each) => stamp(each, whole))
   yield trailer.line(records, leftOut, version === 1 ? undefined : unreadable)
@@ -178,11 +172,8 @@ async function stamp({ view, replicas }: LogContext, { session, readMsMax }: Exp
     throw new CipherlogError('ERR_IDENTITY_MISSING', message)
   }
   const { leaf } = await ClientSession.open({ ...session, view, replicas })
-  return replicas.read(async (connection) => {
-    const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, Math.min(readMsMax, waitMsMax)))
-    await proveLeaf(view, connection, { index: leaf, record, tlogProof })
-    return logTimeOf(record)
-  })
+  const wanted = { index: leaf, waitMs: Math.min(readMsMax, waitMsMax) }
+  return logTimeOf((await replicas.read((connection) => fetchRecord(view, connection, wanted))).record)
 }
 
 function incomplete(what: string, why: string): CipherlogError {

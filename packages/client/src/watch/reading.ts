@@ -14,6 +14,8 @@ export interface LeafSource {
   readonly fromLeaf: number
   /** Undefined unless the log has ended. */
   readonly treeSize: number | undefined
+  /** The time to wait for each leaf that exists already. Undefined if the stream does not say where those end. */
+  readonly silentMsMax: number | undefined
   readonly leaves: AsyncIterable<WatchedLeaf>
 }
 

@@ -3,7 +3,7 @@
  * leader changes and lost connections. An answer counts only if a replica that signs for the log has signed it for
  * exactly these bytes.
  */
-import type { Proposal } from '@cipherlog/api'
+import { isCodeOfReplicas, type Proposal } from '@cipherlog/api'
 import {
   CipherlogError,
   decode,
@@ -114,6 +114,7 @@ export async function deliver(
   /** The error of an answer that was not valid. */
   let doubt: VerificationError | undefined
   const noLeader = new NoLeader()
+  const refusers = new Set<string>()
   for (let attempt = 0; ; attempt++) {
     const address = replicas.preferred
     try {
@@ -131,15 +132,20 @@ export async function deliver(
         if (bundle !== undefined && (endsSession.has(error.code) || error.code === logEnded)) {
           return bundle.recover({ error, address, maybeAppended, deadline })
         }
-        // A session in an ended log is useless, whether it was opened or not.
-        if (error.code === logEnded && proposal.kind === entryKinds.sessionOpening) throw error
+        // A session in an ended log is useless, whether it was opened or not. After a lost race, the client opens another.
+        const isFutile = error.code === logEnded || error.code === 'ERR_SESSION_EXPIRED'
+        if (isFutile && proposal.kind === entryKinds.sessionOpening) throw error
         // Behind a proxy, no new TLS key gives a restore away, and this refusal is its first sign.
         if (error.code === 'ERR_OTHER_GROUP') await view.logs.root.view.refresh().catch(noResult)
         const refusal = replicas.restored ?? error
         // Only a sequence conflict also covers earlier attempts, because it means that other bytes have used the
         // sequence.
-        if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(refusal)
-        throw refusal
+        const failure = maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT' ? outcomeUnknown(refusal) : refusal
+        // A replica may only pose as the leader. If it does lead, the others send the proposal back to it.
+        const mayPose =
+          isCodeOfReplicas(refusal.code) && replicas.addresses.length > 1 && address !== replicas.events.leader
+        if (!mayPose || refusers.has(address)) throw failure
+        refusers.add(address)
       }
       noLeader.record(address, error)
       const pause = replicas.backoff(attempt, error)

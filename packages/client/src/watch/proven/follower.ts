@@ -9,11 +9,12 @@ import { retryTransient } from '../../transport/read-retries.ts'
 import { publishingMs } from '../../transport/replicas.ts'
 import { parsePosition } from '../../verify/positions.ts'
 import { joinPositions, positionsOf } from '../cursor.ts'
-import { presentLeaves } from '../follow-log.ts'
+import { presentLeaves, requireSize, verifiedSize } from '../follow-log.ts'
 import type { LogContext } from '../log-entry.ts'
 import type { Reading } from '../reading.ts'
 import { followWith } from '../watch.ts'
 import { leafReading, type FollowedLeaf, type FollowedScope, type LeafStep } from './leaf-reading.ts'
+import type { Passed } from './proven-leaves.ts'
 import { WholeTransactions } from './whole-transactions.ts'
 
 export type { FollowedLeaf, FollowedScope } from './leaf-reading.ts'
@@ -26,8 +27,13 @@ const partsMsMax = 500
 const withoutBarrierMsMax = 5000
 
 type Apply = (leaves: readonly FollowedLeaf[], cursor: string) => void | Promise<void>
-/** Numbers of leaves, by origin. */
-type Sizes = ReadonlyMap<string, number>
+
+/** The end of a log as a replica claims it, and as the handle had verified it before. */
+interface End {
+  readonly origin: string
+  readonly size: number
+  readonly verified: number
+}
 
 export class Follower {
   /** Resolves when the follower has stopped, and `apply` has returned. */
@@ -41,8 +47,10 @@ export class Follower {
   readonly #stopped = new AbortController()
   /** The leaves that have reached the queue, or are of no use. */
   readonly #received = new Map<string, number>()
-  /** By origin: once `proven` leaves are received, the replica has no further entry before `size`. */
-  readonly #passed = new Map<string, { readonly proven: number; readonly size: number }>()
+  /** By origin. Such a claim holds once `proven` leaves are received. */
+  readonly #passed = new Map<string, Passed>()
+  /** By origin: the size up to which a proof shows that the passed leaves have no entry. */
+  readonly #checked = new Map<string, number>()
   #cursor: string | undefined
   #appliedCursor: string | undefined
   #stream = new AbortController()
@@ -75,8 +83,8 @@ export class Follower {
     this.#scope = scope
     this.#apply = apply
     this.#cursor = this.#appliedCursor = after
-    this.#reading = leafReading(context, scope, (origin, proven, size) => {
-      this.#passed.set(origin, { proven, size })
+    this.#reading = leafReading(context, scope, (origin, passed) => {
+      this.#passed.set(origin, passed)
       this.#wake()
     })
     this.ended = this.#run()
@@ -90,8 +98,8 @@ export class Follower {
   }
 
   /**
-   * Resolves when everything that was acknowledged before the call is applied. Where the logs end is a replica's claim.
-   * Concurrent calls share their requests.
+   * Resolves when everything that was acknowledged before the call is applied. Where the logs end is a replica's claim,
+   * but they reach at least as far as the handle has verified them. Concurrent calls share their requests.
    */
   barrier(): Promise<void> {
     if (this.#nextBarrier === undefined) {
@@ -118,7 +126,9 @@ export class Follower {
       const { signal } = (this.#stream = new AbortController())
       this.#passed.clear()
       const range = { after: this.#cursor, caughtUp: true }
-      for await (const step of followWith(this.#context, this.#reading, range, signal)) {
+      // The replica of the last stream may be the reason why it was given up.
+      const reading = { ...this.#reading, replicaOffset: number - 1 }
+      for await (const step of followWith(this.#context, reading, range, signal)) {
         if (signal.aborted) break
         if (step.caughtUp === true) {
           this.#cursor = step.position
@@ -186,24 +196,40 @@ export class Follower {
     const over = new AbortController()
     let isReopened = false
     const reopen = (): void => {
-      if (!over.signal.aborted && !isReopened) this.#stream.abort()
+      if (over.signal.aborted || isReopened) return
       isReopened = true
+      this.#stream.abort()
+      this.#wake()
+    }
+    /** Waits until `work` has succeeded and `isDone` holds, or until the stream is opened again. */
+    const awaitOrReopen = async <T>(work: Promise<T>, isDone = (_result: T) => true): Promise<T | undefined> => {
+      let result: T | undefined
+      // A new stream deals with whatever has failed, such as a split, or else ends with that error.
+      work.then((found) => {
+        result = found
+        this.#wake()
+      }, reopen)
+      await this.#until(() => isReopened || (result !== undefined && isDone(result)))
+      return isReopened ? undefined : result
     }
     const cancel = this.#context.clock.after(barrierMsMax, reopen)
-    let sizes: Sizes | undefined
-    // A new stream deals with whatever has failed, such as a split, or else ends with that error.
-    this.#presentSizes(over.signal).then((found) => {
-      sizes = found
-      this.#wake()
-    }, reopen)
-    const hasArrived = (): boolean =>
-      sizes !== undefined && [...sizes].every(([origin, size]) => this.#sizeOf(origin) >= size)
     try {
-      await this.#until(() => (isReopened ? this.#caughtUpStream > current : hasArrived()))
+      const haveArrived = (ends: End[]) => ends.every(({ origin, size }) => this.#sizeOf(origin) >= size)
+      const ends = await awaitOrReopen(this.#presentEnds(over.signal), haveArrived)
+      if (ends !== undefined) await awaitOrReopen(Promise.all(ends.map((end) => this.#checkPassed(end))))
     } finally {
       cancel()
       over.abort()
     }
+    if (isReopened) await this.#until(() => this.#caughtUpStream > current)
+  }
+
+  /** A replica could otherwise send invented leaves of other namespaces in place of a write that the handle has verified. */
+  async #checkPassed({ origin, verified }: End): Promise<void> {
+    if (Math.max(this.#received.get(origin) ?? 0, this.#checked.get(origin) ?? 0) >= verified) return
+    requireSize(this.#sizeOf(origin), verified)
+    await this.#passed.get(origin)!.prove(verified)
+    this.#checked.set(origin, verified)
   }
 
   async #until(isDone: () => boolean): Promise<void> {
@@ -219,26 +245,28 @@ export class Follower {
     return passed?.proven === received ? passed.size : received
   }
 
-  async #presentSizes(signal: AbortSignal): Promise<Sizes> {
+  async #presentEnds(signal: AbortSignal): Promise<End[]> {
     const { namespaces, selection } = this.#scope
     const filters = {
       namespace: namespaces.length === 1 ? namespaces[0] : undefined,
       selection,
       bodies: { commands: [] },
     }
-    const sizes = (await this.#reading.contexts()).map(({ view: { lineage }, replicas }) =>
-      replicas.read(
+    const ends = (await this.#reading.contexts()).map(({ view, replicas }) => {
+      const { origin, generation } = view.lineage
+      const verified = verifiedSize(view)
+      return replicas.read(
         async (connection) => {
-          const { origin, generation } = lineage
           const query = { ...filters, generation, fromLeaf: this.#sizeOf(origin), lastLeaf: Number.MAX_SAFE_INTEGER }
           let size = Infinity
           for await (const { leaf, record } of presentLeaves(connection, query, signal))
             if (record.length === 0) size = leaf
-          return [origin, size] as const
+          requireSize(size, verified)
+          return { origin, size, verified }
         },
         { worksMs: publishingMs },
-      ),
-    )
-    return new Map(await Promise.all(sizes))
+      )
+    })
+    return Promise.all(ends)
   }
 }

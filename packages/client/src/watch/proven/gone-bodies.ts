@@ -77,20 +77,20 @@ export class GoneBodies {
       const isOld = this.#whole.clock.monotonic() > this.#refreshedAt + grantsMsMax
       if (isOld && !this.#mayRead(head)) await this.#refresh()
       if (!this.#mayRead(head)) return notGranted
-      if (await this.#isExplained(claim)) return erased
+      if (await this.#isExplained(claim, signal)) return erased
       const { origin } = parsePosition(position)
       for (const pauseMs of [0, spreadingMs]) {
         await sleep(this.#whole.clock, pauseMs)
         await this.#refresh()
         if (!this.#mayRead(head)) return notGranted
         await this.#continue(this.#searchFor(origin, claim.leaf), origin, signal)
-        if (await this.#isExplained(claim)) return erased
+        if (await this.#isExplained(claim, signal)) return erased
         signal.throwIfAborted()
       }
       if (await this.#isEnvelopeErased(head)) {
         // The erasure also covers the rest of its batch, and the bodies of a group that is merged with its own later.
         await this.#continue(newSearch(undefined), origin, signal)
-        if (await this.#isExplained(claim)) return erased
+        if (await this.#isExplained(claim, signal)) return erased
       }
       throw new VerificationError(
         'ERR_VERIFY_BODY',
@@ -119,7 +119,7 @@ export class GoneBodies {
     return self !== undefined && registry.grantFor(self, namespace, 'read', this.#now) !== undefined
   }
 
-  async #isExplained(claim: Claim): Promise<boolean> {
+  async #isExplained(claim: Claim, signal: AbortSignal): Promise<boolean> {
     const { head, logTime } = claim
     const rules = this.#rules
     // The key of an append is its partition, so no later command replaces or erases it.
@@ -127,7 +127,7 @@ export class GoneBodies {
     const isLater = (what: 'erased' | 'written'): boolean =>
       name !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(name)))
     if (isLater('erased') || (name !== undefined && rules.listsKey(name, logTime))) return true
-    if (rules.isPast(head.namespace, logTime, this.#now)) {
+    if (await rules.isPast(head.namespace, logTime, this.#now, signal)) {
       if (head.op !== 'put' || isLater('written')) return true
       const expiry = head.args && decode(commandArguments, head.args).expiry
       if (expiry !== undefined && expiryTime(expiry, logTime) <= this.#now) return true

@@ -11,6 +11,7 @@ import { commandBundle, leafKinds, leafRecord, leafRecordBytesMax, signedCommand
 import type { CommandBundle } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, parseTlogProof } from '@cipherlog/merkle/verify'
+import { withDeadline } from '../../model/deadline.ts'
 import { awaitProof, proofIn, signedBundleBytesMax, verifyRecord } from '../../verify/stored-command.ts'
 import { LeafBuffer } from '../read-ahead.ts'
 import type { LeafSource } from '../reading.ts'
@@ -20,10 +21,17 @@ const aheadMax = 256
 /** Unwanted leaves need a proof only so that the cursor advances. A proof for each would make a busy log sign more checkpoints. */
 const unprovenMax = 1024
 
+/** The replica claims that no wanted leaf lies between those that were yielded, which end before `proven`, and `size`. */
+export interface Passed {
+  readonly proven: number
+  readonly size: number
+  /** Proves that claim for the leaves before `end`. */
+  prove(end: number): Promise<unknown>
+}
+
 export interface Interest {
   wants(bundle: CommandBundle): boolean
-  /** The replica claims that no wanted leaf lies between those that were yielded, which end before `proven`, and `size`. */
-  readonly onPassed?: ((origin: string, proven: number, size: number) => void) | undefined
+  readonly onPassed?: ((origin: string, passed: Passed) => void) | undefined
 }
 
 export interface ProvenLeaf extends WatchedLeaf {
@@ -42,27 +50,28 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
   let range = fromLeaf === 0 ? new CompactRange() : undefined
   let next = fromLeaf
   let last: WatchedLeaf | undefined
-  const hashes: Uint8Array[] = []
+  let hashes: Uint8Array[] = []
   const wanted: ProvenLeaf[] = []
+  let timeoutMs = source.silentMsMax
+  const take = () => withDeadline(part.context.clock, { timeoutMs }, () => buffer.take())
 
   async function* prove(): AsyncGenerator<ProvenLeaf> {
     if (hashes.length === 0) return
-    const [before, after] = await Promise.all([range ?? rangeUpTo(source, fromLeaf - 1), rangeUpTo(source, next - 1)])
-    for (const hash of hashes.splice(0)) before.append(hash)
-    if (!equalBytes(before.toBytes(), after.toBytes())) throw wrongLeaves(part.origin, next - 1)
-    range = after
+    range = await proveHashes(source, range, hashes)
+    hashes = []
     if (wanted.at(-1)?.leaf !== next - 1) wanted.push({ ...last!, signed: emptyBytes })
     for (const leaf of wanted.splice(0)) yield { ...leaf, hasNext: leaf.leaf < next - 1 }
   }
 
   try {
-    for (let leaves = await buffer.take(); leaves.length > 0; leaves = await buffer.take()) {
+    for (let leaves = await take(); leaves.length > 0; leaves = await take()) {
       buffer.fill(aheadMax)
       for (const leaf of leaves) {
         if (leaf.leaf !== next) throw wrongLeaves(part.origin, next)
         if (leaf.record.length === 0) {
           // No log is empty. An ended one has no present, and a reader would take the marker for that of its successor.
           if (treeSize < Infinity || next === 0) throw wrongLeaves(part.origin, next)
+          timeoutMs = undefined
           yield* prove()
           yield leaf
           continue
@@ -74,7 +83,14 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
         if (++next >= treeSize) return yield* prove()
       }
       if (hasEnd || wanted.length > 0 || hashes.length >= unprovenMax) yield* prove()
-      else interest.onPassed?.(part.origin, next - hashes.length, next)
+      else {
+        const [known, unproven, proven] = [range, hashes, next - hashes.length]
+        interest.onPassed?.(part.origin, {
+          proven,
+          size: next,
+          prove: (end) => proveHashes(source, known, unproven.slice(0, end - proven)),
+        })
+      }
     }
   } finally {
     buffer.close()
@@ -92,6 +108,23 @@ function bundleOf(leaf: WatchedLeaf, origin: string): CommandBundle | undefined 
   if (!equalBytes(digest, sha256(leaf.signed))) throw wrongLeaves(origin, leaf.leaf)
   if (kind === leafKinds.settle) return undefined
   return decode(commandBundle, decode(signedCommandBundle, leaf.signed, signedBundleBytesMax)[0])
+}
+
+/**
+ * @param known - the proven subtrees before these leaves; undefined at the start of the stream.
+ * @returns the subtrees that include them.
+ */
+async function proveHashes(
+  source: LeafSource,
+  known: CompactRange | undefined,
+  hashes: readonly Uint8Array[],
+): Promise<CompactRange> {
+  const last = (known?.size ?? source.fromLeaf) + hashes.length - 1
+  const [before, after] = await Promise.all([known ?? rangeUpTo(source, source.fromLeaf - 1), rangeUpTo(source, last)])
+  const range = CompactRange.fromPeaks(before.size, before.peaks)
+  for (const hash of hashes) range.append(hash)
+  if (!equalBytes(range.toBytes(), after.toBytes())) throw wrongLeaves(source.part.origin, last)
+  return after
 }
 
 /** The proven subtrees of all leaves up to this one. Those before it are the left siblings in its proof. */

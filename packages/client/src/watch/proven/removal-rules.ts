@@ -3,16 +3,23 @@ import { decode, toHex } from '@cipherlog/core'
 import { successorStart, type ListedErasures } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import type { RegistryView } from '../../verify/registry-view.ts'
+import { timeOfEvent } from './event-time.ts'
 
 /** A group keeps to a former retention until it has synced the root log. */
 const syncMsMax = 3_600_000
+
+interface Period {
+  readonly keepMs: number
+  /** The event that has ended it, and the latest time at which that was applied. */
+  end?: { readonly number: number; time: number; isExact?: true }
+}
 
 export const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
 
 export class RemovalRules {
   readonly #view: RegistryView
-  /** By namespace. `until` is the latest time at which a replica may have followed the period. */
-  readonly #periods = new Map<string, { readonly keepMs: number; until: number }[]>()
+  /** By namespace. */
+  readonly #periods = new Map<string, Period[]>()
   /** By key: when the newest log began that lists its erasure. Generations would not do, because the root log counts its own. */
   readonly #listedKeys = new Map<string, number>()
   #listedSubjectsAt = 0
@@ -41,16 +48,29 @@ export class RemovalRules {
       if (operation.type !== 'createNamespace' && operation.type !== 'setRetention') continue
       const namespace = operation.type === 'setRetention' ? operation.namespace : operation.name
       const periods = this.#periods.get(namespace) ?? []
-      for (const period of periods) period.until = Math.min(period.until, notAfter + syncMsMax)
+      for (const period of periods) period.end ??= { number: this.#nextEvent, time: notAfter }
       const keepMs = operation.retention?.keepMs
-      if (keepMs !== undefined) this.#periods.set(namespace, [...periods, { keepMs, until: Infinity }])
+      if (keepMs !== undefined) this.#periods.set(namespace, [...periods, { keepMs }])
     }
     return this.#periods.size > known
   }
 
   /** Whether a retention time has passed since `writtenAt`, while it applied. */
-  isPast(namespace: string, writtenAt: number, now: number): boolean {
-    return this.#periodsOf(namespace).some(({ keepMs, until }) => writtenAt + keepMs <= Math.min(now, until))
+  async isPast(namespace: string, writtenAt: number, now: number, signal: AbortSignal): Promise<boolean> {
+    const { logs } = this.#view
+    // The present period comes first, because it needs no search.
+    for (const { keepMs, end } of this.#periodsOf(namespace).toReversed()) {
+      const dueAt = writtenAt + keepMs
+      if (dueAt > now) continue
+      if (end === undefined) return true
+      const hasApplied = (): boolean => dueAt <= end.time + (logs.areMany ? syncMsMax : 0)
+      if (hasApplied() && !end.isExact) {
+        end.time = Math.min(end.time, await timeOfEvent(logs.root, end.number, signal))
+        end.isExact = true
+      }
+      if (hasApplied()) return true
+    }
+    return false
   }
 
   hasRetention(namespace: string): boolean {
