@@ -45,7 +45,7 @@ async function snapshotFiles(namespace = 'audit') {
 
 async function snapshotNames(namespace?: string): Promise<string[]> {
   const names: string[] = []
-  for await (const { name } of (await snapshotFiles(namespace)).list()) names.push(name)
+  for await (const { name } of (await snapshotFiles(namespace)).list()) if (!name.startsWith('.')) names.push(name)
   return names.sort()
 }
 

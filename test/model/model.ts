@@ -124,10 +124,19 @@ interface Stored {
   /** The newest poll, and the id of the key of all polls. */
   poll?: StoredPoll
   trusteesKeyset?: Uint8Array
-  /** The commands and the skipped positions of each replicated machine, once their namespaces exist. */
-  replicated?: Map<string, { readonly commands: number[]; readonly skip: string[] }>
+  /** The replicated machines, once their namespaces exist. */
+  replicated?: Map<string, StoredMachine>
   /** The names of an application's own state machine, once its namespace exists. */
   tickets?: Map<string, { readonly state: number; readonly value: number; readonly position: string }>
+}
+
+export interface StoredMachine {
+  /** The number of each command, with the version that governed it. */
+  readonly commands: string[]
+  readonly skip: string[]
+  /** The first result of each command, by its number. */
+  readonly answers: Map<number, { readonly result: string; readonly hour: number }>
+  release: { readonly version: number; readonly loads?: boolean; readonly chooses?: boolean }
 }
 
 /** A right that was taken away: all rights of a client, its grant to write, or the use of a key version with this fingerprint. */

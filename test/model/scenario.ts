@@ -127,6 +127,9 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   replicated: [
     'propose',
     'proposeBriefly',
+    'deploy',
+    'keepMachine',
+    'standBy',
     'stopMachine',
     'lieToMachine',
     'split',

@@ -539,7 +539,7 @@ export class Cipherlog {
    * Yields entries to a named consumer that resumes where it stopped, even in another process. Its offset is stored on
    * the log. Each entry is delivered at least once, and counts as processed when the next one is requested.
    * @param name - the name of the consumer, for one process at a time. If another process starts under the same name,
-   *   it takes over, and this iteration fails with `ERR_CONSUMER_TAKEN`. For about a second, both may receive the same
+   *   without `standby`, it takes over, and this iteration fails with `ERR_CONSUMER_TAKEN`. For about a second, both may receive the same
    *   entries.
    * @param options.offsets - the `kv` namespace that stores the offsets of consumers. Requires rules 3.
    */

@@ -7,7 +7,8 @@ import type { Scene } from '../scene.ts'
 import { eventually, sleep } from '../world/sleep.ts'
 import { by, codeOf, kvNamespaces, logNamespaces, oneOf, operation } from './operation.ts'
 import { isOwed } from './reads.ts'
-import { endInstances } from './replicated.ts'
+import { endInstances, open } from './replicated.ts'
+import { writes } from './writes.ts'
 
 const namespace = oneOf(undefined, undefined, 'people', 'people', 'events', 'sorted', 'recent')
 const proven = oneOf(undefined, true)
@@ -90,6 +91,35 @@ export const following = {
       const isWhole = given.length < step.count
       checkEntries(scene, given, isWhole ? pending : pending.filter((command) => given.some(isAt(command))))
       for (const { position } of given) done.add(position)
+    },
+  ),
+
+  /** A standby gets nothing while the active consumer lives, and afterwards exactly the entries that this one has not finished. */
+  standBy: operation(
+    'alone',
+    2,
+    { ends: oneOf('closes', 'dies'), standby: oneOf(undefined, true), proven },
+    async (scene, { ends, standby, proven }) => {
+      for (let i = 0; i < 2; i++) await writes.append.run(scene, { by: 'veteran', namespace: 'events' } as never)
+      const [name, options] = [`standby-${scene.next()}`, { namespace: 'events', offsets: 'offsets', proven }]
+      const [first, second] = [await open(scene), await open(scene)]
+      const active = first.consume(name, { ...options, standby })
+      const given = [(await active.next()).value as WatchEntry]
+      await active.next()
+      const commands = commandsOf(scene, 'events')
+      const takingOver = (async () => {
+        for await (const entry of second.consume(name, { ...options, standby: true, timeoutMs: 120_000 })) {
+          given.push(entry)
+          if (commands.every((each) => !isOwed(each) || given.some(isAt(each)))) break
+        }
+      })().catch(scene.fail)
+      await sleep(15_000)
+      assert.equal(given.length, 1, 'the entries before the active consumer has ended')
+      if (ends === 'dies') first.replicas.close()
+      await scene.cluster.close([first])
+      await takingOver
+      await scene.cluster.close([second])
+      checkEntries(scene, given, commands)
     },
   ),
 }

@@ -1,29 +1,54 @@
-/** Instances of an application's replicated machine. Each has the list of all commands, whatever happens to the cluster. */
+/**
+ * Instances of an application's replicated machine. Each has the list of all commands, and repeats every answer that was given,
+ * whatever happens to the cluster and whichever version is deployed.
+ */
 import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
-import type { Cipherlog, Dial, Replicated } from '@cipherlog/client'
+import type { Cipherlog, CommandFacts, Dial, ListedFile, Replicated } from '@cipherlog/client'
 import { toHex } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
 import { failureOf, lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
+import type { StoredMachine } from '../model.ts'
 import type { Scene } from '../scene.ts'
+import { sleep } from '../world/sleep.ts'
 import { backUp, restore, stopAll } from './backups.ts'
+import { takeSnapshots } from './bases.ts'
+import { cluster } from './cluster.ts'
 import { erasing } from './erasing.ts'
-import { oneOf, operation, skipped } from './operation.ts'
+import { hourMs, oneOf, operation, skipped } from './operation.ts'
 
 export interface RunningInstance {
   readonly log: Cipherlog
-  readonly machine: Replicated<number[], number, number>
+  readonly machine: Replicated<string[], number, string>
 }
 
-/** The second keeps its commands for an hour. */
-const [lasting, brief] = ['plans', 'queue']
+/** The second keeps its commands for an hour, and a step gives the third a retention time. */
+const namespaces = ['plans', 'queue', 'tasks'] as const
+const [lasting, brief, shortened] = namespaces
 const [partition, snapshots] = ['hall', 'snapshots']
-const list = { version: 1, initial: (): number[] => [], apply: (state: number[], n: number) => state.push(n) }
+/** Every version keeps its idempotency keys for longer. */
+const answerHoursMax = 7 * 24
+/** Each keeps a new version from starting. */
+const faults = {
+  'forgets its own snapshots': (version: number) => ({
+    load: (data: unknown, of: number) => (of < version ? (data as string[]) : undefined),
+  }),
+  'cannot be stored': () => ({ load: (data: unknown) => [...(data as string[]), /seat/ as unknown as string] }),
+  'throws in load': () => ({ load: (): string[] => assert.fail('a faulty load') }),
+}
 const every = 4
 const kills = oneOf(false, false, true)
 const loses = oneOf(false, false, false, false, false, true)
 const lie = oneOf(...(Object.keys(streamLies) as StreamLie[]))
+
+const deployment = {
+  namespace: oneOf(lasting, ...namespaces),
+  old: oneOf('closed', 'running', 'killed'),
+  fault: oneOf(undefined, undefined, ...(Object.keys(faults) as (keyof typeof faults)[])),
+  replays: oneOf(undefined, undefined, true),
+  chooses: oneOf(undefined, true),
+}
 
 export const replicated = {
   /** Two instances, which run beside all later steps, propose at once. One then repeats the command of the other. */
@@ -32,12 +57,11 @@ export const replicated = {
     if (loses) await loseCommandsOfSnapshot(scene)
     const { instances } = scene.kept
     while (instances.length < 2) instances.push(await start(scene, lasting))
-    const { commands } = modelOf(scene, lasting)
     const numbers = [scene.next(), scene.next()]
     const propose = (by: number, n: number) => instances[by]!.machine.propose(n, { idempotencyKey: `key-${n}` })
     const results = await Promise.all(numbers.map((n, by) => propose(by, n)))
-    const order = results[0]! < results[1]! ? [0, 1] : [1, 0]
-    for (const by of order) assert.equal(results[by], commands.push(numbers[by]!), 'the result of a proposal')
+    const order = parseInt(results[0]!) < parseInt(results[1]!) ? [0, 1] : [1, 0]
+    for (const by of order) noteAnswer(scene, lasting, numbers[by]!, results[by]!)
     if (kills) await scene.cluster.close([instances[0]!.log])
     assert.equal(await propose(1, numbers[0]!), results[0], 'the result of a repeated proposal')
     if (kills) instances.shift()
@@ -47,10 +71,56 @@ export const replicated = {
   /** The clock may jump past the retention after this step, so a killed instance is started again at once. */
   proposeBriefly: operation('alone', 4, { kills }, async (scene, { kills }) => {
     if (!(await hasMachines(scene))) return skipped
-    const [instance, n] = [await start(scene, brief), scene.next()]
-    assert.equal(await instance.machine.propose(n), modelOf(scene, brief).commands.push(n), 'the result of a proposal')
+    const instance = await start(scene, brief)
+    await proposeNext(scene, brief, instance)
     if (kills) await scene.cluster.close([instance.log])
     await end(scene, brief, kills ? await start(scene, brief) : instance)
+  }),
+
+  /** A new version changes the rule of the machine. A faulty build of it may come first, and must change nothing. */
+  deploy: operation('alone', 6, deployment, async (scene, { namespace, old, fault, replays, chooses }) => {
+    if (!(await hasMachines(scene))) return skipped
+    const model = modelOf(scene, namespace)
+    const running = [await start(scene, namespace), ...(namespace === lasting ? scene.kept.instances.splice(0) : [])]
+    await proposeNext(scene, namespace, running[0]!)
+    const release = { version: model.release.version + 1, loads: namespace !== lasting || replays !== true, chooses }
+    const log = await open(scene)
+    if (fault !== undefined) {
+      const faulty = replicate(scene, log, namespace, release, faults[fault](release.version))
+      await assert.rejects(faulty, { code: 'ERR_MACHINE_STOPPED' })
+      running.push(await start(scene, namespace))
+      for (const each of running) await proposeNext(scene, namespace, each)
+    }
+    if (old === 'closed') for (const each of running) await end(scene, namespace, each)
+    if (old === 'killed') await scene.cluster.close(running.map((each) => each.log))
+    let applied = 0
+    const apply: typeof applyRule = (...args) => (applied++, applyRule(...args))
+    const instance = { log, machine: await replicate(scene, log, namespace, release, { apply }) }
+    model.release = release
+    if (old === 'closed' && release.loads) assert.equal(applied, 0, 'the commands that are applied again after a close')
+    for (const { machine } of old === 'running' ? running : []) {
+      await assert.rejects(machine.read(String), (error: { details: { version?: number } }) => {
+        return error.details.version === release.version
+      })
+    }
+    await scene.cluster.close(running.map((each) => each.log))
+    await checkAnswers(scene, namespace, instance)
+    await proposeNext(scene, namespace, instance)
+    if (namespace === lasting) scene.kept.instances.push(instance)
+    else await end(scene, namespace, instance)
+  }),
+
+  /** An operator sets a retention time while a machine is closed, and the nodes drop its commands. */
+  keepMachine: operation('alone', 2, {}, async (scene) => {
+    if (!(await hasMachines(scene))) return skipped
+    const instance = await start(scene, shortened)
+    await proposeNext(scene, shortened, instance)
+    await end(scene, shortened, instance)
+    await scene.cluster.command('namespaces', 'keep', shortened, '1h')
+    await cluster.wait.run(scene, { hours: 2 })
+    await takeSnapshots(scene)
+    await sleep(10_000)
+    await checkMachine(scene, shortened)
   }),
 
   /** A record with a subject stops every instance, before and after its erasure, until they all skip it. */
@@ -94,9 +164,13 @@ export async function endInstances(scene: Scene): Promise<void> {
 
 /** A new instance of each machine has all commands. */
 export async function checkMachines(scene: Scene): Promise<void> {
-  for (const namespace of scene.model.stored.replicated?.keys() ?? []) {
-    await end(scene, namespace, await start(scene, namespace))
-  }
+  for (const namespace of scene.model.stored.replicated?.keys() ?? []) await checkMachine(scene, namespace)
+}
+
+async function checkMachine(scene: Scene, namespace: string): Promise<void> {
+  const instance = await start(scene, namespace)
+  await checkAnswers(scene, namespace, instance)
+  await end(scene, namespace, instance)
 }
 
 /** Leaves a snapshot whose commands a restore has lost, as the restore of a single group can. */
@@ -104,32 +178,77 @@ async function loseCommandsOfSnapshot(scene: Scene): Promise<void> {
   await endInstances(scene)
   await backUp(scene)
   const instance = await start(scene, lasting)
-  const { commands } = modelOf(scene, lasting)
-  for (let i = 0; i < every; i++)
-    assert.equal(await instance.machine.propose(i), commands.push(i), 'the result of a proposal')
+  for (let i = 0; i < every; i++) await proposeNext(scene, lasting, instance)
   const place = { partition: `replicate/${lasting}/${await instance.log.log(lasting, { partition }).partitionId()}` }
   await end(scene, lasting, instance)
-  const copies = new Map<string, Buffer>()
+  const copies = new Array<readonly [ListedFile, Buffer]>()
   const files = async () => (await scene.handle('admin')).files(snapshots, place)
-  for await (const file of (await files()).list()) copies.set(file.name, await buffer(file.stream()))
-  assert.ok(copies.size > 0, 'a machine has no snapshot')
+  for await (const file of (await files()).list()) copies.push([file, await buffer(file.stream())])
+  assert.ok(copies.length > 0, 'a machine has no snapshot')
   await stopAll(scene)
   await restore(scene)
-  for (const [name, bytes] of copies) await (await files()).put(name, bytes)
+  for (const [{ name, meta }, bytes] of copies) await (await files()).put(name, bytes, { meta: meta as never })
 }
 
 const modelOf = ({ model }: Scene, namespace: string) => model.stored.replicated!.get(namespace)!
 
-function replicate(scene: Scene, log: Cipherlog, namespace: string) {
-  const { skip } = modelOf(scene, namespace)
-  return log.log<number>(namespace, { partition }).replicate({ ...list, skip }, { snapshots, every })
+function applyRule(state: string[], n: number, { version }: CommandFacts): string {
+  return `${state.push(`${n} under ${version}`)} under ${version}`
 }
 
-/** An instance writes in the background, so it stays off the wire on which other steps await their own bundles. */
-async function start(scene: Scene, namespace: string): Promise<RunningInstance> {
+function replicate(
+  scene: Scene,
+  log: Cipherlog,
+  namespace: string,
+  { version, loads, chooses }: StoredMachine['release'] = modelOf(scene, namespace).release,
+  changes: object = {},
+) {
+  const machine = {
+    version,
+    initial: (): string[] => [],
+    apply: applyRule,
+    skip: modelOf(scene, namespace).skip,
+    ...(loads === true && { load: (data: unknown) => data as string[] }),
+    ...(chooses === true && ({ hashVersion: 2, keyLifeMs: 30 * 24 * hourMs } as const)),
+    ...changes,
+  }
+  return log.log<number>(namespace, { partition }).replicate(machine, { snapshots, every })
+}
+
+/** Opens a handle that writes in the background, so it stays off the wire on which other steps await their own bundles. */
+export function open(scene: Scene): Promise<Cipherlog> {
   const dial: Dial = (...args) => nodeDial({ kind: 'pinned' })(...args)
-  const log = await scene.cluster.open(undefined, dial)
+  return scene.cluster.open(undefined, dial)
+}
+
+async function start(scene: Scene, namespace: string): Promise<RunningInstance> {
+  const log = await open(scene)
   return { log, machine: await replicate(scene, log, namespace) }
+}
+
+async function proposeNext(scene: Scene, namespace: string, { machine }: RunningInstance): Promise<void> {
+  const n = scene.next()
+  noteAnswer(scene, namespace, n, await machine.propose(n, { idempotencyKey: `key-${n}` }))
+}
+
+function noteAnswer(scene: Scene, namespace: string, n: number, result: string): void {
+  const { commands, answers, release } = modelOf(scene, namespace)
+  const length = commands.push(`${n} under ${release.version}`)
+  assert.equal(result, `${length} under ${release.version}`, 'the result of a proposal')
+  answers.set(n, { result, hour: scene.model.hour })
+}
+
+async function checkAnswers(scene: Scene, namespace: string, instance: RunningInstance): Promise<void> {
+  const recent = [...modelOf(scene, namespace).answers].filter(
+    ([, { hour }]) => scene.model.hour - hour < answerHoursMax,
+  )
+  const repeated = await Promise.all(recent.map(([n]) => instance.machine.propose(n, { idempotencyKey: `key-${n}` })))
+  assert.deepEqual(
+    repeated,
+    recent.map(([, { result }]) => result),
+    'the results of repeated proposals',
+  )
+  await checkState(scene, namespace, instance)
 }
 
 async function checkState(scene: Scene, namespace: string, { machine }: RunningInstance): Promise<void> {
@@ -150,8 +269,11 @@ async function hasMachines(scene: Scene): Promise<boolean> {
   const keyset = ['--keyset', toHex(registry.namespace('people')!.keyset)]
   const create = (...words: string[]) => scene.cluster.command('namespaces', 'create', ...words, ...keyset)
   await create(lasting, '--machine', 'log')
+  await create(shortened, '--machine', 'log')
   await create(brief, '--machine', 'log', '--keep', '1h')
   await create(snapshots, '--machine', 'kv', '--keep', 'newest')
-  scene.model.stored.replicated = new Map([lasting, brief].map((name) => [name, { commands: [], skip: [] }]))
+  scene.model.stored.replicated = new Map(
+    namespaces.map((name) => [name, { commands: [], skip: [], answers: new Map(), release: { version: 1 } }]),
+  )
   return true
 }

@@ -11,12 +11,24 @@ export interface CommandFacts {
   /** The id of the client that proposed the command, 32 hex digits. */
   readonly client: string
   readonly position: string
+  /**
+   * The version of the machine that governed the command. It is below the running one when a new version applies older
+   * commands again, so a changed rule must depend on it. The property is not enumerable.
+   */
+  readonly version: number
 }
 
 /** A state machine that runs in each instance of an application. Its functions must be deterministic and synchronous. */
 export interface ReplicatedMachine<State extends object, Command, Result> {
   /** A whole number from 1. Raise it whenever the same commands would give another state. Older instances then stop. */
   readonly version: number
+  /**
+   * Selects the hash by which instances compare their states. Hash 2 visits each object and each idempotency key once. The
+   * default is 1, which release 0.3.0 uses too. Change it only together with `version`.
+   */
+  readonly hashVersion?: 1 | 2 | undefined
+  /** The time for which an idempotency key returns its first result. Default: eight days. Change it only together with `version`. */
+  readonly keyLifeMs?: number | undefined
   /** Returns a new state, as it is before the first command. */
   initial(): State
   /** Changes the state in place, and returns the result of `propose`. If it throws, every instance stops. */
@@ -36,7 +48,10 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
 export interface ReplicateOptions extends CallOptions {
   /** The `kv` namespace that stores encrypted snapshots as files. Without one, each start replays all commands. */
   readonly snapshots?: string | undefined
-  /** After this many commands, the instances compare their states and store a snapshot. Default: 10,000. */
+  /**
+   * After this many commands, the instances compare their states and store a snapshot. By default they compare after 10,000,
+   * and store a snapshot only if the commands since the last one are larger than it.
+   */
   readonly every?: number | undefined
 }
 
@@ -44,6 +59,8 @@ export type AnyMachine = ReplicatedMachine<object, unknown, unknown>
 
 const machineKinds: OptionKinds<AnyMachine> = {
   version: ['number'],
+  hashVersion: ['number'],
+  keyLifeMs: ['number'],
   initial: ['function'],
   apply: ['function'],
   skip: ['Array'],
@@ -51,6 +68,9 @@ const machineKinds: OptionKinds<AnyMachine> = {
   load: ['function'],
 }
 const optionKinds: OptionKinds<ReplicateOptions> = { ...callOptionKinds, snapshots: ['string'], every: ['number'] }
+
+/** As long as the log remembers the key of a write. */
+export const keyLifeMsDefault = 8 * 86_400_000
 
 export const isCount = (value: unknown, min = 0): value is number => Number.isSafeInteger(value) && Number(value) >= min
 
@@ -60,6 +80,9 @@ export function checkArguments(machine: AnyMachine, options: ReplicateOptions): 
   checkArgument('the machine of replicate()', machine, 'object')
   checkOptions('replicate', machine, machineKinds)
   if (!isCount(machine.version, 1)) throw new RangeError('the version of a machine must be a whole number from 1')
+  if (![1, 2].includes(machine.hashVersion ?? 1)) throw new RangeError('hashVersion must be 1 or 2')
+  if (!isCount(machine.keyLifeMs ?? 1, 1))
+    throw new RangeError('keyLifeMs must be a whole number of milliseconds from 1')
   if (!isCount(options.every ?? 1, 1)) throw new RangeError('every must be a whole number of commands from 1')
   for (const name of ['initial', 'apply', 'save', 'load'] as const) {
     const isNeeded = name === 'initial' || name === 'apply' || (name === 'load' && machine.save !== undefined)

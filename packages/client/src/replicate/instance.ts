@@ -1,24 +1,36 @@
 /** Joins a replay to the log: it follows the partition, and gives the sender of each record its result. */
 import { CipherlogError, equalBytes, ProposalOutcomeUnknownError, toHex } from '@cipherlog/core'
-import type { Files } from '../files/files.ts'
 import type { Tags } from '../model/content.ts'
 import type { Deadline } from '../model/deadline.ts'
 import type { AppendLog } from '../values/append-log.ts'
 import type { LogContext } from '../watch/log-entry.ts'
-import { Follower } from '../watch/proven/follower.ts'
+import { Follower, type FollowedScope } from '../watch/proven/follower.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AnyMachine } from './definition.ts'
 import type { MachineState } from './machine-state.ts'
-import { packProposal, tagsOfKind, type Proposal, type Report, type Request } from './records.ts'
+import { packProposal, tagsOfKind, type Proposal, type Report, type Request, withKeyLife } from './records.ts'
 import { Replay } from './replay.ts'
+import type { Bookmark, Snapshots } from './snapshots.ts'
 
 export interface InstanceContext {
   readonly log: LogContext
   readonly writer: Writer
   readonly records: AppendLog<unknown>
   readonly machine: AnyMachine
-  readonly snapshots: Files | undefined
-  readonly every: number
+  /** The partition of the records. */
+  readonly scope: FollowedScope
+  readonly snapshots: Snapshots | undefined
+  readonly every: number | undefined
+}
+
+/** The state from which an instance begins. */
+export interface Beginning {
+  readonly held: MachineState
+  /** The cursor after which the state lacks commands. Default: the beginning of the log. */
+  readonly after: string | undefined
+  /** The size of its snapshot in bytes, or 0. */
+  readonly size: number
+  readonly bookmark?: Bookmark | undefined
 }
 
 type Sender = PromiseWithResolvers<unknown>
@@ -26,6 +38,8 @@ type Sender = PromiseWithResolvers<unknown>
 export class Instance {
   readonly replay: Replay
   readonly follower: Follower
+  /** A proven cursor. The state includes every command up to it, and no other. */
+  cursor: string | undefined
   /** Called after each leaf, while the state is still that of the leaf. */
   onLeaf = (): void => undefined
   readonly #context: InstanceContext
@@ -35,9 +49,9 @@ export class Instance {
   #ids = 0
 
   /** @param comparesFrom - as {@link Replay.comparesFrom}. */
-  constructor(context: InstanceContext, held: MachineState, comparesFrom: number) {
-    const { log, writer, records, machine } = context
-    const selectionOf = (tags?: Tags) => writer.names.selectionOf(records, tags)
+  constructor(context: InstanceContext, { held, after }: Beginning, comparesFrom: number) {
+    const { log, writer, records, machine, scope } = context
+    const selectionOf = (tags: Tags) => writer.names.selectionOf(records, tags)
     const { client: self } = writer
     this.#context = context
     this.#idPrefix = toHex(writer.random.bytes(12))
@@ -56,12 +70,13 @@ export class Instance {
       },
     })
     this.replay.comparesFrom = comparesFrom
-    const scope = { namespaces: [records.namespace], selection: selectionOf() }
-    this.follower = new Follower(log, scope, held.start?.position, (leaves) => {
+    this.cursor = after
+    this.follower = new Follower(log, scope, after, (leaves, cursor) => {
       for (const leaf of leaves) {
         this.replay.apply(leaf)
         this.onLeaf()
       }
+      this.cursor = cursor
     })
     void this.follower.ended.then(() => {
       for (const { reject } of this.#senders.values()) reject(outcomeUnknown(this.follower.error))
@@ -70,6 +85,23 @@ export class Instance {
 
   newId(): string {
     return `${this.#idPrefix}${(this.#ids++).toString(36)}`
+  }
+
+  /** Asks all instances to compare their states. */
+  async request(): Promise<void> {
+    const { version, keyLifeMs } = this.#context.machine
+    await this.send(['compare', withKeyLife(this.newId(), keyLifeMs), version, this.replay.held.count])
+  }
+
+  /** @returns whether this report was the first, and so has decided. */
+  async report(count: number, hash: string): Promise<boolean> {
+    const { version, keyLifeMs } = this.#context.machine
+    return (await this.send(['report', withKeyLife(this.newId(), keyLifeMs), version, count, hash])) === true
+  }
+
+  /** Waits until each record that is under way has its result or its error. */
+  async drain(): Promise<void> {
+    await Promise.allSettled(Array.from(this.#senders.values(), ({ promise }) => promise))
   }
 
   /** @throws the error with which the machine has stopped. */

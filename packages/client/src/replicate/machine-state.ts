@@ -8,15 +8,12 @@ import { verdicts } from '@cipherlog/format'
 import { checkArgument } from '../model/arguments.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { WatchEntry } from '../watch/log-entry.ts'
-import { isCount, type AnyMachine } from './definition.ts'
+import { isCount, keyLifeMsDefault, type AnyMachine, type CommandFacts } from './definition.ts'
+import { KeyUses, type KeyUse } from './key-uses.ts'
 import type { Proposal } from './records.ts'
-import { decodeState, encodeState, hashState } from './state-text.ts'
+import { decodeState, digestState, encodeState, hashState } from './state-text.ts'
 
-/** As long as the log remembers the key of a write. */
-const keyLifeMs = 8 * 86_400_000
 const snapshotFormat = 1
-
-type KeyUse = readonly [time: number, position: string, commandHash: string, result: readonly string[]]
 
 interface Snapshot {
   readonly format: number
@@ -26,6 +23,8 @@ interface Snapshot {
   readonly count: number
   readonly skipped: Set<string>
   readonly keys: Map<string, KeyUse>
+  /** Release 0.3.0 neither writes nor reads it. */
+  readonly keyLifeMs?: number
   readonly state: unknown
 }
 
@@ -37,10 +36,10 @@ export class MachineState {
   readonly skipped: Set<string>
   /** The snapshot from which this state began. */
   readonly start: Pick<Snapshot, 'version' | 'position'> | undefined
+  /** The version that governs the next command, with the life of its keys. It is 0 before the first record. */
+  governing: { readonly version: number; readonly keyLifeMs: number }
   readonly #machine: AnyMachine
-  /** The oldest comes first. */
-  readonly #keys: Map<string, KeyUse>
-  #oldestKeyTime = -Infinity
+  readonly #keys: KeyUses
 
   constructor(machine: AnyMachine, state = machine.initial(), snapshot?: Snapshot) {
     checkArgument('the state, which apply changes in place,', state, 'object')
@@ -48,16 +47,17 @@ export class MachineState {
     this.state = state
     this.count = snapshot?.count ?? 0
     this.skipped = snapshot?.skipped ?? new Set()
-    this.#keys = snapshot?.keys ?? new Map()
+    this.#keys = new KeyUses(snapshot?.keys ?? new Map())
+    this.governing = { version: snapshot?.version ?? 0, keyLifeMs: snapshot?.keyLifeMs ?? keyLifeMsDefault }
     this.start = snapshot && { version: snapshot.version, position: snapshot.position }
   }
 
   /** Undefined if the machine does not take the snapshot of an older version. @throws Error if it is malformed. */
   static load(machine: AnyMachine, lines: readonly string[]): MachineState | undefined {
     const snapshot = decodeState(lines) as Snapshot
-    const { format, version, position, count, skipped, keys, state: data } = snapshot
+    const { format, version, position, count, skipped, keys, keyLifeMs = 1, state: data } = snapshot
     const hasFields = isCount(version) && isCount(count) && skipped instanceof Set && keys instanceof Map
-    if (format !== snapshotFormat || typeof position !== 'string' || !hasFields) {
+    if (format !== snapshotFormat || typeof position !== 'string' || !hasFields || !isCount(keyLifeMs, 1)) {
       throw new SyntaxError('the file is no snapshot of a known format')
     }
     const own = version === machine.version ? (data as object) : undefined
@@ -70,8 +70,9 @@ export class MachineState {
    * @throws CipherlogError `ERR_MACHINE_STOPPED`.
    */
   apply([, , command, key]: Proposal, { logTime: time, client, position }: WatchEntry): () => unknown {
+    const { version, keyLifeMs } = this.governing
     // Keys end at whole minutes, because each search from the front of a map passes all its deleted entries.
-    this.#forgetKeys(time - (time % 60_000) - keyLifeMs)
+    this.#keys.forget(time - (time % 60_000) - keyLifeMs)
     const commandHash = key === undefined ? '' : hashState(command, 'command')
     const first = key === undefined ? undefined : this.#keys.get(key)
     if (first !== undefined) {
@@ -81,22 +82,16 @@ export class MachineState {
         return decodeState(result)
       }
     }
+    // A machine that copies its facts into the state must have the same hash as under release 0.3.0.
+    const facts = Object.defineProperty({ time, client: toHex(client), position }, 'version', { value: version || 1 })
     try {
-      const result = this.#machine.apply(this.state, command, { time, client: toHex(client), position })
+      const result = this.#machine.apply(this.state, command, facts as CommandFacts)
       if (key === undefined && typeof result !== 'object') return () => result
       const lines = encodeState(result, 'result')
-      if (key !== undefined) this.#keys.set(key, [time, position, commandHash, lines])
+      if (key !== undefined) this.#keys.add(key, [time, position, commandHash, lines])
       return () => decodeState(lines)
     } catch (cause) {
       throw machineStopped(position, 'apply has failed', `Correct apply, or ${skipAdvice}`, { cause })
-    }
-  }
-
-  #forgetKeys(until: number): void {
-    if (this.#oldestKeyTime > until) return
-    for (const [key, [time]] of this.#keys) {
-      if (time > until) return void (this.#oldestKeyTime = time)
-      this.#keys.delete(key)
     }
   }
 
@@ -111,7 +106,8 @@ export class MachineState {
           throw new TypeError('load does not return the state that was saved')
         }
       }
-      return hashState([hashState(data, 'state'), this.#keys], 'keys')
+      if (machine.hashVersion === 2) return hashState([digestState(data, 'state'), this.#keys.digest()], 'keys')
+      return hashState([hashState(data, 'state'), this.#keys.byKey], 'keys')
     } catch (cause) {
       const advice = 'Give the machine a save and a load that keep the whole state.'
       throw machineStopped(position, 'its state would not survive a snapshot', advice, { cause })
@@ -121,7 +117,8 @@ export class MachineState {
   snapshot(position: string): string[] {
     const { count, skipped } = this
     const head = { format: snapshotFormat, version: this.#machine.version, position, count, skipped }
-    return encodeState({ ...head, keys: this.#keys, state: this.#data() } satisfies Snapshot, 'snapshot')
+    const ofKeys = { keys: this.#keys.byKey, keyLifeMs: this.governing.keyLifeMs }
+    return encodeState({ ...head, ...ofKeys, state: this.#data() } satisfies Snapshot, 'snapshot')
   }
 
   #data(): unknown {

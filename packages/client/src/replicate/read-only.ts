@@ -38,17 +38,44 @@ export function selectFrom<State, T>(state: State, select: (state: State) => T):
     targets.set(proxies.get(value), value)
     return proxies.get(value)
   }
-  /** `structuredClone` takes no proxy. */
-  function bare(value: unknown): unknown {
-    if (!isObject(value) || targets.has(value)) return targets.get(value) ?? value
-    if (isCollection(value)) return mapped(value, bare)
-    if (!Array.isArray(value) && kindOf(value) !== 'Object') return value
-    const copy = Array.isArray(value) ? new Array<unknown>(value.length) : (Object.create(null) as object)
-    targets.set(value, copy)
-    for (const [key, item] of Object.entries(value)) Reflect.set(copy, key, bare(item))
-    return copy
+  return copyOf(select(guarded(state) as State), targets) as T
+}
+
+/** As `structuredClone`, which takes no proxy and overflows the stack in a long chain of objects. */
+function copyOf(data: unknown, targets: ReadonlyMap<unknown, object>): unknown {
+  const copies = new Map<object, object>()
+  const unfilled: object[] = []
+  function begin(item: unknown): unknown {
+    const value = targets.get(item) ?? item
+    if (!isObject(value)) return ['function', 'symbol'].includes(typeof value) ? structuredClone(value) : value
+    if (!copies.has(value)) {
+      const empty = emptyLike(value)
+      copies.set(value, empty ?? structuredClone(value))
+      if (empty !== undefined) unfilled.push(value)
+    }
+    return copies.get(value)
   }
-  return structuredClone(bare(select(guarded(state) as State))) as T
+  const result = begin(data)
+  for (let source = unfilled.pop(); source !== undefined; source = unfilled.pop()) {
+    const copy = copies.get(source)!
+    if (copy instanceof Set) for (const item of source as Set<unknown>) copy.add(begin(item))
+    else if (copy instanceof Map) for (const [key, item] of source as typeof copy) copy.set(begin(key), begin(item))
+    else {
+      for (const [key, item] of Object.entries(source)) {
+        const value = begin(item)
+        if (key !== '__proto__') Reflect.set(copy, key, value)
+        else Object.defineProperty(copy, key, { value, writable: true, enumerable: true, configurable: true })
+      }
+    }
+  }
+  return result
+}
+
+/** Undefined if the value is no container. */
+function emptyLike(value: object): object | undefined {
+  if (Array.isArray(value)) return new Array<unknown>(value.length)
+  if (isCollection(value)) return 'add' in value ? new Set() : new Map()
+  return kindOf(value) === 'Object' ? {} : undefined
 }
 
 function mapped(collection: Collection, change: (item: unknown) => unknown): Collection {

@@ -1,6 +1,6 @@
 /** The records that the instances of a machine append (docs/internals/replicated-machines.md). Any writer can append others. */
 import { isPlain } from '../model/realm.ts'
-import { isCount } from './definition.ts'
+import { isCount, keyLifeMsDefault } from './definition.ts'
 
 /** By its `id`, an instance recognises its own record in the log. */
 export type Proposal = readonly [kind: 'propose', id: string, command: unknown, idempotencyKey?: string]
@@ -13,6 +13,13 @@ export type Report = readonly [kind: 'report', id: string, version: number, coun
 
 /** A tag is in the signed head, so it shows that a record was no command even after retention has removed its body. */
 export const tagsOfKind = { compare: { replicate: 'compare' }, report: { replicate: 'report' } } as const
+
+/** Release 0.3.0 stops at a record with a further field, so the id of a request or report carries the life of the keys. */
+export const withKeyLife = (id: string, keyLifeMs: number | undefined): string =>
+  keyLifeMs === undefined ? id : `${id}/${keyLifeMs}`
+
+export const keyLifeOf = ([, id]: Request | Report): number =>
+  Number(/\/([1-9]\d{0,15})$/.exec(id)?.[1] ?? keyLifeMsDefault)
 
 /** Deeper commands are left to the encoding of values, which has a limit and finds cycles. */
 const jsonDepthMax = 16

@@ -8,9 +8,9 @@ import { CipherlogError } from '@cipherlog/core'
 import { appendOperation, isSelected, type AppendSelection } from '@cipherlog/format'
 import type { StoredEntry } from '../watch/log-entry.ts'
 import type { FollowedLeaf } from '../watch/proven/follower.ts'
-import type { AnyMachine } from './definition.ts'
+import { keyLifeMsDefault, type AnyMachine } from './definition.ts'
 import { machineStopped, skipAdvice, type MachineState } from './machine-state.ts'
-import { isReport, isRequest, unpackProposal } from './records.ts'
+import { isReport, isRequest, keyLifeOf, unpackProposal } from './records.ts'
 
 /** A place at which the instances compare their states. */
 export interface Cut {
@@ -28,6 +28,9 @@ export interface ReplayOptions {
   readonly onRecord: (id: string, client: Uint8Array, result: () => unknown) => void
 }
 
+/** A reader downloads about this much for a command, apart from its value. */
+export const headBytes = 200
+
 export class Replay {
   readonly held: MachineState
   /** The newest cut of this version. */
@@ -36,8 +39,9 @@ export class Replay {
   readonly unreported = new Map<number, string>()
   /** Earlier cuts are not hashed. A start would otherwise take as long as all comparisons of the past together. */
   comparesFrom = 0
-  /** The count of the newest cut that was hashed. */
-  hashedCount = -1
+  /** The newest cut that was hashed. */
+  hashed: (Cut & { readonly hash: string }) | undefined
+  readonly #commands = { count: 0, bytes: 0 }
   readonly #options: ReplayOptions
   readonly #skip: ReadonlySet<string>
 
@@ -46,7 +50,20 @@ export class Replay {
     this.#options = options
     this.#skip = new Set(options.machine.skip)
     // The report of a snapshot's cut follows it in the log, and so checks the snapshot.
-    if (held.start?.version === options.machine.version) this.#cutAfter(held.start.position)
+    if (held.start?.version !== options.machine.version) return
+    this.#checkKeyLife(held.start.position)
+    this.#cutAfter(held.start.position)
+  }
+
+  /** The average size of the commands that this instance has read. */
+  get commandBytes(): number {
+    return this.#commands.bytes / Math.max(1, this.#commands.count)
+  }
+
+  /** Takes the hash that has decided a comparison. @returns whether this instance was waiting for it. */
+  confirm(position: string, count: number, hash: string): boolean {
+    if (this.unreported.has(count) && this.unreported.get(count) !== hash) throw diverged(position, count)
+    return this.unreported.delete(count)
   }
 
   /** @throws CipherlogError `ERR_MACHINE_STOPPED`, `ERR_DIVERGED`. The state is then of no use. */
@@ -68,6 +85,8 @@ export class Replay {
   #applyCommand(entry: StoredEntry): void {
     const record = unpackProposal(valueOf(entry))
     if (record === undefined) throw foreignRecord(entry)
+    this.#commands.count++
+    this.#commands.bytes += headBytes + entry.stored.head.ciphertext!.bytes
     this.#options.onRecord(record[1], entry.client, this.held.apply(record, entry))
   }
 
@@ -78,23 +97,30 @@ export class Replay {
     if (!(isRequest(record) || isReport(record)) || record[3] > this.held.count) throw foreignRecord(entry)
     const [kind, id, version, count, hash] = record
     if (version > machine.version) throw superseded(entry.position, version)
+    if (version > this.held.governing.version) this.held.governing = { version, keyLifeMs: keyLifeOf(record) }
     if (version < machine.version) return false
-    const isFirstReport = kind === 'report' && this.unreported.has(count)
-    if (isFirstReport) {
-      if (this.unreported.get(count) !== hash) throw diverged(entry.position, count)
-      this.unreported.delete(count)
-    }
+    this.#checkKeyLife(entry.position)
+    const isFirstReport = kind === 'report' && this.confirm(entry.position, count, hash)
     onRecord(id, entry.client, () => isFirstReport)
     // Many instances ask at about the same time, and one cut serves them all.
     return kind === 'compare' && count > (this.cut?.count ?? -1)
+  }
+
+  /** The first record of a version fixes the life of its keys. */
+  #checkKeyLife(position: string): void {
+    const { keyLifeMs = keyLifeMsDefault } = this.#options.machine
+    const { count, governing } = this.held
+    if (keyLifeMs === governing.keyLifeMs) return
+    const message = `Version ${governing.version} of the machine keeps its idempotency keys for ${governing.keyLifeMs} ms. Raise the version to change keyLifeMs.`
+    throw new CipherlogError('ERR_DIVERGED', message, { details: { position, count } })
   }
 
   #cutAfter(position: string): void {
     const { count } = this.held
     this.cut = { count, position }
     if (count < this.comparesFrom) return
-    this.unreported.set(count, this.held.hash(position))
-    this.hashedCount = count
+    this.hashed = { count, position, hash: this.held.hash(position) }
+    this.unreported.set(count, this.hashed.hash)
   }
 }
 
@@ -127,7 +153,7 @@ export function superseded(position: string, version: number): CipherlogError {
 function diverged(position: string, count: number): CipherlogError {
   return new CipherlogError(
     'ERR_DIVERGED',
-    `The record at ${position} shows that another instance had another state after ${count} commands. Give all instances the same code and the same skip. If apply has changed or was not deterministic, raise the version.`,
+    `The record at ${position} shows that another instance had another state after ${count} commands. Give all instances the same code and the same skip. If apply or hashVersion has changed, or apply was not deterministic, raise the version.`,
     { details: { position, count } },
   )
 }

@@ -1,4 +1,5 @@
 /** The handle that `AppendLog.replicate` returns (docs/coding/replicate.md). */
+import { CipherlogError } from '@cipherlog/core'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { callOptionKinds, withDeadline, type CallOptions } from '../model/deadline.ts'
 import { checkKeyText, writeOptionKinds } from '../write/idempotency-key.ts'
@@ -8,8 +9,8 @@ import type { Upkeep } from './upkeep.ts'
 
 interface ProposeOptions extends CallOptions {
   /**
-   * A name for the command, 1 to 1,024 bytes of UTF-8. For eight days, a repetition by any instance changes nothing and
-   * returns the first result.
+   * A name for the command, 1 to 1,024 bytes of UTF-8. For the machine's `keyLifeMs`, a repetition by any instance changes
+   * nothing and returns the first result.
    */
   readonly idempotencyKey?: string | undefined
 }
@@ -46,6 +47,10 @@ export class Replicated<State, Command, Result> {
     checkOptions('propose', options, writeOptionKinds)
     const { idempotencyKey: key } = options
     if (key !== undefined) checkKeyText(key)
+    this.#instance.requireRunning()
+    // The last snapshot must include every command that this instance has answered.
+    if (this.#closing !== undefined)
+      throw new CipherlogError('ERR_CLOSED', 'This instance is closing; use another one.')
     const record = ['propose', this.#instance.newId(), command] as const
     return (await withDeadline(this.#context.log.clock, options, (deadline) =>
       this.#instance.send(key === undefined ? record : [...record, key], deadline),
@@ -55,7 +60,7 @@ export class Replicated<State, Command, Result> {
   /**
    * Returns a copy of a part of the state, which includes every command that was acknowledged before the call. That no newer
    * command exists is a replica's claim.
-   * @param select - must not change the state. Its result is copied with `structuredClone`.
+   * @param select - must not change the state. Its result is copied by the rules of `structuredClone`.
    */
   async read<T>(select: (state: State) => T, options: StateReadOptions = {}): Promise<T> {
     checkArgument('the first argument of read()', select, 'function')
@@ -70,8 +75,8 @@ export class Replicated<State, Command, Result> {
   }
 
   /**
-   * Compares the state a last time, stores a snapshot if one is due, and stops the instance. It stops even if that work fails.
-   * Does nothing if the instance has stopped before.
+   * Waits for the proposals that are under way, compares the state a last time, stores a snapshot, and stops the instance. It
+   * stops even if that work fails. Does nothing if the instance has stopped before.
    */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions('close', options, callOptionKinds)
@@ -79,7 +84,7 @@ export class Replicated<State, Command, Result> {
     if (follower.error !== undefined) return
     const { timeoutMs = writer.done.proposeMsMax, signal } = options
     try {
-      await withDeadline(log.clock, { timeoutMs, signal }, () => (this.#closing ??= this.#upkeep.round('close')))
+      await withDeadline(log.clock, { timeoutMs, signal }, () => (this.#closing ??= this.#upkeep.close()))
     } finally {
       follower.stop()
     }

@@ -1,18 +1,32 @@
-/** Starts an instance of a machine. It loads the newest snapshot, replays the rest, and compares its state before it answers. */
-import { errorCode, toHex } from '@cipherlog/core'
+/**
+ * Starts an instance of a machine. It loads the newest snapshot, replays the rest, and compares its state before it answers.
+ *
+ * Invariant: everything that can refuse a new version is checked before its first record, which stops the older versions.
+ */
+import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
+import type { StoredFile } from '../files/files.ts'
 import { withDeadline } from '../model/deadline.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import type { AppendLog, AppendLogContext } from '../values/append-log.ts'
 import { findNamespace, requireRules } from '../verify/namespaces.ts'
+import { positionsOf } from '../watch/cursor.ts'
+import { firstCursorOf } from '../watch/proven/first-cursor.ts'
+import { LostCursorError } from '../watch/restored-cursor.ts'
 import { checkArguments, type AnyMachine, type ReplicateOptions } from './definition.ts'
-import { Instance, type InstanceContext } from './instance.ts'
+import { Instance, type Beginning, type InstanceContext } from './instance.ts'
 import { MachineState, machineStopped } from './machine-state.ts'
 import { isReport, tagsOfKind } from './records.ts'
 import { superseded } from './replay.ts'
 import { Replicated } from './replicated.ts'
-import { cannotReplay, listSnapshots, readSnapshot, type StoredSnapshot } from './snapshots.ts'
+import { cannotReplay, order, readSnapshot, Snapshots, type Listing, type StoredSnapshot } from './snapshots.ts'
 import { Upkeep } from './upkeep.ts'
+
+interface Found extends Beginning {
+  /** The snapshot or bookmark that names `after`. */
+  readonly file?: StoredFile
+  readonly problem: Listing['problem']
+}
 
 export function startMachine(
   records: AppendLog<unknown>,
@@ -32,33 +46,56 @@ export function startMachine(
     })
     const mayReplay = retention?.keepMs === undefined
     if (!mayReplay && options.snapshots === undefined) throw cannotReplay(namespace, 'pass the option snapshots')
-    const partition = `replicate/${namespace}/${toHex(writer.names.selectionOf(records, undefined).partition)}`
-    const snapshots = options.snapshots === undefined ? undefined : files(options.snapshots, partition)
-    const context = { log, writer, records, machine, snapshots, every: options.every ?? 10_000 }
-    // After a restore of one group, a snapshot in another group can include commands that are lost.
-    for (const lost: string[] = []; ;) {
-      const { name, held } = await loadNewest(context, lost, signal)
-      if (!mayReplay && name !== undefined && held === undefined) {
-        throw cannotReplay(namespace, 'give the machine a load that takes the snapshot of the older version')
-      }
+    const scope = { namespaces: [namespace], selection: writer.names.selectionOf(records, undefined) }
+    const partition = `replicate/${namespace}/${toHex(scope.selection.partition)}`
+    const snapshots =
+      options.snapshots === undefined
+        ? undefined
+        : new Snapshots(files(options.snapshots, partition), log.view, namespace)
+    const context = { log, writer, records, machine, scope, snapshots, every: options.every }
+    for (;;) {
+      const found = await findBeginning(context, mayReplay, signal)
       try {
-        return await run(context, held ?? new MachineState(machine), lost, signal)
+        return await run(context, found, signal)
       } catch (error) {
-        if (errorCode(error) !== 'ERR_POLICY_RESTORED' || held === undefined) throw error
-        lost.push(name!)
+        // The snapshot that cannot be opened may include the command that is gone, so `skip` would be the wrong advice.
+        if (error instanceof CipherlogError && error.details['problem'] === 'ERR_ERASED') throw found.problem ?? error
+        // After a restore of one group, a snapshot in another group can include commands that are lost.
+        if (found.file === undefined || !provesLoss(error, found.after!)) throw error
+        snapshots!.lost.push(found.file)
       }
     }
   })
 }
 
-/** Begins again if another instance deletes the snapshot meanwhile, which it does after storing a newer one. */
-function loadNewest(context: InstanceContext, lost: readonly string[], signal: AbortSignal) {
-  const { log, snapshots } = context
+/** A replica can send the code of this error, but not its class. */
+const provesLoss = (error: unknown, cursor: string): boolean =>
+  error instanceof LostCursorError && positionsOf(cursor).includes(error.details['position'] as string)
+
+async function findBeginning(context: InstanceContext, mayReplay: boolean, signal: AbortSignal): Promise<Found> {
+  const { log, machine, records, scope, snapshots } = context
   const attempt = async () => {
-    const newest = snapshots && (await listSnapshots(snapshots, signal)).find(({ file }) => !lost.includes(file.name))
-    return { name: newest?.file.name, held: newest && (await load(context, newest, signal)) }
+    const listing = await snapshots?.list(signal)
+    const newest = listing?.snapshots[0]
+    return { listing, newest, held: newest && (await load(context, newest, signal)) }
   }
-  return retryTransient(log.replicas, { signal }, attempt, (error) => errorCode(error) === 'ERR_FILE_GONE')
+  // Another instance deletes the snapshot after it has stored a newer one.
+  const isReplaced = (error: unknown): boolean => errorCode(error) === 'ERR_FILE_GONE'
+  const { listing, newest, held } = await retryTransient(log.replicas, { signal }, attempt, isReplaced)
+  const problem = listing?.problem
+  if (newest === undefined || held === undefined) {
+    if (!mayReplay && newest !== undefined) {
+      throw cannotReplay(records.namespace, 'give the machine a load that takes the snapshot of the older version')
+    }
+    // A replay needs every command, so it does not skip those that retention may have dropped.
+    const after = await retryTransient(log.replicas, { signal }, () => firstCursorOf(log, scope, { signal }))
+    return { held: new MachineState(machine), after, size: 0, problem }
+  }
+  // A bookmark would pass over a skipped request or report, whose position would then count as a mistake.
+  const mayJump = machine.skip?.every((position) => held.skipped.has(position)) ?? true
+  const bookmark = listing!.bookmarks.find((each) => mayJump && order(each, newest) === 0)
+  const after = bookmark?.cursor ?? held.start!.position
+  return { held, after, size: newest.file.size, bookmark, file: (bookmark ?? newest).file, problem }
 }
 
 async function load({ machine, snapshots }: InstanceContext, snapshot: StoredSnapshot, signal: AbortSignal) {
@@ -69,27 +106,29 @@ async function load({ machine, snapshots }: InstanceContext, snapshot: StoredSna
   try {
     return MachineState.load(machine, lines)
   } catch (cause) {
-    const advice = `Correct load. If the log still has all commands, you can instead delete the file ${file.name} in the partition ${snapshots!.partition} of ${snapshots!.namespace}.`
+    const { namespace, partition } = snapshots!.files
+    const advice = `Correct load. If the log still has all commands, you can instead delete the file ${file.name} in the partition ${partition} of ${namespace}.`
     throw machineStopped(file.position, 'its snapshot cannot be loaded', advice, { cause })
   }
 }
 
-async function run(context: InstanceContext, held: MachineState, lost: readonly string[], signal: AbortSignal) {
-  const { records, machine, snapshots } = context
+async function run(context: InstanceContext, beginning: Beginning, signal: AbortSignal) {
+  const [{ records, machine }, { held, bookmark }] = [context, beginning]
   const [last] = (await records.read({ tags: tagsOfKind.report, backwards: true, limit: 1, signal })).entries
   const report = last === undefined || machine.skip?.includes(last.position) === true ? undefined : last.value
   signal.throwIfAborted()
-  const instance = new Instance(context, held, isReport(report) ? report[3] : 0)
-  const upkeep = new Upkeep(context, instance)
+  const instance = new Instance(context, beginning, isReport(report) ? report[3] : 0)
+  const upkeep = new Upkeep(context, instance, beginning)
   signal.addEventListener('abort', () => instance.follower.stop())
   try {
     await instance.follower.barrier()
     instance.replay.comparesFrom = 0
+    // The report that would check the snapshot lies before the bookmark.
+    if (bookmark !== undefined) instance.replay.confirm(bookmark.cursor, bookmark.count, bookmark.hash)
     const unused = machine.skip?.find((position) => !held.skipped.has(position))
     if (unused !== undefined) {
       throw new RangeError(`${unused} is no record of this machine, or a snapshot includes it; remove it from skip`)
     }
-    for (const name of lost) await snapshots!.delete(name, { signal })
     await upkeep.start()
   } catch (error) {
     instance.follower.stop(error)

@@ -2,7 +2,8 @@
  * The text of a machine's state (docs/internals/replicated-machines.md). JSON and the encoding of values would change
  * a state in silence: they lose maps, undefined fields, shared objects or the order of fields.
  *
- * Invariant: data comes back as it was, or is refused with a TypeError that gives its path.
+ * Invariants: data comes back as it was, or is refused with a TypeError that gives its path. No function is recursive, because a
+ * state can be deeper than the stack.
  */
 import { concatBytes, fromHex, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
@@ -13,6 +14,10 @@ type Token = null | boolean | number | string | readonly [kind: string, argument
 
 /** A state may be longer than the longest string. */
 const tokensPerLine = 4096
+/** A digest costs more than a text of this length. */
+const inlineLengthMax = 128
+const textLengthMax = 65_536
+const pathStepsMax = 32
 
 /**
  * - `store` writes a shared object once.
@@ -35,72 +40,145 @@ export function hashState(data: unknown, name: string, purpose: Exclude<Purpose,
   return toHex(hash)
 }
 
+/**
+ * 64 hex digits, from one visit of each object. An object stands for its text or the digest of that text, so that a shared
+ * object equals its copy.
+ */
+export function digestState(data: unknown, name: string): string {
+  const digestOf = (text: string): string => toHex(sha256(utf8(text)))
+  const [texts, known] = [[''], new Map<object, string>()]
+  const add = (part: string): void => {
+    const text = `${texts.pop()!}${part},`
+    texts.push(text.length > textLengthMax ? `#${digestOf(text)},` : text)
+  }
+  walk(data, name, 'store', {
+    add: (token) => add(JSON.stringify(token)),
+    enter(object) {
+      const part = known.get(object)
+      if (part === undefined) texts.push('')
+      else add(part)
+      return part === undefined
+    },
+    leave(object) {
+      const text = texts.pop()!
+      const part = text.length > inlineLengthMax ? `#${digestOf(text)}` : `{${text}}`
+      known.set(object, part)
+      add(part)
+    },
+  })
+  return digestOf(texts[0]!)
+}
+
 function writeLines(data: unknown, name: string, purpose: Purpose, take: (line: string) => unknown): void {
   const tokens: Token[] = []
   const numbers = new Map<object, number>()
-  const ancestors = new Set<object>()
-  const path: (string | number)[] = [name]
   const add = (token: Token): void => {
     if (tokens.length === tokensPerLine) take(JSON.stringify(tokens.splice(0)))
     tokens.push(token)
   }
-  const refuse = (what: string): void => {
-    if (purpose !== 'inspect') throw new TypeError(`${path.join('.')} is ${what}, and only plain data can be stored`)
+  const enter = (object: object): boolean => {
+    const number = numbers.get(object)
+    if (number !== undefined) add(['same', number])
+    else if (purpose !== 'compare') numbers.set(object, numbers.size)
+    return number === undefined
   }
-  const writeAt = (step: string | number, value: unknown): void => {
-    path.push(step)
-    write(value)
-    path.pop()
-  }
-  function write(value: unknown): void {
-    if (typeof value === 'function' || typeof value === 'symbol') refuse(`a ${typeof value}`)
-    if (typeof value !== 'object' || value === null) return add(tokenOf(value))
-    if (ancestors.has(value)) refuse('a cycle')
-    if (numbers.has(value)) return add(['same', numbers.get(value)!])
-    if (purpose !== 'compare') numbers.set(value, numbers.size)
-    ancestors.add(value)
-    writeObject(value)
-    ancestors.delete(value)
-  }
-  function writeObject(value: object): void {
-    const kind = kindOf(value)
-    const prototype = Object.getPrototypeOf(value) as object | null
-    const className = isPlain(value) ? 'Object' : String(prototype?.constructor?.name)
-    if (className !== kind || !builtIns.has(kind)) {
-      refuse(`an instance of ${className}`)
-      add(['class', className])
-    }
-    if (isBytes(value)) add(['bytes', toHex(value)])
-    else if (kind === 'Date') add(['date', String((value as Date).getTime())])
-    else if (kind === 'Map' || kind === 'Set') {
-      const collection = value as Map<unknown, unknown> | Set<unknown>
-      add([kind.toLowerCase(), collection.size])
-      let i = 0
-      for (const [key, item] of collection.entries()) {
-        if (kind === 'Map') writeAt(i, key)
-        writeAt(i++, item)
-      }
-    } else {
-      if (Object.getOwnPropertySymbols(value).length > 0) refuse('an object with a symbol as a key')
-      const keys = Object.keys(value)
-      if (Array.isArray(value)) {
-        if (keys.length === value.length && (keys.at(-1) ?? '-1') === String(value.length - 1)) {
-          add(['array', value.length])
-          return value.forEach((item, i) => writeAt(i, item))
-        }
-        keys.push('length')
-      }
-      add([Array.isArray(value) ? 'sparse' : prototype === null ? 'dictionary' : 'object', keys.length])
-      for (const key of keys) {
-        const field = Object.getOwnPropertyDescriptor(value, key)!
-        add(key)
-        // A getter is refused like any other function.
-        writeAt(key, 'value' in field ? field.value : write)
-      }
-    }
-  }
-  write(data)
+  walk(data, name, purpose, { add, enter })
   take(JSON.stringify(tokens))
+}
+
+interface Visitor {
+  readonly add: (token: Token) => void
+  /** @returns whether it wants the tokens of the object. */
+  readonly enter: (object: object) => boolean
+  readonly leave?: (object: object) => void
+}
+
+interface Contents {
+  /** In `pairs` and `fields`, each key precedes its value. */
+  readonly form: 'list' | 'pairs' | 'fields'
+  readonly items: readonly unknown[]
+}
+
+interface Frame extends Contents {
+  readonly object: object
+  visited: number
+}
+
+function walk(data: unknown, name: string, purpose: Purpose, { add, enter, leave }: Visitor): void {
+  const frames: Frame[] = []
+  const ancestors = new Set<object>()
+  const refuse = (what: string): void => {
+    if (purpose === 'inspect') return
+    const steps = frames.slice(-pathStepsMax).map(stepOf)
+    const path = [frames.length > pathStepsMax ? `${name}.…` : name, ...steps].join('.')
+    throw new TypeError(`${path} is ${what}, and only plain data can be stored`)
+  }
+  for (let value = data; ;) {
+    if (typeof value === 'function' || typeof value === 'symbol') refuse(`a ${typeof value}`)
+    if (typeof value !== 'object' || value === null) add(tokenOf(value))
+    else {
+      if (ancestors.has(value)) refuse('a cycle')
+      if (enter(value)) {
+        const { form, items } = openObject(value, add, refuse)
+        frames.push({ form, items, object: value, visited: 0 })
+        ancestors.add(value)
+      }
+    }
+    let frame = frames.at(-1)
+    for (; frame !== undefined && frame.visited === frame.items.length; frame = frames.at(-1)) {
+      frames.pop()
+      ancestors.delete(frame.object)
+      leave?.(frame.object)
+    }
+    if (frame === undefined) return
+    value = frame.items[frame.visited++]
+  }
+}
+
+function stepOf({ form, items, visited }: Frame): unknown {
+  if (form === 'fields') return items[visited - 2]
+  return form === 'list' ? visited - 1 : Math.floor((visited - 1) / 2)
+}
+
+/** Adds the markers of an object, and returns the values that follow them. */
+function openObject(value: object, add: Visitor['add'], refuse: (what: string) => void): Contents {
+  const kind = kindOf(value)
+  const prototype = Object.getPrototypeOf(value) as object | null
+  const className = isPlain(value) ? 'Object' : String(prototype?.constructor?.name)
+  if (className !== kind || !builtIns.has(kind)) {
+    refuse(`an instance of ${className}`)
+    add(['class', className])
+  }
+  const items: unknown[] = []
+  if (isBytes(value) || kind === 'Date') {
+    add(isBytes(value) ? ['bytes', toHex(value)] : ['date', String((value as Date).getTime())])
+    return { form: 'list', items }
+  }
+  if (kind === 'Map' || kind === 'Set') {
+    const collection = value as Map<unknown, unknown> | Set<unknown>
+    add([kind.toLowerCase(), collection.size])
+    for (const [key, item] of collection.entries()) {
+      if (kind === 'Map') items.push(key)
+      items.push(item)
+    }
+    return { form: kind === 'Map' ? 'pairs' : 'list', items }
+  }
+  if (Object.getOwnPropertySymbols(value).length > 0) refuse('an object with a symbol as a key')
+  const keys = Object.keys(value)
+  if (Array.isArray(value)) {
+    if (keys.length === value.length && (keys.at(-1) ?? '-1') === String(value.length - 1)) {
+      add(['array', value.length])
+      return { form: 'list', items: value }
+    }
+    keys.push('length')
+  }
+  add([Array.isArray(value) ? 'sparse' : prototype === null ? 'dictionary' : 'object', keys.length])
+  for (const key of keys) {
+    const field = Object.getOwnPropertyDescriptor(value, key)!
+    // A getter is refused like any other function.
+    items.push(key, 'value' in field ? field.value : openObject)
+  }
+  return { form: 'fields', items }
 }
 
 const builtIns: ReadonlySet<string> = new Set(['Object', 'Array', 'Map', 'Set', 'Date', 'Uint8Array'])
@@ -113,22 +191,39 @@ function tokenOf(value: unknown): Token {
   return Number.isFinite(value) ? value : ['number', String(value)]
 }
 
+/** An object whose entries are still being read. */
+interface Unfilled {
+  left: number
+  readonly addEntry: () => unknown
+}
+
 /** @throws Error if the lines are not those of a state. */
 export function decodeState(lines: readonly string[]): unknown {
   const tokens = (function* () {
     for (const line of lines) yield* JSON.parse(line) as Token[]
   })()
   const objects: object[] = []
-  function fill<T extends object>(object: T, count: unknown = 0, addEntry?: (object: T) => unknown): T {
+  const unfilled: Unfilled[] = []
+  function begin<T extends object>(object: T, count?: unknown, addEntry?: (object: T) => unknown): T {
     objects.push(object)
-    for (let i = 0; i < Number(count); i++) addEntry!(object)
+    if (addEntry !== undefined) unfilled.push({ left: Number(count), addEntry: () => addEntry(object) })
     return object
   }
   function addField(object: Record<string, unknown>): void {
-    const [key, value] = [String(read()), read()]
+    const key = read()
+    if (typeof key !== 'string') throw new SyntaxError('the text of the state has a field without a name')
+    const value = read()
     if (key !== '__proto__') object[key] = value
     else Object.defineProperty(object, key, { value, writable: true, enumerable: true, configurable: true })
   }
+  function beginMap(count: unknown): Map<unknown, unknown> {
+    // The entries of a key that is an object lie between the key and its value.
+    const keys: unknown[] = []
+    return begin(new Map(), 2 * Number(count), (map) =>
+      keys.length === 0 ? keys.push(read()) : map.set(keys.pop(), read()),
+    )
+  }
+  /** An object is returned empty. */
   function read(): unknown {
     const { done, value: token } = tokens.next()
     if (done === true) throw new SyntaxError('the text of the state ends early')
@@ -144,25 +239,29 @@ export function decodeState(lines: readonly string[]): unknown {
       case 'same':
         return objects[Number(argument)]
       case 'bytes':
-        return fill(fromHex(String(argument)))
+        return begin(fromHex(String(argument)))
       case 'date':
-        return fill(new Date(Number(argument)))
+        return begin(new Date(Number(argument)))
       case 'array':
-        return fill(new Array<unknown>(), argument, (array) => array.push(read()))
+        return begin(new Array<unknown>(), argument, (array) => array.push(read()))
       case 'set':
-        return fill(new Set(), argument, (set) => set.add(read()))
+        return begin(new Set(), argument, (set) => set.add(read()))
       case 'map':
-        return fill(new Map(), argument, (map) => map.set(read(), read()))
+        return beginMap(argument)
       case 'object':
       case 'sparse':
-        return fill((kind === 'object' ? {} : []) as Record<string, unknown>, argument, addField)
+        return begin((kind === 'object' ? {} : []) as Record<string, unknown>, argument, addField)
       case 'dictionary':
-        return fill(Object.create(null) as Record<string, unknown>, argument, addField)
+        return begin(Object.create(null) as Record<string, unknown>, argument, addField)
       default:
         throw new SyntaxError('the text of the state has an unknown marker')
     }
   }
   const data = read()
+  for (let last = unfilled.at(-1); last !== undefined; last = unfilled.at(-1)) {
+    if (last.left-- > 0) last.addEntry()
+    else unfilled.pop()
+  }
   if (tokens.next().done !== true) throw new SyntaxError('the text continues after the state')
   return data
 }

@@ -4,7 +4,7 @@
  * Entries are delivered at least once. An entry counts as processed when the next one is requested, and the offset is
  * stored within a second. So after a crash, about a second's worth of entries is delivered again.
  */
-import { PolicyError } from '@cipherlog/core'
+import { errorCode, PolicyError } from '@cipherlog/core'
 import type { OptionKinds } from '../model/arguments.ts'
 import { eachWithDeadline, withDeadline } from '../model/deadline.ts'
 import { noResult } from '../model/errors.ts'
@@ -23,6 +23,11 @@ import { follow, watchOptionKinds, type WatchOptions } from './watch.ts'
 export interface ConsumeOptions extends WatchOptions {
   /** The `kv` namespace that stores the offsets of consumers, each under its consumer's name. Required. */
   readonly offsets?: string | undefined
+  /**
+   * If true, this process waits while another one uses the name, and takes over when that one closes or has been silent for
+   * about ten seconds. If it loses the name, it waits again instead of failing.
+   */
+  readonly standby?: boolean | undefined
   /** @deprecated Use {@link ConsumeOptions.offsets}. */
   readonly places?: string | undefined
 }
@@ -30,6 +35,7 @@ export interface ConsumeOptions extends WatchOptions {
 export const consumeOptionKinds: OptionKinds<ConsumeOptions> = {
   ...watchOptionKinds,
   offsets: ['string'],
+  standby: ['boolean'],
   places: ['string'],
 }
 
@@ -51,8 +57,8 @@ export class Consumers {
   }
 
   /**
-   * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process takes over this name; as {@link follow} and
-   *   `Kv.put`.
+   * @throws CipherlogError `ERR_CONSUMER_TAKEN` when another process takes over this name, unless this one is a standby; as
+   *   {@link follow} and `Kv.put`.
    * @throws PolicyError `ERR_POLICY_RESTORED` once, if a restore has kept the offset and removed the entry that it names.
    */
   consume(offsets: Kv<StoredOffset>, name: string, options: ConsumeOptions): AsyncGenerator<WatchEntry> {
@@ -78,17 +84,35 @@ export class Consumers {
     name: string,
     options: ConsumeOptions,
   ): AsyncGenerator<WatchEntry> {
+    for (;;) {
+      try {
+        return yield* this.#takeTurn(left, offsets, name, options)
+      } catch (error) {
+        if (options.standby !== true || errorCode(error) !== 'ERR_CONSUMER_TAKEN') throw error
+        if (left.aborted) return
+      }
+    }
+  }
+
+  async *#takeTurn(
+    left: AbortSignal,
+    offsets: Kv<StoredOffset>,
+    name: string,
+    options: ConsumeOptions,
+  ): AsyncGenerator<WatchEntry> {
     const context = this.#context
+    const signal = AbortSignal.any([left, this.#closing.signal])
     const firstStart = () => checkedStart(context, options, left)
+    const standby = options.standby === true ? await import('./standby.ts') : undefined
+    const take = () => ConsumerOffset.take(context, offsets, name, { signal: left, firstStart })
     // Like the reading that follows, this waits for the cluster as long as the caller does.
-    const offset = await retryTransient(context.replicas, { timeoutMs: Infinity, signal: left }, () =>
-      ConsumerOffset.take(context, offsets, name, { signal: left, firstStart }),
-    )
+    const offset = await (standby?.takeWhenFree(context, offsets, name, { options, signal, firstStart }) ??
+      retryTransient(context.replicas, { timeoutMs: Infinity, signal: left }, take))
+    if (offset === undefined) return
     this.#running.add(offset)
     const { namespace, waitForNamespace, until, proven } = options
     const { after, from, since } = offset.start
     const start = after === undefined ? { from, since } : { after }
-    const signal = AbortSignal.any([left, this.#closing.signal])
     try {
       for await (const entry of follow(
         context,

@@ -3,6 +3,7 @@
  *
  * One process at a time owns a name, and the last one to start wins. The offset is written only on top of the value
  * that this process wrote last. So a process that has lost its name finds out before it stores anything.
+ * The owner also answers the knocks of a [standby](./standby.ts).
  */
 import { CipherlogError, errorCode, systemRandom, toHex, type TimedClock } from '@cipherlog/core'
 import type { Read } from '../read/reader.ts'
@@ -24,10 +25,24 @@ export interface ConsumerStart {
 export interface StoredOffset extends ConsumerStart {
   /** A random id of the process, so that processes write different values. */
   readonly process: string
+  /** A standby has written the value again, and takes over unless the owner replaces it. */
+  readonly knocked?: true | undefined
+  /** The owner has ended, so a standby need not knock. */
+  readonly ended?: true | undefined
+}
+
+export interface TakeOptions {
+  readonly signal: AbortSignal
+  /** Returns the start to store if there is no offset yet. */
+  readonly firstStart: () => Promise<ConsumerStart>
+  /** For a standby: returns the stored offset once the name is free. */
+  readonly whenFree?: () => Promise<Read<StoredOffset> | undefined>
 }
 
 /** The interval between saves, during which a consumer assumes that it still owns its name. */
 const savedMsMax = 1_000
+/** The interval at which an owner that stores nothing looks for a knock. */
+export const listeningMs = 2_000
 
 export class ConsumerOffset {
   readonly #clock: TimedClock
@@ -44,6 +59,9 @@ export class ConsumerOffset {
   #cancelTimer: (() => void) | undefined
   #taken: CipherlogError | undefined
   #hasEnded = false
+  /** Whether a standby may be waiting for the end of this process. */
+  #isAwaited = false
+  #stopListening: (() => void) | undefined
 
   private constructor(clock: TimedClock, offsets: Kv<StoredOffset>, name: string) {
     this.#clock = clock
@@ -51,29 +69,22 @@ export class ConsumerOffset {
     this.#name = name
   }
 
-  /**
-   * Takes the name over from the process that owns it, unless `signal` aborts first.
-   * @param firstStart - returns the start to store if there is no offset yet.
-   */
+  /** Takes the name over from the process that owns it, unless `signal` aborts first. It answers knocks until then. */
   static async take(
-    { clock, view }: LogContext,
+    context: LogContext,
     offsets: Kv<StoredOffset>,
     name: string,
-    { signal, firstStart }: { readonly signal: AbortSignal; readonly firstStart: () => Promise<ConsumerStart> },
+    { signal, firstStart, whenFree }: TakeOptions,
   ): Promise<ConsumerOffset> {
-    const offset = new ConsumerOffset(clock, offsets, name)
+    const offset = new ConsumerOffset(context.clock, offsets, name)
+    offset.#isAwaited = whenFree !== undefined
     for (;;) {
-      const stored = await offsets.get(name, { signal })
-      const { after, from, since } = stored?.value ?? {}
-      offset.#start = (after ?? from ?? since) === undefined ? await firstStart() : { after, from, since }
-      if (after === undefined && from !== undefined && from > 0) {
-        // Up to 0.3.0 a start was stored as a leaf number. With one log, it counts in the generation that stored it.
-        const { origin } = parsePosition(stored!.position)
-        if (view.logs.root.view.logAt(origin) !== undefined) offset.#start = { after: `${origin}#${from - 1}` }
-      }
+      const stored = await (whenFree?.() ?? offsets.get(name, { signal }))
+      offset.#start = startOf(context, stored) ?? (await firstStart())
       offset.#last = stored
       try {
         await offset.#put(signal)
+        offset.#listen(signal)
         return offset
       } catch (error) {
         // The other process has just stored its offset.
@@ -104,15 +115,33 @@ export class ConsumerOffset {
 
   /** Stores the last offset. Nothing is stored afterwards. */
   async end(): Promise<void> {
+    this.#stopListening?.()
     if (this.#hasEnded || this.#taken !== undefined) return void (await this.#saving)
     this.#hasEnded = true
     this.#cancelTimer?.()
     try {
-      await this.#saveIf(() => this.#isUnsaved)
+      await this.#saveIf(() => this.#isUnsaved || this.#isAwaited)
     } catch (error) {
-      // The entries will be delivered again, which is expected once the log is closed.
-      if (errorCode(error) !== 'ERR_CLOSED') throw error
+      // Repeated entries are expected once the log is closed. A standby that misses the end only takes over later.
+      if (errorCode(error) !== 'ERR_CLOSED' && this.#isUnsaved) throw error
     }
+  }
+
+  #listen(signal: AbortSignal): void {
+    const answer = async (): Promise<void> => {
+      const stored = await this.#offsets.get(this.#name, { signal })
+      if (stored?.value.knocked !== true) return
+      this.#isAwaited = true
+      await this.#saveIf(() => !this.#hasEnded)
+    }
+    this.#stopListening = this.#clock.after(listeningMs, () => {
+      // After a failure a standby may take over. The save before the next entry then notices that.
+      void answer()
+        .catch(errorCode)
+        .then((code) => {
+          if (!(this.#hasEnded || this.#taken || signal.aborted || code === 'ERR_CLOSED')) this.#listen(signal)
+        })
+    })
   }
 
   get #isUnsaved(): boolean {
@@ -145,13 +174,14 @@ export class ConsumerOffset {
       await this.#put()
     } catch (error) {
       if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
-      // An earlier save of this process may have been applied although its answer was lost.
+      // A standby may have knocked, or an earlier save may have been applied although its answer was lost.
       const stored = await this.#offsets.get(this.#name)
       if (stored?.value.process === this.#process && stored.position !== this.#last?.position) {
         this.#last = stored
+        this.#isAwaited ||= stored.value.knocked === true
         return this.#save()
       }
-      const message = `Another process has taken over as consumer ${this.#name}, so this one has ended. Give each of them a name of its own.`
+      const message = `Another process has taken over as consumer ${this.#name}, so this one has ended. Give each of them a name of its own, or pass standby: true.`
       throw (this.#taken = new CipherlogError('ERR_CONSUMER_TAKEN', message, { cause: error }))
     }
   }
@@ -160,11 +190,22 @@ export class ConsumerOffset {
     const [start, last] = [this.#start, this.#last]
     const { position } = await this.#offsets.put(
       this.#name,
-      { ...start, process: this.#process },
+      { ...start, process: this.#process, ended: this.#hasEnded || undefined },
       { signal, ...subjectAndExpiryAfter(last), ifPosition: last?.position },
     )
     this.#last = { ...last, position }
     this.#storedAfter = start.after
     this.#savedAt = this.#clock.monotonic()
   }
+}
+
+/** Undefined if no start is stored. */
+export function startOf({ view }: LogContext, stored: Read<StoredOffset> | undefined): ConsumerStart | undefined {
+  const { after, from, since } = stored?.value ?? {}
+  if (after === undefined && from !== undefined && from > 0) {
+    // Up to 0.3.0 a start was stored as a leaf number. With one log, it counts in the generation that stored it.
+    const { origin } = parsePosition(stored!.position)
+    if (view.logs.root.view.logAt(origin) !== undefined) return { after: `${origin}#${from - 1}` }
+  }
+  return (after ?? from ?? since) === undefined ? undefined : { after, from, since }
 }

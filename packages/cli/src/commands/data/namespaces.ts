@@ -88,7 +88,8 @@ they drop a value 30 days after its replacement, deletion or expiry, and a
 record of a log 30 days after its write. With newest, they keep only the newest
 value of each name. Command headers and signatures stay, so the log can still
 be audited. Copies such as older backups are not affected.
-\`cipherlog namespaces keep\` changes the retention later.
+\`cipherlog namespaces keep\` changes the retention later. Before you shorten it
+for a replicated machine, run an instance that has the option snapshots.
 `
 
 /** Parses a retention: a duration, `newest` or `all`. Returns undefined for `all`. */
@@ -141,11 +142,16 @@ export function addNamespaces(program: CliCommand): void {
     .addHelpText('after', aboutKeep)
     .handle(async (context, name: string, time: string) => {
       const keepMs = keepMsOf(time)
-      const { machine, number, leaf } = await withOperator(context, async (operator, { view }) => ({
-        machine: view.current.registry.namespace(name)?.machine,
+      const { before, number, leaf } = await withOperator(context, async (operator, { view }) => ({
+        before: view.current.registry.namespace(name),
         ...(await operator.setRetention(name, keepMs)),
       }))
-      const kept = keptText(machine, { keepMs })
+      if (before?.machine === 'log' && (keepMs ?? Infinity) < (before.retention?.keepMs ?? Infinity)) {
+        context.output.warn(
+          `If an application replicates a machine in ${name}, that machine now needs a snapshot of all older commands. Unless it runs with snapshots, or its last instance was closed by release 0.4.0 or later, undo this at once, and start an instance with snapshots first.`,
+        )
+      }
+      const kept = keptText(before?.machine, { keepMs })
       context.output.result({ name, keepMs, number, leaf }, `${name} keeps ${kept} from now on.`)
     })
 
