@@ -1,11 +1,12 @@
 /** The SDK as the package has it for browsers: built into pages by Vite, and run in real Chromium against real clusters. */
 import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { text } from 'node:stream/consumers'
+import { buffer, text } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import { Cipherlog, decodeTrustPolicy, encodeTrustPolicy, Keyring, verifyReceipt } from '@cipherlog/client'
 import type * as sdk from '@cipherlog/client'
@@ -117,7 +118,7 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
     }
 
     async function serve(): Promise<PreviewServer> {
-      const grants = [{ namespaces: '*', operations: ['put', 'add', 'envelope', 'read'] }]
+      const grants = [{ namespaces: '*', operations: ['put', 'delete', 'add', 'envelope', 'read'] }]
       const invitations = new Map<string, Promise<{ readonly invitation: string }>>()
       const invite = async (request: string): Promise<string> => {
         if (!invitations.has(request)) invitations.set(request, operator.invite(request, { grants }))
@@ -176,8 +177,10 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
     }
 
     beforeAll(async () => {
-      const [kv, verify] = (await codeBlocksOf('docs/coding/browsers.md')).filter(({ language }) => language === 'js')
-      await buildPage('kv', `${kv!.code}\nObject.assign(globalThis, { log, openBrowserStore })`)
+      const [kv, verify, upload] = (await codeBlocksOf('docs/coding/browsers.md')).filter(
+        ({ language }) => language === 'js',
+      )
+      await buildPage('kv', `${kv!.code}\n${upload!.code}\nObject.assign(globalThis, { log, openBrowserStore })`)
       await buildPage('verify', verify!.code)
       server = await serve()
       stops.push(() => server.close())
@@ -265,6 +268,24 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
         }
       })
       expect(stored).toEqual({ versions: [1, 0], remembers: [true, false] })
+    })
+
+    test('upload a picked file and save it again, and refuse what would lose its bytes', async () => {
+      const [[tab], bytes] = [tabs as [Page], randomBytes(1_200_000)]
+      await tab.locator('input').setInputFiles({ name: 'scan.html', mimeType: 'text/html', buffer: bytes })
+      const [saved] = await Promise.all([tab.waitForEvent('download'), tab.getByText('Save').click()])
+      expect([saved.suggestedFilename(), (await readFile(await saved.path())).equals(bytes)]).toEqual([
+        'scan.html',
+        true,
+      ])
+      const errors = await tab.evaluate(async () => {
+        const [notes, body] = [log.files('notes'), new Response('read before').body!]
+        await body.pipeTo(new WritableStream())
+        const asBody = async () => new Response((await notes.get('scan.html'))!.stream() as never)
+        return [await notes.put('scan.html', body).catch(String), await asBody().catch(String)]
+      })
+      expect(errors).toEqual([expect.stringContaining('has been read before'), expect.stringContaining('new Blob')])
+      expect((await buffer((await owner.files('notes').get('scan.html'))!.stream())).equals(bytes)).toBe(true)
     })
 
     test('watch what Node writes, and continue after the leader has stopped', async () => {

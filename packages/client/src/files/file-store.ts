@@ -15,12 +15,15 @@ import { download, faultyFile } from './download.ts'
 import type { FileDone, FileGetOptions, FileListOptions, FilePutOptions, ListedFile, StoredFile } from './files.ts'
 import { housekeeping, isManifest, Layout, type FileHost, type Manifest } from './layout.ts'
 import { deleteParts, eraseFile, releaseParts, sweep } from './removal.ts'
+import { checkSource } from './source.ts'
 import { readManifest, Uploader, type StartedSource } from './upload.ts'
+
+export { chunksOf } from './source.ts'
 
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
 const sweepIntervalMs = 600_000
-/** An upload waits this long for its sweep. Any writer can leave a record that names millions of parts. */
+/** An upload waits this long for its sweep. A killed upload can leave millions of parts. */
 const sweepMsMax = 30_000
 /** When each connection has last swept each namespace. Handles are too short-lived to remember that. */
 const lastSweeps = new WeakMap<FileHost, Map<string, number>>()
@@ -48,6 +51,7 @@ export class FileStore {
 
   async put(name: string, source: StartedSource, options: FilePutOptions): Promise<FileDone> {
     checkOptions('put', options, putOptionKinds)
+    checkSource(source.source)
     const { meta = null, timeoutMs, signal, onProgress: _, ...ofValue } = options
     const { host, manifests } = this.#layout
     await readWithDeadline(host.replicas, options, () => this.#checkNamespace())
@@ -163,10 +167,16 @@ export class FileStore {
       receipt: (options) => read.receipt(options),
       stream: (options = {}) => {
         checkOptions('stream', options, callOptionKinds)
-        return download(this.#layout.partsOf({ file: this.#layout.fileOf(name), id }), manifest, options)
+        const chunks = download(this.#layout.partsOf({ file: this.#layout.fileOf(name), id }), manifest, options)
+        return Object.defineProperty(chunks, 'toString', { value: refuseAsText })
       },
     }
   }
+}
+
+/** In a browser, `new Response(chunks)` would silently hold the text "[object AsyncGenerator]". */
+function refuseAsText(): never {
+  throw new TypeError('stream() returns an async iterable; pass new Blob(await Array.fromAsync(file.stream())) instead')
 }
 
 function malformed({ position }: Read): VerificationError {

@@ -1,6 +1,7 @@
 /** Files on a log in memory. The model test adds groups, key changes, retention and restores. */
 import { hash, randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
+import { once } from 'node:events'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { ProposalOutcomeUnknownError } from '@cipherlog/core'
@@ -11,7 +12,7 @@ import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { RejectedError } from '../model/errors.ts'
 import type { FilePutOptions, Files } from './files.ts'
-import { Layout, partBytes } from './layout.ts'
+import { fileBytesMax, Layout, partBytes } from './layout.ts'
 import { leaseMs } from './upload.ts'
 
 const small = Buffer.from('a small file')
@@ -202,6 +203,57 @@ test('a stream that has been read does not replace a file', async () => {
     await expect(files.put('scan', source)).rejects.toThrow('has been read before')
   }
   expect(await files.get('scan')).toMatchObject({ size: small.length })
+})
+
+test('a stream that the application has read, in whole or in part, is refused before anything is sent', async () => {
+  const { files, testLog } = await started()
+  const web = () => new Blob([small, small]).stream()
+  const [peeked, locked, cancelled, flowing] = [web(), web(), web(), new Readable({ read: () => undefined })]
+  const reader = peeked.getReader()
+  await reader.read()
+  reader.releaseLock()
+  locked.getReader()
+  await cancelled.cancel()
+  flowing.push(small)
+  await once(flowing, 'data')
+  const { size } = testLog
+  for (const source of [peeked, locked, cancelled, flowing])
+    await expect(files.put('scan', source)).rejects.toThrow('has been read before')
+  for (const source of [null, 7, new Response('body'), Promise.resolve(small)])
+    await expect(files.put('scan', source as never)).rejects.toThrow('an ArrayBuffer, a Blob, or a stream')
+  const huge = Object.defineProperty(new Blob([small]), 'size', { value: fileBytesMax + 1 })
+  await expect(files.put('scan', huge)).rejects.toThrow('at most')
+  expect(testLog.size).toBe(size)
+})
+
+test('put takes the types of browsers, and a stream of Node.js that has got its first bytes back', async () => {
+  const { files } = await started()
+  const withoutIterator = Object.defineProperty(new Blob([small]).stream(), Symbol.asyncIterator, { value: undefined })
+  const sniffed = new Readable({ read: () => undefined })
+  sniffed.push(small)
+  sniffed.unshift(sniffed.read(4))
+  sniffed.push(null)
+  const sources = [new Blob([small]), new File([small], 'f'), Uint8Array.from(small).buffer, withoutIterator, sniffed]
+  for (const [i, source] of sources.entries()) {
+    await files.put(`${i}`, source)
+    expect(await textOf(files, `${i}`)).toBe(String(small))
+  }
+  let isCancelled = false
+  const endless = new ReadableStream({ pull: (to) => to.enqueue('text'), cancel: () => void (isCancelled = true) })
+  await expect(files.put('0', endless)).rejects.toThrow('must be a Uint8Array')
+  await expect.poll(() => isCancelled).toBe(true)
+})
+
+test('a sweep deletes only the blocks that have parts, however many parts their record names', async () => {
+  const { log, files, parts } = await started()
+  const layout = new Layout(log, files)
+  const upload = { file: layout.fileOf('a'), id: 'c'.repeat(32), parts: 1_000_000 }
+  for (const name of ['300', '301', '999999', '1000000', '07']) await layout.partsOf(upload).put(name, small)
+  await layout.loose.put(upload.id, upload)
+  expect([await files.sweep(), await files.sweep(), await parts()]).toEqual([1, 0, []])
+  const { entries } = await log.read({ namespace: 'orders', limit: 1000 })
+  // One whole block, the last block, two other names, the lease and the record.
+  expect(entries.filter(({ op }) => op === 'delete')).toHaveLength(256 + 64 + 2 + 2)
 })
 
 test('a client that may not delete is refused before it sends anything', async () => {

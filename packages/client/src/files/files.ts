@@ -14,8 +14,14 @@ import type { Done } from '../write/done.ts'
 import type { FileStore } from './file-store.ts'
 import type { FileHost } from './layout.ts'
 
-/** The bytes of a file, at once or in chunks of any size. Streams of Node.js and of the web are such iterables. */
-export type FileSource = Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+/** The bytes of a file, at once or in chunks of any size. A `File` is a `Blob`, and a stream of Node.js is an iterable. */
+export type FileSource =
+  | Uint8Array
+  | ArrayBuffer
+  | Blob
+  | ReadableStream<Uint8Array>
+  | Iterable<Uint8Array>
+  | AsyncIterable<Uint8Array>
 
 /** `timeoutMs` applies to each step of the upload, and `expiresIn` counts from its start. */
 export interface FilePutOptions extends CallOptions, ValueOptions, ExpiryOptions {
@@ -78,19 +84,23 @@ export class Files {
 
   /**
    * Stores a file of up to 1 TB, and replaces an earlier one with its subject and expiry.
+   * @throws TypeError if the source is a stream that has been read.
    * @throws the error of the source; CipherlogError `ERR_FILE_ABANDONED`; RejectedError `ERR_REJECTED_CHANGED` if a condition
    *   does not hold; otherwise as `log.transaction`. Only after `ERR_OUTCOME_UNKNOWN` may the file have been stored.
    */
   async put(name: string, source: FileSource, options: FilePutOptions = {}): Promise<FileDone> {
     requireUnread(source)
     const rest = (async function* () {
-      yield* ArrayBuffer.isView(source) || typeof source === 'string' ? [source] : source
+      // A stream of Node.js cannot wait for the import: a child process that exits discards its unread output.
+      yield* 'pipe' in Object(source)
+        ? (source as AsyncIterable<Uint8Array>)
+        : (await import('./file-store.ts')).chunksOf(source)
     })()
     // A stream of Node.js that fails before anybody reads it ends the process. The upload reports the error.
     const first = rest.next()
     first.catch(() => undefined)
     try {
-      return await (await this.#store()).put(name, { first, rest }, options)
+      return await (await this.#store()).put(name, { source, first, rest }, options)
     } finally {
       // Only a failed upload leaves its source open. A source that stalls or fails must not hide that error.
       rest.return().catch(() => undefined)
@@ -142,12 +152,31 @@ export class Files {
   }
 }
 
+interface NodeStream {
+  readonly readableEnded?: boolean
+  readonly readableDidRead?: boolean
+  readonly readableFlowing?: boolean | null
+  listenerCount(event: string): number
+}
+
 const usedSources = new WeakSet<object>()
 
 /** A stream that has been read looks empty or short, so a repeated `put` would replace the file with a part of it. */
 function requireUnread(source: FileSource): void {
-  const stream = Object(source) as { readonly readableEnded?: boolean }
-  if (usedSources.has(stream) || stream.readableEnded === true)
+  const stream = Object(source) as NodeStream
+  // A stream of Node.js that is only paused may have got its bytes back through `unshift`.
+  const isFlowing = stream.readableDidRead && (stream.readableFlowing || stream.listenerCount('data') > 0)
+  if (usedSources.has(stream) || stream.readableEnded || isFlowing || isDisturbed(source))
     throw new TypeError('the source of put() has been read before; open a new stream')
   if (['next', 'pipe', 'getReader'].some((method) => method in stream)) usedSources.add(stream)
+}
+
+/** A web stream does not show that it has been read or locked, but `Response` refuses it then (Fetch, "extract a body"). */
+function isDisturbed(source: FileSource): boolean {
+  try {
+    if (source instanceof ReadableStream) void new Response(source)
+    return false
+  } catch {
+    return true
+  }
 }

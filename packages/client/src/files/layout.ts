@@ -11,12 +11,17 @@ import type { Cipherlog } from '../cipherlog.ts'
 import { checkedName, type Value } from '../model/content.ts'
 import type { Kv } from '../values/kv.ts'
 
+/** Whether a partition holds the records of files, which are valid only together and only as this folder writes them. */
+export const isPartitionOfFiles = (partition: string): boolean =>
+  /^cipherlog\/(?:loose$|files\/|uploads\/|parts\/)/.test(partition)
+
 export type FileHost = Pick<Cipherlog, 'kv' | 'transaction' | 'clock' | 'random' | 'view' | 'replicas' | 'identity'>
 
 /** Small parts bound the wait of other writes. With its name, a part is padded to exactly 512 KiB. */
 export const partBytes = 512 * 1024 - 512
 /** Bounds the work that the record of a faulty writer can cause. */
 export const partsMax = 2 ** 21
+export const fileBytesMax = partsMax * partBytes
 /** The name of an upload's lease. It lies beside the parts, so that one log orders both, and erases their subject at once. */
 export const leaseName = 'lease'
 
@@ -85,7 +90,7 @@ export function partCountOf(size: number): number {
 
 export function isManifest(value: unknown): value is Manifest {
   const { version, id, size, sha256: hash } = (value ?? {}) as Partial<Manifest>
-  return version === 1 && isHex(id, 32) && isCount(size, partsMax * partBytes) && isHex(hash, 64)
+  return version === 1 && isHex(id, 32) && isCount(size, fileBytesMax) && isHex(hash, 64)
 }
 
 export function isUpload(value: unknown, name: string): value is Upload {

@@ -9,6 +9,7 @@ import { noResult } from '../model/errors.ts'
 import { isProblemOfValue } from '../model/value-problems.ts'
 import type { UnreadableValue } from '../read/listing.ts'
 import type { Transaction } from '../transactions/attempt.ts'
+import type { Kv } from '../values/kv.ts'
 import { parsePosition } from '../verify/positions.ts'
 import type { Done } from '../write/done.ts'
 import { faultyFile } from './download.ts'
@@ -41,7 +42,9 @@ function markLoose(layout: Layout, tx: Transaction, upload: Upload): void {
 export async function deleteParts(layout: Layout, upload: Upload, { timeoutMs, signal }: CallOptions): Promise<void> {
   const parts = layout.partsOf(upload)
   const ofDeletion = { timeoutMs, signal, ...housekeeping }
-  await forEachPart(upload, (name) => parts.delete(name, ofDeletion))
+  const remove = (name: string) => parts.delete(name, ofDeletion)
+  if (upload.parts <= commandsPerBundleMax) await forEachPart(upload, remove)
+  else await forStoredParts(parts, upload, { timeoutMs, signal }, remove)
   await layout.loose.delete(upload.id, ofDeletion)
 }
 
@@ -125,9 +128,48 @@ export async function eraseFile(layout: Layout, name: string, options: CallOptio
   return [...lastOfLog.values()]
 }
 
-async function forEachPart({ parts }: Upload, work: (name: string) => Promise<unknown>): Promise<void> {
-  for (let start = 0; start < parts; start += commandsPerBundleMax) {
-    const length = Math.min(commandsPerBundleMax, parts - start)
-    await Promise.all(Array.from({ length }, (_, i) => work(String(start + i))))
+type Work = (name: string) => Promise<unknown>
+
+/** A block has the parts whose commands fill one bundle. */
+const blockOf = (index: number): number => Math.floor(index / commandsPerBundleMax)
+
+async function forBlock({ parts }: Upload, block: number, work: Work): Promise<void> {
+  const start = block * commandsPerBundleMax
+  const length = Math.min(commandsPerBundleMax, parts - start)
+  await Promise.all(Array.from({ length }, (_, i) => work(String(start + i))))
+}
+
+async function forEachPart(upload: Upload, work: Work): Promise<void> {
+  for (let block = 0; block <= blockOf(upload.parts - 1); block++) await forBlock(upload, block, work)
+}
+
+/**
+ * Removes only the blocks that have a part, and downloads one part of each. The number of parts is the claim of any writer,
+ * and a removal that was cut off must not begin again.
+ */
+async function forStoredParts(parts: Kv, upload: Upload, options: CallOptions, remove: Work): Promise<void> {
+  const removed = new Set<number>()
+  let unreadable = 0
+  let after: string | undefined
+  do {
+    const { entries, next } = await parts.page({
+      ...options,
+      after,
+      limit: 1,
+      confirmed: true,
+      onProblem: () => unreadable++,
+    })
+    for (const { name } of entries) {
+      const isPart = /^(?:0|[1-9]\d*)$/.test(name) && Number(name) < upload.parts
+      if (isPart) removed.add(blockOf(Number(name)))
+      await (isPart ? forBlock(upload, blockOf(Number(name)), remove) : remove(name))
+    }
+    after = next
+  } while (after !== undefined)
+  // A part that cannot be opened does not show its index, but an upload fills the blocks in their order.
+  for (let block = 0; unreadable > 0 && block <= blockOf(upload.parts - 1); block++) {
+    if (removed.has(block)) continue
+    await forBlock(upload, block, remove)
+    unreadable--
   }
 }
