@@ -59,7 +59,7 @@ export async function startAgent(directory: string, ...flags: string[]) {
     async call(method: string, path: string, sent?: Sent) {
       const { response, schema } = await send(method, path, sent)
       const bytes = await buffer(response)
-      const isJson = response.headers['content-type'] === 'application/json'
+      const isJson = response.headers['content-type'] === 'application/json' && method !== 'HEAD'
       const json = (isJson ? schema.parse(JSON.parse(bytes.toString())) : undefined) as Record<string, never>
       return { status: response.statusCode, headers: response.headers, bytes, json }
     },
@@ -90,11 +90,11 @@ export async function startAgent(directory: string, ...flags: string[]) {
 
 function schemaOf(method: string, path: string, { statusCode, headers }: IncomingMessage): z.ZodType {
   let { content } = description.components.responses.Error
-  if (statusCode === 200) {
+  if (statusCode === 200 || statusCode === 206) {
     const matches = (pattern: string) =>
       new RegExp(`^${pattern.replace('{namespace}', '[^/?]+').replace('{name}', '[^?]+')}(\\?|$)`).test(path)
     const { operationId, responses } = Object.entries(description.paths).find(([each]) => matches(each))![1][
-      method.toLowerCase()
+      method.replace('HEAD', 'GET').toLowerCase()
     ]!
     answered.add(operationId)
     content = responses[200].content

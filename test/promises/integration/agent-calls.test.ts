@@ -1,6 +1,6 @@
 /** `cipherlog agent` in front of a real node. */
 import { hash, randomBytes } from 'node:crypto'
-import { link, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
+import { link, readdir, readFile, rename, stat, truncate, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -214,6 +214,77 @@ describe('the calls', () => {
     expect((await agent.call('DELETE', `${files}/scan`, { headers: { 'if-match': headers.etag } })).status).toBe(412)
     expect((await agent.call('DELETE', `${files}/scan`)).json).toEqual({ wasStored: true })
     expect(await agent.call('GET', `${files}/scan`)).toMatchObject(failure(404, 'ERR_NOT_FOUND'))
+  })
+
+  test('answer HEAD, and read one range of a file unless it has changed', async () => {
+    const [path, bytes] = ['/v1/files/orders/ranged', randomBytes(1_100_000)]
+    const { etag } = (await agent.call('PUT', path, typed('application/octet-stream', bytes))).headers
+    const digest = `sha-256=:${hash('sha256', bytes, 'base64')}:`
+    expect(await agent.call('HEAD', path)).toMatchObject({
+      status: 200,
+      headers: { etag, 'content-length': '1100000', 'accept-ranges': 'bytes', 'repr-digest': digest },
+    })
+    for (const [other, status] of Object.entries({
+      [`${path}2`]: 404,
+      '/v1/ready': 200,
+      '/v1/watch?namespace=orders': 200,
+    }))
+      expect((await agent.call('HEAD', other)).status).toBe(status)
+    const read = (range: string, more = {}) => agent.call('GET', path, { headers: { range, ...more } })
+    for (const [range, start, end] of [
+      ['0-0', 0, 1],
+      ['523775-523776', 523_775, 523_777],
+      ['1047552-', 1_047_552, 1_100_000],
+      ['-5', 1_099_995, 1_100_000],
+      ['7-99999999999999999999', 7, 1_100_000],
+    ] as const) {
+      const got = await read(`bytes=${range}`, { 'if-range': etag })
+      expect([got.status, got.headers['content-range']]).toEqual([206, `bytes ${start}-${end - 1}/1100000`])
+      expect(got.bytes.equals(bytes.subarray(start, end)), range).toBe(true)
+    }
+    for (const whole of [await read('bytes=5-', { 'if-range': '"older"' }), await read('bytes=1-2,5-6')])
+      expect([whole.status, whole.bytes.equals(bytes)]).toEqual([200, true])
+    expect(await read('bytes=1100000-')).toMatchObject({ status: 416, headers: { 'content-range': 'bytes */1100000' } })
+  })
+
+  test.each(['files', 'kv'])('store a body in %s only if it has its digest', async (kind) => {
+    const [path, body] = [`/v1/${kind}/orders/digested`, randomBytes(600_000)]
+    const put = (digest: string) =>
+      agent.call('PUT', path, {
+        body,
+        headers: { 'content-type': 'application/octet-stream', 'content-digest': digest },
+      })
+    const right = `sha-512=:${hash('sha512', body, 'base64')}:`
+    const wrong = `${right}, sha-256=:${hash('sha256', 'other', 'base64')}:`
+    expect(await put(wrong)).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'does not match'))
+    expect(await put(hash('sha256', body))).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'cannot check'))
+    expect((await agent.call('HEAD', path)).status).toBe(404)
+    expect((await put(`crc32c=:AAAAAA==:, ${right}`)).status).toBe(200)
+  })
+
+  test.each([
+    ['files/nowhere/a', '', '404'],
+    ['files/orders/a', 'content-type: image/png\r\n', '415'],
+    ['kv/orders/a', '', '413'],
+  ])(
+    'refuse a body for %s in a way that reaches a caller which reads only after sending',
+    async (path, more, status) => {
+      const socket = connect(agent.socket).pause()
+      const head = `PUT /v1/${path} HTTP/1.1\r\n${more}connection: close\r\ncontent-length: 9000000\r\n\r\n`
+      expect(await new Promise((sent) => socket.write(head + 'x'.repeat(9_000_000), sent))).toBeNull()
+      expect((await text(socket)).split(' ')[1]).toBe(status)
+    },
+  )
+
+  test('refuse a file above 1 TB before its first byte, and so does the command', async () => {
+    const headers = { 'content-length': 2 ** 40, expect: '100-continue' }
+    expect(await agent.call('PUT', '/v1/files/orders/huge', { headers })).toMatchObject(
+      failure(413, 'ERR_AGENT_REQUEST'),
+    )
+    const sparse = join(folder, 'sparse')
+    await writeFile(sparse, '')
+    await truncate(sparse, 2 ** 40)
+    await expect(cipherlog('files', 'put', 'orders', 'huge', sparse)).rejects.toThrow('Divide it')
   })
 
   test('never pass a part of a file off as the whole, and neither does the command', async () => {

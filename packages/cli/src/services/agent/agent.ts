@@ -12,6 +12,7 @@ import type { Cipherlog, ConnectOptions } from '@cipherlog/client'
 import { CipherlogError, errorCode } from '@cipherlog/core'
 import { toStrictJson } from '../../arguments/exact-json.ts'
 import { toJson } from '../../terminal/output.ts'
+import { DigestCheck } from './content-digest.ts'
 import { afterRestore, failureOf, RequestError } from './errors.ts'
 import { OutOfRoom, type MemoryGuard } from './memory-guard.ts'
 import { routes } from './openapi.ts'
@@ -19,8 +20,10 @@ import {
   announcedBytes,
   bodyOf,
   checked,
+  checkFileSize,
   chunksOf,
   decoded,
+  endAfterRequest,
   mediaTypeOf,
   mediaTypes,
   parsedBytesOf,
@@ -74,6 +77,8 @@ const patterns = routes.map((route) => {
 /** With the two standard headers that restrict a write, and that no call takes. */
 const headerNames = [...Object.keys(requestHeaders), 'if-unmodified-since', 'content-range']
 const digestOf = (text: string): Buffer => hash('sha256', text, 'buffer')
+
+const isHead = ({ req }: ServerResponse): boolean => req.method === 'HEAD'
 
 function requireRoom({ memory }: AgentOptions, bytes = 0): void {
   if (!memory.hasRoom(bytes)) throw new OutOfRoom()
@@ -141,7 +146,7 @@ export class Agent {
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<Answer> {
     this.#checkToken(request)
     const [, path = '', queryText = ''] = /^([^?]*)\??(.*)$/s.exec(request.url!)!
-    const { route, namespace, name } = routeOf(request.method!, path)
+    const { route, namespace, name } = routeOf(isHead(response) ? 'GET' : request.method!, path)
     const query = checked(route.query, queryOf(queryText), 'The query')
     const headers = headersOf(response, route)
     let bytes = 0
@@ -169,6 +174,7 @@ export class Agent {
         query,
         headers,
         body,
+        isHead: isHead(response),
         untilLeft,
       })
     } finally {
@@ -178,14 +184,17 @@ export class Agent {
 
   async #readValue(response: ServerResponse, route: Route, hold: (length: number) => void): Promise<unknown> {
     const { req: request } = response
+    const digests = new DigestCheck(request)
     if (route.body === fileBody) {
+      checkFileSize(request)
       // `curl --upload-file` names no type.
       mediaTypeOf(request, [mediaTypes.bytes], mediaTypes.bytes)
-      return chunksOf(response)
+      return chunksOf(response, digests)
     }
     const mediaType = mediaTypeOf(request, route.body === anyValue ? Object.values(mediaTypes) : [mediaTypes.json])
     if (request.headers.expect !== undefined) response.writeContinue()
     const body = await bodyOf(request, hold)
+    digests.update(body).finish()
     requireRoom(this.#options, copies * body.length + (mediaType === mediaTypes.json ? parsedBytesOf(body) : 0))
     return valueOf(body, mediaType)
   }
@@ -249,7 +258,7 @@ export class Agent {
   #end(response: ServerResponse, status: number, headers: Record<string, string>, body: string | Uint8Array): void {
     // A socket would keep the text, and a copy that no statistic counts, until the caller has read it.
     const bytes = typeof body === 'string' ? Buffer.from(body) : body
-    response.writeHead(status, { ...headers, 'content-length': bytes.length }).end(bytes)
+    endAfterRequest(response.writeHead(status, { ...headers, 'content-length': bytes.length }), bytes)
   }
 
   /** A caller can cause the same error by a position that it has made up, so the connection itself is asked first. */
@@ -276,7 +285,9 @@ function routeOf(method: string, path: string): { route: Route; namespace: strin
     allowed.push(route.method)
   }
   if (allowed.length === 0) throw new RequestError(404, 'The agent has no such path. GET /v1/openapi.json lists them.')
-  throw new RequestError(405, `This path takes ${allowed.join(' or ')}, not ${method}.`, { allow: allowed.join(', ') })
+  throw new RequestError(405, `This path takes ${allowed.join(' or ')}, not ${method}.`, {
+    allow: allowed.join(', ').replace('GET', 'GET, HEAD'),
+  })
 }
 
 /** A write whose condition or idempotency key were ignored would do harm, so such a header is refused. A read only warns. */
@@ -312,6 +323,7 @@ async function sendEvents(events: AsyncIterable<ServerEvent>, response: ServerRe
     else if (response.headersSent) response.write(':\n')
   }, commentMs).unref()
   for await (const { event, id, data } of events) {
+    if (isHead(response)) break
     begin()
     if (
       response.write(
@@ -327,10 +339,12 @@ async function sendEvents(events: AsyncIterable<ServerEvent>, response: ServerRe
 }
 
 /** The status waits for the first chunk. A later failure breaks the connection, so that no caller takes a part for the file. */
-async function sendChunks({ chunks, headers }: Streamed, response: ServerResponse, signal: AbortSignal) {
-  const begin = () => response.headersSent || response.writeHead(200, { ...headers, 'content-type': mediaTypes.bytes })
+async function sendChunks({ chunks, headers, status = 200 }: Streamed, response: ServerResponse, signal: AbortSignal) {
+  const begin = () =>
+    response.headersSent || response.writeHead(status, { ...headers, 'content-type': mediaTypes.bytes })
   try {
     for await (const chunk of chunks) {
+      if (isHead(response)) break
       begin()
       if (!response.write(typeof chunk === 'string' ? Buffer.from(chunk) : chunk))
         await once(response, 'drain', { signal })

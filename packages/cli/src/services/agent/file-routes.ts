@@ -3,12 +3,12 @@ import type { FilePutOptions } from '@cipherlog/client'
 import { CipherlogError } from '@cipherlog/core'
 import { z } from 'zod'
 import { parseExactJson } from '../../arguments/exact-json.ts'
+import { bytesIn, rangeOf } from './byte-range.ts'
 import { RequestError } from './errors.ts'
-import { anyValue, callQuery, fileAnswer, fileBody, position, present, route } from './route.ts'
+import { anyValue, callQuery, fileAnswer, fileBody, present, route, storedFile } from './route.ts'
 import { conditionOf, confirmed, expiresIn, pageOf, paging, partition, subject } from './value-routes.ts'
 
 const timeoutMs = callQuery.timeoutMs.describe('The time limit of each step, in milliseconds.')
-const stored = { position, size: z.int().describe('In bytes.'), sha256: z.string().describe('In hex.') }
 
 const get = route({
   id: 'getFile',
@@ -16,13 +16,31 @@ const get = route({
   path: '/v1/files/{namespace}/{name}',
   summary: 'Stream a file, whose position is the ETag; a later failure breaks the connection',
   query: z.strictObject({ partition, confirmed, timeoutMs }),
+  headers: ['range', 'if-range'],
   answer: fileAnswer,
-  async handle({ log, namespace, name, query: { partition, confirmed, timeoutMs }, untilLeft }) {
+  async handle({
+    log,
+    namespace,
+    name,
+    query: { partition, confirmed, timeoutMs },
+    headers: asked,
+    isHead,
+    untilLeft,
+  }) {
     const file = await log.files(namespace, { partition }).get(name, { confirmed, timeoutMs })
     if (file === undefined)
       throw new CipherlogError('ERR_NOT_FOUND', `No file is stored under ${JSON.stringify(name)} in ${namespace}.`)
-    const headers = { etag: `"${file.position}"`, 'content-length': file.size }
-    return { chunks: file.stream({ timeoutMs, signal: untilLeft() }), headers }
+    const { size } = file
+    const etag = `"${file.position}"`
+    const digest = `sha-256=:${Buffer.from(file.sha256, 'hex').toString('base64')}:`
+    const headers = { etag, 'content-length': size, 'accept-ranges': 'bytes', 'repr-digest': digest }
+    if (isHead) return { chunks: [], headers }
+    const range = (asked['if-range'] ?? etag) === etag ? rangeOf(asked.range ?? '', size) : undefined
+    const chunks = file.stream({ timeoutMs, signal: untilLeft() })
+    if (range === undefined) return { chunks, headers }
+    const { start, end } = range
+    const ofRange = { 'content-length': end - start, 'content-range': `bytes ${start}-${end - 1}/${size}` }
+    return { status: 206, chunks: bytesIn(chunks, range), headers: { ...headers, ...ofRange } }
   },
 })
 
@@ -40,7 +58,7 @@ const put = route({
   }),
   headers: ['if-match', 'if-none-match'],
   body: fileBody,
-  answer: z.strictObject(stored),
+  answer: storedFile,
   async handle(call) {
     const { log, namespace, name, query, body } = call
     const { partition, subject, expiresIn, timeoutMs } = query
@@ -85,7 +103,7 @@ const list = route({
     timeoutMs,
   }),
   answer: z.strictObject({
-    entries: z.array(z.strictObject({ name: z.string(), ...stored, meta: anyValue.optional() })),
+    entries: z.array(z.strictObject({ name: z.string(), ...storedFile.shape, meta: anyValue.optional() })),
     next: z.string().optional().describe('Absent on the last page.'),
   }),
   handle: ({ log, namespace, query: { partition, limit = 256, prefix, after, confirmed, timeoutMs } }) =>

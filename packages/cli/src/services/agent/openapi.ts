@@ -1,11 +1,12 @@
 /** The OpenAPI 3.1 description of the agent. `npm run command-docs` writes it to docs/reference/agent.openapi.json. */
 import type { Value } from '@cipherlog/client'
 import { z } from 'zod'
+import { digestHeaders } from './content-digest.ts'
 import { fileRoutes } from './file-routes.ts'
 import { logRoutes } from './log-routes.ts'
 import { mediaTypes } from './request.ts'
-import { anyValue, fileAnswer, fileBody, requestHeaders, route, written, type Route } from './route.ts'
 import { sqlRoutes } from './sql/sql-route.ts'
+import { anyValue, fileAnswer, fileBody, requestHeaders, route, storedFile, written, type Route } from './route.ts'
 import { valueRoutes } from './value-routes.ts'
 
 export const routes: readonly Route[] = [
@@ -61,6 +62,10 @@ function operationOf({ id, path, summary, query, headers = [], body, answer }: R
     properties: Record<string, { description: string }>
     required?: string[]
   }
+  const isOfFile = headers.includes('range')
+  const hasEtag = isOfFile || answer === anyValue || answer === written || answer === storedFile
+  const success = { ...(hasEtag && { headers: { ETag: etag } }), content: contentOf(answer, 'output') }
+  const ofDigest = { in: 'header', description: 'Refuse the body unless it has this digest: `sha-256=:BASE64:`.' }
   return {
     operationId: id,
     summary,
@@ -74,14 +79,12 @@ function operationOf({ id, path, summary, query, headers = [], body, answer }: R
         schema,
       })),
       ...headers.map((name) => ({ name, in: 'header', description: requestHeaders[name], schema: text })),
+      ...(body === fileBody ? digestHeaders.map((name) => ({ name, ...ofDigest, schema: text })) : []),
     ],
     ...(body && { requestBody: { required: true, content: contentOf(body, 'input') } }),
     responses: {
-      200: {
-        description: 'The call has succeeded.',
-        ...((answer === anyValue || answer === written) && { headers: { ETag: etag } }),
-        content: contentOf(answer, 'output'),
-      },
+      200: { description: 'The call has succeeded.', ...success },
+      ...(isOfFile && { 206: { description: 'The bytes that `Content-Range` names.', ...success } }),
       default: { $ref: '#/components/responses/Error' },
     },
   }
@@ -95,7 +98,8 @@ export function openApi(): object {
     info: {
       title: 'Cipherlog agent',
       version: '1',
-      description: 'The API of `cipherlog agent`. On a Unix socket it needs no token; on a port it does.',
+      description:
+        'The API of `cipherlog agent`. On a Unix socket it needs no token; on a port it does. Each GET also takes HEAD.',
     },
     security: [{}, { token: [] }],
     paths,

@@ -1,10 +1,13 @@
 /** Reads the parts of an HTTP request. Input that would reach the log in another form than it was sent is refused. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { finished } from 'node:stream'
 import { MIMEType } from 'node:util'
 import type { Value } from '@cipherlog/client'
+import { fileBytesMax } from '@cipherlog/client/files/layout'
 import { plainBytes } from '@cipherlog/core'
 import type { z } from 'zod'
 import { parseExactJson, syntaxProblem } from '../../arguments/exact-json.ts'
+import type { DigestCheck } from './content-digest.ts'
 import { RequestError } from './errors.ts'
 
 const bodyBytesMax = 8 * 2 ** 20
@@ -50,6 +53,12 @@ export function announcedBytes({ headers }: IncomingMessage): number {
   return bytes
 }
 
+/** @throws RequestError if the request announces more bytes than a file can have. */
+export function checkFileSize({ headers }: IncomingMessage): void {
+  if (Number(headers['content-length'] ?? 0) > fileBytesMax)
+    throw new RequestError(413, `A file has at most ${fileBytesMax} bytes. Divide it.`)
+}
+
 const tooLarge = () =>
   new RequestError(413, `A body has at most ${bodyBytesMax} bytes. Divide the value, or store it as a file.`)
 
@@ -93,13 +102,14 @@ export function bodyOf(request: IncomingMessage, admit: (bytes: number) => void)
 }
 
 /** The body of a file, which is read no faster than it is used. As in {@link bodyOf}, an unused rest is dropped. */
-export async function* chunksOf(response: ServerResponse): AsyncGenerator<Uint8Array> {
+export async function* chunksOf(response: ServerResponse, digests: DigestCheck): AsyncGenerator<Uint8Array> {
   const { req: request } = response
   if (request.headers.expect !== undefined) response.writeContinue()
   let late = disconnectLater(request)
   try {
     for await (const chunk of request.iterator({ destroyOnReturn: false })) {
       clearTimeout(late)
+      digests.update(chunk as Buffer)
       yield chunk as Buffer
       late = disconnectLater(request)
     }
@@ -109,6 +119,20 @@ export async function* chunksOf(response: ServerResponse): AsyncGenerator<Uint8A
     clearTimeout(late)
     request.resume()
   }
+  digests.finish()
+}
+
+/**
+ * Sends an answer at once, but ends it only after the request. Node would otherwise close the connection of a caller that is
+ * still sending, which then gets a broken pipe instead of the answer (RFC 9112, section 9.6).
+ */
+export function endAfterRequest(response: ServerResponse, body: Uint8Array): void {
+  const { req: request } = response
+  if (request.complete) return void response.end(body)
+  response.write(body)
+  const late = disconnectLater(request)
+  response.once('close', () => clearTimeout(late))
+  finished(request.resume(), () => response.end())
 }
 
 const disconnectLater = ({ socket }: IncomingMessage) => setTimeout(() => socket.destroy(), bodyMsMax).unref()

@@ -13,6 +13,8 @@ export interface Call<Query, Body> {
   readonly query: Query
   readonly headers: Readonly<Partial<Record<HeaderName, string>>>
   readonly body: Body
+  /** The request is a HEAD, so the body of the answer is not sent. */
+  readonly isHead: boolean
   /** Returns a signal that aborts when the caller leaves or the agent stops. */
   readonly untilLeft: () => AbortSignal
 }
@@ -22,6 +24,8 @@ export const requestHeaders = {
   'if-none-match': 'With `*`: write only if the name has no value.',
   'idempotency-key': 'A unique key for this write. Repeating it within eight days changes nothing.',
   'last-event-id': 'Continue after this event. It overrides `after` and `since`.',
+  range: 'Read one range of bytes, such as `bytes=1000-`. The status is then 206.',
+  'if-range': 'With `Range`: read the whole file instead, unless it still has this ETag.',
 } as const
 export type HeaderName = keyof typeof requestHeaders
 
@@ -32,7 +36,9 @@ export interface ServerEvent {
 }
 
 export interface Streamed {
-  readonly chunks: AsyncGenerator<string | Uint8Array>
+  readonly chunks: AsyncIterable<string | Uint8Array> | readonly []
+  /** Default: 200. */
+  readonly status?: number
   readonly headers?: Readonly<Record<string, string | number>>
 }
 
@@ -59,8 +65,16 @@ export interface Route<Query = unknown, Body = unknown> {
 
 export const route = <Query, Body>(described: Route<Query, Body>): Route => described as Route
 
+export const position = z.string().describe('The public address of a command on the log.')
+
 /** The SDK checks values, and its errors name the field that it cannot store. */
 export const anyValue = z.unknown() as z.ZodType<Value>
+
+export const storedFile = z.strictObject({
+  position,
+  size: z.int().describe('In bytes.'),
+  sha256: z.string().describe('In hex.'),
+})
 
 /** An answer that is a file, and never JSON. */
 export const fileAnswer = z.instanceof(Uint8Array)
@@ -86,8 +100,6 @@ export const writeQuery = {
   ...callQuery,
   receipt: flag.describe('With `true`, the answer waits for the receipt and contains it.'),
 }
-
-export const position = z.string().describe('The public address of a command on the log.')
 
 /** A value inside a JSON document has one of these two fields. */
 export const valueFields = {
