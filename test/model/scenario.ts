@@ -102,6 +102,8 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'readFiles',
     'splitFiles',
     'sweepFiles',
+    'importFiles',
+    'forgeUpload',
     'rotateNames',
     'rewrap',
     'eraseSubject',

@@ -160,7 +160,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'splitFiles' },
   { op: 'interruptUpload', name: 'ada', meanwhile: 'kill' },
   { op: 'faultyFileReplica', lie: 'omits what is stored', name: 'ada' },
-  ...['removeFile', 'sweepFiles', 'readFiles'].map((op) => ({ op, by, name: 'ada' })),
+  ...['importFiles', 'forgeUpload', 'removeFile', 'sweepFiles', 'readFiles'].map((op) => ({ op, by, name: 'ada' })),
   { op: 'fillDisks', namespace: 'people', name: 'ada', removes: 'deleteFile' },
   { op: 'traffic' },
   { op: 'breakIndex', how: 'records', at: 0 },

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import type { Cipherlog, FileDone } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { transactionsSince } from '@cipherlog/registry'
-import { partBytes } from '../../../packages/client/src/files/layout.ts'
+import { Layout, partBytes, partsMax } from '../../../packages/client/src/files/layout.ts'
 import { lies, lyingDial, type LieName } from '../../support/dishonest/replica.ts'
 import { storedKeysOf } from '../../support/dishonest/writer.ts'
 import { filesNamespace as namespace, targetOf, type FileVersion } from '../model.ts'
@@ -104,6 +104,30 @@ export const files = {
   readFiles: operation('read', 3, { by }, async (scene, step) =>
     scene.model.stored.files === undefined ? skipped : checkFiles(scene, await scene.handle(step.by)),
   ),
+
+  /** An import refuses the export of files, or leaves them out. */
+  importFiles: operation('alone', 1, { skipsFiles: oneOf(false, true) }, async (scene, { skipsFiles }) => {
+    const { cluster, model } = scene
+    if (model.stored.files?.some((file) => model.file(file) === file) !== true) return skipped
+    const path = join(scene.folder, `files-${scene.next()}.jsonl`)
+    await cluster.command('export', namespace, '--out', path)
+    const words = ['import', namespace, path, '--name-field', 'cipherlog.name']
+    if (skipsFiles) assert.equal((await cluster.command<{ records: number }>(...words, '--skip-files')).records, 0)
+    else await assert.rejects(cluster.command(...words), /is a record of a file/)
+    await checkFiles(scene, await scene.handle('admin'))
+  }),
+
+  /** A writer leaves the record of an upload with two million parts, of which one exists. */
+  forgeUpload: operation('alone', 1, { by }, async (scene, step) => {
+    if (scene.model.stored.files === undefined) return skipped
+    const log = await scene.handle(step.by)
+    const layout = new Layout(log, { namespace, partition: undefined })
+    const forged = { file: layout.fileOf('forged'), id: String(scene.next()).padStart(32, '0'), parts: partsMax - 250 }
+    await layout.partsOf(forged).put(String(forged.parts - 1), 'a part')
+    await layout.loose.put(forged.id, forged)
+    await filesOf(log, {}).sweep()
+    assert.deepEqual((await layout.partsOf(forged).page()).entries, [], 'the parts of a forged upload')
+  }),
 
   splitFiles: operation('change', 2, {}, split),
 

@@ -30,7 +30,7 @@ beforeAll(async () => {
   for (const name of ['meters', 'costs']) await done('namespaces', 'create', name, '--machine', 'counter')
   // Groth16 is slow enough for an import of a few amounts to be interrupted.
   await done('namespaces', 'create', 'refunds', '--machine', 'counter', '--circuit', 'sealed-amount-32')
-  await done('namespaces', 'create', 'customers', '--machine', 'kv')
+  for (const name of ['customers', 'bills']) await done('namespaces', 'create', name, '--machine', 'kv')
 })
 afterAll(async () => {
   await done('down')
@@ -88,6 +88,7 @@ test('each command of the manual imports the files of the program that it names'
   const events = [cloudEvent('1', 'a'), cloudEvent('1', 'b'), cloudEvent('1', 'a')]
   await file('openmeter.jsonl', events.map((event) => `${JSON.stringify(event)}\r\n`).join(''))
   await file('customers.csv', Buffer.from('\ufeffid;name;zip\r\n007;"Łódź; Ltd";01067\r\n', 'utf16le'))
+  await file('bills.csv', 'id;total;due\nb-1;1.250 €;02.11.2026\n')
   await file('stripe.csv', 'customer_id,value,idempotency_key\ncus_1,156,k-1\ncus_1,-56,k-2\ncus_1,156,k-1\n')
   const bill = [
     ['identity/LineItemId', 'lineItem/UsageAccountId', 'lineItem/UnblendedCost', 'lineItem/LineItemDescription'],
@@ -113,12 +114,13 @@ test('each command of the manual imports the files of the program that it names'
     ['github-audit.json', 1, 0],
     ['openmeter.jsonl', 2, 1],
     ['customers.csv', 1, 0],
+    ['bills.csv', 1, 0],
     ['stripe.csv', 2, 1],
     ['aws-cur.csv', 1, 0],
   ])
   // Once more, by the keys of records and by the name of the import.
   expect(await outcomeOf(commands[3]!)).toEqual(['openmeter.jsonl', 0, 3])
-  expect(await outcomeOf(commands[6]!)).toEqual(['aws-cur.csv', 0, 1])
+  expect(await outcomeOf(commands[7]!)).toEqual(['aws-cur.csv', 0, 1])
 
   expect(await recordsOf('audit', 5)).toEqual([
     trailEvent('e-1'),
@@ -129,6 +131,7 @@ test('each command of the manual imports the files of the program that it names'
   ])
   expect(await recordsOf('usage', 2)).toEqual([cloudEvent('1', 'a'), cloudEvent('1', 'b')])
   expect(await done('get', 'customers', '007')).toMatchObject({ value: { name: 'Łódź; Ltd', zip: '01067' } })
+  expect(await done('get', 'bills', 'b-1')).toMatchObject({ value: { total: 1250, due: '2026-11-02T00:00:00.000Z' } })
   expect(await done('read', 'meters', '--cell', 'cus_1')).toMatchObject({ sum: '100', count: 2 })
   expect(await done('read', 'costs', '--cell', '210987654321')).toMatchObject({ sum: '1000', count: 1 })
 })
@@ -247,8 +250,20 @@ test('rerunning a killed import writes the remaining records, without duplicates
   const path = await file('orders.csv', `order,note\n${rows.map(({ order, note }) => `${order},${note}\n`).join('')}`)
   expect(await interrupted('SIGKILL', 'import', 'orders', path)).toBeNull()
   const { code, err } = await cipherlog(['import', 'orders', path])
-  expect([code, err]).toEqual([0, expect.stringMatching(/^Resuming after record \d+, where an import of /)])
+  expect([code, err]).toEqual([0, expect.stringMatching(/\nResuming after record \d+, where an import of /)])
   expect(await recordsOf('orders', rows.length)).toEqual(rows)
+})
+
+test('an import resumes only with the types that it began with, and can begin again with others', async () => {
+  const importBills = async (note: string, ...more: string[]) => {
+    const path = await file('typed.jsonl', `{"id":"t-1","total":"5"}\n{"id":"t-2","total":"6","note":"${note}"}\n`)
+    return cipherlog(['import', 'bills', path, '--name-field', 'id', ...more])
+  }
+  expect((await importBills('x'.repeat(2 ** 23 - 100))).err).toContain('up to record 1 are on the log')
+  const typed = ['--number-field', 'total']
+  expect(await importBills('', ...typed)).toMatchObject({ code: 2, err: expect.stringMatching(/began with neither/) })
+  expect(await importBills('', ...typed, '--from-record', '1')).toMatchObject({ code: 0 })
+  expect(await done('get', 'bills', 't-1')).toMatchObject({ value: { total: 5 } })
 })
 
 test('Ctrl-C stops an import of amounts promptly, and rerunning it adds the rest', async () => {

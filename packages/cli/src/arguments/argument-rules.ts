@@ -61,6 +61,9 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   ],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
+    { refuse: ['--number-field', '--date-field'], with: ['--amount-field'], advice: 'A counter stores only amounts.' },
+    { refuse: ['--decimal-mark'], without: ['--number-field'] },
+    { refuse: ['--date-order', '--time-zone'], without: ['--date-field'] },
     { warn: ['--drop-subjects'], with: ['--amount-field'] },
     { warn: ['--idempotency-key'], with: ['--key-field'], advice: 'The fields alone identify each record.' },
   ],

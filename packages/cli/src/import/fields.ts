@@ -21,15 +21,26 @@ const plain = (name: string): string =>
 
 /** A field, or one inside another, such as `data.tokens`. Undefined if there is none. */
 export function fieldOf(value: Value | undefined, field: string): Value | undefined {
+  return pathOf(value, field)?.reduce((outer, name) => (outer as Fields)[name], value)
+}
+
+/** A copy of the record in which that field is changed, or the record itself if it lacks the field. */
+export function withChangedField(value: Value, field: string, change: (old: Value) => Value): Value {
+  const changed = (outer: Value, [name, ...rest]: readonly string[]): Value =>
+    name === undefined ? change(outer) : { ...(outer as Fields), [name]: changed((outer as Fields)[name]!, rest) }
+  const path = pathOf(value, field)
+  return path === undefined ? value : changed(value, path)
+}
+
+function pathOf(value: Value | undefined, field: string): string[] | undefined {
   if (!isFields(value)) return undefined
-  if (Object.hasOwn(value, field)) return value[field]
-  const name = nameAmong(Object.keys(value), field)
-  if (name !== undefined) return value[name]
+  const name = Object.hasOwn(value, field) ? field : nameAmong(Object.keys(value), field)
+  if (name !== undefined) return [name]
   // Names may hold dots, as in `labels.example.com/team`.
   for (let dot = field.indexOf('.'); dot !== -1; dot = field.indexOf('.', dot + 1)) {
     const outer = field.slice(0, dot)
-    const inner = Object.hasOwn(value, outer) ? fieldOf(value[outer], field.slice(dot + 1)) : undefined
-    if (inner !== undefined) return inner
+    const inner = Object.hasOwn(value, outer) ? pathOf(value[outer], field.slice(dot + 1)) : undefined
+    if (inner !== undefined) return [outer, ...inner]
   }
   return undefined
 }

@@ -39,6 +39,8 @@ export interface Import<R extends SourceRecord> {
   readonly first?: number | undefined
   /** Names this import in the idempotency keys of records that have none. By default each import has a name of its own. */
   readonly id?: string | undefined
+  /** The options that give types to fields. An import resumes only with the same ones. */
+  readonly types?: string | undefined
   /** @param name - the name of the source, for errors. */
   readonly read: (chunks: AsyncIterable<Uint8Array | string>, name: string) => AsyncIterable<readonly R[]>
   /**
@@ -64,7 +66,7 @@ const proofThreadsMax = 16
 /** @throws CipherlogError if not all records are on the log. The message says which are, and how to continue. */
 export async function runImport<R extends SourceRecord>(
   context: Context,
-  { namespace, source, unit, first: given, id, read, begin, write }: Import<R>,
+  { namespace, source, unit, first: given, id, types, read, begin, write }: Import<R>,
 ): Promise<ImportOutcome<R>> {
   const { output, stdin, directory } = context
   const fromStdin = source === '-'
@@ -75,6 +77,13 @@ export async function runImport<R extends SourceRecord>(
   const names = [namespace, resolve(source), ...(unit === 'line' ? [] : [unit])]
   const stateFile = fromStdin ? undefined : new ImportStateFile(directory, ...names)
   const earlier = await stateFile?.read()
+  const hasOtherTypes = earlier !== undefined && earlier.types !== types
+  if (hasOtherTypes) {
+    const problem = `The import of ${name} began with ${earlier.types ?? 'neither --number-field nor --date-field'}, so its earlier records may have other types.`
+    if (given === undefined)
+      throw new UsageError(`${problem} Resume it as it began, or write all records again with --from-${unit} 1.`)
+    output.warn(problem)
+  }
   const before = given === undefined ? earlier : undefined
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
   const checked = fromStdin ? undefined : await checkRecords(read(await open(), name), name, unit, before)
@@ -83,7 +92,9 @@ export async function runImport<R extends SourceRecord>(
   let state: ImportState = {
     file: resolve(source),
     namespace,
-    id: id ?? earlier?.id ?? randomUUID(),
+    // With other types, the log would refuse the records as changed repetitions.
+    id: id ?? (hasOtherTypes ? undefined : earlier?.id) ?? randomUUID(),
+    types,
     line: before?.line ?? 0,
     chain: before?.chain ?? emptyChain,
     later: [...later.keys()],

@@ -24,6 +24,8 @@ const schema = z.strictObject({
   laterDigests: z.array(z.string()).optional(),
   /** As {@link lastRestoreOf}, when these records were written. Releases up to 0.3.0 never stored it. */
   restore: z.string().optional(),
+  /** The options that gave types to the fields of these records, if any did. */
+  types: z.string().optional(),
 })
 
 export type ImportState = z.infer<typeof schema>

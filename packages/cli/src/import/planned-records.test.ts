@@ -102,7 +102,10 @@ test('a duplicate name is reported with both lines, in any Unicode normalization
   const text = `sku,n\ncaf\u00e9,1\ntea,2\ncafe\u0301,3\n${'tea,4\n'.repeat(6)}`
   const notes = await notesOf(text, { nameField: 'sku' }, 'stock.csv')
   expect(notes[0]).toContain('stock.csv, line 4 has the same name as line 2')
-  expect(notes.slice(5)).toEqual(['In all, 7 records replace an earlier one of the same name.'])
+  expect(notes.slice(5)).toEqual([
+    'In all, 7 records replace an earlier one of the same name.',
+    expect.stringContaining('stay text'),
+  ])
 })
 
 test('fields outside the list of records are reported', async () => {

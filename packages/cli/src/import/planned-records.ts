@@ -1,5 +1,6 @@
 /** Converts the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
+import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
 import {
@@ -11,6 +12,7 @@ import {
   type Attributes,
 } from '../export/exported-fields.ts'
 import { amountOf } from './amount.ts'
+import { FieldTypes, typedFields, type TypePlan } from './field-types.ts'
 import { fieldOf, textOfField, withoutField } from './fields.ts'
 import type { SourceRecord } from './import-run.ts'
 import { emptyChain, nextChain } from './import-state.ts'
@@ -20,11 +22,13 @@ import { RepeatedNames } from './repeated-names.ts'
 import { sourceValues, type SourceFormat } from './source-values.ts'
 
 /** Fields may be columns of a table, fields of JSON, or fields inside others, such as `data.tokens`. */
-export interface ImportPlan extends SubjectPlan {
+export interface ImportPlan extends SubjectPlan, TypePlan {
   readonly format?: SourceFormat | undefined
   readonly separator?: string | undefined
   /** Exported records do not get their subjects again. */
   readonly dropSubjects?: boolean | undefined
+  /** The records of files are left out, instead of being refused. */
+  readonly skipFiles?: boolean | undefined
   /** The fields that identify a record. */
   readonly keyField?: readonly string[] | undefined
   /** For a kv: holds the name. */
@@ -80,9 +84,11 @@ export async function* plannedRecords(
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
   const exactDecimals = round === true ? decimalsMax : decimals
-  const columns = [...(keyField ?? []), nameField, amountField, cellField, plan.subjectField].filter(
+  const identifiers = [...(keyField ?? []), nameField, amountField, cellField, plan.subjectField].filter(
     (field) => field !== undefined,
   )
+  const columns = [...identifiers, ...typedFields(plan)]
+  const types = amountField === undefined ? new FieldTypes(plan, identifiers, onNote) : undefined
   // Another plan makes other records of the same text.
   let chain = nextChain(
     emptyChain,
@@ -95,12 +101,20 @@ export async function* plannedRecords(
   const names = new RepeatedNames(name, onNote)
   const sums = new Map<string, bigint>()
   for await (const values of sourceValues(chunks, name, { format, separator, columns, onNote })) {
-    const records = values.map(({ value, text, location }): PlannedRecord => {
+    const records = values.flatMap(({ value, text, location }): PlannedRecord | [] => {
       const where = `${name}, ${location}`
       chain = nextChain(chain, text)
       checkReservedFields(value, columns, where)
       const attributes = importedAttributes(value, where)
       const { partition, tags, expiresAt, subjectId } = attributes
+      if (isPartitionOfFiles(partition ?? plan.partition ?? '')) {
+        if (plan.skipFiles === true) {
+          onNote('The import leaves out the records of files. Copy files with `cipherlog files get` and `files put`.')
+          return []
+        }
+        if (nameField !== undefined) throw partOfFile(where)
+      }
+      const typed = types?.convert(value, where) ?? value
       // In a log, an exported value of a kv loses its partition together with its name.
       const keepsPartition = nameField !== undefined || !isExportedName(value)
       for (const field of lostFields(attributes, plan, keepsPartition).filter((each) => !columns.includes(each))) {
@@ -122,7 +136,7 @@ export async function* plannedRecords(
         expiresAt,
         about: subjectIn(value, subjectId, plan, where),
         key: keyField && keyOfRecord(value, keyField, where),
-        value: importedValue(nameField === undefined ? value : withoutField(value, nameField)),
+        value: importedValue(nameField === undefined ? typed : withoutField(typed, nameField)),
         name: nameField === undefined ? '' : nameIn(value, nameField, where),
         cell: cellField === undefined ? '' : nameIn(value, cellField, where),
         amount: amountField === undefined ? 0n : amountIn(value, amountField, exactDecimals, isSummed === true, where),
@@ -133,10 +147,17 @@ export async function* plannedRecords(
     else for (const { cell, amount } of records) sums.set(cell, (sums.get(cell) ?? 0n) + amount)
   }
   names.end()
+  types?.end(onWarning)
   if (overridden > 0 && overridden === number)
     onWarning('--partition has no effect, because every record names another one in its field cipherlog.partition.')
   if (isSummed === true) yield partsOf(sums, 10n ** BigInt(exactDecimals - decimals), chain)
 }
+
+/** The parts of a file would come back as text, and its other records can make a sweep delete the parts of a good file. */
+const partOfFile = (where: string): UsageError =>
+  new UsageError(
+    `${where} is a record of a file, which an import would damage. Copy files with \`cipherlog files get\` and \`files put\`, and give --skip-files to import the other values.`,
+  )
 
 export const machineOf = ({ nameField, amountField }: ImportPlan): 'kv' | 'counter' | 'log' =>
   nameField !== undefined ? 'kv' : amountField !== undefined ? 'counter' : 'log'

@@ -3,6 +3,7 @@ import { createWriteStream } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, WatchOptions } from '@cipherlog/client'
+import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
@@ -45,6 +46,7 @@ interface Found {
   erased?: number | undefined
   /** The cursor after the last record of a log. A position alone would leave out the partitions of other groups. */
   last: string | undefined
+  hasFiles?: boolean
 }
 
 /** @param found - is filled while the rows are read. @param until - the last position that is read. */
@@ -106,6 +108,11 @@ export function addExport(program: CliCommand): void {
       }
       if (erased !== undefined && erased > 0) {
         context.output.note(`The export leaves out ${counted(erased, 'record')} because of erasure or retention.`)
+      }
+      if (found.hasFiles === true) {
+        context.output.note(
+          'The export has records of files, which `cipherlog import` does not take. Copy files with `cipherlog files get`.',
+        )
       }
       if (last !== undefined)
         context.output.note(
@@ -278,6 +285,7 @@ async function* values(kv: Kv, allPartitions: boolean, found: Found): AsyncGener
     allPartitions,
   })) {
     found.records++
+    found.hasFiles ||= isPartitionOfFiles(partition ?? '')
     yield exportedFields(
       { position, name, partition: allPartitions ? partition : undefined, expiresAt, subjectId },
       value,

@@ -1,11 +1,14 @@
 /** `cipherlog import NS FILE|-`: records of other programs, from CSV, JSON Lines and JSON. */
 import type { Cipherlog } from '@cipherlog/client'
 import { counted, toHex } from '@cipherlog/core'
-import { integer } from '../../arguments/arguments.ts'
+import { integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
+import { dateOrders, parseTimeZone } from '../../import/date-text.ts'
+import { checkTypePlan, typeOptionsOf } from '../../import/field-types.ts'
 import { runImport } from '../../import/import-run.ts'
+import { decimalMarks } from '../../import/number-text.ts'
 import {
   decimalsMax,
   machineOf,
@@ -27,6 +30,8 @@ interface ImportOptions extends Omit<ImportPlan, 'isSummed'> {
 /** Enough to keep a thread busy, and to fill the batches in which replicas check proofs. */
 const amountsPerThread = 32
 
+const fieldNames = (names: string, before: readonly string[] = []): string[] => [...before, ...names.split(',')]
+
 export function addImport(program: CliCommand): void {
   withPartitionAndTags(program.command('import'), 'log: a tag of all records')
     .summary('load records from CSV, JSON Lines or JSON')
@@ -38,9 +43,19 @@ export function addImport(program: CliCommand): void {
     .option(
       '--key-field <names>',
       'the fields that identify each record, such as id or source,id; records that were written in the last eight days are skipped',
-      (names: string, before: readonly string[] = []) => [...before, ...names.split(',')],
+      fieldNames,
     )
     .option('--name-field <name>', 'kv: the field that holds the name; the rest is its value')
+    .option('--number-field <names>', 'log, kv: the fields to store as numbers, such as total,tax', fieldNames)
+    .option('--decimal-mark <mark>', 'point or comma, for numbers such as 1,234', (text) =>
+      oneOf(text, decimalMarks, 'decimal mark'),
+    )
+    .option('--date-field <names>', 'log, kv: the fields to store as dates', fieldNames)
+    .option('--date-order <order>', 'dmy or mdy, for dates such as 01/02/2026', (text) =>
+      oneOf(text, dateOrders, 'order'),
+    )
+    .option('--time-zone <zone>', 'the zone of times that name none, such as UTC or Europe/Berlin', parseTimeZone)
+    .option('--skip-files', 'leave out the records of files in an export, instead of failing')
     .option('--subject <text>', 'log, kv: the subject of all records, for `cipherlog erase --subject`')
     .option('--subject-field <name>', 'log, kv: the field that holds the subject of each record')
     .option('--drop-subjects', 'log, kv: write the records of an export without their subjects')
@@ -72,6 +87,7 @@ export function addImport(program: CliCommand): void {
         unit: 'record',
         first: options.fromRecord,
         id: options.idempotencyKey,
+        types: typeOptionsOf(plan),
         async *read(chunks, name) {
           for await (const records of plannedRecords(chunks, name, plan, onNote, onWarning)) {
             for (const { about } of records) if (about?.subjectId) subjectClusters.add(about.subjectId.split('.')[0]!)
@@ -112,6 +128,7 @@ function planOf(options: ImportOptions): ImportPlan {
   if (nameField !== undefined && amountField !== undefined)
     throw new UsageError('--name-field is for a kv, and --amount-field for a counter. Give one of them.')
   checkSubjectPlan(options)
+  checkTypePlan(options, nameField)
   const hasSubjects = (options.subject ?? options.subjectField) !== undefined
   if (hasSubjects && amountField !== undefined)
     throw new UsageError('Amounts have no subject, because they cannot be taken out of their sums.')
@@ -134,7 +151,14 @@ function planOf(options: ImportOptions): ImportPlan {
     )
   }
   const { format, separator, partition, tag, subject, subjectField, dropSubjects, round } = options
+  const { numberField, decimalMark, dateField, dateOrder, timeZone, skipFiles } = options
   return {
+    numberField,
+    decimalMark,
+    dateField,
+    dateOrder,
+    timeZone,
+    skipFiles,
     format,
     separator,
     keyField,
