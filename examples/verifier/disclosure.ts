@@ -1,8 +1,8 @@
 /** Disclosures (docs/reference/protocol.md "Disclosures"). */
 import { decode, encodeArray } from './cbor.ts'
 import * as format from './formats.ts'
-import { type PolicyChain, verifyEvent } from './policy-chain.ts'
-import { type Check, checksOf, hasSigned, sha256 } from './primitives.ts'
+import { PolicyChain, type Stage, verifyEvent } from './policy-chain.ts'
+import { type Check, checksOf, hasSigned, hex, sha256 } from './primitives.ts'
 import { verifyReceipt, versionOf } from './receipt.ts'
 import { openValue } from './value.ts'
 
@@ -11,13 +11,26 @@ const check: Check = checksOf('disclosures')
 export interface DisclosureOptions {
   readonly trustWriter?: boolean
   readonly requireSignature?: boolean
+  /** The public key that must have signed the record. */
+  readonly writerKey?: Buffer
+  /** A newer policy chain, with which the file must agree. */
+  readonly policyChain?: Buffer
 }
+
+type Change = Pick<Stage, 'digest' | 'operators'>
+
+const beginsWith = (all: readonly Change[], first: readonly Change[]): boolean =>
+  first.every(({ digest }, at) => all[at]?.digest.equals(digest))
 
 export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: DisclosureOptions = {}) {
   const signed = versionOf(file) === 2 ? decode(format.disclosureV2, file) : undefined
   const disclosure = signed ?? decode(format.disclosure, file)
   check(signed || !options.requireSignature, "A file of version 1 does not prove the writer's signature.")
-  const { position, leaf, rescued, chain } = verifyReceipt(disclosure.receipt, trustPolicy)
+  const newer = options.policyChain && new PolicyChain(options.policyChain, trustPolicy)
+  const { position, leaf, rescued, chain } = verifyReceipt(disclosure.receipt, trustPolicy, (own) => {
+    check(!newer || beginsWith(newer.stages, own.stages), 'The newer policy chain lacks a link of the file.')
+    return newer ?? own
+  })
   const [{ cluster }, { client, logTime }] = [chain.trust, leaf]
   check(leaf.kind === format.kinds.commandBundle && client, 'The leaf has no commands.')
   check(sha256(disclosure.bundle).equals(leaf.digest), 'The leaf names another bundle.')
@@ -31,13 +44,16 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
     ['put', 'delete', 'append'].includes(op) && head.suite === format.hpkeXwing && head.envelope && !head.circuit,
     'The command has no record.',
   )
-  if (signed) {
+  const writer = signed && verifyWriterKey(chain, client, signed.writerKey)
+  if (writer) {
     check(bundle.cluster.equals(cluster) && bundle.client.equals(client), 'The bundle names another cluster or client.')
-    check(
-      hasSigned(verifyWriterKey(chain, client, signed.writerKey), 'bundle', bytes, signature),
-      'The writer has not signed the bundle.',
-    )
+    check(hasSigned(writer.key, 'bundle', bytes, signature), 'The writer has not signed the bundle.')
+    check(!newer || beginsWith(newer.operatorChanges, writer.changes), 'The newer policy chain has other operators.')
   }
+  check(!options.writerKey || writer?.key.equals(options.writerKey), 'The demanded key has not signed the record.')
+  const changes = new Map(
+    [...chain.operatorChanges, ...(writer?.changes ?? [])].map((each) => [hex(each.digest), each]),
+  )
   const content = openValue({ cluster, client, head }, disclosure, options.trustWriter)
   check(sha256(disclosure.receipt).equals(disclosure.receiptSha256), 'The receipt does not match its checksum.')
   const args = head.args && decode(format.commandArguments, head.args)
@@ -55,6 +71,9 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
     expiresAt: expiry?.after ? Math.min(logTime + expiry.after.ms, format.timeMax) : expiry?.at?.time,
     binding: head.valueFormat === 2 ? 'committed' : 'writer',
     restsOn: signed ? 'signature' : 'quorum',
+    writerKey: writer?.key,
+    restores: chain.starts.map(({ generation, startedAt }) => ({ generation, startedAt })),
+    operatorChanges: [...changes.values()].map(({ operators }) => ({ event: operators.version, ...operators.quorum })),
     rescued,
   }
 }
@@ -63,12 +82,14 @@ function verifyWriterKey(
   { trust: { cluster }, stages }: PolicyChain,
   client: Buffer,
   proof: format.ClientKeyProof,
-): Buffer {
+): { key: Buffer; changes: Change[] } {
   let { operators } = stages[0]!
+  const changes: Change[] = []
   for (const signed of proof.operatorChanges) {
     const event = verifyEvent(signed, cluster, operators)
     check(event.operation.setOperators, 'A change of operators sets no operators.')
     operators = event.operators
+    changes.push(event)
   }
   const { addClient } = verifyEvent(proof.addClient, cluster, operators).operation
   check(addClient && client.equals(addClient.client), 'The key event does not add the writer.')
@@ -80,5 +101,5 @@ function verifyWriterKey(
     )
     key = next
   }
-  return key
+  return { key, changes }
 }

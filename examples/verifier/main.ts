@@ -10,7 +10,7 @@ import { toJson, type Value } from './value.ts'
 
 const usage = `Usage:
   node main.ts receipt FILE POLICY
-  node main.ts disclosure FILE POLICY [--require-signature] [--trust-writer]
+  node main.ts disclosure FILE POLICY [--require-signature] [--trust-writer] [--writer-key HEX] [--policy-chain FILE]
   node main.ts export FILE POLICY --trails FOLDER --namespace NAME [--partition-id HEX] [--directory FILE]
                                   [--trust-writer] [--accept-unreadable]`
 
@@ -34,13 +34,25 @@ function reportReceipt(file: string, policy: Buffer, args: string[]): Report {
 }
 
 function reportDisclosure(file: string, policy: Buffer, args: string[]): Report {
-  const { values } = parseArgs({ args, options: { 'require-signature': flag, 'trust-writer': flag } })
-  const options = { requireSignature: values['require-signature'], trustWriter: values['trust-writer'] }
+  const { values } = parseArgs({
+    args,
+    options: { 'require-signature': flag, 'trust-writer': flag, 'writer-key': text, 'policy-chain': text },
+  })
+  const { 'writer-key': key, 'policy-chain': chain } = values
+  if (key !== undefined && !/^[0-9a-f]{64}$/.test(key)) throw new TypeError('--writer-key must have 64 hex digits.')
+  const options = {
+    requireSignature: values['require-signature'],
+    trustWriter: values['trust-writer'],
+    writerKey: key === undefined ? key : Buffer.from(key, 'hex'),
+    policyChain: chain === undefined ? chain : readFile(chain, 2 ** 22),
+  }
   const facts = verifyDisclosure(readFile(file, 2 ** 25), policy, options)
   const notChecked = [
     facts.restsOn === 'quorum'
       ? "the writer's signature, so replicas could have forged the whole file"
       : "that the writer's key was still valid",
+    facts.restsOn === 'signature' && !key && "that the key is the writer's, because operators can register any key",
+    facts.restores.length > 0 && !chain && 'that the restores took place, because operators alone can forge them',
     facts.binding === 'writer' && secondContent,
     'that the record is the newest, or that the log still has it',
     'that readers can open the record, or find it under its name, partition and tags',

@@ -30,6 +30,8 @@ export interface Operators {
 
 /** The state after the genesis or a link. */
 export interface Stage {
+  /** Of the genesis or the link's event, without the signatures. */
+  readonly digest: Buffer
   readonly generation: number
   readonly cosigners: CosignerSet
   readonly operators: Operators
@@ -117,6 +119,10 @@ export class PolicyChain {
     return this.stages.flatMap(({ start }) => start ?? [])
   }
 
+  get operatorChanges(): Stage[] {
+    return this.stages.filter(({ operators }, at) => at > 0 && operators !== this.stages[at - 1]!.operators)
+  }
+
   originOf({ group = rootGroup, generation }: { group?: Buffer; generation: number }): string {
     return `${this.name}/${hex(this.trust.cluster).slice(0, 16)}/${hex(group)}/${generation}`
   }
@@ -148,7 +154,8 @@ export class PolicyChain {
     this.#verifyPossessions(roles.recovery, operators.recovery?.keys ?? [], ofRole(roles.recovery))
     this.#admit(cosigners, ofRole(roles.answer), 'new')
     check(areDistinct([...this.#uses.keys(), ...keysOf(operators).map(hex)]), 'A key has a second use.')
-    return { generation: 0, cosigners, operators, head: { number: 0, digest: this.trust.cluster }, leafIndex: 0 }
+    const digest = this.trust.cluster
+    return { digest, generation: 0, cosigners, operators, head: { number: 0, digest }, leafIndex: 0 }
   }
 
   #verifyPossessions(role: number, keys: Buffer[], proofs: [number, Buffer][]): void {
@@ -211,7 +218,15 @@ export class PolicyChain {
       )
     }
     verifyCosigned(transition, this.originOf(last), this.name, [last.cosigners, cosigners])
-    return { generation: last.generation, cosigners, operators, head: { number, digest }, leafIndex, transition }
+    return {
+      digest,
+      generation: last.generation,
+      cosigners,
+      operators,
+      head: { number, digest },
+      leafIndex,
+      transition,
+    }
   }
 
   #verifyStart({ event }: PolicyChainLink, last: Stage): Stage {
@@ -235,7 +250,7 @@ export class PolicyChain {
     }
     verifyTails(start)
     this.#admit(cosigners, start.possessions, 'new')
-    return { generation, cosigners, operators, head, leafIndex: 0, start }
+    return { digest: sha256(bytes), generation, cosigners, operators, head, leafIndex: 0, start }
   }
 }
 

@@ -12,17 +12,22 @@ export interface Receipt {
   readonly leaf: format.LeafRecord
   /** Operators have signed the tree in a rescue, in place of the replicas. */
   readonly rescued: boolean
+  /** The receipt's own. */
   readonly chain: PolicyChain
 }
 
 /** Every version of a file is a map that begins with the key 0 and its number. */
 export const versionOf = (file: Buffer): number | undefined => file[2]
 
-/** @throws Refusal, also if a restore in the receipt's own policy chain has removed the leaf from the root log. */
-export function verifyReceipt(file: Buffer, trustPolicy: Buffer): Receipt {
+/**
+ * @param choose - gets the receipt's own policy chain, and returns the one that counts.
+ * @throws Refusal, also if a restore in that chain has removed the leaf from the root log.
+ */
+export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: PolicyChain) => own): Receipt {
   const ofGroup = versionOf(file) === 2 ? decode(format.groupReceipt, file) : undefined
   const receipt = ofGroup ?? decode(format.receipt, file)
-  const chain = new PolicyChain(receipt.policyChain, trustPolicy)
+  const own = new PolicyChain(receipt.policyChain, trustPolicy)
+  const chain = choose(own)
   const { index, path, note } = parseTlogProof(receipt.tlogProof)
   const entry = ofGroup && verifyEntry(chain, ofGroup)
   const end = entry ? entry.successors && entry.recorded : endOf(chain, note)
@@ -44,7 +49,7 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer): Receipt {
   const leaf = decode(format.leafRecord, receipt.leafRecord)
   check(leaf.kind !== format.kinds.batchRecord, 'The leaf is a batch record.')
   check(leaf.group.equals(entry?.group ?? format.rootGroup), 'The leaf names another group.')
-  return { position: `${note.origin}#${index}`, leaf, rescued, chain }
+  return { position: `${note.origin}#${index}`, leaf, rescued, chain: own }
 }
 
 export function verifyRootCheckpoint(

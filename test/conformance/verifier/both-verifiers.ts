@@ -39,13 +39,19 @@ export function withBuffers(value: unknown): Value {
 
 type Input = Pick<ProofVector<Buffer>, 'kind' | 'file' | 'trustPolicy' | 'options'>
 
+const withBytes = ({ writerKey, policyChain, ...flags }: Input['options'] = {}) => ({
+  ...flags,
+  writerKey: writerKey === undefined ? undefined : bytesOf(writerKey),
+  policyChain: policyChain === undefined ? undefined : bytesOf(policyChain),
+})
+
 export const byExample = ({ kind, file, trustPolicy, options }: Input) =>
   attempt(() => {
     if (kind === 'receipt') {
       const { chain: _, ...facts } = verifyReceipt(file, bytesOf(trustPolicy))
       return facts
     }
-    const { value, partitionId, ...facts } = verifyDisclosure(file, bytesOf(trustPolicy), options)
+    const { value, partitionId, ...facts } = verifyDisclosure(file, bytesOf(trustPolicy), withBytes(options))
     return { ...facts, partitionId: partitionId?.toString('hex'), value: value === undefined ? value : toJson(value) }
   })
 
@@ -56,14 +62,13 @@ export const byProduct = ({ kind, file, trustPolicy: encoded, options }: Input) 
       const { position, leafRecord, checkpoint } = product.verifyReceipt({ receipt: file, trustPolicy })
       return { position, leaf: withBuffers(leafRecord), rescued: checkpoint.rescued === true }
     }
-    const { checkpoint, client, value, ...facts } = product.verifyDisclosure({
+    const { checkpoint, value, ...facts } = product.verifyDisclosure({
       disclosure: file,
       trustPolicy,
-      ...options,
+      ...withBytes(options),
     })
     return {
-      ...facts,
-      client: Buffer.from(client),
+      ...(withBuffers(facts) as object),
       value: value === undefined ? value : toJson(withBuffers(value)),
       rescued: checkpoint.rescued === true,
     }

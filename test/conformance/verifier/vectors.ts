@@ -10,10 +10,15 @@ export interface ProofVector<File = string[]> {
   readonly kind: 'receipt' | 'disclosure'
   readonly trustPolicy: string
   readonly file: File
-  readonly options?: { trustWriter?: boolean; requireSignature?: boolean }
+  readonly options?: { trustWriter?: boolean; requireSignature?: boolean; writerKey?: string; policyChain?: string }
   readonly refused?: Refused
   /** `value` is JSON as in an export. */
-  readonly result?: { position: string; name?: string; value?: string }
+  readonly result?: {
+    position: string
+    name?: string
+    value?: string
+    restores?: { generation: number; startedAt: number }[]
+  }
 }
 
 export interface ProofVectors {

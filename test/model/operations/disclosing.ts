@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { Cipherlog } from '@cipherlog/client'
 import { verifyDisclosure, type VerifiedDisclosure } from '@cipherlog/client/verify'
-import { decode, encode } from '@cipherlog/core'
+import { decode, encode, equalBytes } from '@cipherlog/core'
 import { disclosure as codec, disclosureV1 } from '@cipherlog/format/disclosure'
 import { ruledNamespace, type Command } from '../model.ts'
 import type { Scene } from '../scene.ts'
@@ -69,13 +69,29 @@ async function checkDisclosure({ model, kept }: Scene, log: Cipherlog, command: 
   const partitionId = isInPartition ? await log.log(namespace, { partition }).partitionId() : undefined
   assert.equal(shown.partitionId, partitionId, 'the partition id of a disclosed record')
   checkFirstVersion(log, disclosure, shown)
+  await checkDemands(log, disclosure, shown)
   kept.disclosures.push({ disclosure, shown })
+}
+
+/** An honest file has a key of its writer, shows every restore, and agrees with the newest policy chain. */
+async function checkDemands(log: Cipherlog, disclosure: Uint8Array, shown: VerifiedDisclosure): Promise<void> {
+  const { registry, policy, policyChain } = await log.view.refresh()
+  const { publicKey, earlierKeys = [] } = registry.client(shown.client)!
+  const writerKey = [publicKey, ...earlierKeys].find((key) => equalBytes(key, shown.writerKey!))
+  assert.ok(writerKey && policyChain, 'the key of a disclosed record')
+  assert.equal(shown.restores.length, policy.groupStarts.length, 'the restores of a disclosure')
+  const demands = { disclosure, trustPolicy: log.trustPolicy, trustWriter: true, policyChain }
+  assert.deepEqual(verifyDisclosure({ ...demands, writerKey }), shown, 'a disclosure under the newest chain')
+  assert.throws(() => verifyDisclosure({ ...demands, writerKey: new Uint8Array(32) }), {
+    code: 'ERR_POLICY_WRITER_KEY',
+  })
 }
 
 /** Anybody can strip the writer's key from a file. The verifier must then say so, and refuse the file on request. */
 function checkFirstVersion(log: Cipherlog, file: Uint8Array, shown: VerifiedDisclosure): void {
   const disclosure = encode(disclosureV1, { ...decode(codec, file), version: 1 })
-  assert.deepEqual(verified(log, disclosure), { ...shown, restsOn: 'quorum' }, 'a disclosure of version 1')
+  const { writerKey: _, ...facts } = shown
+  assert.deepEqual(verified(log, disclosure), { ...facts, restsOn: 'quorum' }, 'a disclosure of version 1')
   const demands = { trustPolicy: log.trustPolicy, trustWriter: true, requireSignature: true }
   assert.throws(() => verifyDisclosure({ disclosure, ...demands }), { code: 'ERR_POLICY_SIGNATURE' })
 }

@@ -80,6 +80,28 @@ test('receipt verify says what a file rests on, and --require-signature refuses 
   }
 })
 
+test('receipt verify shows the key and the operators, and takes the demands of a recipient', async () => {
+  const { position } = await log.kv('deeds').put('plot-9', 'Cy')
+  await writeFile(file('old-chain'), (await log.view.refresh()).policyChain!)
+  await cipherlog('disclose', position, '--out', file('before'))
+  await cipherlog('operators', 'change', '--add', (await cipherlog('operators', 'key')).trim())
+  await cipherlog('disclose', position, '--out', file('after'))
+  await writeFile(file('new-chain'), (await log.view.refresh()).policyChain!)
+  const { clients } = JSON.parse(await cipherlog('clients', 'list', '--json')) as { clients: { publicKey: string }[] }
+  const verify = (name: string, ...more: string[]) => attempt(['receipt', 'verify', file(name), ...more])
+  const { out } = await verify('after')
+  const key = /^its key +(\w+)$/m.exec(out)![1]!
+  expect(clients.map(({ publicKey }) => publicKey)).toContain(key)
+  expect(out).toMatch(/^operators from key event \d+: 1 of \w{64}, \w{64}$/m)
+  for (const name of ['before', 'after'])
+    expect((await verify(name, '--writer-key', key, '--policy-chain', file('new-chain'))).out).toMatch(/\nvalid\n$/)
+  const refused = (code: number, words: string) => ({ code, out: '', err: expect.stringContaining(words) as string })
+  expect(await verify('after', '--writer-key', '0'.repeat(64))).toEqual(refused(1, 'ERR_POLICY_WRITER_KEY'))
+  expect(await verify('after', '--policy-chain', file('old-chain'))).toEqual(refused(1, 'ERR_POLICY_CHAIN'))
+  expect(await verify('after', '--policy-chain', file('before'))).toEqual(refused(2, 'not a policy chain'))
+  expect(await verify('receipt', '--writer-key', key)).toEqual(refused(1, 'ERR_POLICY_SIGNATURE'))
+})
+
 test('a value from before rules 5 is shown only with --trust-writer', async () => {
   expect((await attempt(['disclose', older, '--out', file('older')])).err).toContain('--trust-writer')
   const refused = { code: 1, out: '', err: expect.stringContaining('ERR_POLICY_BINDING') as string }

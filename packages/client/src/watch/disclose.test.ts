@@ -24,8 +24,8 @@ import { encodeContent } from '../model/content.ts'
 import type { RejectedError } from '../model/errors.ts'
 import type { ProvenPut } from '../read/proven-put.ts'
 import { Reader } from '../read/reader.ts'
-import { disclosureText } from '../verify/disclosure-text.ts'
-import { verifyDisclosure } from '../verify/disclosure.ts'
+import { disclosureText } from '../verify/disclosure/disclosure-text.ts'
+import { verifyDisclosure } from '../verify/disclosure/verify-disclosure.ts'
 import { EarlyReads } from '../verify/early/early-reads.ts'
 import { commandAt } from '../verify/receipt.ts'
 
@@ -99,6 +99,9 @@ describe('a disclosure', () => {
       expiresAt: leafRecord.logTime + 3_600_000,
       binding: 'committed',
       restsOn: 'signature',
+      writerKey: log.view.current.registry.client(world.identity.client)!.publicKey,
+      restores: [],
+      operatorChanges: [],
       checkpoint: { origin: log.origin, size: checkpoint.size, rootHash: checkpoint.rootHash },
     })
     expect(await shown(deletion)).toMatchObject({ op: 'delete', name: 'a', partition: 'acme', value: undefined })
@@ -143,7 +146,7 @@ describe('a disclosure', () => {
     const { position } = await log.kv('orders').put('for 0.2.0', 1)
     const file = await log.disclose(position, { version: 1 })
     expect(decode(disclosureV1, file).version).toBe(1)
-    expect(verify(file)).toEqual({ ...verify(await log.disclose(position)), restsOn: 'quorum' })
+    expect(verify(file)).toEqual({ ...verify(await log.disclose(position)), restsOn: 'quorum', writerKey: undefined })
     await expect(log.disclose(position, { version: 3 as 2 })).rejects.toThrow(RangeError)
     expect(() => verify(file.with(2, 3))).toThrow(withCode('ERR_DECODE_VERSION'))
   })

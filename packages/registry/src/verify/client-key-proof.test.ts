@@ -9,7 +9,7 @@ import { buildKeyEvent, signKeyEvent, type ChainPosition } from '../events/key-e
 import { addClient, cluster, ExampleCluster, idOf, keyOf, seedOf, signedEvent } from '../example-cluster.fixture.ts'
 import { possessionOf } from '../model/claims.ts'
 import { proveKeyOfBundle, verifyBundleSigner } from './client-key-proof.ts'
-import { encodeReceipt } from './receipt.ts'
+import { openGenesis } from '../model/genesis.ts'
 
 function bundleOf(client: string, signer = client, forCluster = cluster): Uint8Array {
   const head = { namespace: 'a', op: 'put', keyset: idOf('k'), keyEpoch: 1, suite: 1, commandId: idOf('c') }
@@ -57,16 +57,9 @@ example.apply(changeKey('wanda 2', 'wanda 3'), signedBy('nora'))
 example.apply({ type: 'revokeClient', client: idOf('wanda'), reason: '' }, signedBy('nora'))
 example.apply(onlyOperator('nils'), signedBy('nora'))
 
-// Only its genesis is read.
-const receipt = encodeReceipt({
-  leafRecord: example.leaves[0]!,
-  leafIndex: 0,
-  inclusionProof: [],
-  checkpoint: example.note(2, { replicas: ['r1', 'r2'] }),
-  policyChain: registry.policyChain(() => undefined),
-})
+const openedGenesis = openGenesis(example.signedEvents[0]!)
 const verify = (proof: ClientKeyProof, signedBundle: Uint8Array, client = 'wanda') =>
-  verifyBundleSigner({ receipt, proof, signedBundle, client: idOf(client) })
+  verifyBundleSigner({ openedGenesis, proof, signedBundle, client: idOf(client) })
 
 test.each([
   ['walter', 'walter', 0, 0],

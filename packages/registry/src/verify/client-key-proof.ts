@@ -7,14 +7,19 @@
 import { CipherlogError, decode, encode, equalBytes, invariant, toHex, VerificationError } from '@cipherlog/core'
 import { labels } from '@cipherlog/crypto/hash'
 import { verifyLabelled } from '@cipherlog/crypto/signature'
-import { commandBundle, policyChain, signedCommandBundle, type KeyEvent } from '@cipherlog/format'
+import { commandBundle, signedCommandBundle } from '@cipherlog/format'
 import { clientKeyClaim } from '@cipherlog/format/client-key'
 import type { ClientKeyProof } from '@cipherlog/format/disclosure'
-import { checkCluster, checkOperatorSet, decodeKeyEvent } from '../events/key-event.ts'
+import { checkCluster, checkOperatorSet, decodeKeyEvent, type OpenedKeyEvent } from '../events/key-event.ts'
 import { checkEventSignatures, operatorsAfter, operatorsOfGenesis, type OperatorSet } from '../events/operator-sets.ts'
-import { openGenesis, type OpenedGenesis } from '../model/genesis.ts'
+import type { OpenedGenesis } from '../model/genesis.ts'
 import type { Registry } from '../registry.ts'
-import { policyChainIn } from './receipt.ts'
+
+export interface BundleSigner {
+  readonly key: Uint8Array
+  /** The events that lead from the first operators to those who have added the client, each with the operators after it. */
+  readonly operatorChanges: readonly { readonly digest: Uint8Array; readonly operators: OperatorSet }[]
+}
 
 /** The proof of the key that has signed a bundle. Undefined if the registry knows no such key of the bundle's client. */
 export function proveKeyOfBundle(registry: Registry, signedBundle: Uint8Array): ClientKeyProof | undefined {
@@ -39,24 +44,24 @@ export function proveKeyOfBundle(registry: Registry, signedBundle: Uint8Array): 
 
 /**
  * Verifies that a client has signed a bundle for this cluster, with the key at the end of the proof.
- * @param parts.receipt - a verified receipt. It only supplies the genesis, which its verification has compared with the trust policy.
+ * @param parts.openedGenesis - the caller must have compared it with the trust policy.
  * @param parts.client - the writer that the replicas name.
  * @throws VerificationError `ERR_VERIFY_WRITER`; DecodeError if the bundle is malformed.
  */
 export function verifyBundleSigner(parts: {
-  readonly receipt: Uint8Array
+  readonly openedGenesis: OpenedGenesis
   readonly proof: ClientKeyProof
   readonly client: Uint8Array
   readonly signedBundle: Uint8Array
-}): void {
-  const { proof, client } = parts
-  const openedGenesis = openGenesis(decode(policyChain, policyChainIn(parts.receipt))[0])
+}): BundleSigner {
+  const { openedGenesis, proof, client } = parts
   const { cluster } = openedGenesis
   const [bytes, signature] = decode(signedCommandBundle, parts.signedBundle)
   const bundle = decode(commandBundle, bytes)
   if (!equalBytes(bundle.cluster, cluster)) throw notOfWriter(client, 'the bundle is for another cluster')
   if (!equalBytes(bundle.client, client)) throw notOfWriter(client, 'the bundle names another client')
-  let key = firstKey(openedGenesis, proof, client)
+  const { key: first, operatorChanges } = registrationOf(openedGenesis, proof, client)
+  let key = first
   for (const [next, endorsement] of proof.keyChanges) {
     if (!verifyLabelled(key, labels.clientKey, encode(clientKeyClaim, [cluster, client, next]), endorsement)) {
       throw notOfWriter(client, 'a change of its key is not signed by the key before')
@@ -65,29 +70,32 @@ export function verifyBundleSigner(parts: {
   }
   if (!verifyLabelled(key, labels.bundle, bytes, signature))
     throw notOfWriter(client, 'its key has not signed the bundle')
+  return { key, operatorChanges }
 }
 
-function firstKey({ cluster, genesis }: OpenedGenesis, proof: ClientKeyProof, client: Uint8Array): Uint8Array {
-  const open = (signed: Uint8Array, operators: OperatorSet): KeyEvent => {
+function registrationOf({ cluster, genesis }: OpenedGenesis, proof: ClientKeyProof, client: Uint8Array): BundleSigner {
+  const open = (signed: Uint8Array, operators: OperatorSet): OpenedKeyEvent => {
     try {
       const opened = decodeKeyEvent(signed)
       checkCluster(opened.event, cluster)
       checkOperatorSet(opened.event, operators.version)
       checkEventSignatures(opened, operators)
-      return opened.event
+      return opened
     } catch (cause) {
       if (!(cause instanceof CipherlogError)) throw cause
       throw notOfWriter(client, `a key event is not signed by the operators of this cluster (${cause.code})`, cause)
     }
   }
   let operators = operatorsOfGenesis(genesis)
-  for (const signed of proof.operatorChanges) {
-    const event = open(signed, operators)
+  const operatorChanges = proof.operatorChanges.map((signed) => {
+    const { event, digest } = open(signed, operators)
     if (event.operation.type !== 'setOperators') throw notOfWriter(client, 'a change of operators sets no operators')
     operators = operatorsAfter(operators, event)
-  }
-  const { operation } = open(proof.addClient, operators)
-  if (operation.type === 'addClient' && equalBytes(operation.client, client)) return operation.publicKey
+    return { digest, operators }
+  })
+  const { operation } = open(proof.addClient, operators).event
+  if (operation.type === 'addClient' && equalBytes(operation.client, client))
+    return { key: operation.publicKey, operatorChanges }
   throw notOfWriter(client, 'the key event does not add that client')
 }
 

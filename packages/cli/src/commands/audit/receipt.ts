@@ -1,6 +1,6 @@
 /** `cipherlog receipt verify`: verifies offline that a leaf is in the log, or what a disclosed record says. */
 import { join } from 'node:path'
-import { CipherlogError, DecodeError, PolicyError, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, DecodeError, PolicyError, toHex } from '@cipherlog/core'
 import {
   appendOperation,
   partitionIdBytes,
@@ -8,7 +8,7 @@ import {
   verdicts as verdictNumbers,
   type TrustPolicy,
 } from '@cipherlog/format'
-import { integer } from '../../arguments/arguments.ts'
+import { hexBytes, integer } from '../../arguments/arguments.ts'
 import { clusterFiles } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
 import { UsageError } from '../../exit-codes.ts'
@@ -22,6 +22,8 @@ interface VerifyOptions {
   readonly out?: string
   readonly trustWriter?: true
   readonly requireSignature?: true
+  readonly writerKey?: Uint8Array
+  readonly policyChain?: string
 }
 
 /** A decoding error alone does not tell the user that they have named the wrong file. */
@@ -50,6 +52,13 @@ export function addReceipt(program: CliCommand): void {
       'accept a disclosed value from before rules 5, whose writer could have prepared a second content',
     )
     .option('--require-signature', "refuse a disclosure of version 1, which does not prove the writer's signature")
+    .option('--writer-key <hex>', 'refuse a disclosure unless this public key has signed its record', (text) =>
+      hexBytes(text, 32, '--writer-key'),
+    )
+    .option(
+      '--policy-chain <file>',
+      "refuse a disclosure that disagrees with this newer copy of the trail's policy-chain",
+    )
     .option(
       '--out <file>',
       'save the value of a valid disclosure in a new file: bytes and texts as they are, other values as JSON',
@@ -64,10 +73,14 @@ export function addReceipt(program: CliCommand): void {
       const bytes = await readBytes(file, disclosureBytesMax)
       const trustPolicy = await readTrustPolicy(options.policy ?? join(directory, clusterFiles.trustPolicy))
       if (beginsAsDisclosure(bytes)) return showDisclosure(output, bytes, trustPolicy, options)
-      if (options.requireSignature === true) {
-        const message = `${file} is not a disclosure, and only a disclosure proves the writer's signature. Ask for one, or leave out --require-signature.`
+      if (options.requireSignature === true || options.writerKey !== undefined) {
+        const message = `${file} is not a disclosure, and only a disclosure proves the writer's signature. Ask for one, or leave out --require-signature and --writer-key.`
         throw new PolicyError('ERR_POLICY_SIGNATURE', message)
       }
+      if (options.policyChain !== undefined)
+        throw new UsageError(
+          `${file} is not a disclosure. Compare a receipt with the trail by \`audit verify --earlier\`.`,
+        )
       if (options.out !== undefined)
         throw new UsageError(`${file} is not a disclosure, so it has no value to save; leave out --out.`)
       if (options.trustWriter === true) output.warn('--trust-writer has no effect, because a receipt shows no value.')
@@ -128,17 +141,34 @@ export function addReceipt(program: CliCommand): void {
     })
 }
 
+/** A decoding error of the verifier would seem to be about the disclosure. */
+async function readPolicyChain(file: string): Promise<Uint8Array> {
+  const { policyChain, policyChainBytesMax } = await import('@cipherlog/format/policy-chain')
+  const bytes = await readBytes(file, policyChainBytesMax)
+  try {
+    decode(policyChain, bytes)
+  } catch (cause) {
+    if (!(cause instanceof DecodeError)) throw cause
+    throw new UsageError(`${file} is not a policy chain. Name the file policy-chain of a trail.`)
+  }
+  return bytes
+}
+
 async function showDisclosure(
   output: Output,
   disclosure: Uint8Array,
   trustPolicy: TrustPolicy,
-  { bundle, out, trustWriter, requireSignature }: VerifyOptions,
+  { bundle, out, trustWriter, requireSignature, writerKey, policyChain }: VerifyOptions,
 ): Promise<void> {
   if (bundle !== undefined) throw new UsageError('A disclosure contains its bundle; leave out --bundle and --command.')
   const { verifyDisclosure } = await import('@cipherlog/client/verify')
   const { disclosureText, valueFile } = await import('@cipherlog/client/verify/disclosure-text')
-  const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter, requireSignature })
-  const { facts, notProven, file } = disclosureText(verified)
+  const demanded = {
+    writerKey,
+    policyChain: policyChain === undefined ? undefined : await readPolicyChain(policyChain),
+  }
+  const verified = verifyDisclosure({ disclosure, trustPolicy, trustWriter, requireSignature, ...demanded })
+  const { facts, notProven, mayBeOfOperators, file } = disclosureText(verified, demanded)
   if (out !== undefined) {
     if (verified.value === undefined)
       throw new UsageError(`A disclosed ${verified.op} has no value to save; leave out --out.`)
@@ -149,6 +179,9 @@ async function showDisclosure(
   const conditions = [
     ...(verified.binding === 'writer' ? ['its writer was honest'] : []),
     ...(verified.restsOn === 'quorum' ? ['no quorum of present or former replicas has forged it'] : []),
+    ...(mayBeOfOperators
+      ? ['no present or former operators have forged it; check that with --writer-key or --policy-chain']
+      : []),
   ]
   const text = [
     ...facts.map(([label, fact]) => `${label.padEnd(9)} ${fact}`),

@@ -1,6 +1,6 @@
 /** A verified export in words, for the command and the page. */
 import { counted, toHex } from '@cipherlog/core'
-import { valueText } from '../disclosure-text.ts'
+import { valueText } from '../disclosure/disclosure-text.ts'
 import type { ProvenExport } from './verify-export.ts'
 
 type Fact = readonly [label: string, text: string]

@@ -16,7 +16,7 @@ import {
 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import type { CommandHead, TrustPolicy } from '@cipherlog/format'
-import { openDisclosed } from '../disclosure.ts'
+import { openDisclosed } from '../disclosure/verify-disclosure.ts'
 import {
   describeRecord,
   isTrailer,

@@ -12,7 +12,7 @@ export type CheckedDisclosure =
   | (DisclosureText & {
       readonly valid: true
       readonly says: string
-      /** Whether the result rests on the file's own claim about its cluster, on an honest writer, or on the replicas alone. */
+      /** Whether the result rests on the file's own claim about its cluster, on an honest writer, or on the replicas or the operators alone. */
       readonly hasCaveat: boolean
     })
 
@@ -35,8 +35,13 @@ export function checkDisclosure(
       verified.restsOn === 'signature'
         ? `${signed} Its writer has signed it too.`
         : `${signed} The file has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for version 2.`
-    const hasCaveat = policy === undefined || verified.binding === 'writer' || verified.restsOn === 'quorum'
-    return { valid: true, says, hasCaveat, ...disclosureText(verified) }
+    const text = disclosureText(verified)
+    const ofRestore = text.mayBeOfOperators
+      ? " It rests on a restore, which present or former operators alone could have forged, so compare the key below with the writer's own."
+      : ''
+    const hasCaveat =
+      policy === undefined || verified.binding === 'writer' || verified.restsOn === 'quorum' || text.mayBeOfOperators
+    return { valid: true, says: says + ofRestore, hasCaveat, ...text }
   } catch (error) {
     if (!(error instanceof CipherlogError)) throw error
     const needsTrustInWriter = error.code === 'ERR_POLICY_BINDING'

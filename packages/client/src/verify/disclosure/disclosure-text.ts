@@ -6,9 +6,9 @@
  */
 import { toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import type { Value } from '../model/content.ts'
-import type { VerifiedDisclosure } from './disclosure.ts'
-import { jsonOf } from './export-lines.ts'
+import type { Value } from '../../model/content.ts'
+import type { VerifiedDisclosure } from './verify-disclosure.ts'
+import { jsonOf } from '../export-lines.ts'
 
 /** Longer bytes are shown by their size and digest. */
 const bytesShownMax = 64
@@ -19,6 +19,8 @@ export interface DisclosureText {
   readonly facts: readonly (readonly [label: string, text: string])[]
   /** Each continues the sentence "It does not prove". */
   readonly notProven: readonly string[]
+  /** The file rests on a restore that nothing confirms, so operators alone could have forged it. */
+  readonly mayBeOfOperators: boolean
   /** The value as a file, if it is binary or is not shown in full. */
   readonly file: ValueFile | undefined
 }
@@ -28,7 +30,14 @@ export interface ValueFile {
   readonly extension: 'bin' | 'txt' | 'json'
 }
 
-export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
+/** @param demanded - the options with which the file was verified. */
+export function disclosureText(
+  verified: VerifiedDisclosure,
+  demanded: { readonly writerKey?: unknown; readonly policyChain?: unknown } = {},
+): DisclosureText {
+  const { writerKey, restores, operatorChanges } = verified
+  const isPinned = (demanded.writerKey ?? demanded.policyChain) !== undefined
+  const mayBeOfOperators = restores.length > 0 && !isPinned
   const { position, namespace, op, name, partition, partitionId, tags, value, client, logTime, expiresAt, binding } =
     verified
   const isSigned = verified.restsOn === 'signature'
@@ -37,6 +46,7 @@ export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
     position,
     'log time': timeText(logTime),
     client: toHex(client),
+    'its key': writerKey && toHex(writerKey),
     command: `${op} in ${namespace}: applied`,
     partition: partition === undefined ? undefined : valueText(partition),
     'partition id': partitionId,
@@ -47,14 +57,35 @@ export function disclosureText(verified: VerifiedDisclosure): DisclosureText {
     expires: expiresAt === undefined ? undefined : timeText(expiresAt),
     binding: binding === 'committed' ? 'the ciphertext has no other content' : 'only if the writer was honest',
     'rests on': isSigned
-      ? "the writer's signature for the content, and a quorum of replicas for the time and the verdict"
+      ? 'the signature of that key for the content, and a quorum of replicas for the time and the verdict'
       : "a quorum of replicas alone: this file has version 1, which lacks the writer's key",
     tree: verified.checkpoint.rescued && 'signed by operators in a rescue, in place of the replicas',
   }
   return {
-    facts: Object.entries(facts).flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const])),
+    facts: [
+      ...Object.entries(facts).flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const])),
+      ...restores.map(
+        ({ generation, startedAt }) =>
+          ['restore', `generation ${generation} from ${timeText(startedAt)}, signed by operators alone`] as const,
+      ),
+      ...operatorChanges.map(
+        ({ event, threshold, keys }) =>
+          ['operators', `from key event ${event}: ${threshold} of ${keys.map(toHex).join(', ')}`] as const,
+      ),
+    ],
+    mayBeOfOperators,
     file,
     notProven: [
+      ...(restores.length > 0 && demanded.policyChain === undefined
+        ? [
+            `that its restores took place: present or former operators alone could have forged them, with ${isPinned ? 'the time and the verdict' : 'the whole record'}, which the cluster's policy chain reveals`,
+          ]
+        : []),
+      ...(isSigned && demanded.writerKey === undefined
+        ? [
+            "that the key is this client's: present or former operators can register any key, so compare it with the writer's own",
+          ]
+        : []),
       ...(binding === 'writer' ? ['that its writer has prepared no second content for somebody else'] : []),
       'that this record is the newest, or that the log still has it',
       op === 'append' ? 'that readers can open it' : 'that readers can open it, or find it under this name',

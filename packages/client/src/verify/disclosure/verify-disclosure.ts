@@ -20,10 +20,12 @@ import { commandArguments, expiryTime, suites, verdictName, verdicts } from '@ci
 import type { CommandHead, TrustPolicy, Verdict } from '@cipherlog/format'
 import { contextBytes } from '@cipherlog/format/command-bundle'
 import { decodeDisclosure } from '@cipherlog/format/disclosure'
-import { verifyReceipt } from '@cipherlog/registry'
+import { openPolicyChain, openReceipt, type PolicyView } from '@cipherlog/registry'
 import { verifyBundleSigner } from '@cipherlog/registry/client-key-proof'
-import { checkArgument, checkOptions } from '../model/arguments.ts'
-import { decodeContent, type Tags, type Value } from '../model/content.ts'
+import { checkArgument, checkOptions } from '../../model/arguments.ts'
+import { decodeContent, type Tags, type Value } from '../../model/content.ts'
+import { checkAgreement, checkWriterKey, operatorChangesOf, restoresOf } from './signers.ts'
+import type { DisclosedOperators, DisclosedRestore } from './signers.ts'
 
 /** What a disclosure proves: this client has recorded this content at this position and time. */
 export interface VerifiedDisclosure<T = Value> {
@@ -55,9 +57,18 @@ export interface VerifiedDisclosure<T = Value> {
   /**
    * What proves the writer and the content. `signature`: the writer's own signature, under a key that operators have
    * registered. `quorum`: only the keys of a quorum of present or former replicas, because the file has version 1. The
-   * position, the time and the verdict always rest on such a quorum.
+   * position, the time and the verdict always rest on such a quorum, which operators replace in a restore.
    */
   readonly restsOn: 'signature' | 'quorum'
+  /** The public key that has signed the record, 32 bytes. A file of version 1 has none. */
+  readonly writerKey?: Uint8Array
+  /**
+   * The restores and rescues in the file, oldest first. Operators alone sign each, so present or former ones could have
+   * invented it together with the record. The options `writerKey` and `policyChain` exclude that.
+   */
+  readonly restores: readonly DisclosedRestore[]
+  /** The operators that the file names after those of the genesis. */
+  readonly operatorChanges: readonly DisclosedOperators[]
   /** The signed tree that contains the command. */
   readonly checkpoint: {
     readonly origin: string
@@ -73,32 +84,46 @@ export interface VerifiedDisclosure<T = Value> {
  * readers can open it, or that they find it under its name.
  * @param parts.trustWriter - also accepts a value without a key commitment, whose `binding` is then `writer`.
  * @param parts.requireSignature - refuses a file of version 1, which replicas can forge without the writer.
+ * @param parts.writerKey - the public key that must have signed the record, 32 bytes. It implies `requireSignature`.
+ * @param parts.policyChain - the file `policy-chain` of the trail, from a source that you trust, and at least as new as the
+ *   disclosure. It must have each restore and change of the file, and its restores must have kept a record of the root log.
  * @throws as `verifyReceipt`; DecodeError `ERR_DECODE_*`; CipherlogError `ERR_NOT_DISCLOSABLE`.
  * @throws VerificationError `ERR_VERIFY_NOT_APPLIED`, `ERR_VERIFY_BODY`, `ERR_VERIFY_MESSAGE_KEY`, `ERR_VERIFY_WRITER`.
- * @throws PolicyError `ERR_POLICY_RESTORED`, `ERR_POLICY_SIGNATURE`; `ERR_POLICY_BINDING` if the value needs `trustWriter`.
+ * @throws PolicyError `ERR_POLICY_RESTORED`, `ERR_POLICY_SIGNATURE`, `ERR_POLICY_WRITER_KEY`, `ERR_POLICY_CHAIN`;
+ *   `ERR_POLICY_BINDING` if the value needs `trustWriter`.
  */
 export function verifyDisclosure<T = Value>(parts: {
   readonly disclosure: Uint8Array
   readonly trustPolicy: TrustPolicy
   readonly trustWriter?: boolean | undefined
   readonly requireSignature?: boolean | undefined
+  readonly writerKey?: Uint8Array | undefined
+  readonly policyChain?: Uint8Array | undefined
 }): VerifiedDisclosure<T> {
-  const { disclosure, trustPolicy, trustWriter, requireSignature } = parts
+  const { disclosure, trustPolicy, trustWriter, requireSignature, writerKey, policyChain } = parts
   checkArgument('the disclosure', disclosure, 'Uint8Array')
   checkOptions(
     'verifyDisclosure',
-    { trustWriter, requireSignature },
-    { trustWriter: ['boolean'], requireSignature: ['boolean'] },
+    { trustWriter, requireSignature, writerKey, policyChain },
+    { trustWriter: ['boolean'], requireSignature: ['boolean'], writerKey: ['Uint8Array'], policyChain: ['Uint8Array'] },
   )
+  if (writerKey !== undefined && writerKey.length !== 32) throw new RangeError('writerKey must have 32 bytes')
   const fields = decodeDisclosure(disclosure)
-  if (fields.version === 1 && requireSignature === true) {
+  if (fields.version === 1 && (requireSignature === true || writerKey !== undefined)) {
     throw new PolicyError(
       'ERR_POLICY_SIGNATURE',
       "The disclosure has version 1, which does not prove the writer's signature, so present or former replicas could have forged it. Ask for a file of version 2.",
     )
   }
   const { receipt, bundle, command, ciphertext, messageKey } = fields
-  const verified = verifyReceipt({ receipt, bundle, command, trustPolicy })
+  const newer = policyChain && openPolicyChain(policyChain, trustPolicy)
+  let chain!: PolicyView
+  const verified = openReceipt({ receipt, bundle, trustPolicy }, (own) => {
+    chain = openPolicyChain(own, trustPolicy)
+    if (newer !== undefined) checkAgreement(newer, chain, undefined)
+    // Only the newer chain knows the replicas that were replaced, and the leaves that were lost, since the file was made.
+    return newer ?? chain
+  })(command)
   const { position, head, leafRecord, checkpoint } = verified
   if (head === undefined) throw notDisclosable(position, 'is not a command')
   if (verified.verdict !== verdicts.applied) {
@@ -112,7 +137,17 @@ export function verifyDisclosure<T = Value>(parts: {
   const op = disclosableOperation(position, head)
   const { logTime } = leafRecord
   const client = leafRecord.client!.slice()
-  if (fields.version === 2) verifyBundleSigner({ receipt, proof: fields.writerKey, client, signedBundle: bundle })
+  const signer =
+    fields.version === 1
+      ? undefined
+      : verifyBundleSigner({
+          openedGenesis: chain.openedGenesis,
+          proof: fields.writerKey,
+          client,
+          signedBundle: bundle,
+        })
+  if (newer !== undefined) checkAgreement(newer, chain, signer)
+  if (writerKey !== undefined) checkWriterKey(writerKey, signer!)
   const { content, binding } = openDisclosed({ cluster: trustPolicy.cluster, client, head, ciphertext, messageKey })
   // This check comes last, because every other one names a more exact cause.
   if (!equalBytes(sha256(receipt), fields.receiptSha256)) {
@@ -140,6 +175,9 @@ export function verifyDisclosure<T = Value>(parts: {
     ...(expiry && { expiresAt: expiryTime(expiry, logTime) }),
     binding,
     restsOn: fields.version === 1 ? 'quorum' : 'signature',
+    ...(signer && { writerKey: signer.key.slice() }),
+    restores: restoresOf(chain),
+    operatorChanges: operatorChangesOf(chain, signer),
     checkpoint: {
       origin: checkpoint.origin,
       size: checkpoint.size,
