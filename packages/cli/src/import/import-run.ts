@@ -86,7 +86,8 @@ export async function runImport<R extends SourceRecord>(
   }
   const before = given === undefined ? earlier : undefined
   // A file is first read to its end, so that a fault in line 90,000 is reported before line 1 is sent.
-  const checked = fromStdin ? undefined : await checkRecords(read(await open(), name), name, unit, before)
+  const file = fromStdin ? undefined : await open()
+  const checked = file && (await checkRecords(read(file, name), name, unit, before).finally(() => file.destroy()))
   const { count, later = new Map<number, string>(), gone = 0 } = checked ?? {}
 
   let state: ImportState = {
