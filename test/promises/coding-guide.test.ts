@@ -22,6 +22,7 @@ const pages = [
   'lists',
   'indexes',
   'sql',
+  'sql-tools',
   'confirmed-reads',
   'sums',
   'amounts',
@@ -46,6 +47,8 @@ beforeAll(async () => {
   folder = dirname(cluster.directory)
   await symlink(cluster.directory, join(folder, '.cipherlog'))
   await linkPackage(folder)
+  for (const name of ['kysely', 'drizzle-orm'])
+    await symlink(join(root, 'node_modules', name), join(folder, 'node_modules', name))
   for (const page of pages) await writeFile(join(folder, `${page}.ts`), await programOf(page))
   // Commands and programs run in this process, because loading the SDK takes longer than most of them.
   process.chdir(folder)

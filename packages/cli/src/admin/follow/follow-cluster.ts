@@ -74,10 +74,21 @@ export async function followCluster(path: string, options: FollowOptions): Promi
         await folder.close()
       }
     })
+  } catch (error) {
+    throw errorCode(error) === 'ERR_STORAGE_FAILED' ? failureOfFolder(path, error as CipherlogError) : error
   } finally {
     options.signal.removeEventListener('abort', interrupt)
     await nodes.close()
   }
+}
+
+/** The stores word their errors for a node, whose operator would look at the wrong disk. */
+function failureOfFolder(path: string, cause: CipherlogError): CipherlogError {
+  const advice = cause.message.replace('this node', 'the backup')
+  return new CipherlogError(cause.code, `The backup in ${path} cannot be written. ${advice}`, {
+    cause,
+    details: { ...cause.details, path },
+  })
 }
 
 /** The time of this host, within the minute after the newest signatures. It decides when a backup that is set aside is deleted. */

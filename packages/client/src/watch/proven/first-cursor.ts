@@ -109,8 +109,7 @@ function batchRecordFrom({ view, replicas }: LogContext, generation: number, fro
     }
     if (leaf < fromLeaf) throw noBatchRecord()
     const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, 0, ...ofOlder))
-    const { origin } = await proveLeaf(view, connection, { index: leaf, record, tlogProof })
-    if (origin !== view.lineage.originOf(generation)) throw noBatchRecord()
+    await proveLeaf(view, connection, { origin: view.lineage.originOf(generation), index: leaf, record, tlogProof })
     return { leaf, record: decode(batchRecord, record, leafRecordBytesMax) }
   })
 }
