@@ -1,9 +1,13 @@
 /** A proven stream delivers the true entries or fails, whatever its replicas send. */
-import type { Cipherlog, Identity, WatchOptions } from '@cipherlog/client'
-import { errorCode } from '@cipherlog/core'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { WatchedLeaf } from '@cipherlog/api'
+import type { Cipherlog, Identity, SqlView, WatchOptions } from '@cipherlog/client'
+import { emptyBytes, errorCode } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { timeOfEvent } from '../../packages/client/src/watch/proven/batch-records.ts'
 import { lyingStreams, streamLies, type StreamLie } from '../support/dishonest/streams.ts'
+import { dialThrough, refusal } from '../support/false-answers/lies.ts'
 import { interceptedDial } from '../support/intercept.ts'
 import { createWorld, everything, type World } from '../support/world.ts'
 
@@ -125,4 +129,74 @@ test('retention explains a replaced value, but not the newest', async () => {
   const failure = { code: 'ERR_VERIFY_BODY', details: { position } }
   await expect(contents(deceived, { namespace: 'newest' }, seen)).rejects.toMatchObject(failure)
   expect(seen).toEqual(['ERR_ERASED'])
+})
+
+test('a retention time that was lifted explains no body that it had not reached', async () => {
+  await world.operator.createNamespace({
+    name: 'lifted',
+    machine: 'log',
+    suite: suites.hpkeXwing,
+    keyset: world.keysets.values,
+    retention: { keepMs: 4000 },
+  })
+  const { leafRecord: record } = await (await log.log('lifted').append('kept')).receipt({ published: true })
+  const lifting = await world.operator.submit({ type: 'setRetention', namespace: 'lifted', retention: {} })
+  const { logTime: liftedAt } = (await world.log.view.refresh()).batchRecord
+  for (let i = 0; i < 5; i++) await (await log.log('lifted').append(i)).receipt({ published: true })
+  await world.log.view.refresh()
+  expect(await timeOfEvent(world.log.view.logs.root, lifting.number, new AbortController().signal)).toBeLessThanOrEqual(
+    liftedAt,
+  )
+  await sleep(record.logTime + 4100 - Date.now())
+  const reader = await world.connect({ identity, dial: lyingStreams('calls a body erased', 'one') })
+  // On a very busy machine, the retention may have reached the first record.
+  const first = liftedAt < record.logTime + 4000 ? 0 : 1
+  expect((await contents(reader, { namespace: 'lifted' })).slice(first)).toEqual(['kept', 0, 1, 2, 3, 4].slice(first))
+})
+
+describe('a follower beside one faulty replica', () => {
+  const valuesOf = async (view: SqlView, name: string) =>
+    (await view.table('select value from orders where name = ?', [name], { timeoutMs: 60_000 })).rows.flat()
+
+  test.each(['ERR_POLICY_RESTORED', 'ERR_ERASED', 'ERR_REQUEST_INVALID', 'ERR_BUSY'])(
+    'outlasts its %s while the others are down',
+    async (code) => {
+      let isAlone = false
+      let refused = 0
+      const dial = dialThrough((call, send) => {
+        if (!isAlone) return send(call)
+        const isFaulty = call.address === world.cluster.endpoints[0]
+        if (isFaulty && ++refused > 12) isAlone = false
+        return refusal(isFaulty ? code : 'ERR_UNAVAILABLE').answer(call, send, undefined as never)
+      })
+      await using view = await (await world.connect({ identity, dial })).sql(['orders'])
+      await log.kv('orders').put(code, 1)
+      isAlone = true
+      expect(await valuesOf(view, code)).toEqual(['1'])
+      expect(refused).toBeGreaterThan(12)
+    },
+  )
+
+  test('does not take copies of an idle leaf for the writes that its handle has verified', async () => {
+    let faulty: string | undefined
+    let lies = 0
+    const idle = { ...(await log.replicas.connection().leaf(0)), signed: emptyBytes }
+    async function* altered(address: string, leaves: AsyncIterable<WatchedLeaf>) {
+      for await (const leaf of leaves) {
+        const isHidden = address === faulty && leaf.record.length > 0
+        if (isHidden) lies++
+        yield isHidden ? { ...idle, leaf: leaf.leaf } : leaf
+      }
+    }
+    const dial = interceptedDial(({ address, method }, send) =>
+      method === 'watch' ? altered(address, send() as never) : send(),
+    )
+    const reader = await world.connect({ identity, dial })
+    await reader.kv('orders').put('consent', true)
+    await using view = await reader.sql(['orders'])
+    faulty = reader.replicas.preferred
+    await (await reader.kv('orders').put('consent', false)).receipt()
+    expect(await valuesOf(view, 'consent')).toEqual(['false'])
+    expect(lies).toBeGreaterThan(0)
+  })
 })

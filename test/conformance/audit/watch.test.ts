@@ -29,8 +29,12 @@ beforeAll(async () => {
   const other = rich.leaves.with(rich.transitionSize + 1, { ...rich.leaves[7]!, record: utf8('another record') })
   forked = await published(other, rich.size)
   youngerFork = await published(other, sizeBefore)
+  /** Each file fails once before it is served. */
+  const failed = new Set<string | undefined>()
   server = createServer((request, response) => {
     const [, name, path] = /^\/(\w+)\/(.*)$/.exec(request.url ?? '') ?? []
+    if (name === 'moved') return void response.writeHead(302, { location: `/a/${path}` }).end()
+    if (name === 'shaky' && !failed.delete(path) && failed.add(path)) return void response.writeHead(503).end()
     const file = served.get(name ?? '')?.get(path ?? '')
     response.writeHead(file === undefined ? 404 : 200).end(file)
   })
@@ -68,6 +72,12 @@ function evidenceIn(error: unknown): string {
 const problemsOf = ({ replicas }: WatchReport): (string | undefined)[] => replicas.map(({ problem }) => problem)
 
 describe('audit watch', () => {
+  test.each(['moved', 'shaky'])('reads a server that is %s, as an audit does', async (name) => {
+    const watch = watchOf({ [name]: younger! }, undefined, 'checkpoints')
+    served.set('a', younger!)
+    expect((await watch.look()).replicas).toMatchObject([{ size: rich.transitionSize + 3 }])
+  })
+
   test.each(['checkpoints', 'records'] as const)('follows a log that grows, by its %s', async (depth) => {
     const first = await watchOf({ a: younger!, b: younger! }, undefined, depth).look()
     expect(problemsOf(first)).toEqual([undefined, undefined])

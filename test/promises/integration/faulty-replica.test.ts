@@ -217,3 +217,17 @@ describe('a leader that applies a write and signs a rejection', () => {
     expect((await log.counter('miles').read({ cell: 'south' }))?.value).toBe(5n)
   })
 })
+
+test('a replica that passes interim checkpoints off as published does not get a key event refused', async () => {
+  const dial = interceptedDial(({ method }, send) =>
+    method === 'newestReceipt' ? (send() as Promise<object>).then((answer) => ({ ...answer, interim: false })) : send(),
+  )
+  const other = await connect(dial)
+  const events = new Operator(other, { signers: [cluster.operator] })
+  for (const keepMs of [1e9, 2e9, 3e9, 4e9]) {
+    await (await other.kv('notes').put('interim', keepMs)).receipt()
+    expect(await outcomeOf(events.submit({ type: 'setRetention', namespace: 'notes', retention: { keepMs } }))).toBe(
+      'done',
+    )
+  }
+})

@@ -5,18 +5,14 @@
  * Invariant: a cursor is not later than a proven batch record which shows that no wanted command precedes it. So a replica can
  * make a follower begin too early, but never too late.
  */
-import { CipherlogError, decode, VerificationError } from '@cipherlog/core'
-import { batchRecord, leafKinds, leafRecordBytesMax, type BatchRecord } from '@cipherlog/format'
+import { CipherlogError } from '@cipherlog/core'
+import type { BatchRecord } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import { backupPointOf } from '../../verify/positions.ts'
-import { proofIn, proveLeaf } from '../../verify/stored-command.ts'
 import { joinPositions } from '../cursor.ts'
-import { presentLeaves } from '../follow-log.ts'
 import type { LogContext } from '../log-entry.ts'
+import { batchOf } from './batch-records.ts'
 import { leafReading, type FollowedScope } from './leaf-reading.ts'
-import { kindOf } from './proven-leaves.ts'
-
-const batchLeavesMax = 256
 
 export interface FirstCursorOptions {
   /** Also skips the records that are past the present retention time, by proven log time. */
@@ -78,9 +74,9 @@ async function countSkipped(
     context.onSearch?.()
     const middle = Math.floor((low + high) / 2)
     try {
-      const { leaf, record } = await batchRecordFrom(context, generation, middle)
+      const { leaf, record } = await batchOf(context, generation, middle)
       if (isTooEarly(record)) low = Math.min(leaf + 1, size)
-      else high = Math.min(middle, record.firstLeaf)
+      else high = record.firstLeaf
     } catch (error) {
       // An earlier start is right too. If the follower needs these leaves and no replica has them, it reports that.
       if (error instanceof CipherlogError && error.code !== 'ERR_VERIFY_SPLIT_VIEW') break
@@ -89,30 +85,3 @@ async function countSkipped(
   }
   return low
 }
-
-/** A proven batch record at this leaf or after it. That it is the first one is a replica's claim. */
-function batchRecordFrom({ view, replicas }: LogContext, generation: number, fromLeaf: number) {
-  const lastLeaf = fromLeaf + batchLeavesMax
-  const query = { namespace: undefined, generation, fromLeaf, lastLeaf, bodies: { commands: [] } }
-  const ofOlder = generation === view.generation ? [] : [generation]
-  return replicas.read(async (connection) => {
-    const over = new AbortController()
-    let leaf = -1
-    try {
-      let count = 0
-      for await (const each of presentLeaves(connection, query, over.signal)) {
-        if (kindOf(each) === leafKinds.batchRecord) leaf = each.leaf
-        if (leaf !== -1 || ++count > batchLeavesMax) break
-      }
-    } finally {
-      over.abort()
-    }
-    if (leaf < fromLeaf) throw noBatchRecord()
-    const { leafRecord: record, tlogProof } = proofIn(await connection.receipt(leaf, 0, ...ofOlder))
-    await proveLeaf(view, connection, { origin: view.lineage.originOf(generation), index: leaf, record, tlogProof })
-    return { leaf, record: decode(batchRecord, record, leafRecordBytesMax) }
-  })
-}
-
-const noBatchRecord = (): VerificationError =>
-  new VerificationError('ERR_VERIFY_STREAM', 'A replica has left out the record of a batch; audit the replicas.')

@@ -3,7 +3,7 @@ import { decode, toHex } from '@cipherlog/core'
 import { successorStart, type ListedErasures } from '@cipherlog/format'
 import { decodeKeyEvent } from '@cipherlog/registry'
 import type { RegistryView } from '../../verify/registry-view.ts'
-import { timeOfEvent } from './event-time.ts'
+import { timeOfEvent } from './batch-records.ts'
 
 /** A group keeps to a former retention until it has synced the root log. */
 const syncMsMax = 3_600_000
