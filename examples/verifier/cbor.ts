@@ -20,7 +20,8 @@ export class Reader {
 
   argument(major: number): bigint {
     const info = this.take(1)[0]! - 32 * major
-    check(info >= 0 && info < 28, 'An item has another type, or an indefinite length.')
+    // A lower major type gives a negative number, which is below the minimum of every head.
+    check(info < 28, 'An item has another type, or an indefinite length.')
     if (info < 24) return BigInt(info)
     const width = 2 ** (info - 24)
     const value = BigInt(`0x${this.take(width).toString('hex')}`)
@@ -85,9 +86,10 @@ export function map<R extends Fields, O extends Fields = Record<never, never>>(
     const values: Record<string, unknown> = {}
     for (let left = reader.head(5, 0, fields.length), key = -1; left > 0; left--) {
       key = reader.head(0, key + 1, 23)
-      const [name, field] = fields.find(([, [own]]) => own === key) ?? []
-      check(name && field, `A map has the unknown key ${key}.`)
-      values[name] = field[1](reader)
+      const field = fields.find(([, [own]]) => own === key)
+      check(field, `A map has the unknown key ${key}.`)
+      const [name, [, rule]] = field
+      values[name] = rule(reader)
     }
     for (const name of Object.keys(required)) check(name in values, `A map lacks its field ${name}.`)
     return values as Values<R> & Partial<Values<O>>

@@ -36,9 +36,9 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
   check(sha256(disclosure.bundle).equals(leaf.digest), 'The leaf names another bundle.')
   const [bytes, signature] = decode(format.signedCommandBundle, disclosure.bundle)
   const bundle = decode(format.commandBundle, bytes)
-  const head = bundle.heads[disclosure.command]
-  check(head && leaf.verdicts?.length === bundle.heads.length, 'The command or its verdict is missing.')
+  check(leaf.verdicts?.length === bundle.heads.length, 'The leaf does not have one verdict for each command.')
   check(leaf.verdicts[disclosure.command] === format.applied, 'The command was not applied.')
+  const head = bundle.heads[disclosure.command]!
   const { namespace, op } = head
   check(
     ['put', 'delete', 'append'].includes(op) && head.suite === format.hpkeXwing && head.envelope && !head.circuit,

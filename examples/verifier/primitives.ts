@@ -69,10 +69,8 @@ export function verifyInclusion(leaf: Buffer, leafIndex: number, path: readonly 
       : sha256('\x01', sibling, rootOf(index - left, size - left))
   }
   check(leafIndex < tree.treeSize, 'The leaf lies beyond the tree.')
-  check(
-    rootOf(leafIndex, tree.treeSize).equals(tree.rootHash) && siblings.length === 0,
-    'The path leads to another root.',
-  )
+  const root = rootOf(leafIndex, tree.treeSize)
+  check(root.equals(tree.rootHash) && siblings.length === 0, 'The path leads to another root.')
 }
 
 const p = 2n ** 255n - 19n
@@ -85,9 +83,9 @@ const validKeys = new Set<string>()
  * corresponding point u = (1 + y) / (1 − y) by the order. A y without a point maps to the twist, which has no such order.
  */
 export function isValidKey(key: Buffer): boolean {
-  if (validKeys.has(hex(key))) return true
   const y = littleEndian(key) % 2n ** 255n
   if (y === 1n || y >= p - 1n) return false
+  if (validKeys.has(hex(key))) return true
   type Point = readonly [x: bigint, z: bigint]
   const double = ([x, z]: Point): Point => [
     (x * x - z * z) ** 2n % p,
@@ -107,7 +105,7 @@ export function isValidKey(key: Buffer): boolean {
 }
 
 export function isSignature(key: Buffer, message: Buffer, signature: Buffer): boolean {
-  if (signature.length !== 64 || littleEndian(signature.subarray(0, 32)) === 1n || !isValidKey(key)) return false
+  if (littleEndian(signature.subarray(0, 32)) === 1n || !isValidKey(key)) return false
   const jwk = { kty: 'OKP', crv: 'Ed25519', x: key.toString('base64url') }
   return verify(null, message, createPublicKey({ format: 'jwk', key: jwk }), signature)
 }

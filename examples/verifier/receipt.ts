@@ -32,16 +32,16 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: 
   const entry = ofGroup && verifyEntry(chain, ofGroup)
   const end = entry ? entry.successors && entry.recorded : endOf(chain, note)
   const tail = tailOf(chain, note.origin)
-  const rescued = isSameTree(note, end) && isSameTree(note, tail?.end) && hasRescueLine(note)
+  const isRescued: boolean = isSameTree(note, end) && isSameTree(note, tail?.end) && hasRescueLine(note)
   const needsWitnesses = chain.trust.witnessesRequired > 0
-  check(!rescued || !needsWitnesses, 'No witness has seen the end of a rescue.')
+  check(!isRescued || !needsWitnesses, 'No witness has seen the end of a rescue.')
   if (entry) {
     check(note.origin === chain.originOf(entry), 'The checkpoint is of another group.')
-    if (!rescued) verifyCosigned(note, note.origin, chain.name, [entry.members])
+    if (!isRescued) verifyCosigned(note, note.origin, chain.name, [entry.members])
     check(!isFork(note, entry.recorded) && !isFork(note, tail?.end), 'Another root is known for this size.')
     check(!needsWitnesses || isSameTree(note, entry.recorded), 'No witness has seen this checkpoint of the group.')
   } else {
-    if (!rescued) verifyRootCheckpoint(chain, note, isSameTree(note, end) ? 0 : chain.trust.generation)
+    if (!isRescued) verifyRootCheckpoint(chain, note, isSameTree(note, end) ? 0 : chain.trust.generation)
     const isKept = !tail || [tail.end, ...tail.checkpoints].some((tree) => isSameTree(note, tree))
     check(index < (isKept ? (end?.treeSize ?? Infinity) : tail.cosigned), 'A restore has removed the leaf.')
   }
@@ -49,7 +49,7 @@ export function verifyReceipt(file: Buffer, trustPolicy: Buffer, choose = (own: 
   const leaf = decode(format.leafRecord, receipt.leafRecord)
   check(leaf.kind !== format.kinds.batchRecord, 'The leaf is a batch record.')
   check(leaf.group.equals(entry?.group ?? format.rootGroup), 'The leaf names another group.')
-  return { position: `${note.origin}#${index}`, leaf, rescued, chain: own }
+  return { position: `${note.origin}#${index}`, leaf, rescued: isRescued, chain: own }
 }
 
 export function verifyRootCheckpoint(

@@ -12,7 +12,14 @@ import { verifyReceipt } from '../../../examples/verifier/receipt.ts'
 import { Trails } from '../../../examples/verifier/trail.ts'
 import { toJson, type Value } from '../../../examples/verifier/value.ts'
 import { auditExport } from '../../../packages/cli/src/export/audit-entry.ts'
-import { bytesOf, type ExportVector, type ExportVectors, type ProofVector, writeExport } from './vectors.ts'
+import {
+  bytesOf,
+  exportInputOf,
+  type ExportVector,
+  type ExportVectors,
+  type ProofVector,
+  writeExport,
+} from './vectors.ts'
 
 function refusalOf(error: unknown): string {
   if (error instanceof Refusal) return error.step
@@ -37,25 +44,28 @@ export function withBuffers(value: unknown): Value {
   return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, withBuffers(item)]))
 }
 
-type Input = Pick<ProofVector<Buffer>, 'kind' | 'file' | 'trustPolicy' | 'options'>
+type Input = Pick<ProofVector<Buffer>, 'kind' | 'file' | 'trustPolicy' | 'options' | 'demands'>
 
-const withBytes = ({ writerKey, policyChain, ...flags }: Input['options'] = {}) => ({
-  ...flags,
+export const optionsOf = ({
+  options,
+  demands: { writerKey, policyChain } = {},
+}: Pick<Input, 'options' | 'demands'>) => ({
+  ...options,
   writerKey: writerKey === undefined ? undefined : bytesOf(writerKey),
   policyChain: policyChain === undefined ? undefined : bytesOf(policyChain),
 })
 
-export const byExample = ({ kind, file, trustPolicy, options }: Input) =>
+export const byExample = ({ kind, file, trustPolicy, ...given }: Input) =>
   attempt(() => {
     if (kind === 'receipt') {
       const { chain: _, ...facts } = verifyReceipt(file, bytesOf(trustPolicy))
       return facts
     }
-    const { value, partitionId, ...facts } = verifyDisclosure(file, bytesOf(trustPolicy), withBytes(options))
+    const { value, partitionId, ...facts } = verifyDisclosure(file, bytesOf(trustPolicy), optionsOf(given))
     return { ...facts, partitionId: partitionId?.toString('hex'), value: value === undefined ? value : toJson(value) }
   })
 
-export const byProduct = ({ kind, file, trustPolicy: encoded, options }: Input) =>
+export const byProduct = ({ kind, file, trustPolicy: encoded, ...given }: Input) =>
   attempt(() => {
     const trustPolicy = product.decodeTrustPolicy(bytesOf(encoded))
     if (kind === 'receipt') {
@@ -65,7 +75,7 @@ export const byProduct = ({ kind, file, trustPolicy: encoded, options }: Input) 
     const { checkpoint, value, ...facts } = product.verifyDisclosure({
       disclosure: file,
       trustPolicy,
-      ...withBytes(options),
+      ...optionsOf(given),
     })
     return {
       ...(withBuffers(facts) as object),
@@ -82,13 +92,12 @@ export function folderWith(file: ExportVectors, vector: ExportVector): string {
 }
 
 export async function expectExportOutcome(file: ExportVectors, vector: ExportVector): Promise<void> {
-  const { name, lines, options, refused, result } = vector
-  const [folder, policy] = [folderWith(file, vector), bytesOf(file.trustPolicy)]
-  const demands = { ...options, directory: file.directory.map(bytesOf) }
+  const { name, options, refused, result } = vector
+  const [folder, { text, policy, directory }] = [folderWith(file, vector), exportInputOf(file, vector)]
   const trustPolicy = product.decodeTrustPolicy(policy)
   const outcomes = [
-    attempt(() => verifyExport(Buffer.from(lines.join('')), new Trails(folder, policy), demands)),
+    attempt(() => verifyExport(text, new Trails(folder, policy), { ...options, directory })),
     await auditExport(join(folder, 'export'), join(folder, 'trail'), { ...options, trustPolicy }).catch(refusalOf),
   ]
-  expect(outcomes, name).toMatchObject(refused ?? [result, result])
+  expect(outcomes, name).toMatchObject([refused?.[0] ?? result, refused?.[1] ?? result])
 }

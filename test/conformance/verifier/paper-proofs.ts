@@ -1,9 +1,9 @@
 /** Builds receipts and disclosures with all keys at hand, so that a file can break one rule and keep every other. */
 import { createCipheriv, hkdfSync } from 'node:crypto'
-import { concatBytes, encode, fromHex, toHex } from '@cipherlog/core'
+import { concatBytes, decode, encode, fromHex, toHex, utf8 } from '@cipherlog/core'
 import { labelledHash, labelledMac, labels, sha256 } from '@cipherlog/crypto/hash'
 import { commitContentKey } from '@cipherlog/crypto/seal'
-import { signLabelled } from '@cipherlog/crypto/signature'
+import { sign, signLabelled } from '@cipherlog/crypto/signature'
 import * as format from '@cipherlog/format'
 import { clientKeyClaim } from '@cipherlog/format/client-key'
 import { contextBytes } from '@cipherlog/format/command-bundle'
@@ -31,6 +31,8 @@ export const originOf = (generation = 0, id: Uint8Array = format.group0) =>
   origin({ name: paper.name, cluster, group: id, generation })
 export const otherTree = (treeSize: number) => ({ treeSize, rootHash: opaque('other root', 32) })
 
+const same = (bytes: Uint8Array) => bytes
+
 /** The differences from a valid file. */
 export interface Recipe {
   readonly head?: Partial<format.CommandHead>
@@ -41,7 +43,11 @@ export interface Recipe {
   readonly headAfterSealing?: Partial<format.CommandHead>
   readonly bundle?: Partial<format.CommandBundle>
   readonly signer?: string
+  readonly signature?: (message: Uint8Array) => Uint8Array
+  /** Changes the encoded bundle and the context alike. */
+  readonly encoded?: (bytes: Uint8Array) => Uint8Array
   readonly leaf?: Partial<format.LeafRecord>
+  readonly leafRecord?: (bytes: Uint8Array) => Uint8Array
   readonly note?: Partial<paper.NoteOptions> | 'rescue'
   readonly proof?: (text: string) => string
   readonly genesis?: Uint8Array
@@ -85,6 +91,14 @@ const signersOf = (names: string[]) =>
 
 type Position = ReturnType<typeof positionAfter>
 
+type Signature = [role: number, index: number, signature: Uint8Array]
+
+/** The same event with another first signature. */
+export function withSignature(event: ReturnType<typeof eventOf>, change: (first: Signature) => Signature) {
+  const [bytes, [first, ...others]] = decode(format.signedKeyEvent, event.signed)
+  return { ...event, signed: encode(format.signedKeyEvent, [bytes, [change([...first!]), ...others]]) }
+}
+
 export function eventOf(operation: format.KeyOperation, signers = ['olga', 'otto'], after: Partial<Position> = {}) {
   const position = { cluster, operatorSetVersion: 0, head: example.registry.head, ...after }
   const bytes = buildKeyEvent({ after: position, operation, seen: otherTree(2), notAfter: logTime })
@@ -101,11 +115,16 @@ export const setOperators: format.KeyOperation = {
 export function linkOf(
   { signed, after }: ReturnType<typeof eventOf>,
   note?: Partial<paper.NoteOptions>,
+  {
+    leafIndex = 2,
+    size = leafIndex + 2,
+    hasEnd = after.operatorSetVersion > 0,
+  }: { leafIndex?: number; size?: number; hasEnd?: boolean } = {},
 ): format.PolicyChainLink {
   const batchRecord = batchRecordOf({ registryHead: after.head })
-  const { checkpoint, proof: path } = prove(batchRecord, 3, 4, note)
-  const end = after.operatorSetVersion === 0 ? undefined : { batchRecord, path }
-  return { event: signed, origin: originOf(), leafIndex: 2, transitionCheckpoint: checkpoint, end }
+  const { checkpoint, proof: path } = prove(batchRecord, size - 1, size, note)
+  const end = hasEnd ? { batchRecord, path } : undefined
+  return { event: signed, origin: originOf(), leafIndex, transitionCheckpoint: checkpoint, end }
 }
 
 export function startOf(
@@ -134,13 +153,44 @@ export function startOf(
   return { event, origin: originOf(1), leafIndex: 0 }
 }
 
-export function rescueOf(end: format.Seen, groupEnd?: format.Seen): format.PolicyChainLink {
+type RescuedLog = NonNullable<format.GroupStart['rescue']>['logs'][number]
+
+export function rescueOf(
+  end: format.Seen,
+  groupEnd?: format.Seen,
+  change = (log: RescuedLog) => [log],
+): format.PolicyChainLink {
   const tail = { cosigned: 2, held: 4, partsFrom: 4, checkpoints: [] }
   const logs = [
-    { ...tail, origin: originOf(), end },
+    ...change({ ...tail, origin: originOf(), end }),
     ...(groupEnd ? [{ ...tail, origin: originOf(2, group), end: groupEnd }] : []),
   ]
   return startOf({ end, rescue: { rules: 6, logs }, groups: groupEnd && [{ group, end: groupEnd }] })
+}
+
+/** Signs any text as a note of a log. Each signer is a peer and the replica whose keys it uses; the first signs for the log too. */
+export function signText(
+  text: string,
+  log = originOf(),
+  signers = [
+    ['r1', 'r1'],
+    ['r2', 'r2'],
+  ],
+): string {
+  const line = (name: string, type: number, key: string, time: Uint8Array, prefix: string) => {
+    const id = sha256(concatBytes(utf8(`${name}\n`), Uint8Array.of(type), keyOf(key))).subarray(0, 4)
+    return `— ${name} ${Buffer.concat([id, time, sign(seedOf(key), utf8(prefix + text))]).toString('base64')}\n`
+  }
+  const cosigned = signers.map(([peer, key]) =>
+    line(
+      `${paper.name}/replica/${toHex(idOf(peer!))}`,
+      4,
+      `${key} cosigner`,
+      fromHex('0000000000000001'),
+      'cosignature/v1\ntime 1\n',
+    ),
+  )
+  return `${text}\n${line(log, 1, `${signers[0]![1]} log`, new Uint8Array(0), '')}${cosigned.join('')}`
 }
 
 export const keyChangeBy = (signer: string): [Uint8Array, Uint8Array] => [
@@ -156,7 +206,7 @@ export function seal(recipe: Recipe) {
   const envelopeId = labelledHash(labels.envelopeId, envelope)
   const command = { valueFormat: 2, namespace: 'consents', op: 'put', key: opaque('ada', 33), suite: 1 } as const
   const head = { ...command, keyset, keyEpoch, envelope: envelopeId, commandId: idOf('command'), ...recipe.head }
-  const context = contextBytes(cluster, client, head).slice()
+  const context = (recipe.encoded ?? same)(contextBytes(cluster, client, head).slice())
   const H = labelledHash(labels.context, context)
   const content =
     recipe.content === undefined ? encodeContent('ada', { newsletters: true }, 5) : fromHex(recipe.content)
@@ -229,7 +279,7 @@ export function build(recipe: Recipe) {
     { ...head, ciphertext: { sha256: sha256(ciphertext), bytes: ciphertext.length }, ...recipe.headAfterSealing },
   ]
   const session = { group: recipe.entry ? group : format.group0, client, session: 1, firstSequence: 1 }
-  const bytes = encode(format.commandBundle, {
+  const encoded = encode(format.commandBundle, {
     version: 1,
     cluster,
     generation: recipe.entry ? 2 : 0,
@@ -239,12 +289,14 @@ export function build(recipe: Recipe) {
     ...session,
     ...recipe.bundle,
   })
-  const bundle = encode(format.signedCommandBundle, [
-    bytes,
-    signLabelled(seedOf(recipe.signer ?? 'wanda'), labels.bundle, bytes),
-  ])
+  const bytes = (recipe.encoded ?? same)(encoded)
+  const signature =
+    recipe.signature?.(concatBytes(utf8(`${labels.bundle}\0`), sha256(bytes))) ??
+    signLabelled(seedOf(recipe.signer ?? 'wanda'), labels.bundle, bytes)
+  const bundle = encode(format.signedCommandBundle, [bytes, signature])
   const leaf = { kind: 3, logIndex: 5, logTime, digest: sha256(bundle), sequenceCount: 1, epochs: [1], verdicts: [0] }
-  const { receipt, ...shown } = receiptOf(encode(format.leafRecord, { ...leaf, ...session, ...recipe.leaf }), recipe)
+  const record = encode(format.leafRecord, { ...leaf, ...session, ...recipe.leaf })
+  const { receipt, ...shown } = receiptOf((recipe.leafRecord ?? same)(record), recipe)
   const fields = {
     receipt,
     bundle,

@@ -1,37 +1,16 @@
 /** The vectors for receipts and disclosures. Each expected outcome is stated here, and none comes from a verifier. */
 import { concatBytes, encode, toBase64, toHex, utf8 } from '@cipherlog/core'
-import { commandArguments, trustPolicy, verdicts, type Seen, type TrustPolicy } from '@cipherlog/format'
+import { commandArguments, trustPolicy, verdicts } from '@cipherlog/format'
 import { encodeContent } from '../../../packages/client/src/model/content.ts'
 import * as paper from '../../../packages/registry/src/example-cluster.fixture.ts'
+import { afterChange, afterRestore, bothSets, type Cases, entry, flipLast, newSet, other, recorded } from './cases.ts'
+import { rescued, rescuedGroup, restored, toNewSet, toNina, withKey, witnessed } from './cases.ts'
+import { chainCases } from './chain-cases.ts'
+import { demandCases, encodingCases, writerCases } from './disclosure-cases.ts'
+import { noteCases } from './note-cases.ts'
 import { addClient, build, eventOf, group, keyChangeBy, linkOf, originOf, otherTree } from './paper-proofs.ts'
-import { type Recipe, rescueOf, seal, setOperators, startOf } from './paper-proofs.ts'
-import type { ProofVector, ProofVectors } from './vectors.ts'
-
-interface Case extends Recipe, Pick<ProofVector, 'options'> {
-  readonly trust?: Partial<TrustPolicy>
-  readonly shows?: { name: string; value?: string }
-}
-
-/** By `valid`, or by the step and the code of the refusal. */
-type Cases = Record<string, Record<string, Case>>
-
-const other = paper.opaque('other', 32)
-const flipLast = (bytes: Uint8Array) => bytes.with(-1, bytes.at(-1)! ^ 1)
-const witnessed = { witnesses: [paper.witnessVkey('w1')], witnessesRequired: 1 }
-const newSet = paper.cosignerSetEvent(['r4'])
-const bothSets = { replicas: ['r1', 'r2', 'r4'], logs: ['r1', 'r4'] }
-const toNewSet = linkOf(eventOf(newSet), bothSets)
-const afterChange = (link = toNewSet): Case => ({ links: () => [link], note: { replicas: ['r4'] } })
-const restored = { replicas: ['r4'], origin: originOf(1) }
-const afterRestore = (link = startOf()): Case => ({ links: () => [link], note: restored })
-const rescued: Case = { links: (tree) => [rescueOf(tree)], note: 'rescue' }
-const rescuedGroup: Case = { links: (tree) => [rescueOf(otherTree(4), tree)], note: 'rescue', root: { note: restored } }
-const [entry, recorded] = [() => ({}), (tree: Seen) => ({ recorded: tree })]
-const toNina = eventOf(setOperators)
-const withKey = (tlsKey: Uint8Array) =>
-  afterChange(
-    linkOf(eventOf({ ...newSet, set: { quorum: 1, members: [{ ...newSet.set.members[0]!, tlsKey }] } }), bothSets),
-  )
+import { rescueOf, seal, setOperators, startOf } from './paper-proofs.ts'
+import { splitParts, type ProofVector, type ProofVectors } from './vectors.ts'
 
 const receipts: Cases = {
   valid: {
@@ -212,23 +191,19 @@ const disclosures: Cases = {
   },
 }
 
-/** Replaces the bytes that most files share by their names. */
-function splitParts(file: Buffer, parts: Record<string, Uint8Array>): string[] {
-  for (const [name, part] of Object.entries(parts)) {
-    const at = file.indexOf(part)
-    if (at >= 0)
-      return [...splitParts(file.subarray(0, at), parts), name, ...splitParts(file.subarray(at + part.length), parts)]
-  }
-  return file.length === 0 ? [] : [toBase64(file)]
-}
-
 export function makeProofVectors(): ProofVectors {
   const { tlogProof, bundle } = build({})
   const parts = { $genesis: paper.signedGenesis, $tlogProof: utf8(tlogProof), $bundle: bundle, $addClient: addClient }
   const vectorsOf = (kind: ProofVector['kind'], all: Cases) =>
     Object.entries(all).flatMap(([outcome, cases]) =>
       Object.entries(cases).map(([name, recipe]): ProofVector => {
-        const { options, trust, shows = { name: 'ada', value: '{"newsletters":true}' } } = recipe
+        const {
+          options,
+          demands,
+          trust,
+          policy = (bytes) => bytes,
+          shows = { name: 'ada', value: '{"newsletters":true}' },
+        } = recipe
         const { position, [kind]: file } = build(recipe)
         const [step, code] = outcome.split(' ')
         const result = kind === 'receipt' ? { position } : { position: `${position}.0`, ...shows }
@@ -236,8 +211,9 @@ export function makeProofVectors(): ProofVectors {
           name,
           kind,
           options,
+          demands,
           ...(code === undefined ? { result } : { refused: [step!, code] }),
-          trustPolicy: toBase64(encode(trustPolicy, paper.trustPolicyOf(trust))),
+          trustPolicy: toBase64(policy(encode(trustPolicy, paper.trustPolicyOf(trust)))),
           file: splitParts(Buffer.from(file), parts),
         }
       }),
@@ -248,6 +224,11 @@ export function makeProofVectors(): ProofVectors {
       { name: 'trusted-writer', ...seal(firstFormat).steps },
     ],
     parts: Object.fromEntries(Object.entries(parts).map(([name, bytes]) => [name, toBase64(bytes)])),
-    vectors: [...vectorsOf('receipt', receipts), ...vectorsOf('disclosure', disclosures)],
+    vectors: [
+      ...vectorsOf('receipt', receipts),
+      ...vectorsOf('disclosure', disclosures),
+      ...[noteCases, chainCases].flatMap((cases) => vectorsOf('receipt', cases)),
+      ...[demandCases, writerCases, encodingCases].flatMap((cases) => vectorsOf('disclosure', cases)),
+    ],
   }
 }

@@ -15,7 +15,8 @@ import { decodeContent } from '../../../examples/verifier/value.ts'
 import * as product from '../../../packages/client/src/model/content.ts'
 import { attempt, byExample, byProduct, folderWith, withBuffers } from './both-verifiers.ts'
 import { makeProofVectors } from './proof-vectors.ts'
-import { bytesOf, type ExportVectors, joinParts, type ProofVectors, readVectors } from './vectors.ts'
+import { makeTrailVectors } from './trail-vectors.ts'
+import { bytesOf, publishedExports, type ExportVectors, joinParts, type ProofVectors, readVectors } from './vectors.ts'
 
 const root = join(import.meta.dirname, '../../..')
 const [proofs, exports] = [readVectors('proofs') as ProofVectors, readVectors('exports') as ExportVectors]
@@ -26,9 +27,15 @@ describe('the vectors', () => {
     expect(proofs).toEqual(makeProofVectors())
   })
 
+  test('for forged trails are those that scripts/verifier-vectors.ts writes', async () => {
+    expect(readVectors('trails')).toEqual(await makeTrailVectors())
+  })
+
   test('name sections of the reference as their steps', () => {
     const page = readFileSync(join(root, 'docs/reference/verification.md'), 'utf8').toLowerCase()
-    const steps = [...inputs, ...exports.vectors].flatMap(({ refused }) => refused?.[0] ?? [])
+    const steps = [...inputs, ...publishedExports().map(({ vector }) => vector)].flatMap(
+      ({ refused }) => refused?.[0] ?? [],
+    )
     expect(steps.filter((step) => !page.includes(`## ${step.replaceAll('-', ' ')}\n`))).toEqual([])
   })
 

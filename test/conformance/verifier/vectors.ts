@@ -10,7 +10,8 @@ export interface ProofVector<File = string[]> {
   readonly kind: 'receipt' | 'disclosure'
   readonly trustPolicy: string
   readonly file: File
-  readonly options?: { trustWriter?: boolean; requireSignature?: boolean; writerKey?: string; policyChain?: string }
+  readonly options?: { trustWriter?: boolean; requireSignature?: boolean }
+  readonly demands?: { writerKey?: string; policyChain?: string }
   readonly refused?: Refused
   /** `value` is JSON as in an export. */
   readonly result?: {
@@ -34,7 +35,11 @@ export interface ExportVector {
   /** Changes of the trails: the files below a path are removed, or the lowest bit of one byte is flipped. */
   readonly remove?: string
   readonly flip?: readonly [path: string, offset: number]
-  readonly refused?: Refused
+  /** Files that are added to the trails or replace theirs, in pieces. `export` and `policy` replace those of the vector. */
+  readonly files?: Record<string, string[]>
+  readonly directory?: string[]
+  /** Without a code, Cipherlog does not need the faulty input, and gives the result. */
+  readonly refused?: Refused | readonly [step: string]
   readonly result?: { records: number; erased: number; expired: number; unreadable: number }
 }
 
@@ -42,30 +47,57 @@ export interface ExportVectors {
   readonly trustPolicy: string
   readonly directory: string[]
   readonly trails: Record<string, string>
+  readonly parts?: Record<string, string>
   readonly vectors: ExportVector[]
 }
 
-export const pathOf = (name: 'proofs' | 'exports'): string => join(import.meta.dirname, `../vectors/${name}.json`)
-export const readVectors = (name: 'proofs' | 'exports'): unknown => JSON.parse(readFileSync(pathOf(name), 'utf8'))
+export const vectorFiles = ['proofs', 'exports', 'trails'] as const
+type VectorFile = (typeof vectorFiles)[number]
+
+export const pathOf = (name: VectorFile): string => join(import.meta.dirname, `../vectors/${name}.json`)
+export const readVectors = (name: VectorFile): unknown => JSON.parse(readFileSync(pathOf(name), 'utf8'))
 export const bytesOf = (base64: string): Buffer => Buffer.from(base64, 'base64')
 
-export const joinParts = ({ parts }: ProofVectors, { file }: ProofVector): Buffer =>
+export const joinParts = ({ parts = {} }: Pick<ExportVectors, 'parts'>, { file }: Pick<ProofVector, 'file'>): Buffer =>
   Buffer.concat(file.map((piece) => bytesOf(parts[piece] ?? piece)))
 
+/** Replaces the bytes that many files share by their names. */
+export function splitParts(file: Buffer, parts: Record<string, Uint8Array>): string[] {
+  for (const [name, part] of Object.entries(parts)) {
+    const at = file.indexOf(part)
+    if (at >= 0)
+      return [...splitParts(file.subarray(0, at), parts), name, ...splitParts(file.subarray(at + part.length), parts)]
+  }
+  return file.length === 0 ? [] : [file.toString('base64')]
+}
+
+export const publishedExports = () =>
+  (['exports', 'trails'] as const).flatMap((name) => {
+    const file = readVectors(name) as ExportVectors
+    return file.vectors.map((vector) => ({ name: vector.name, file, vector }))
+  })
+
+export function exportInputOf(file: ExportVectors, { lines, files = {}, directory = file.directory }: ExportVector) {
+  const given = (name: string) => files[name] && joinParts(file, { file: files[name] })
+  return {
+    text: given('export') ?? Buffer.from(lines.join('')),
+    policy: given('policy') ?? bytesOf(file.trustPolicy),
+    directory: directory.map(bytesOf),
+  }
+}
+
 /** Writes the trails, and beside them the files `export`, `policy` and `directory.json`. */
-export function writeExport(
-  folder: string,
-  { trails, trustPolicy, directory }: ExportVectors,
-  { lines, remove, flip }: ExportVector,
-): void {
-  for (const [path, base64] of Object.entries(trails)) {
-    if (remove !== undefined && path.startsWith(remove)) continue
-    const bytes = bytesOf(base64)
+export function writeExport(folder: string, file: ExportVectors, vector: ExportVector): void {
+  const { remove, flip, files = {}, directory = file.directory } = vector
+  const kept = Object.entries(file.trails).filter(([path]) => remove === undefined || !path.startsWith(remove))
+  for (const [path, pieces] of [...kept.map(([path, base64]) => [path, [base64]] as const), ...Object.entries(files)]) {
+    const bytes = joinParts(file, { file: [...pieces] })
     if (flip?.[0] === path) bytes[flip[1]]! ^= 1
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     writeFileSync(join(folder, path), bytes)
   }
-  writeFileSync(join(folder, 'export'), lines.join(''))
-  writeFileSync(join(folder, 'policy'), bytesOf(trustPolicy))
+  const { text, policy } = exportInputOf(file, vector)
+  writeFileSync(join(folder, 'export'), text)
+  writeFileSync(join(folder, 'policy'), policy)
   writeFileSync(join(folder, 'directory.json'), JSON.stringify({ entries: directory }))
 }

@@ -1,11 +1,6 @@
 /** The example verifier and the product agree on the published exports, and on fresh files from one cluster that each test changes. */
-import { toBase64, utf8 } from '@cipherlog/core'
-import { cosignCheckpoint } from '@cipherlog/merkle/tree'
-import { parseNote } from '@cipherlog/merkle/verify'
-import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { afterAll, beforeAll, test } from 'vitest'
-import { seedOf, witnessVkey } from '../../../packages/registry/src/example-cluster.fixture.ts'
-import { bytesOf, type ExportVectors, readVectors } from '../../conformance/verifier/vectors.ts'
+import { publishedExports } from '../../conformance/verifier/vectors.ts'
 import { expectExportOutcome } from '../../conformance/verifier/both-verifiers.ts'
 import { append, expectAgreement } from '../../conformance/verifier/fresh-files.ts'
 import {
@@ -31,24 +26,9 @@ afterAll(async () => {
   await cluster.close()
 })
 
-const published = readVectors('exports') as ExportVectors
-
-test.each(published.vectors)('they give the stated outcome for the published export $name', (vector) =>
-  expectExportOutcome(published, vector),
+test.each(publishedExports())('they give the stated outcome for the published export $name', ({ file, vector }) =>
+  expectExportOutcome(file, vector),
 )
-
-test('they accept an export only from a witnessed trail if the trust policy requires a witness', async () => {
-  const witnesses = { witnesses: [witnessVkey('w1')], witnessesRequired: 1 }
-  const trustPolicy = toBase64(
-    encodeTrustPolicy({ ...decodeTrustPolicy(bytesOf(published.trustPolicy)), ...witnesses }),
-  )
-  const vector = published.vectors[0]!
-  await expectExportOutcome({ ...published, trustPolicy }, { ...vector, refused: ['receipts', 'ERR_AUDIT_INVALID'] })
-  const note = bytesOf(published.trails['trail/checkpoint']!).toString()
-  const line = cosignCheckpoint(parseNote(note).text, { name: 'w1.example', secretKey: seedOf('w1'), timeSeconds: 1 })
-  const trails = { ...published.trails, 'trail/checkpoint.witnessed': toBase64(utf8(note + line)) }
-  await expectExportOutcome({ ...published, trustPolicy, trails }, vector)
-})
 
 test('they agree on one log with an erasure', async () => {
   await writeToOneLog(cluster)

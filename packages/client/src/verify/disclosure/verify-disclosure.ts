@@ -136,7 +136,9 @@ export function verifyDisclosure<T = Value>(parts: {
   }
   const op = disclosableOperation(position, head)
   const { logTime } = leafRecord
-  const client = leafRecord.client!.slice()
+  const client = leafRecord.client?.slice()
+  if (client === undefined)
+    throw new VerificationError('ERR_VERIFY_LEAF', 'The leaf names no writer; keep the disclosure as evidence.')
   const signer =
     fields.version === 1
       ? undefined
