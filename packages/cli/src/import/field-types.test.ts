@@ -30,6 +30,7 @@ test.each<[string, number | bigint, DecimalMark?]>([
   ['17-', -17],
   ['-0.00', 0],
   ['6.02E+23', 6.02e23],
+  ['-2,025E+01', -20.25],
   ['9,007,199,254,740,993.00', 2n ** 53n + 1n],
 ])('readNumber() reads %s', (text, value, mark) => {
   expect(readNumber(text, mark)).toMatchObject({ value })

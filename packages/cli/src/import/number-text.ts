@@ -38,7 +38,8 @@ export function readNumber(text: string, mark?: DecimalMark): ReadNumber | strin
   const isUnknown = /^[A-Z]{3}$/.test(unit) && !currencyCodes.has(unit)
   if (body === undefined || sign.length > 1 || (before !== '' && after !== '') || isUnknown)
     return 'is not a number; correct it, or leave it empty'
-  const readings = new Set((mark === undefined ? decimalMarks : [mark]).flatMap((each) => withPoint(body, each) ?? []))
+  const marks = mark === undefined ? decimalMarks : [mark]
+  const readings = new Set(marks.flatMap((each) => withPoint(body, each, exponent === '') ?? []))
   const [decimal] = readings
   if (decimal === undefined)
     return `is not a number${mark === undefined ? '' : ` with a decimal ${mark}`}; check its separators`
@@ -58,10 +59,10 @@ export function readNumber(text: string, mark?: DecimalMark): ReadNumber | strin
 }
 
 /** The digits without groups, and with a decimal point. Undefined if they are no number under this mark. */
-function withPoint(body: string, mark: DecimalMark): string | undefined {
+function withPoint(body: string, mark: DecimalMark, mayHaveGroups: boolean): string | undefined {
   const [whole = '', fraction = '', ...more] = body.split(mark === 'point' ? '.' : ',')
   // In India, all groups but the last have two digits.
   const isWhole = /^(?:\d*|[1-9]\d{0,2}(\D)(?:\d{3}\1)*\d{3}|[1-9]\d?(?:,\d\d)+,\d{3})$/.test(whole)
-  if (!isWhole || more.length > 0 || /\D/.test(fraction)) return undefined
+  if (!isWhole || more.length > 0 || /\D/.test(mayHaveGroups ? fraction : whole + fraction)) return undefined
   return `${whole.replaceAll(/\D/g, '') || '0'}${fraction === '' ? '' : `.${fraction}`}`
 }

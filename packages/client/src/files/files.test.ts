@@ -4,13 +4,14 @@ import { createReadStream } from 'node:fs'
 import { once } from 'node:events'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { ProposalOutcomeUnknownError } from '@cipherlog/core'
-import { expect, onTestFinished, test } from 'vitest'
+import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { ConfirmingReplicas } from '../fixtures/confirming.fixture.ts'
 import { allOf } from '../fixtures/many-values.fixture.ts'
 import { testGenesis } from '../fixtures/test-log.fixture.ts'
 import { testWorld } from '../fixtures/test-world.fixture.ts'
 import { RejectedError } from '../model/errors.ts'
+import { Reader } from '../read/reader.ts'
 import type { FilePutOptions, Files } from './files.ts'
 import { fileBytesMax, Layout, partBytes } from './layout.ts'
 import { leaseMs } from './upload.ts'
@@ -254,6 +255,24 @@ test('a sweep deletes only the blocks that have parts, however many parts their 
   const { entries } = await log.read({ namespace: 'orders', limit: 1000 })
   // One whole block, the last block, two other names, the lease and the record.
   expect(entries.filter(({ op }) => op === 'delete')).toHaveLength(256 + 64 + 2 + 2)
+})
+
+test('a sweep also deletes the parts that its client cannot open', async () => {
+  const { log, files } = await started()
+  const layout = new Layout(log, files)
+  const upload = { file: layout.fileOf('a'), id: 'd'.repeat(32), parts: 1000 }
+  const stored = layout.partsOf(upload)
+  await Promise.all(['0', '256'].map((name) => stored.put(name, small)))
+  await layout.loose.put(upload.id, upload)
+  const { open } = Reader.prototype
+  const spy = vi.spyOn(Reader.prototype, 'open').mockImplementation(async function (this: Reader, ...args) {
+    const opened = await open.apply(this, args)
+    if (opened?.name === '256') throw new CipherlogError('ERR_OPEN_FAILED', 'The part cannot be opened.')
+    return opened
+  })
+  onTestFinished(() => spy.mockRestore())
+  await expect(allOf(stored.list())).rejects.toMatchObject({ code: 'ERR_OPEN_FAILED' })
+  expect([await files.sweep(), await allOf(stored.list())]).toEqual([1, []])
 })
 
 test('a client that may not delete is refused before it sends anything', async () => {
