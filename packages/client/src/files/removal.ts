@@ -148,12 +148,14 @@ async function forEachPart(upload: Upload, work: Work): Promise<void> {
  * and a removal that was cut off must not begin again.
  */
 async function forStoredParts(parts: Kv, upload: Upload, options: CallOptions, remove: Work): Promise<void> {
+  const { timeoutMs, signal } = options
   const removed = new Set<number>()
   let unreadable = 0
   let after: string | undefined
   do {
     const { entries, next } = await parts.page({
-      ...options,
+      timeoutMs,
+      signal,
       after,
       limit: 1,
       confirmed: true,
