@@ -1,8 +1,9 @@
 /** The instances of a replicated machine have the same state, or stop with an error. */
-import type { Cipherlog, ReplicatedMachine, ReplicateOptions } from '@cipherlog/client'
-import { systemClock, timed } from '@cipherlog/core'
+import type { Cipherlog, CommandFacts, ReplicatedMachine, ReplicateOptions } from '@cipherlog/client'
+import { PolicyError, systemClock, timed } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
+import { sendRaw } from '../support/dishonest/writer.ts'
 import { interceptedDial } from '../support/intercept.ts'
 import { createWorld, type World } from '../support/world.ts'
 
@@ -249,6 +250,152 @@ test('an instance whose snapshots are refused tries again, and then stops with t
   expect(await machine.stopped.finally(() => clearInterval(minutes))).toMatchObject({ code: 'ERR_POLICY_GRANT' })
 })
 
+/** From version 2 on, it refuses an item that it has. */
+const unique = {
+  ...list,
+  load: (data: unknown) => data as string[],
+  apply: (state: string[], item: string, { version }: CommandFacts) =>
+    version >= 2 && state.includes(item) ? 'known' : state.push(item),
+}
+
+test('close waits for the proposals under way, and the next version applies none of them', async () => {
+  const first = await start(unique, { snapshots })
+  const results = Promise.all(['a', 'a', 'b'].map((item) => first.propose(item)))
+  const closed = first.close()
+  await expect(first.propose('late')).rejects.toMatchObject({ code: 'ERR_CLOSED' })
+  await closed
+  expect(await results).toEqual([1, 2, 3])
+  const apply = vi.fn(unique.apply)
+  expect(await (await start({ ...unique, version: 2, apply }, { snapshots })).read(all)).toEqual(['a', 'a', 'b'])
+  expect(apply).not.toHaveBeenCalled()
+})
+
+test.each([snapshots, undefined])(
+  'each command keeps the version that governed it (snapshots: %s)',
+  async (snapshots) => {
+    const first = await start(unique, { snapshots })
+    await first.propose('a')
+    expect(await first.propose('a', { idempotencyKey: 'allowed' })).toBe(2)
+    const second = await start({ ...unique, version: 2 }, { snapshots })
+    expect(await second.propose('a', { idempotencyKey: 'refused' })).toBe('known')
+    const third = await start({ ...unique, version: 7 }, { snapshots })
+    const repeated = ['allowed', 'refused'].map((idempotencyKey) => third.propose('a', { idempotencyKey }))
+    expect([await Promise.all(repeated), await third.read(all)]).toEqual([
+      [2, 'known'],
+      ['a', 'a'],
+    ])
+  },
+)
+
+test('a version that cannot start appends nothing, and the old one runs and starts', async () => {
+  const old = await start(unique, { snapshots })
+  await old.propose('a')
+  const grants = [
+    { namespaces: 'audit', operations: ['envelope', 'append'] },
+    { namespaces: snapshots, operations: ['envelope', 'put'] },
+  ]
+  const withoutDelete = await connect({ identity: await world.operator.addClient({ grants }) })
+  const records = async () => (await log.log('audit', { partition }).read()).entries.length
+  const before = await records()
+  for (const [changes, by, code] of [
+    [{ load: () => [new URL('https://example.org')] }, log, 'ERR_MACHINE_STOPPED'],
+    [{ save: () => [] }, log, 'ERR_MACHINE_STOPPED'],
+    [{}, withoutDelete, 'ERR_POLICY_GRANT'],
+  ] as const) {
+    const faulty = { ...unique, ...changes, version: 2 } as typeof unique
+    await expect(start(faulty, { snapshots, by })).rejects.toMatchObject({ code })
+  }
+  expect(await records()).toBe(before)
+  expect([await old.propose('a'), await (await start(unique, { snapshots })).propose('a')]).toEqual([2, 3])
+})
+
+test('a version that has stopped the old one starts although its first snapshot fails, and stores it later', async () => {
+  await (await start(unique, { snapshots })).propose('a')
+  const old = await start(unique, { snapshots })
+  let refuses = false
+  const dial = interceptedDial(({ method }, send) =>
+    refuses && method === 'confirm' ? Promise.reject(new PolicyError('ERR_POLICY_READ', 'Refused.')) : send(),
+  )
+  const { by, endMinute } = await hurried({ dial })
+  void old.stopped.then(() => (refuses = true))
+  const next = await start({ ...unique, version: 2 }, { snapshots, by })
+  expect([await next.read(all), await snapshotNames()]).toEqual([['a'], ['1-0']])
+  refuses = false
+  endMinute()
+  await expect.poll(() => snapshotNames()).toEqual(['2-1'])
+})
+
+test('only a new version can change the hash or the life of keys', async () => {
+  const choosing = { ...list, keyLifeMs: 1000, hashVersion: 2 } as const
+  const first = await start(choosing, { snapshots })
+  await first.propose('a', { idempotencyKey: 'k' })
+  await first.close()
+  for (const options of [{}, { snapshots }]) {
+    await expect(start({ ...choosing, keyLifeMs: undefined }, options)).rejects.toThrow('for 1000 ms')
+    await expect(start({ ...choosing, hashVersion: 1 }, options)).rejects.toMatchObject({ code: 'ERR_DIVERGED' })
+  }
+  expect(await (await start({ ...list, version: 2 })).propose('a', { idempotencyKey: 'k' })).toBe(1)
+})
+
+test('a snapshot counts only if its writer was once granted to append commands', async () => {
+  const inSnapshots = { namespaces: snapshots, operations: ['envelope', 'put', 'delete'] }
+  const former = await world.operator.addClient({
+    grants: [inSnapshots, { namespaces: 'audit', operations: ['envelope', 'append'] }],
+  })
+  const first = await start(list, { snapshots, by: await connect({ identity: former }) })
+  await first.propose('mine')
+  await first.close()
+  await world.operator.submit({ type: 'setGrants', client: former.client, grants: [] })
+
+  const { partition: place } = await snapshotFiles()
+  const outsider = await connect({ identity: await world.operator.addClient({ grants: [inSnapshots] }) })
+  const files = outsider.files(snapshots, { partition: place })
+  const text = Buffer.from((await (await files.get('1-1'))!.stream().next()).value as Uint8Array).toString()
+  for (const name of ['1-2', '9-0']) await files.put(name, Buffer.from(text.replace('mine', 'forged')))
+
+  const apply = vi.fn(list.apply)
+  const second = await start({ ...list, apply }, { snapshots })
+  expect([await second.read(all), apply.mock.calls]).toEqual([['mine'], []])
+  await second.propose('more')
+  await second.close()
+  expect(await (await start({ ...list, apply: () => 0 }, { snapshots })).read(all)).toEqual(['mine', 'more'])
+})
+
+test('an unreadable record among the snapshots stops no machine, and can be erased by its position', async () => {
+  await (await start(list, { snapshots })).close()
+  const files = await snapshotFiles()
+  const unreadable = { namespace: snapshots, partition: `cipherlog/files/${files.partition}`, name: 'unknown' }
+  await sendRaw(log, { ...unreadable, wraps: 'flipped' })
+  const machine = await start(list, { snapshots })
+  await machine.propose('a')
+  await machine.close()
+
+  const positions: string[] = []
+  for await (const _file of files.list({ onProblem: ({ position }) => positions.push(position) }));
+  expect(positions).toHaveLength(1)
+  const { entries } = await log.read({ namespace: snapshots, until: positions[0], backwards: true, limit: 1 })
+  await log.lowLevel.eraseBlinded({ names: [{ namespace: snapshots, key: entries[0]!.key! }], subjects: [] })
+  expect(await snapshotNames()).toEqual(['1-1'])
+})
+
+test('a replica that claims a restore deletes no snapshot', async () => {
+  const first = await start(list, { snapshots })
+  await first.propose('a')
+  await first.close()
+  const positionOfSnapshot = async () => (await (await snapshotFiles()).get('1-1'))!.position
+  const stored = await positionOfSnapshot()
+  let lies = 0
+  const dial = interceptedDial(({ method }, send) => {
+    if (method !== 'readLeaves' || lies++ > 0) return send()
+    return (async function* () {
+      yield await Promise.reject(new PolicyError('ERR_POLICY_RESTORED', 'A false claim.'))
+    })()
+  })
+  await Promise.allSettled([start(list, { snapshots, by: await connect({ dial }) })])
+  expect(lies).toBeGreaterThan(0)
+  expect(await positionOfSnapshot()).toBe(stored)
+})
+
 test('replicate() refuses arguments that cannot work', async () => {
   for (const [machine, options, message] of [
     [{ version: 0 }, {}, 'whole number'],
@@ -257,6 +404,8 @@ test('replicate() refuses arguments that cannot work', async () => {
     [{ save: all }, {}, 'load of the machine'],
     [{ skips: [] }, {}, 'did you mean skip'],
     [{ skip: [`${log.origin}#1.0`] }, {}, 'remove it from skip'],
+    [{ hashVersion: 3 }, {}, 'must be 1 or 2'],
+    [{ keyLifeMs: 0 }, {}, 'keyLifeMs'],
     [{}, { every: 0.5 }, 'whole number'],
     [{}, { snapshots: 'audit' }, 'audit'],
     [{}, { namespace: 'orders' }, 'orders'],

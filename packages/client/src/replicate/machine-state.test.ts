@@ -20,3 +20,25 @@ test('an idempotency key ends after eight days, alike in an instance that began 
   }
   expect(second.hash('o#2')).toBe(first.hash('o#2'))
 })
+
+test('hash 2 follows the keys as they come and end, and equals that of an instance that began later', () => {
+  const choosing = { ...machine, hashVersion: 2, apply: () => 0 } as const
+  const use = (held: MachineState, key: string, logTime: number) =>
+    held.apply(['propose', 'id', 'a', key], { logTime, client: new Uint8Array(16), position: 'o#1.0' } as WatchEntry)
+  const first = new MachineState(choosing)
+  first.governing = { version: 1, keyLifeMs: 120_000 }
+  const hashes = new Set<string>()
+  for (let minute = 0; minute < 6; minute++) {
+    const later = MachineState.load(choosing, first.snapshot('o#1'))!
+    for (const held of [first, later]) use(held, `key-${minute}`, minute * 60_000)
+    expect(later.hash('o#1')).toBe(first.hash('o#1'))
+    hashes.add(first.hash('o#1'))
+  }
+  expect(hashes.size).toBe(6)
+  expect(
+    first
+      .snapshot('o#1')
+      .join()
+      .match(/key-\d/g),
+  ).toEqual(['key-4', 'key-5'])
+})

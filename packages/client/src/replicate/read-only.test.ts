@@ -26,3 +26,15 @@ test.each<Select>([
   expect(() => selectFrom(state, select)).toThrow('must not change the state')
   expect(state).toEqual(initial())
 })
+
+test('a chain that is deeper than the stack is copied with its cycle', () => {
+  type Link = { next?: Link }
+  const first: Link = {}
+  let last = first
+  for (let i = 0; i < 50_000; i++) last = last.next = {}
+  last.next = first
+  const copy = selectFrom(first, (state) => state)
+  let length = 1
+  for (let link = copy.next!; link !== copy; link = link.next!) length++
+  expect([length, copy === first]).toEqual([50_001, false])
+})

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeContent, encodeContent, type Value } from '../model/content.ts'
-import { packProposal, unpackProposal, type Proposal } from './records.ts'
+import { keyLifeOf, packProposal, unpackProposal, withKeyLife, type Proposal } from './records.ts'
 
 function appended(value: unknown): unknown {
   try {
@@ -30,4 +30,9 @@ test('text that propose would not write is no proposal', () => {
   for (const command of ['', '1e999', '{"b":1,"a":1}', '['.repeat(50_000) + ']'.repeat(50_000)]) {
     expect(unpackProposal(`["propose","id",${command}]`)).toBeUndefined()
   }
+})
+
+test('a record names the life of keys in its id, and otherwise means eight days', () => {
+  const lives = [90_000, undefined].map((ms) => keyLifeOf(['compare', withKeyLife('0a1z', ms), 1, 0]))
+  expect(lives).toEqual([90_000, 8 * 86_400_000])
 })

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { decodeState, encodeState, hashState } from './state-text.ts'
+import { decodeState, digestState, encodeState, hashState } from './state-text.ts'
 
 const copyOf = <T>(data: T) => decodeState(encodeState(data, 'state')) as T
 
@@ -9,7 +9,7 @@ test('any plain data comes back as it was', () => {
   fc.assert(
     fc.property(fc.anything({ ...kinds, withNullPrototype: true, stringUnit: 'binary' }), (data) => {
       expect(copyOf(data)).toEqual(data)
-      expect(hashState(copyOf(data), 'state')).toBe(hashState(data, 'state'))
+      for (const hash of [hashState, digestState]) expect(hash(copyOf(data), 'state')).toBe(hash(data, 'state'))
     }),
     { examples: [[Object.assign(new Array<number>(4), { 1: 7, note: 'an array with holes' })]] },
   )
@@ -24,10 +24,41 @@ test('shared objects, the order of fields and a field named __proto__ survive, o
   expect(Object.entries(copy[9999]!)).toStrictEqual(Object.entries(order))
 })
 
-test('states that JSON confuses have different hashes', () => {
+test.each([hashState, digestState])('states that JSON confuses have different hashes: %o', (hash) => {
   const objects = [{}, { a: undefined }, new Map(), new Map([[1, 2]]), new Set(), Object.create(null) as object]
   const states = [...objects, 0, -0, NaN, Infinity, null, undefined, new Date(0), new Date(0).toJSON()]
-  expect(new Set(states.map((state) => hashState([state], 'state'))).size).toBe(states.length)
+  expect(new Set(states.map((state) => hash([state], 'state'))).size).toBe(states.length)
+})
+
+test('hash 2 notices a change anywhere in a long state, and the bounds of its objects', () => {
+  const long = (at: number) => Array.from({ length: 20_000 }, (_, i) => ({ seat: i === at ? -1 : i }))
+  const states = [...[-1, 0, 9000, 19_999].map(long), [[1], 2], [[1, 2]], [[], 1, 2], ['{["array",0],}'], [[]]]
+  expect(new Set(states.map((state) => digestState(state, 'state'))).size).toBe(states.length)
+})
+
+test('hash 2 visits a shared object once, and does not tell it from its copies', () => {
+  const doubled = (depth: number, share: boolean): unknown => {
+    if (depth === 0) return new Set(['leaf'])
+    const left = doubled(depth - 1, share)
+    return new Map([[left, share ? left : doubled(depth - 1, share)]])
+  }
+  expect(digestState(doubled(8, true), 'state')).toBe(digestState(doubled(8, false), 'state'))
+  expect(digestState(doubled(200, true), 'state')).not.toBe(digestState(doubled(201, true), 'state'))
+})
+
+test('a state that is deeper than the stack is stored, hashed and refused like any other', () => {
+  const wraps = [
+    (next: unknown) => ({ next }),
+    (next: unknown) => new Map([[next, 1]]),
+    (next: unknown) => [new Set([next])],
+  ]
+  const chain = (end: unknown) => Array.from({ length: 30_000 }).reduce((next, _, i) => wraps[i % 3]!(next), end)
+  const copy = copyOf(chain('end'))
+  for (const hash of [hashState, digestState]) {
+    expect(hash(copy, 'state')).toBe(hash(chain('end'), 'state'))
+    expect(hash(copy, 'state')).not.toBe(hash(chain('other'), 'state'))
+  }
+  expect(() => copyOf(chain(Symbol()))).toThrow(/^state\.….{1,200} is a symbol/)
 })
 
 const cycle: unknown[] = []
