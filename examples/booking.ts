@@ -24,6 +24,8 @@ async function serve(): Promise<void> {
   const hall = await log.log<Booking>('bookings', { partition: 'hall-1' }).replicate(
     {
       version: 1,
+      hashVersion: 2,
+      keyLifeMs: 3_600_000,
       initial: () => new Map<number, number>(),
       apply(orderBySeat, { seat, order }) {
         if (orderBySeat.has(seat)) return false

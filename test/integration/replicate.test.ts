@@ -374,7 +374,9 @@ test('an unreadable record among the snapshots stops no machine, and can be eras
   for await (const _file of files.list({ onProblem: ({ position }) => positions.push(position) }));
   expect(positions).toHaveLength(1)
   const { entries } = await log.read({ namespace: snapshots, until: positions[0], backwards: true, limit: 1 })
-  await log.lowLevel.eraseBlinded({ names: [{ namespace: snapshots, key: entries[0]!.key! }], subjects: [] })
+  const { position, head } = await entries[0]!.receipt()
+  expect(position).toBe(positions[0])
+  await log.lowLevel.eraseBlinded({ names: [{ namespace: snapshots, key: head!.key! }], subjects: [] })
   expect(await snapshotNames()).toEqual(['1-1'])
 })
 

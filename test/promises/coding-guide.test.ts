@@ -29,6 +29,7 @@ const pages = [
   'watch',
   'tenants',
   'replicate',
+  'deployments',
   'merging',
   'failures',
   'erasure',

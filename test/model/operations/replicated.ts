@@ -116,7 +116,9 @@ export const replicated = {
     const instance = await start(scene, shortened)
     await proposeNext(scene, shortened, instance)
     await end(scene, shortened, instance)
-    await scene.cluster.command('namespaces', 'keep', shortened, '1h')
+    const { retention } = (await (await scene.handle('admin')).view.refresh()).registry.namespace(shortened)!
+    const { text } = await scene.cluster.run({}, 'namespaces', 'keep', shortened, '1h')
+    assert.equal(text.includes('replicates a machine'), retention?.keepMs === undefined, 'the warning of the command')
     await cluster.wait.run(scene, { hours: 2 })
     await takeSnapshots(scene)
     await sleep(10_000)

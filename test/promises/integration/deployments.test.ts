@@ -108,9 +108,10 @@ describe('the cost of a start', () => {
   test('a large state is stored again only after commands that outweigh it', async ({ expect }) => {
     await createLog('large')
     const large = { ...counter, initial: () => ({ count: 0, text: 'x'.repeat(5_000_000) }) }
-    const machine = await world.log.log('large').replicate(large, options)
-    const files = world.log.files('orders', { partition: `replicate/large/${'0'.repeat(32)}` })
-    const reports = async () => (await world.log.log('large').read({ tags: { replicate: 'report' } })).entries.length
+    const records = world.log.log('large', { partition: 'one' })
+    const machine = await records.replicate(large, options)
+    const files = world.log.files('orders', { partition: `replicate/large/${await records.partitionId()}` })
+    const reports = async () => (await records.read({ tags: { replicate: 'report' } })).entries.length
     for (const expected of [2, 3]) {
       await Promise.all(Array.from({ length: 10_000 }, () => machine.propose(0)))
       await expect.poll(reports, wait).toBe(expected)

@@ -42,3 +42,11 @@ test('hash 2 follows the keys as they come and end, and equals that of an instan
       .match(/key-\d/g),
   ).toEqual(['key-4', 'key-5'])
 })
+
+test('hash 2 stays as it is, because instances of different releases compare it', () => {
+  const apply = (state: unknown[], command: unknown) =>
+    state.push(new Map([[command, Array.from({ length: 9000 }, (_, i) => ({ i }))]]))
+  const held = new MachineState({ ...machine, hashVersion: 2, apply })
+  held.apply(['propose', 'id', 'a', 'key'], { logTime: 5, client: new Uint8Array(16), position: 'o#1.0' } as WatchEntry)
+  expect(held.hash('o#1')).toBe('4d34f92c32960411ba211a5c42fd95985d5d2287f1e86c2c8f857df72e72db27')
+})

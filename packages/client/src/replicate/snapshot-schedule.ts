@@ -37,7 +37,7 @@ export class SnapshotSchedule {
   /** The cursor from which the next start would read. */
   #storedCursor: string | undefined
   #storedAt = -Infinity
-  /** By the monotonic clock. */
+  /** When the leaves of other writers have last caused a snapshot or bookmark, by the monotonic clock. */
   #advancedAt = -Infinity
   /** A snapshot with at least this count is needed, whatever its size. */
   #requestedCount = -1
@@ -72,7 +72,9 @@ export class SnapshotSchedule {
     this.#instance.requireRunning()
     const keepMs = keepMsOf(this.#context)
     const isOld = keepMs < Infinity && Math.abs(log.clock.now() - this.#storedAt) >= keepMs / snapshotsPerRetention
-    if (isOld || this.#isFar(this.#stored.size / headBytes)) this.request()
+    const isFar = this.#isFar(this.#stored.size / headBytes)
+    if (isFar) this.#advancedAt = log.clock.monotonic()
+    if (isOld || isFar) this.request()
   }
 
   /** Only the state at a cut is compared, so only that state can become a snapshot. */
@@ -106,10 +108,7 @@ export class SnapshotSchedule {
       )
       this.#stored = { count, size: file.size }
       if (this.#pending === pending || this.#pending!.count <= count) this.#pending = undefined
-      if (count >= pending.count) {
-        ;[this.#storedAt, this.#advancedAt] = [log.clock.now(), log.clock.monotonic()]
-        this.#storedCursor = pending.position
-      }
+      if (count >= pending.count) [this.#storedAt, this.#storedCursor] = [log.clock.now(), pending.position]
     }
     if (this.#isRequested) throw notStored()
   }
