@@ -100,20 +100,21 @@ export class Snapshots {
       for (const line of snapshot.lines) yield utf8(`${line}\n`)
     }
     const name = `${snapshot.version}-${snapshot.count}`
-    await this.files
-      .put(name, chunks(), { ifPosition: ignored.get(name), signal })
-      .catch(ignore('ERR_REJECTED_CHANGED'))
+    await this.files.put(name, chunks(), { ifPosition: ignored.get(name), signal }).catch(unlessChanged)
     // The answer to the upload is the claim of one leader.
     const { snapshots, bookmarks } = await this.list(signal)
     const [newest] = snapshots
     if (newest === undefined || order(newest, snapshot) < 0) throw notStored()
     const outdated = [...snapshots.slice(1 + olderMax), ...bookmarks.filter((each) => order(each, newest) < 0)]
-    const prune = async (): Promise<void> => {
+    if (outdated.length === 0) return newest
+    try {
       for await (const _chunk of newest.file.stream({ signal }));
-      for (const { file } of outdated) await this.#delete(file, signal)
+    } catch (error) {
+      // An instance that has replaced this snapshot meanwhile also deletes the older ones.
+      if (errorCode(error) === 'ERR_FILE_GONE') return newest
+      throw error
     }
-    // An instance that has replaced the newest snapshot meanwhile also deletes the older ones.
-    if (outdated.length > 0) await prune().catch(ignore('ERR_FILE_GONE'))
+    for (const { file } of outdated) await this.#delete(file, signal)
     return newest
   }
 
@@ -136,7 +137,7 @@ export class Snapshots {
 
   /** After a restore, another instance may have used the name again. */
   async #delete({ name, position }: StoredFile, signal: AbortSignal): Promise<void> {
-    await this.files.delete(name, { ifPosition: position, signal }).catch(ignore('ERR_REJECTED_CHANGED'))
+    await this.files.delete(name, { ifPosition: position, signal }).catch(unlessChanged)
   }
 
   /** A former grant counts too, because a snapshot must outlast the client of an earlier deployment, as its commands do. */
@@ -170,11 +171,9 @@ function isBookmark(meta: unknown): meta is Bookmark {
   return isCount(version, 1) && isCount(count) && typeof hash === 'string' && typeof cursor === 'string'
 }
 
-const ignore =
-  (code: string) =>
-  (error: unknown): void => {
-    if (errorCode(error) !== code) throw error
-  }
+function unlessChanged(error: unknown): void {
+  if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+}
 
 export function notStored(): CipherlogError {
   const message = 'The replicas have not confirmed a snapshot of the machine. Start an instance, and close it again.'
