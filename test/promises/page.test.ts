@@ -154,7 +154,7 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
     expect(await shown.locator('img, b').count()).toBe(0)
     expect(await shown.textContent()).toContain('that this record is the newest')
 
-    expect(await shown.textContent()).toContain("the writer's signature for the content")
+    expect(await shown.textContent()).toMatch(/Its key\s+[0-9a-f]{64}[^]*the signature of that key for the content/)
 
     await drop(...(await disclose(5, 1)))
     await page.locator('.summary.warning').getByText('former replicas could have forged it').waitFor()

@@ -2,10 +2,12 @@
 import { spawnSync } from 'node:child_process'
 import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { decodeTrustPolicy, verifyDisclosure } from '@cipherlog/client/verify'
+import { disclosureText } from '@cipherlog/client/verify/disclosure-text'
 import { fromHex, toHex } from '@cipherlog/core'
 import { sealValue } from '@cipherlog/crypto/seal'
 import { byForm } from '@cipherlog/testkit/long-form'
-import { opaque } from '@cipherlog/testkit/paper-keys'
+import { keyOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { ed25519, ED25519_TORSION_SUBGROUP } from '@noble/curves/ed25519.js'
 import { checkPublicKey } from '@cipherlog/crypto/signature'
 import ts from 'typescript'
@@ -87,6 +89,19 @@ describe('both verifiers', () => {
       expect(isValidKey(Buffer.from(key)), toHex(key)).toBe(typeof attempt(() => [checkPublicKey(key)]) !== 'string')
     }
   })
+})
+
+test('the words for a disclosure that operators alone have made show its restore, and warn unless the recipient has a demand', () => {
+  const { file, trustPolicy } = inputs.find(({ name }) => name === 'made-by-operators-alone')!
+  const verified = verifyDisclosure({ disclosure: file, trustPolicy: decodeTrustPolicy(bytesOf(trustPolicy)) })
+  const { facts, notProven, mayBeOfOperators } = disclosureText(verified)
+  expect(Object.fromEntries(facts)).toMatchObject({
+    'its key': toHex(keyOf('eve')),
+    restore: expect.stringMatching(/^generation 1 from .* operators alone$/) as string,
+  })
+  expect([mayBeOfOperators, notProven[0]]).toEqual([true, expect.stringContaining('with the whole record')])
+  const withKey = disclosureText(verified, { writerKey: verified.writerKey })
+  expect([withKey.mayBeOfOperators, withKey.notProven[0]]).toEqual([false, expect.stringContaining('with the time')])
 })
 
 describe('the example verifier', () => {
