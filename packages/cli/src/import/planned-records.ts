@@ -1,6 +1,5 @@
 /** Converts the records of a source into records of a log, names with values, or amounts in cells. */
 import type { SubjectOptions, Value } from '@cipherlog/client'
-import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { utf8 } from '@cipherlog/core'
 import { UsageError } from '../exit-codes.ts'
 import {
@@ -83,6 +82,7 @@ export async function* plannedRecords(
   onWarning = onNote,
 ): AsyncGenerator<PlannedRecord[]> {
   const { format, separator, keyField, nameField, amountField, cellField, decimals = 0, isSummed, round } = plan
+  const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
   const exactDecimals = round === true ? decimalsMax : decimals
   const identifiers = [...(keyField ?? []), nameField, amountField, cellField, plan.subjectField].filter(
     (field) => field !== undefined,

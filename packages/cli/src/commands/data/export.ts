@@ -3,7 +3,6 @@ import { createWriteStream } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, WatchOptions } from '@cipherlog/client'
-import { isPartitionOfFiles } from '@cipherlog/client/files/layout'
 import { CipherlogError, counted } from '@cipherlog/core'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
@@ -278,6 +277,7 @@ async function* records(
 
 /** The export of one partition does not name it, so that an import can put its values anywhere. */
 async function* values(kv: Kv, allPartitions: boolean, found: Found): AsyncGenerator<ExportedFields> {
+  const { isPartitionOfFiles } = await import('@cipherlog/client/files/layout')
   const onProblem = ({ position, client, error }: UnreadableValue): void =>
     found.unreadable.add({ position, client, problem: error.code })
   for await (const { name, position, value, partition, expiresAt, subjectId } of kv.list({

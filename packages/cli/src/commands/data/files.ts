@@ -6,7 +6,6 @@ import { dirname, join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, Files, StoredFile } from '@cipherlog/client'
-import { fileBytesMax } from '@cipherlog/client/files/layout'
 import { CipherlogError, counted, errorCode } from '@cipherlog/core'
 import { longPosition, shortPosition } from '../../arguments/positions.ts'
 import { formatSize } from '../../arguments/units.ts'
@@ -117,6 +116,7 @@ async function put(
   const stats = path !== '-' ? await stat(path) : context.stdin === process.stdin ? fstatSync(0) : undefined
   if (stats?.isDirectory() === true)
     throw new UsageError(`${path === '-' ? 'Standard input' : path} is a folder. Pack it into one file first.`)
+  const { fileBytesMax } = await import('@cipherlog/client/files/layout')
   if (stats?.isFile() === true && stats.size > fileBytesMax)
     throw new UsageError(`The file has ${stats.size} bytes, and the limit is ${fileBytesMax}. Divide it first.`)
   await withReadOnlyLog(context, async (log) => {
