@@ -1,6 +1,6 @@
 /** Plays each use of the SDK that makes a call, beside a replica that tells one lie about that call. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { errorCode, Semaphore } from '@cipherlog/core'
+import { errorCode, NotLeaderError, Semaphore } from '@cipherlog/core'
 import { dialThrough, methods, Recording, refusal, type Call, type Lie, type Method } from './lies.ts'
 import { uses } from './uses.ts'
 import { startWorld, type World } from './world.ts'
@@ -55,11 +55,17 @@ export class Stage {
     const knowledge = { groups: this.world.groups, earlier: this.#earlier }
     const playOne = async (use: string): Promise<void> => {
       let faulty: string | undefined
+      let hasProposed = false
       const mayOmit = lie.kind !== 'refusal'
       try {
         const check = await this.#turn(use, mayOmit, (call, send) => {
           const isOld = method === 'value' && call.method === 'values'
           if (call.method !== method && !isOld) return send(call)
+          if (method === 'propose' && !hasProposed) {
+            // An election sends the client to another replica, even if it has found the leader at once.
+            hasProposed = true
+            return Promise.reject(new NotLeaderError(undefined))
+          }
           if (method === 'propose')
             return this.#propose(
               call,
