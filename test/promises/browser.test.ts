@@ -177,10 +177,8 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
     }
 
     beforeAll(async () => {
-      const [kv, verify, upload] = (await codeBlocksOf('docs/coding/browsers.md')).filter(
-        ({ language }) => language === 'js',
-      )
-      await buildPage('kv', `${kv!.code}\n${upload!.code}\nObject.assign(globalThis, { log, openBrowserStore })`)
+      const [kv, verify] = (await codeBlocksOf('docs/coding/browsers.md')).filter(({ language }) => language === 'js')
+      await buildPage('kv', `${kv!.code}\nObject.assign(globalThis, { log, openBrowserStore })`)
       await buildPage('verify', verify!.code)
       server = await serve()
       stops.push(() => server.close())
@@ -272,6 +270,8 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
 
     test('upload a picked file and save it again, and refuse what would lose its bytes', async () => {
       const [[tab], bytes] = [tabs as [Page], randomBytes(1_200_000)]
+      const upload = (await codeBlocksOf('docs/coding/browsers.md')).filter(({ language }) => language === 'js')[2]!
+      await tab.addScriptTag({ type: 'module', content: upload.code })
       await tab.locator('input').setInputFiles({ name: 'scan.html', mimeType: 'text/html', buffer: bytes })
       const [saved] = await Promise.all([tab.waitForEvent('download'), tab.getByText('Save').click()])
       expect([saved.suggestedFilename(), (await readFile(await saved.path())).equals(bytes)]).toEqual([
