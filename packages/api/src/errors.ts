@@ -114,8 +114,7 @@ function detailText(value: unknown): string {
  */
 export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): CipherlogError {
   const isWellFormed = codePattern.test(detail.code)
-  const otherwise = detail.refused ? 'ERR_REFUSED' : 'ERR_INTERNAL'
-  const code = isWellFormed && isCodeOfReplicas(detail.code) ? detail.code : otherwise
+  const code = isWellFormed && isCodeOfReplicas(detail.code) ? detail.code : 'ERR_INTERNAL'
   const details: Record<string, unknown> = {}
   for (const [name, value] of Object.entries(detail.details).slice(0, detailsMax)) {
     details[name] = value.slice(0, textLengthMax)
@@ -128,6 +127,7 @@ export function fromErrorDetail(detail: ErrorDetail, cause?: unknown): Cipherlog
   }
   const message = detail.message.slice(0, textLengthMax)
   if (code === 'ERR_OUTCOME_UNKNOWN') return new ProposalOutcomeUnknownError(message)
+  if (detail.refused && code !== detail.code) return new RefusedError('ERR_REFUSED', message, { details, cause })
   const ErrorType = detail.refused ? RefusedError : (classOf(code)?.[2] ?? CipherlogError)
   return new ErrorType(code, message, { details, cause })
 }

@@ -47,15 +47,7 @@ import { CellNames } from './sums/cell-names.ts'
 import { Counter, type CellsContext } from './sums/counter.ts'
 import { LazyProver } from './sums/prover.ts'
 import { RangeProver } from './sums/range-prover.ts'
-import {
-  makeSwitches,
-  rekey,
-  sumsUnder,
-  rekeyOptionKinds,
-  type LeftSlice,
-  type Rekeyed,
-  type RekeyOptions,
-} from './sums/rekey.ts'
+import type { LeftSlice, Rekeyed, RekeyOptions } from './sums/rekey.ts'
 import { Vector } from './sums/vector.ts'
 import type { ReplicaStatus } from './transport/connection.ts'
 import { requireMajorities } from './transport/groups-ready.ts'
@@ -77,7 +69,7 @@ import {
 import { Kv, kvOptionKinds, type KvOptions } from './values/kv.ts'
 import { Machine } from './values/machine.ts'
 import { ProvenPuts } from './values/proven-puts.ts'
-import { envelopesUnder, rewrapKeyset, rewrapOptionKinds, type RewrapOptions, type Rewrapped } from './values/rewrap.ts'
+import type { RewrapOptions, Rewrapped } from './values/rewrap.ts'
 import { eraseSubject } from './values/subject.ts'
 import { checkEarly, EarlyReads } from './verify/early/early-reads.ts'
 import { DueKeys } from './verify/key-ages.ts'
@@ -496,6 +488,7 @@ export class Cipherlog {
    */
   async rekey(keyset: Uint8Array, options: RekeyOptions = {}): Promise<Rekeyed> {
     checkArgument('the keyset', keyset, 'Uint8Array')
+    const { rekey, rekeyOptionKinds } = await import('./sums/rekey.ts')
     checkOptions('rekey', options, rekeyOptionKinds)
     return rekey(this.#cells, keyset, options)
   }
@@ -508,6 +501,7 @@ export class Cipherlog {
   async makeKeySwitches(keyset: Uint8Array, options: CallOptions = {}): Promise<Uint8Array> {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkOptions('makeKeySwitches', options, callOptionKinds)
+    const { makeSwitches } = await import('./sums/rekey.ts')
     return withDeadline(this.clock, options, () => makeSwitches(this.#cells, keyset))
   }
 
@@ -519,6 +513,7 @@ export class Cipherlog {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkArgument('the key version', keyEpoch, 'number')
     checkOptions('sumsUnder', options, callOptionKinds)
+    const { sumsUnder } = await import('./sums/rekey.ts')
     return withDeadline(this.clock, options, () => sumsUnder(this.#cells, keyset, keyEpoch))
   }
 
@@ -643,6 +638,7 @@ export class Cipherlog {
    */
   async rewrap(keyset: Uint8Array, options: RewrapOptions = {}): Promise<Rewrapped> {
     checkArgument('the keyset', keyset, 'Uint8Array')
+    const { rewrapKeyset, rewrapOptionKinds } = await import('./values/rewrap.ts')
     checkOptions('rewrap', options, rewrapOptionKinds)
     return rewrapKeyset(this, keyset, options)
   }
@@ -654,6 +650,7 @@ export class Cipherlog {
   async envelopesUnder(keyset: Uint8Array, options: CallOptions = {}): Promise<Map<number, number>> {
     checkArgument('the keyset', keyset, 'Uint8Array')
     checkOptions('envelopesUnder', options, callOptionKinds)
+    const { envelopesUnder } = await import('./values/rewrap.ts')
     return withDeadline(this.clock, options, () => envelopesUnder(this, keyset))
   }
 
