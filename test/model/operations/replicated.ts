@@ -13,8 +13,7 @@ import type { StoredMachine } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
 import { backUp, restore, stopAll } from './backups.ts'
-import { takeSnapshots } from './bases.ts'
-import { cluster } from './cluster.ts'
+import { cluster, groupsOn } from './cluster.ts'
 import { erasing } from './erasing.ts'
 import { hourMs, oneOf, operation, skipped } from './operation.ts'
 
@@ -120,7 +119,8 @@ export const replicated = {
     const { text } = await scene.cluster.run({}, 'namespaces', 'keep', shortened, '1h')
     assert.equal(text.includes('replicates a machine'), retention?.keepMs === undefined, 'the warning of the command')
     await cluster.wait.run(scene, { hours: 2 })
-    await takeSnapshots(scene)
+    // Replicas drop nothing from a log as short as this one until it has ended.
+    if ((await groupsOn(scene)) === skipped) await cluster.split.run(scene, { at: 'stock', group: 0 })
     await sleep(10_000)
     await checkMachine(scene, shortened)
   }),
