@@ -35,12 +35,11 @@ export interface Row {
   readonly expires: number | undefined
 }
 
-interface Problem {
-  readonly code: string
-  readonly message: string
+/** An {@link UnreadableValue} as JSON. */
+interface Problem extends Pick<CipherlogError, 'code' | 'message' | 'details'> {
   /** In hex. */
   readonly client: string
-  readonly details: { readonly position: string; readonly namespace: string; readonly column?: string }
+  readonly position: string
 }
 
 /** The cells of one record in both tables. */
@@ -147,8 +146,8 @@ export class Table {
       if (problem === undefined) addRow.run(...ofRow)
     } catch (cause) {
       if (!isFaultOfSql(cause)) throw cause
-      const { message, details } = this.#problemOf(row, 'ERR_SQL', `breaks the schema: ${cause.message}`)
-      throw new CipherlogError('ERR_SQL', `${message} Correct the record or the schema.`, { cause, details })
+      const message = `${this.#describe(row)} breaks the schema: ${cause.message}. Correct the record or the schema.`
+      throw new CipherlogError('ERR_SQL', message, { cause, details: { position: row.record.position } })
     }
     return problem && unreadableOf(problem)
   }
@@ -213,23 +212,30 @@ export class Table {
   #cellsOf(row: Row): Cells {
     const { key, earlierKey = null, record, time, expires = null } = row
     const { name, tags = {}, partition = null, value, position, subjectId = null } = record
-    const { isLog, columns } = this.#layout
+    const { namespace, isLog, columns } = this.#layout
     const id = ++this.#lastId
     const json = isJson(value) ? JSON.stringify(value) : JSON.stringify(value, asJson)
     const ofRow: SqlValue[] = [id, isLog ? JSON.stringify(tags) : name!, partition, json, position, time, expires]
-    let problem: Problem | undefined
+    let error: CipherlogError | undefined
     for (const { name: column, type, path } of columns) {
       const cell = cellOf(type, fieldOf(value, path))
       if (cell === undefined) {
-        const fault = `does not fit the column ${column}, which takes ${columnTypes[type].takes}. Correct the record or the type, or ${howToSkip}`
-        problem = this.#problemOf(row, 'ERR_SQL', fault, column)
+        const message = `${this.#describe(row)} does not fit the column ${column}, which takes ${columnTypes[type].takes}. Correct the record or the type, or ${howToSkip}.`
+        error = new CipherlogError('ERR_SQL', message, { details: { position, namespace, column } })
         break
       }
       ofRow.push(cell)
     }
     if (this.#database.cutsText && hasNul(JSON.stringify([name, partition, tags]) + json)) {
-      const fault = `has the character U+0000, at which this runtime cuts the text of a result. Use Node.js 24.21 or later, or ${howToSkip}`
-      problem = this.#problemOf(row, 'ERR_UNSUPPORTED_RUNTIME', fault)
+      const message = `${this.#describe(row)} has the character U+0000, at which this runtime cuts the text of a result. Use Node.js 24.21 or later, or ${howToSkip}.`
+      error = new CipherlogError('ERR_UNSUPPORTED_RUNTIME', message, { details: { position, namespace } })
+    }
+    const problem = error && {
+      code: error.code,
+      message: error.message,
+      details: error.details,
+      client: toHex(record.client),
+      position,
     }
     const origin = subjectId && position.slice(0, position.lastIndexOf('#'))
     const ofKey = [
@@ -244,22 +250,16 @@ export class Table {
     return { ofKey, ofRow: problem ? [] : ofRow, problem }
   }
 
-  #problemOf(
-    { record: { name, partition, position, client } }: Row,
-    code: string,
-    fault: string,
-    column?: string,
-  ): Problem {
+  #describe({ record: { name, partition, position } }: Row): string {
     const { namespace, isLog } = this.#layout
     const record = isLog ? 'The record' : `The record ${JSON.stringify(name)}`
     const where = partition === undefined ? namespace : `${namespace}, partition ${JSON.stringify(partition)},`
-    const details = { position, namespace, ...(column !== undefined && { column }) }
-    return { code, message: `${record} of ${where} at ${position} ${fault}.`, client: toHex(client), details }
+    return `${record} of ${where} at ${position}`
   }
 }
 
-function unreadableOf({ code, message, client, details }: Problem): UnreadableValue {
-  return { position: details.position, client: fromHex(client), error: new CipherlogError(code, message, { details }) }
+function unreadableOf({ code, message, details, client, position }: Problem): UnreadableValue {
+  return { position, client: fromHex(client), error: new CipherlogError(code, message, { details }) }
 }
 
 const hasNul = (json: string): boolean => json.replaceAll('\\\\', '').includes('\\u0000')
