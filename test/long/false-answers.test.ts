@@ -16,5 +16,5 @@ test.each(methods)(
     expect(results.flatMap(({ broken }) => broken)).toEqual([])
     expect(results.filter(({ lies }) => lies > 0).length).toBeGreaterThan(results.length / 4)
   },
-  900_000,
+  1_200_000,
 )

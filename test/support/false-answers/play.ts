@@ -55,24 +55,21 @@ export class Stage {
     const knowledge = { groups: this.world.groups, earlier: this.#earlier }
     const playOne = async (use: string): Promise<void> => {
       let faulty: string | undefined
-      let hasProposed = false
       const mayOmit = lie.kind !== 'refusal'
+      /** A faulty leader can stop all writes, so the faulty replica is one that only poses as the leader. */
+      const propose = async (call: Call, send: (call: Call) => unknown): Promise<unknown> => {
+        const { role } = (await send({ ...call, method: 'status', args: [] })) as { role: string }
+        // An election sends the client to another replica, even if it has found the leader at once.
+        if (role === 'leader' && faulty === undefined) throw new NotLeaderError(undefined)
+        if (role === 'leader' || call.address !== (faulty ??= call.address)) return send(call)
+        result.lies++
+        return lie.answer(call, send, knowledge)
+      }
       try {
         const check = await this.#turn(use, mayOmit, (call, send) => {
           const isOld = method === 'value' && call.method === 'values'
           if (call.method !== method && !isOld) return send(call)
-          if (method === 'propose' && !hasProposed) {
-            // An election sends the client to another replica, even if it has found the leader at once.
-            hasProposed = true
-            return Promise.reject(new NotLeaderError(undefined))
-          }
-          if (method === 'propose')
-            return this.#propose(
-              call,
-              send,
-              () => (result.lies++, lie.answer(call, send, knowledge)),
-              (faulty ??= call.address),
-            )
+          if (method === 'propose') return propose(call, send)
           if (call.address !== (faulty ??= call.address)) return later(call, send)
           if (isOld) return refusal('ERR_UNIMPLEMENTED').answer(call, send, knowledge)
           result.lies++
@@ -88,16 +85,6 @@ export class Stage {
     }
     await Promise.all(pick([...this.#callers.get(method)!]).map(playOne))
     return result
-  }
-
-  /** A faulty leader can stop all writes, so the lie replaces the answer of a replica that does not lead. */
-  async #propose(call: Call, send: (call: Call) => unknown, lie: () => unknown, faulty: string): Promise<unknown> {
-    try {
-      return await send(call)
-    } catch (error) {
-      if (call.address !== faulty || errorCode(error) !== 'ERR_NOT_LEADER') throw error
-      return lie()
-    }
   }
 
   #turn(use: string, mayOmit: boolean, around: Parameters<typeof dialThrough>[0]): Promise<() => void> {

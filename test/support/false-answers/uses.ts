@@ -1,7 +1,7 @@
 /** What applications do beside the faulty replica, and what docs/reference/threat-model.md promises them. */
 import type { Cipherlog } from '@cipherlog/client'
 import { expect } from 'vitest'
-import { scans, type World } from './world.ts'
+import { counting, scans, type World } from './world.ts'
 
 export interface Turn {
   readonly world: World
@@ -33,12 +33,6 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
 const pairs = (entries: readonly { name: string; value?: unknown }[]) =>
   entries.map(({ name, value }) => `${name} ${JSON.stringify(value)}`).toSorted()
 const accountsNow = ['ada 2', 'bob 1', 'eve 2']
-
-const counting = {
-  version: 1,
-  initial: () => ({ seen: [] as number[] }),
-  apply: (state: { seen: number[] }, command: number) => state.seen.push(command),
-}
 
 export const uses: Record<string, Use> = {
   'plain reads': {
@@ -127,18 +121,15 @@ export const uses: Record<string, Use> = {
   },
   'a machine': {
     mustSucceed: true,
-    async run(handle, { world, number }) {
-      const queueOf = (log: Cipherlog) => log.log('queue', { partition: `${number}` })
-      const first = await queueOf(world.log).replicate(counting, { snapshots: 'snapshots', ...patient })
-      await first.propose(1)
-      await first.close()
-      const second = await queueOf(handle).replicate(counting, { snapshots: 'snapshots', ...patient })
+    async run(handle, { number }) {
+      const instance = await handle.log('queue').replicate(counting, { snapshots: 'snapshots', ...patient })
       try {
-        const count = await second.propose(2, patient)
-        const seen = await second.read((state) => [...state.seen], patient)
-        return () => expect([count, seen]).toEqual([2, [1, 2]])
+        const count = await instance.propose(number, patient)
+        const seen = await instance.read((state) => [...state.seen], patient)
+        return () =>
+          expect([seen[0], seen.indexOf(number), seen.lastIndexOf(number)]).toEqual([0, count - 1, count - 1])
       } finally {
-        await second.close()
+        await instance.close(patient)
       }
     },
   },

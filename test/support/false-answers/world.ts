@@ -12,6 +12,12 @@ export type World = Awaited<ReturnType<typeof startWorld>>
 
 export const scans = { old: Buffer.alloc(3000, 1), new: Buffer.alloc(5000, 2) }
 
+export const counting = {
+  version: 1,
+  initial: () => ({ seen: [] as number[] }),
+  apply: (state: { seen: number[] }, command: number) => state.seen.push(command),
+}
+
 export async function startWorld() {
   const cluster = await startTestCluster({ nodes: 3 })
   const log = await connectToNewCluster(cluster, {
@@ -49,6 +55,9 @@ export async function startWorld() {
   const since = (await (await events.append(2)).receipt({ published: true })).leafRecord.logTime
   await log.files('scans').put('scan', scans.old)
   await log.counter('miles').add(1n)
+  const first = await log.log('queue').replicate(counting, { snapshots: 'snapshots' })
+  await first.propose(0)
+  await first.close()
   await log.kv('desks').put('once', 0, { idempotencyKey: 'once' })
   return {
     cluster,
