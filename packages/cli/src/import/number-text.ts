@@ -30,6 +30,8 @@ export function readNumber(text: string, mark?: DecimalMark): ReadNumber | strin
     .replaceAll(/\s+/g, ' ')
     .replaceAll(/[\u2212\u2013]/g, '-')
     .replaceAll('\u2019', "'")
+    // In prices such as 12,- the dash stands for the decimals, and is no sign.
+    .replace(/(?<=\d[.,])--?/, '00')
     // Accountants put a negative amount in parentheses, with its currency inside or outside.
     .replace(/^([^\d()]*)\(([^()]+)\)([^\d()]*)$/, '-$1$2$3')
   if (plain.endsWith('%')) return 'is a percentage, which may mean the number or a hundredth of it; remove the sign'
