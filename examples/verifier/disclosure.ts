@@ -31,6 +31,8 @@ export function verifyDisclosure(file: Buffer, trustPolicy: Buffer, options: Dis
     check(!newer || beginsWith(newer.stages, own.stages), 'The newer policy chain lacks a link of the file.')
     return newer ?? own
   })
+  // The file must also hold alone, or it could rest on a restore that it does not show.
+  if (newer) verifyReceipt(disclosure.receipt, trustPolicy)
   const [{ cluster }, { client, logTime }] = [chain.trust, leaf]
   check(leaf.kind === format.kinds.commandBundle && client, 'The leaf has no commands.')
   check(sha256(disclosure.bundle).equals(leaf.digest), 'The leaf names another bundle.')

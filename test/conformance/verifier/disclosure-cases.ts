@@ -5,7 +5,7 @@ import { ed25519 } from '@noble/curves/ed25519.js'
 import { bytesToNumberLE, numberToBytesLE } from '@noble/curves/utils.js'
 import { sha512 } from '@noble/hashes/sha2.js'
 import * as paper from '../../../packages/registry/src/example-cluster.fixture.ts'
-import { afterRestore, type Case, type Cases, flipLast, toNewSet, toNina } from './cases.ts'
+import { afterRestore, type Case, type Cases, flipLast, restored, toNewSet, toNina } from './cases.ts'
 import { addClient, eventOf, keyChangeBy, linkOf, otherTree, startOf, withSignature } from './paper-proofs.ts'
 
 const chainOf = (...links: PolicyChainLink[]) => ({
@@ -43,6 +43,9 @@ export const demandCases: Cases = {
     'operators-that-the-newer-chain-lacks': { writerKey: addedByNina, ...chainOf() },
   },
   'receipts ERR_POLICY_RESTORED': { 'lost-in-a-later-restore': chainOf(startOf({ end: otherTree(6) })) },
+  'receipts ERR_POLICY_GENERATION': {
+    'restore-that-only-the-newer-chain-has': { note: restored, ...chainOf(startOf()) },
+  },
   'checkpoints ERR_VERIFY_NOTE_UNSIGNED': { 'replicas-that-the-newer-chain-replaces': chainOf(toNewSet) },
 }
 

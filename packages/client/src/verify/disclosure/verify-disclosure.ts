@@ -124,6 +124,8 @@ export function verifyDisclosure<T = Value>(parts: {
     // Only the newer chain knows the replicas that were replaced, and the leaves that were lost, since the file was made.
     return newer ?? chain
   })(command)
+  // A file that holds only under the newer chain would rest on a restore that its result does not show.
+  if (newer !== undefined) openReceipt({ receipt, trustPolicy }, () => chain)
   const { position, head, leafRecord, checkpoint } = verified
   if (head === undefined) throw notDisclosable(position, 'is not a command')
   if (verified.verdict !== verdicts.applied) {
