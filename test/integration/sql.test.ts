@@ -5,7 +5,8 @@ import { join } from 'node:path'
 import { Keyring, type SqlView } from '@cipherlog/client'
 import { CipherlogError, systemClock } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Follower } from '../../packages/client/src/watch/proven/follower.ts'
 import { eventually } from '../../packages/testkit/src/eventually.ts'
 import { sendRaw } from '../support/dishonest/writer.ts'
 import { interceptedDial, type Interceptor } from '../support/intercept.ts'
@@ -198,6 +199,22 @@ test('a record without a readable name fails a view with advice that needs no na
   await sendRaw(world.log, { namespace: 'nameless', name: 'x', key: new Uint8Array(32).fill(7), wraps: 'flipped' })
   await expect(world.log.sql(['nameless'])).rejects.toThrow(/the record at \S+#\d+\.\d+, .*onProblem/)
   expect(await valuesOf(await world.log.sql(['nameless'], { onProblem() {} }), 'nameless')).toEqual([])
+})
+
+test('a view loads again if its follower finds that the replicas lack the trail at its cursor', async () => {
+  const [kv, file] = [await create('trailless'), join(folder, 'trailless.db')]
+  await kv.put('a', 'a')
+  await (await world.log.sql(['trailless'], { file })).close()
+  await kv.put('b', 'b')
+  const lacking = vi.spyOn(Follower.prototype, 'barrier')
+  onTestFinished(() => void vi.restoreAllMocks())
+  lacking.mockRejectedValue(new CipherlogError('ERR_TRAIL_NOT_HERE', 'No replica has kept the log.'))
+  const present = vi.spyOn(Follower, 'present').mockImplementation((...parts) => {
+    for (const each of [lacking, present]) each.mockRestore()
+    return Follower.present(...parts)
+  })
+  await using view = await world.log.sql(['trailless'], { file })
+  expect(await valuesOf(view, 'trailless')).toEqual(['a', 'b'])
 })
 
 describe('beside one faulty replica of three', () => {
