@@ -1,6 +1,7 @@
 /** `cipherlog sql`, and the limits of the agent's view. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync, readFileSync } from 'node:fs'
 import { request } from 'node:http'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -91,6 +92,19 @@ test('the command and the agent take columns and searches', async () => {
   const search = (table: string) => agent.call('POST', '/v1/sql/search', { body: { table, words: "L'ÉTÉ" } })
   expect((await search('cars')).json).toMatchObject({ rows: [row] })
   expect((await search('vans')).status).toBe(400)
+})
+
+test('with --sql-expiry-rewrite, an expired value leaves the queries at once, and the file when the agent stops', async () => {
+  const file = join(cluster.directory, 'expiry.db')
+  const flags = ['--sql', 'cars', '--sql-file', file, '--sql-expiry-rewrite', '600']
+  const agent = await startAgent(cluster.directory, ...flags)
+  const body = { query: "select name from cars where name = 'rented'" }
+  const rows = async () => (await agent.call('POST', '/v1/sql', { body })).json
+  const isOnDisk = () => [file, `${file}-wal`].some((each) => existsSync(each) && readFileSync(each).includes('a week'))
+  await cluster.log.kv('cars').put('rented', 'for a week', { expiresIn: 8000 })
+  expect(await rows()).toEqual({ rows: [{ name: 'rented' }] })
+  await eventually(async () => expect(await rows()).toEqual({ rows: [] }))
+  expect([isOnDisk(), await agent.stop(), isOnDisk()]).toEqual([true, 0, false])
 })
 
 test('the agent ends an endless query, serves other calls meanwhile, and then answers the waiting queries', async () => {

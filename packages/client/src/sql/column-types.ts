@@ -67,7 +67,7 @@ const isoDate = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?:(:\d\d)(?:\.(\d{1,3})0*)
  * ISO 8601 in UTC, and only the day for midnight. These texts sort as their times do, SQLite's functions take them, and a day
  * equals the literal that people write for it.
  */
-export function dateOf(value: Value): string | undefined {
+function dateOf(value: Value): string | undefined {
   const date = typeof value === 'string' ? parseDate(value) : isDate(value) ? value : undefined
   const year = date?.getUTCFullYear() ?? NaN
   return year >= 0 && year <= 9999 ? date!.toISOString().replace('T00:00:00.000Z', '') : undefined

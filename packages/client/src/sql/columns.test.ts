@@ -1,7 +1,7 @@
 import { DatabaseSync } from 'node:sqlite'
-import { systemClock, toHex } from '@cipherlog/core'
+import { systemClock, toHex, utf8 } from '@cipherlog/core'
 import fc from 'fast-check'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Value } from '../model/content.ts'
 import { cellOf } from './column-types.ts'
 import { declaredColumns } from './columns.ts'
@@ -192,15 +192,56 @@ test('a parameter that is compared with a column of dates can be a Date, or any 
   expect(count("sold not in ('x', ?, ?)", day, noon)).toBe(0)
   expect(count("sold is not null and value->>'sold' = ?", day.toISOString())).toBe(1)
   expect(() => count('sold < ? and ? < time', day, day)).toThrow('parameter 2')
+  for (const other of [noon.getTime(), '2031-05-06 13:00', '06/05/2031'])
+    expect(() => count('sold < ?', other)).toThrow('compared with a column of dates')
+  for (const condition of ['sold > ? - 1000', '1000 + ? < sold', 'time - c.sold < ?', '? < sold + 1'])
+    expect(() => count(condition, day)).toThrow('is a Date')
+  expect([count("sold >= ? || '-05'", 2031), count('sold is not ?', null)]).toEqual([2, 2])
+  const seconds = 'select count(*) from (select unixepoch(sold) as sold from cars) where sold > ?'
+  expect(select(seconds, day.getTime() / 1000)).toEqual([[1]])
 })
 
-test('bytes, infinities and reals in a query give the right rows or an error', () => {
+test('a column has the type that it has in the tables of the query', () => {
+  const columns = declaredColumns(['cars', 'vans'], { columns: { cars: { sold: 'date' }, vans: { sold: 'text' } } })
+  const bound = (table: string) => checkQuery(`select 1 from ${table} where sold = ?`, ['2031-05-06T00:00Z'], columns)
+  expect(['cars', 'vans'].flatMap((table) => bound(table).values)).toEqual(['2031-05-06', '2031-05-06T00:00Z'])
+})
+
+test('a parameter can spell bytes and booleans as a field can', () => {
+  const { select } = open([{ vin: '0a0b', used: 'TRUE' }], { columns: { cars: { vin: 'bytes', used: 'boolean' } } })
+  expect(select('select name from cars where vin = ? and used in (?)', '0a0b', 'TRUE')).toEqual([['c0']])
+})
+
+test.each([
+  "value->>'vin' = ?",
+  "? is cars.value ->> '$.vin'",
+  "json_extract(value, '$.vin') in ('', ?)",
+  "? = json_extract(value, '$.vin')",
+  "value->>'vin' = lower(hex(?))",
+  "value->>'seats' = length(?)",
+  "value->>'make' = ? || ''",
+  "value->>'seats' = 2 and x'5657' = ?",
+])('bytes find their row in %s', (condition) => {
+  const vin = utf8('VW')
+  const { select } = open([{ vin, seats: 2, make: 'VW' }, { vin: Uint8Array.of(1) }], {})
+  expect(select(`select name from cars where ${condition}`, vin)).toEqual([['c0']])
+})
+
+test('a long run of marks, which takes quadratic time to normalize, is never normalized', () => {
+  const normalize = vi.spyOn(String.prototype, 'normalize')
+  onTestFinished(() => normalize.mockRestore())
+  const note = `a${'\u0301\xad'.repeat(2000)}${'\u0316'.repeat(2000)} van`
+  const { select } = open([{ note }], { search: { cars: ['note'] } })
+  expect(select(searchQueryOf('cars'), note, -1)).toHaveLength(1)
+  expect(select('select nfc(note) = note from cars')).toEqual([[1]])
+  expect(Math.max(...normalize.mock.contexts.map((text) => String(text).length))).toBeLessThan(100)
+})
+
+test('bytes, infinities and reals in a query give the right rows', () => {
   const vin = Uint8Array.of(0, 255)
   const { select } = open([{ vin, range: Infinity }, { range: -Infinity }, { range: NaN }], {
     columns: { cars: { vin: 'bytes' } },
   })
-  expect(() => select("select value->>'vin' v from cars where v = ?", vin)).toThrow('lower(hex(?))')
-  expect(select("select name from cars where value->>'vin' = lower(hex(?))", vin)).toEqual([['c0']])
   expect(select("select value->>'range' from cars where vin = ?", vin)).toEqual([[Infinity]])
   expect(select("select value->>'range' from cars")).toEqual([[Infinity], [-Infinity], [null]])
   expect(select('select 5 / ?, 5 / ?', 2, realParameter(2))).toEqual([[2, 2.5]])

@@ -4,12 +4,13 @@
  * Node 22 has no authorizer, and some pragmas take effect while they are compiled. So the first word of a query decides:
  * SQLite compiles only the first statement of a text, and `query_only` stops the writes that can follow `with`.
  */
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, toHex } from '@cipherlog/core'
 import { checkArgument } from '../model/arguments.ts'
 import { isBytes, isDate, kindOf } from '../model/realm.ts'
-import { dateOf } from './column-types.ts'
-import { foldCase, type DeclaredColumns } from './columns.ts'
-import type { ColumnType, SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
+import { columnTypes } from './column-types.ts'
+import type { DeclaredColumns } from './columns.ts'
+import { counterpartsIn, type Counterpart } from './compared-parameters.ts'
+import type { SqlParameter, SqlTable, SqlValue } from './sql-view.ts'
 
 export interface CheckedQuery {
   readonly text: string
@@ -76,54 +77,19 @@ export function checkQuery(
   const count = tokens.filter((each) => each === '?').length
   if (count !== parameters.length)
     throw sqlError(`Give one parameter for each ? of the query: ${count}, not ${parameters.length}.`)
-  const words = tokens.map(nameOf)
-  if (parameters.some(isBytes)) checkBytesMatch(words, columnsOfType(columns, 'bytes'))
-  const dates = comparedParameters(words, columnsOfType(columns, 'date'))
-  const values = Array.from(
-    parameters,
-    (each, i) => (dates.has(i) ? dateOf(each ?? '') : undefined) ?? bindable(each, i),
-  )
-  return { text, values, isExplain: words[0] === 'explain' }
+  const counterparts = counterpartsIn(tokens, columns)
+  const values = Array.from(parameters, (each, i) => converted(each, i, counterparts.get(i)) ?? bindable(each, i))
+  return { text, values, isExplain: /^explain$/i.test(tokens[0]!) }
 }
 
-/** A word or a quoted name as SQLite compares it. Other tokens keep their first character. */
-const nameOf = (token: string): string =>
-  foldCase(/^["`[]/.test(token) ? token.slice(1, -1).replaceAll('""', '"') : token)
-
-/** The names that have this type in every table that declares them. */
-function columnsOfType(columns: DeclaredColumns, type: ColumnType): ReadonlySet<string> {
-  const all = [...columns.values()].flat()
-  const others = new Set(all.filter((each) => each.type !== type).map(({ name }) => foldCase(name)))
-  return new Set(all.map(({ name }) => foldCase(name)).filter((name) => !others.has(name)))
-}
-
-/** SQLite finds no bytes equal to their hex digits, and reports no error. */
-function checkBytesMatch(words: readonly string[], columnsOfBytes: ReadonlySet<string>): void {
-  const extracts = words.some((word, i) => word === 'json_extract' || (word === '-' && words[i + 1] === '>'))
-  if (!extracts || words.some((word) => ['hex', 'unhex', 'blob'].includes(word) || columnsOfBytes.has(word))) return
-  throw new TypeError(
-    'a parameter of the query is a Uint8Array, but a value has its bytes in hex; write lower(hex(?)), or declare a column of bytes',
-  )
-}
-
-/** In {@link comparisons}, each token is one letter: C for one of the columns, L for a text, o for an operator, and w for the rest. */
-const letters = new Map([
-  ...Object.entries({ between: 'b', and: 'a', in: 'i', is: 's', not: 'n' }),
-  ...Array.from('<>=!', (each) => [each, 'o'] as const),
-  ...Array.from('?(),.', (each) => [each, each] as const),
-])
-const comparisons = /C(?:o+|sn?)\?|Cn?b[?L]a[?L]?|Cn?i\([?L,]+|\?(?:o+|sn?)(?:w\.)?(?=C)/g
-
-/** The indexes of the parameters that the query compares directly with one of these columns. */
-function comparedParameters(words: readonly string[], columns: ReadonlySet<string>): ReadonlySet<number> {
-  if (columns.size === 0) return new Set()
-  const letterOf = (word: string, i: number): string =>
-    columns.has(word) && words[i + 1] !== '.' ? 'C' : (letters.get(word) ?? (word.startsWith("'") ? 'L' : 'w'))
-  const marked = words
-    .map(letterOf)
-    .join('')
-    .replaceAll(comparisons, (found) => found.replaceAll('?', '!'))
-  return new Set((marked.match(/[?!]/g) ?? []).flatMap((mark, index) => (mark === '!' ? [index] : [])))
+/** The parameter as the view stores what it is compared with. Undefined if it stays as it is. */
+function converted(parameter: SqlParameter, index: number, counterpart: Counterpart | undefined): SqlValue | undefined {
+  if (counterpart === undefined || parameter === null || parameter === undefined) return undefined
+  if (counterpart === 'field') return isBytes(parameter) ? toHex(parameter) : undefined
+  const { cellOf, takes } = columnTypes[counterpart]
+  const cell = cellOf(parameter)
+  if (cell !== undefined || counterpart !== 'date') return cell
+  throw new TypeError(`parameter ${index + 1} of the query is compared with a column of dates, so it must be ${takes}`)
 }
 
 function bindable(parameter: SqlParameter, index: number): SqlValue {

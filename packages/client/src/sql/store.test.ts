@@ -158,7 +158,10 @@ test.each([
             .map((cell) => (cell instanceof Uint8Array ? Buffer.from(cell) : cell))
             .join()
         } catch (error) {
-          expect((error as Error).message).toContain('can have erased words')
+          expect([index, (error as Error).message]).toEqual([
+            expect.stringContaining('contentless'),
+            expect.stringContaining('can have erased words'),
+          ])
           return ''
         }
       })
@@ -169,8 +172,31 @@ test.each([
   expect(everything()).not.toMatch(/easle|hoopi/)
   store.removeRemains()
   expect(everything()).not.toMatch(/easle|hoopi/)
-  expect(() => select('select * from hidden')).toThrow('can have erased words')
   expect(select("select count(*) from words where words match 'fracture'").rows).toEqual([[1]])
+})
+
+test.each([undefined, 'a.db'])('the view %s keeps no removed coordinates in an R-tree', (file) => {
+  const schema = `create virtual table places using rtree_i32(id, low, high, +label);
+    create trigger a after insert on notes begin insert into places values (new.id, new.value, new.value, new.name); end;
+    create trigger r after delete on notes begin delete from places where id = old.id; end`
+  const { store, put, select } = open(file, schema)
+  const coordinate = (text: string) => Buffer.from(text).readInt32BE()
+  store.change(() => (put('a', coordinate('Kept')), put('b', coordinate('Gone'), 5)))
+  store.expire(5)
+  store.removeRemains()
+  expect(readdirSync(folder).filter((name) => readFileSync(join(folder, name)).includes('Gone'))).toEqual([])
+  store.change(() => put('c', coordinate('Late'), 6))
+  store.expire(6)
+  const found = 'select instr(data, ?) > 0, instr(data, ?), instr(data, ?) from places_node'
+  expect(select(found, ...['Kept', 'Gone', 'Late'].map((text) => utf8(text))).rows).toEqual([[1, 0, 0]])
+  expect(select('select id, label from places where low > 0').rows).toEqual([[1, 'a']])
+})
+
+test('a rewrite keeps the rows of an index of polygons', () => {
+  const schema = `create virtual table areas using geopoly(label); insert into areas (rowid, _shape, label)
+    values (7, '[[0,0],[2,0],[0,2],[0,0]]', 'park')`
+  const found = 'select rowid, label from areas where geopoly_contains_point(_shape, 0.5, 0.5)'
+  expect(open('a.db', schema).select(found).rows).toEqual([[7, 'park']])
 })
 
 test("a rewrite keeps the row numbers of an application's table", () => {

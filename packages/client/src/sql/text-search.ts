@@ -11,6 +11,8 @@ const tokenizer = `unicode61 remove_diacritics 2 categories 'L* N* Co M*'`
 export const searchable = (text: string): string =>
   text
     .replaceAll(/[\p{Variation_Selector}\xad]/gu, '')
+    // Normalization takes quadratic time on a run of marks, and no script has more than 30 (UAX #15, "Stream-Safe Text Format").
+    .replaceAll(/(\p{M}{30})\p{M}+/gu, '$1')
     .normalize('NFC')
     .replaceAll(unspaced, '|$&|')
 
