@@ -130,6 +130,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'propose',
     'proposeBriefly',
     'deploy',
+    'correctMachine',
     'keepMachine',
     'standBy',
     'stopMachine',

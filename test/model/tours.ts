@@ -148,6 +148,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'faultyStream', lie: 'calls a body erased' },
   { op: 'viewOfLiar', lie: 'omits a leaf' },
   { op: 'stopMachine' },
+  { op: 'correctMachine', fault: 'spoils the state', old: 'closed', loads: true },
   { op: 'keepMachine' },
   { op: 'standBy', ends: 'dies' },
   { op: 'lieToMachine', lie: 'rejects a command' },

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
 import type { Cipherlog, CommandFacts, Dial, ListedFile, Replicated } from '@cipherlog/client'
-import { toHex } from '@cipherlog/core'
+import { errorCode, toHex } from '@cipherlog/core'
 import { partitionedAppendsSince } from '@cipherlog/registry'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
 import { failureOf, lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
@@ -47,6 +47,12 @@ const deployment = {
   fault: oneOf(undefined, undefined, ...(Object.keys(faults) as (keyof typeof faults)[])),
   replays: oneOf(undefined, undefined, true),
   chooses: oneOf(undefined, true),
+}
+
+const correction = {
+  fault: oneOf('throws', 'spoils the state', 'differs between instances'),
+  old: oneOf('closed', 'killed'),
+  loads: oneOf(undefined, true),
 }
 
 export const replicated = {
@@ -107,6 +113,46 @@ export const replicated = {
     await proposeNext(scene, namespace, instance)
     if (namespace === lasting) scene.kept.instances.push(instance)
     else await end(scene, namespace, instance)
+  }),
+
+  /** A version with a faulty `apply` starts and takes a command. A higher one replays the log, and ignores the faulty snapshot. */
+  correctMachine: operation('alone', 3, correction, async (scene, { fault, old, loads }) => {
+    if (!(await hasMachines(scene))) return skipped
+    await endInstances(scene)
+    const [model, n] = [modelOf(scene, lasting), scene.next()]
+    const faulty = { ...model.release, version: model.release.version + 1 }
+    const startFaulty = async (mark: string): Promise<RunningInstance> => {
+      const apply: typeof applyRule = (state, command, facts) => {
+        if (command !== n) return applyRule(state, command, facts)
+        assert.notEqual(fault, 'throws')
+        state.push(fault === 'spoils the state' ? 'wrong' : mark)
+        return 'wrong'
+      }
+      const log = await open(scene)
+      return { log, machine: await replicate(scene, log, lasting, faulty, { apply }) }
+    }
+    const [first, second] = [await startFaulty('first'), await startFaulty('second')]
+    const propose = ({ machine }: RunningInstance) => machine.propose(n, { idempotencyKey: `key-${n}` })
+    if (fault === 'throws') await assert.rejects(propose(first), { code: 'ERR_OUTCOME_UNKNOWN' })
+    else assert.equal(await propose(first), 'wrong')
+    if (fault === 'throws') await assert.rejects(second.machine.read(String), { code: 'ERR_MACHINE_STOPPED' })
+    else if (old === 'closed') {
+      // Either instance may report first, and only the other one then diverges.
+      const closed = await Promise.allSettled([first, second].map(({ machine }) => machine.close()))
+      const codes = closed.flatMap((each) => (each.status === 'rejected' ? [errorCode(each.reason)] : []))
+      assert.deepEqual(codes, fault === 'spoils the state' ? [] : ['ERR_DIVERGED'], 'the errors of close')
+    }
+    await scene.cluster.close([first.log, second.log])
+    const release = { ...faulty, version: faulty.version + 1, loads: false }
+    const load = (data: unknown, of: number) => (of === release.version ? (data as string[]) : undefined)
+    const log = await open(scene)
+    const instance = { log, machine: await replicate(scene, log, lasting, release, loads === true ? { load } : {}) }
+    model.release = faulty
+    noteAnswer(scene, lasting, n, await propose(instance))
+    model.release = release
+    await checkAnswers(scene, lasting, instance)
+    await proposeNext(scene, lasting, instance)
+    scene.kept.instances.push(instance)
   }),
 
   /** An operator sets a retention time while a machine is closed, and the nodes drop its commands. */
