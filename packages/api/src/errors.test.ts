@@ -120,6 +120,8 @@ describe('errors on the wire', () => {
     const page = readFileSync(new URL('../../../docs/ERRORS.md', import.meta.url), 'utf8')
     const codes = [...page.matchAll(/^\| `(ERR_\w+)` \| [\w, ]*RefusedError/gm)].map(([, code]) => code!)
     expect(codes.length).toBeGreaterThan(50)
+    // A node stops with these, but a leader turns them into refusals.
+    codes.push('ERR_RULES_UNKNOWN', 'ERR_MACHINE_UNKNOWN')
     expect(codes.map((code) => overTheWire(new RefusedError(code, 'No.')).code)).toEqual(codes)
   })
 
