@@ -89,6 +89,7 @@ export class ConsumerOffset {
       } catch (error) {
         // The other process has just stored its offset.
         if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
+        await readSuccessor(offsets, name, stored, signal)
       }
     }
   }
@@ -175,7 +176,7 @@ export class ConsumerOffset {
     } catch (error) {
       if (errorCode(error) !== 'ERR_REJECTED_CHANGED') throw error
       // A standby may have knocked, or an earlier save may have been applied although its answer was lost.
-      const stored = await this.#offsets.get(this.#name)
+      const stored = await readSuccessor(this.#offsets, this.#name, this.#last)
       if (stored?.value.process === this.#process && stored.position !== this.#last?.position) {
         this.#last = stored
         this.#isAwaited ||= stored.value.knocked === true
@@ -197,6 +198,20 @@ export class ConsumerOffset {
     this.#storedAfter = start.after
     this.#savedAt = this.#clock.monotonic()
   }
+}
+
+/**
+ * Reads the offset after the log has rejected a write on top of `outdated`. If a replica still shows that one, a quorum is asked.
+ * The handle then accepts no older value.
+ */
+export async function readSuccessor(
+  offsets: Kv<StoredOffset>,
+  name: string,
+  outdated: Pick<Read, 'position'> | undefined,
+  signal?: AbortSignal,
+): Promise<Read<StoredOffset> | undefined> {
+  const stored = await offsets.get(name, { signal })
+  return stored?.position === outdated?.position ? offsets.get(name, { signal, replicas: 'quorum' }) : stored
 }
 
 /** Undefined if no start is stored. */

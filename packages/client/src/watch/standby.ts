@@ -10,7 +10,14 @@ import type { Read } from '../read/reader.ts'
 import { retryUntilAborted } from '../transport/read-retries.ts'
 import type { Kv } from '../values/kv.ts'
 import { subjectAndExpiryAfter } from '../write/update-options.ts'
-import { ConsumerOffset, listeningMs, startOf, type StoredOffset, type TakeOptions } from './consumer-offset.ts'
+import {
+  ConsumerOffset,
+  listeningMs,
+  readSuccessor,
+  startOf,
+  type StoredOffset,
+  type TakeOptions,
+} from './consumer-offset.ts'
 import type { LogContext } from './log-entry.ts'
 import { requireNamespace, type WatchOptions } from './watch.ts'
 
@@ -56,7 +63,8 @@ async function untilFree(
         hasKnocked = true
       } catch (error) {
         // The next read shows what has happened.
-        if (!['ERR_REJECTED_CHANGED', 'ERR_OUTCOME_UNKNOWN'].includes(errorCode(error) ?? '')) throw error
+        if (errorCode(error) === 'ERR_REJECTED_CHANGED') await readSuccessor(offsets, name, stored, signal)
+        else if (errorCode(error) !== 'ERR_OUTCOME_UNKNOWN') throw error
       }
     }
     await sleep(context.clock, pollMs)

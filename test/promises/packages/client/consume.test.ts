@@ -1,7 +1,7 @@
 import { ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { suites } from '@cipherlog/format'
 import { eventually } from '@cipherlog/testkit/eventually'
-import { beforeEach, expect, test } from 'vitest'
+import { beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../../../../packages/client/src/cipherlog.ts'
 import type { ConsumeOptions } from '../../../../packages/client/src/watch/consume.ts'
 import { testGenesis } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
@@ -195,4 +195,44 @@ test("a consumer whose save got no answer does not mistake that save for another
   await append(2)
   expect((await waiting).value).toMatchObject({ value: 2 })
   await own.close()
+})
+
+describe('beside a replica that keeps showing an earlier offset', () => {
+  /** From now on, the replica that `own` prefers answers with the present offset. */
+  async function freeze(own: Cipherlog): Promise<void> {
+    const faulty = own.replicas.preferred
+    let frozen: object | undefined
+    world.testLog.intercept = async ({ method, endpoint }, answer) => {
+      const honest = (await answer()) as { value: object }
+      if (method !== 'value') return honest
+      frozen ??= { ...honest.value, tlogProof: '' }
+      return endpoint === faulty ? { ...honest, value: frozen } : honest
+    }
+    await log.kv('offsets').get('billing')
+  }
+
+  test('a consumer survives the knock of a standby', async () => {
+    await append(1, 2)
+    await using own = await world.connect()
+    const entries = own.consume('billing', options)
+    await entries.next()
+    const { value } = (await log.kv<object>('offsets').get('billing'))!
+    await freeze(own)
+    await log.kv('offsets').put('billing', { ...value, knocked: true })
+    await entries.next()
+    await entries.return(undefined)
+    expect(await consumeTo(2)).toEqual([2])
+  })
+
+  test.each([false, true])('another process takes over (standby: %s)', async (standby) => {
+    await append(1, 2)
+    await consumeTo(1)
+    await using own = await world.connect()
+    const { value } = (await log.kv<object>('offsets').get('billing'))!
+    await freeze(own)
+    await log.kv('offsets').put('billing', { ...value, ended: true })
+    const entries = own.consume('billing', { ...options, standby, timeoutMs: 10_000 })
+    expect((await entries.next()).value).toMatchObject({ value: 1 })
+    await entries.return(undefined)
+  })
 })
