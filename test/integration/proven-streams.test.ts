@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { WatchedLeaf } from '@cipherlog/api'
 import type { Cipherlog, Identity, SqlView, WatchOptions } from '@cipherlog/client'
-import { emptyBytes, errorCode } from '@cipherlog/core'
+import { emptyBytes, errorCode, systemClock, timed } from '@cipherlog/core'
 import { readPolicies, suites } from '@cipherlog/format'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { timeOfEvent } from '../../packages/client/src/watch/proven/batch-records.ts'
@@ -177,8 +177,38 @@ describe('a follower beside one faulty replica', () => {
     },
   )
 
+  test.each(['down', 'up'])('keeps a machine whose comparisons it refuses, while the others are %s', async (others) => {
+    const real = timed(systemClock)
+    const after = (ms: number, run: () => void) => real.after(ms === 60_000 ? 20 : ms, run)
+    let [faulty, refused]: [string | undefined, number] = [undefined, 0]
+    const dial = dialThrough((call, send) => {
+      if (faulty === undefined || call.method !== 'propose') return send(call)
+      if (call.address !== faulty && others === 'up') return send(call)
+      if (call.address === faulty) refused++
+      return refusal(call.address === faulty ? 'ERR_GATE' : 'ERR_UNAVAILABLE', true).answer(
+        call,
+        send,
+        undefined as never,
+      )
+    })
+    const clock = { ...real, after } as typeof real
+    await using by = await world.connect({ identity, dial, clock, proposeMsMax: 50_000 })
+    const counter = { version: 1, initial: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count }
+    const start = (each: Cipherlog) => each.log('audit', { partition: others }).replicate(counter)
+    const [machine, other] = [await start(by), await start(log)]
+    await machine.propose(0)
+    faulty = by.replicas.events.leader
+    await other.propose(0)
+    await expect
+      .poll(() => machine.read(() => refused, { linearizable: false }), { timeout: 30_000 })
+      .toBeGreaterThan(8)
+    faulty = undefined
+    expect(await machine.propose(0)).toBe(3)
+    await other.close()
+  })
+
   test('does not take copies of an idle leaf for the writes that its handle has verified', async () => {
-    let faulty: string | undefined
+    let faulty = ''
     let lies = 0
     const idle = { ...(await log.replicas.connection().leaf(0)), signed: emptyBytes }
     async function* altered(address: string, leaves: AsyncIterable<WatchedLeaf>) {

@@ -1,5 +1,6 @@
 /** The work of an instance in the background: it asks for comparisons, reports its hashes, and has its snapshots stored. */
 import { ProposalOutcomeUnknownError, Semaphore, sleep } from '@cipherlog/core'
+import { isLoneClaim } from '../transport/faults.ts'
 import { isTransient } from '../transport/read-retries.ts'
 import type { Beginning, Instance, InstanceContext } from './instance.ts'
 import { keepMsOf, passesEvery, SnapshotSchedule, snapshotsPerRetention } from './snapshot-schedule.ts'
@@ -9,7 +10,7 @@ import { cannotReplay } from './snapshots.ts'
 const intervalMsMax = 60_000
 /** A starting instance lets the running ones report first, so that a faulty newcomer stops only itself. */
 const [newcomerWaits, newcomerWaitMs] = [40, 25]
-/** The machine stops after this many failures in a row that no outage explains. */
+/** The machine stops after this many failures in a row that neither an outage nor one faulty replica explains. */
 const failuresMax = 3
 const announcementPauseMs = 500
 
@@ -81,7 +82,8 @@ export class Upkeep {
         break
       } catch (error) {
         this.#instance.requireRunning()
-        if (!isOutage(error)) throw error
+        const hasStoppedOthers = this.#instance.replay.cut !== undefined
+        if (!isOutage(error) && !(hasStoppedOthers && isLoneClaim(error))) throw error
         await sleep(log.clock, announcementPauseMs)
       }
     }
@@ -156,7 +158,8 @@ export class Upkeep {
   }
 
   #noteFailure(error: unknown): void {
-    if (!isOutage(error) && ++this.#failures >= failuresMax) this.#instance.follower.stop(error)
+    if (isOutage(error) || isLoneClaim(error)) return
+    if (++this.#failures >= failuresMax) this.#instance.follower.stop(error)
   }
 
   #rest(): void {

@@ -43,7 +43,11 @@ export function denyErasure(cause: unknown): never {
 
 const ofOneReplica = new WeakSet<object>()
 
-/** Whether a read has failed on the word of one replica, because the others did not answer. */
+export function noteLoneClaim(error: CipherlogError): void {
+  ofOneReplica.add(error)
+}
+
+/** Whether a call has failed on the word of one replica: the leader has refused a write, or the others did not answer a read. */
 export function isLoneClaim(error: unknown): boolean {
   return ofOneReplica.has(error as object)
 }
@@ -56,8 +60,9 @@ export function isLoneClaim(error: unknown): boolean {
 export class WithoutAnswer {
   /** The last error with the most frequent code, so that one replica cannot choose it. */
   error: CipherlogError | undefined
-  /** By address. */
+  /** By replica. */
   readonly #errors = new Map<string, CipherlogError>()
+  /** By address. */
   readonly #attemptsLeft = new Map<string, number>()
   readonly #hasOthers: boolean
 
@@ -66,13 +71,13 @@ export class WithoutAnswer {
     this.#hasOthers = hasOthers
   }
 
-  record(address: string, error: unknown, isInvalid: boolean): void {
+  record(address: string, replica: string, error: unknown, isInvalid: boolean): void {
     if (!(error instanceof CipherlogError)) return
     if (isInvalid || error.code === 'ERR_UNIMPLEMENTED') {
-      const all = [...this.#errors.set(address, error).values()]
+      const all = [...this.#errors.set(replica, error).values()]
       const count = (code: string | undefined): number => all.filter((each) => each.code === code).length
       if (count(error.code) >= count(this.error?.code)) this.error = error
-      if (all.length === 1 && this.#hasOthers) ofOneReplica.add(error)
+      if (all.length === 1 && this.#hasOthers) noteLoneClaim(error)
       this.#attemptsLeft.set(address, 0)
     }
     // The first attempt may meet a connection from before the replica was restarted.

@@ -54,7 +54,7 @@ export async function quorumRead<T>(
   const answers = new Answers<Awaited<ReturnType<typeof askUntilAnswered>>>(clock)
   const asked = new Set<string>()
   const found = new Map<string, T>()
-  /** Addresses without a valid answer. */
+  /** Replicas without a valid answer. */
   const invalid = new Set<string>()
   // The members may change during the read.
   const counted = (): T[] => [
@@ -86,7 +86,7 @@ export async function quorumRead<T>(
         continue
       }
       const fault = faultOf(answer.error)
-      if (fault === 'invalid') invalid.add(answer.address)
+      if (fault === 'invalid') invalid.add(replicas.replicaAt(answer.address))
       if (fault === 'final' || invalid.size > view.signers.members.length - needed()) throw answer.error
     }
     return counted()

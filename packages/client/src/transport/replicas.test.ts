@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import {
   CipherlogError,
   DecodeError,
+  equalBytes,
   NotLeaderError,
   PolicyError,
   RefusedError,
@@ -9,8 +10,9 @@ import {
   systemRandom,
   VerificationError,
 } from '@cipherlog/core'
-import type { Connection } from './connection.ts'
+import type { Connection, Dial } from './connection.ts'
 import { isLoneClaim } from './faults.ts'
+import { quorumRead } from './quorum-read.ts'
 import { retryUntilAborted } from './read-retries.ts'
 import { Replicas } from './replicas.ts'
 import { JumpingClock, TestLog } from '../fixtures/test-log.fixture.ts'
@@ -314,5 +316,28 @@ describe('read() without a cluster', () => {
     let asked = 0
     const { error } = await readsUntil(() => (asked++ < 2 ? new NotLeaderError(undefined) : refused))
     expect(error).toBe(refused)
+  })
+})
+
+describe('a replica with several addresses', () => {
+  const endpoints = [first, 'https://alias.test', second, third]
+  const dial: Dial = (address, ...rest) => testLog.dial(address === endpoints[1] ? first : address, ...rest)
+  const newReplicas = () =>
+    new Replicas({ endpoints, dial, clock: new JumpingClock(), random: systemRandom, readMsMax: 10_000 })
+  const isFaulty = ({ peerKey }: Connection) => equalBytes(peerKey!, testLog.dial(first, () => undefined).peerKey!)
+  const failing = (ofOthers: string) => (connection: Connection) =>
+    Promise.reject(new CipherlogError(isFaulty(connection) ? 'ERR_REQUEST_INVALID' : ofOthers, 'x'))
+
+  test('is alone with its refusal while the others are down', async () => {
+    const read = newReplicas().read(failing('ERR_UNAVAILABLE'))
+    expect(isLoneClaim(await read.catch((error: unknown) => error))).toBe(true)
+  })
+
+  test('cannot fail a read of a quorum', async () => {
+    await using log = await testLog.connect()
+    const answers = quorumRead({ ...log.view.logs.root, replicas: newReplicas() }, 'quorum', (connection) =>
+      isFaulty(connection) ? failing('')(connection) : connection.status(),
+    )
+    expect(await answers).toHaveLength(2)
   })
 })

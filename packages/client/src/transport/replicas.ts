@@ -180,6 +180,10 @@ export class Replicas {
     return this.#addresses
   }
 
+  get areSeveral(): boolean {
+    return Math.min(this.#addresses.length, this.#pinned?.size ?? Infinity) > 1
+  }
+
   /** The addresses at which always the same node answers. */
   get nodeAddresses(): readonly string[] {
     return this.#addresses.filter((address) => this.routes?.isBalancer(address) !== true)
@@ -227,6 +231,12 @@ export class Replicas {
   /** The address that is asked next. */
   get preferred(): string {
     return this.#addresses[this.#preferred % this.#addresses.length]!
+  }
+
+  /** Identifies the replica at an address by its TLS key, because it can have several. With certificates of a CA, by the address. */
+  replicaAt(address: string): string {
+    const peerKey = this.#connections.get(address)?.peerKey
+    return peerKey === undefined ? address : toHex(peerKey)
   }
 
   connection(address: string = this.preferred): Connection {
@@ -430,7 +440,7 @@ export class Replicas {
     /** Endpoints that have refused the connection since the last other event. */
     const refused = new Set<string>()
     const noLeader = new NoLeader()
-    const without = new WithoutAnswer(Math.min(this.#addresses.length, this.#pinned?.size ?? Infinity) > 1)
+    const without = new WithoutAnswer(this.areSeveral)
     const answers = new Answers<T>(clock)
     answers.add(first.address, first.answer, start)
     let waitMs = hedgeMs
@@ -456,7 +466,7 @@ export class Replicas {
       const fault = faultOf(error)
       if (fault === 'final' || error === this.restored) throw error
       noLeader.record(address, error)
-      without.record(address, error, fault === 'invalid')
+      without.record(address, this.replicaAt(address), error, fault === 'invalid')
       const isLast = answers.awaited.length === 0 && this.#nextToAsk(without.done) === undefined
       if (without.error !== undefined && isLast) throw without.error
       if (error instanceof NotLeaderError) await this.follow(leaderIdOf(error), address)

@@ -1,6 +1,6 @@
 /** Reads the leaves of one log. {@link file://./watch.ts} combines all logs. */
 import type { WatchedLeaf } from '@cipherlog/api'
-import { CipherlogError, errorCode, sleep, toHex, VerificationError } from '@cipherlog/core'
+import { CipherlogError, errorCode, sleep, VerificationError } from '@cipherlog/core'
 import { logEnded } from '../model/errors.ts'
 import type { Connection, RangeQuery, WatchQuery } from '../transport/connection.ts'
 import { isTransient, retryUntilAborted } from '../transport/read-retries.ts'
@@ -81,14 +81,13 @@ export async function* followLog<S extends Step>(
       nobodyKept ||
       (lacking.size > 0 &&
         attempt >= roundsMax * addresses.length &&
-        (reading.proven === undefined || areEnough(lacking)))
+        (reading.proven === undefined || areEnough(new Set([...lacking].map((each) => replicas.replicaAt(each))))))
     ) {
       throw notKept(origin, nobodyKept)
     }
     const askedAt = clock.monotonic()
-    let asked: Connection | undefined
     try {
-      const connection = (asked = replicas.connection(address))
+      const connection = replicas.connection(address)
       // A replica that does not support older logs would serve the newest one instead.
       if (treeSize !== undefined && (await connection.status()).olderGenerations?.includes(generation) !== true) {
         if (!wasRestoredSince(view, generation)) throw notHereYet(origin)
@@ -166,7 +165,7 @@ export async function* followLog<S extends Step>(
       // The root log names the successors of an ended log a moment later. Until then the reader cannot continue.
       const fault = code === 'ERR_POLICY_GENERATION' ? 'final' : isTransient(error) ? 'transient' : faultOf(error)
       if ((fault === 'final' && !isClaim) || error === replicas.restored) throw error
-      if (isFull || fault !== 'transient') refusers.add(asked?.peerKey ? toHex(asked.peerKey) : address)
+      if (isFull || fault !== 'transient') refusers.add(replicas.replicaAt(address))
       if (isFull && full.size >= addresses.length && (reading.proven === undefined || areEnough(refusers))) throw error
       if (fault !== 'transient' && ++doubted >= replicas.addresses.length && areEnough(refusers)) throw error
       if (clock.monotonic() > receivedAt + idleMsMax) throw error

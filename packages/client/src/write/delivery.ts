@@ -27,6 +27,7 @@ import {
 } from '@cipherlog/format'
 import { leafHash, rootFromInclusionProof } from '@cipherlog/merkle/verify'
 import { logEnded, noResult } from '../model/errors.ts'
+import { noteLoneClaim } from '../transport/faults.ts'
 import { leaderIdOf, NoLeader } from '../transport/replicas.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -141,6 +142,7 @@ export async function deliver(
         // Only a sequence conflict also covers earlier attempts, because it means that other bytes have used the
         // sequence.
         const failure = maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT' ? outcomeUnknown(refusal) : refusal
+        if (refusal === error && isCodeOfReplicas(error.code) && replicas.areSeveral) noteLoneClaim(error)
         // A replica may only pose as the leader. If it does lead, the others send the proposal back to it.
         const mayPose =
           isCodeOfReplicas(refusal.code) && replicas.addresses.length > 1 && address !== replicas.events.leader

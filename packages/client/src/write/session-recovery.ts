@@ -11,7 +11,7 @@
  * Invariant: `unused` means that none of these bytes was applied or ever will be.
  */
 import type { Proposal } from '@cipherlog/api'
-import { CipherlogError, decode, encode, equalBytes, NotLeaderError, sleep, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, encode, equalBytes, NotLeaderError, sleep } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { signLabelled } from '@cipherlog/crypto/signature'
 import {
@@ -83,7 +83,7 @@ async function resolveInLog(sent: Sent, refusal: SessionRefusal, options: Sessio
   // Fewer than half of the replicas may lie, and the one that refused may be among them. So this many claims of other
   // replicas include an honest one.
   const claimsNeeded = Math.max(1, Math.floor((members.length - 1) / 2))
-  const notFrom = alone || replicas.isOver ? undefined : replicaAt(refusedBy, replicas)
+  const notFrom = alone || replicas.isOver ? undefined : replicas.replicaAt(refusedBy)
   for (let attempt = 0; !replicas.isOver; attempt++) {
     if (refusal.error.code === 'ERR_SIGNATURE') {
       await findPresentKey(identity, view).catch((error: unknown) => {
@@ -192,7 +192,7 @@ function askAll(
           if (claim !== undefined) answered = true
           if (claim?.outcome === 'applied') end(claim)
           const isUnused = claim?.outcome === 'unused' || (claim?.outcome === 'forgotten' && !maybeOld)
-          const replica = replicaAt(address, replicas)
+          const replica = replicas.replicaAt(address)
           if (isUnused && replica !== notFrom) unused.add(replica)
           if (unused.size >= claimsNeeded) end({ outcome: 'unused' })
           // That answer never changes, so asking again would only use up the caller's time.
@@ -210,12 +210,6 @@ function askAll(
         })
     }
   })
-}
-
-/** Identifies the replica at an address by its TLS key. With certificates of a CA, by the address. */
-function replicaAt(address: string, replicas: Replicas): string {
-  const { peerKey } = replicas.connection(address)
-  return peerKey === undefined ? address : toHex(peerKey)
 }
 
 /** Returns undefined if this replica has not reached the session yet, or if its software does not report enough. */

@@ -309,6 +309,17 @@ test('a read fails without a fallback if too few replicas know the call', async 
   await expect(written.page(confirmed)).rejects.toMatchObject(refused)
 })
 
+test('one replica with two addresses does not pass for too many old ones while the others are down', async () => {
+  const [alias, first] = ['https://alias.test', world.testLog.endpoints[0]!]
+  const dial: typeof replicas.dial = (address, ...rest) => replicas.dial(address === alias ? first : address, ...rest)
+  opened.push(await world.connect({ dial, readMsMax: 300 }))
+  opened.at(-1)!.replicas.learn([alias])
+  replicas.conduct.push({ before: failing('ERR_UNIMPLEMENTED') }, down, down)
+  await expect(opened.at(-1)!.kv('orders').page(confirmed)).rejects.toMatchObject({
+    code: expect.stringMatching(/UNAVAILABLE|TIMEOUT/) as string,
+  })
+})
+
 test('concurrent reads share a request, unless one of their keys is locked', async () => {
   const names = Array.from({ length: 300 }, (_, i) => `name ${i}`)
   await written.put(names[7]!, 7)
