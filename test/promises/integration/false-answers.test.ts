@@ -30,6 +30,14 @@ describe(`one replica breaks no promise (seed ${seed})`, () => {
     if (results.some(({ lies: told }) => told > 0)) liedAbout.add(method)
   })
 
+  test.each(['ERR_BUSY', 'ERR_SESSION_EXPIRED', 'ERR_DISK_FULL'])(
+    'by posing as a leader that refuses with %s',
+    async (code) => {
+      const { broken, lies } = await stage.play('propose', refusal(code, true), () => ['own writes'])
+      expect([broken, lies > 0]).toEqual([[], true])
+    },
+  )
+
   // Caches and timing decide whether a turn makes some calls, such as those for tiles.
   test('and most calls have met a lie', () => expect(liedAbout.size).toBeGreaterThan(0.8 * methods.length))
 })

@@ -94,6 +94,7 @@ export class Replicas {
   readonly #namedBy = new Map<string, string>()
   readonly #connections = new Map<string, Connection>()
   #preferred = 0
+  #namedLeader: string | undefined
   /** The newest key event that any group has synced, according to the answers so far. */
   #syncedEvent = 0
   #pinned: ReadonlySet<string> | undefined
@@ -389,6 +390,12 @@ export class Replicas {
     // Another address may then be the leader's proxy, so each gets its turn.
     if (address === from || isShared || this.events.isLost(address)) return this.next(from)
     this.#preferred = at
+    this.#namedLeader = address
+  }
+
+  /** Whether a replica has applied the last proposal, is the leader according to another one, or is the only one. */
+  seemsToLead(address: string): boolean {
+    return address === this.events.leader || address === this.#namedLeader || this.#addresses.length === 1
   }
 
   /**

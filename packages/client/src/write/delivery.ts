@@ -115,7 +115,7 @@ export async function deliver(
   /** The error of an answer that was not valid. */
   let doubt: VerificationError | undefined
   const noLeader = new NoLeader()
-  const refusers = new Set<string>()
+  const asked = new Set<string>()
   for (let attempt = 0; ; attempt++) {
     const address = replicas.preferred
     try {
@@ -124,6 +124,9 @@ export async function deliver(
       return Object.assign(await openAnswer(applied, digest, verdictCount, view), { signedAnswer: applied, duplicate })
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
+      // A replica may only pose as the leader. If it does lead, the others send the proposal back to it.
+      const mayPose = isCodeOfReplicas(error.code) && !replicas.seemsToLead(address) && !asked.has(address)
+      asked.add(address)
       if (error instanceof VerificationError && error.code === 'ERR_VERIFY_APPLIED') doubt = error
       else if (unknown.has(error.code)) maybeAppended = true
       else if (error.code === logEnded && !(await view.logs.hasEnded(view))) {
@@ -134,7 +137,7 @@ export async function deliver(
           return bundle.recover({ error, address, maybeAppended, deadline })
         }
         // A session in an ended log is useless, whether it was opened or not. After a lost race, the client opens another.
-        const isFutile = error.code === logEnded || error.code === 'ERR_SESSION_EXPIRED'
+        const isFutile = error.code === logEnded || (error.code === 'ERR_SESSION_EXPIRED' && !mayPose)
         if (isFutile && proposal.kind === entryKinds.sessionOpening) throw error
         // Behind a proxy, no new TLS key gives a restore away, and this refusal is its first sign.
         if (error.code === 'ERR_OTHER_GROUP') await view.logs.root.view.refresh().catch(noResult)
@@ -143,11 +146,7 @@ export async function deliver(
         // sequence.
         const failure = maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT' ? outcomeUnknown(refusal) : refusal
         if (refusal === error && isCodeOfReplicas(error.code) && replicas.areSeveral) noteLoneClaim(error)
-        // A replica may only pose as the leader. If it does lead, the others send the proposal back to it.
-        const mayPose =
-          isCodeOfReplicas(refusal.code) && replicas.addresses.length > 1 && address !== replicas.events.leader
-        if (!mayPose || refusers.has(address)) throw failure
-        refusers.add(address)
+        if (!mayPose || refusal !== error) throw failure
       }
       noLeader.record(address, error)
       const pause = replicas.backoff(attempt, error)
@@ -156,7 +155,7 @@ export async function deliver(
         throw doubt ?? noLeader.explain('so nothing can be written', 'Start them, and try again.') ?? error
       }
       if (error instanceof NotLeaderError) await replicas.follow(leaderIdOf(error), address)
-      else if (error.code !== 'ERR_BUSY' && error.code !== 'ERR_REGISTRY_AHEAD') replicas.next(address)
+      else if (mayPose || (error.code !== 'ERR_BUSY' && error.code !== 'ERR_REGISTRY_AHEAD')) replicas.next(address)
       await sleep(clock, pause)
     }
   }
