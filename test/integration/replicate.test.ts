@@ -236,6 +236,8 @@ test('a retention time that is set later leads to a snapshot, and forbids a repl
   const load = (data: unknown, version: number) => [...(data as string[]), ...(version === 1 ? ['migrated'] : [])]
   expect(await (await start({ ...list, version: 2, load }, options)).read(all)).toEqual(['a', 'migrated'])
   expect(await snapshotNames(namespace)).toEqual(['1-0', '1-1', '2-1'])
+  const withoutTwo = (data: unknown, version: number) => (version === 2 ? undefined : (data as string[]))
+  expect(await (await start({ ...list, version: 3, load: withoutTwo }, options)).read(all)).toEqual(['a'])
 })
 
 test('an instance whose snapshots are refused tries again, and then stops with that error', async () => {

@@ -118,6 +118,8 @@ test('a restricted namespace is disclosed only with a grant, and an erased value
   await log.kv('private').erase('ada')
   await expect(log.disclose(position)).rejects.toMatchObject({ code: 'ERR_ERASED' })
   expect(verifyDisclosure({ disclosure, trustPolicy }).value).toBe('secret')
+  const misspelt = { disclosure, trustPolicy, writer_key: new Uint8Array(32) }
+  expect(() => verifyDisclosure(misspelt)).toThrow('has no option writer_key')
 })
 
 test('every kind of read has the receipt of its own version', async () => {

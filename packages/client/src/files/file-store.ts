@@ -12,7 +12,15 @@ import type { Kv } from '../values/kv.ts'
 import { findNamespace } from '../verify/namespaces.ts'
 import type { Done } from '../write/done.ts'
 import { download, faultyFile } from './download.ts'
-import type { FileDone, FileGetOptions, FileListOptions, FilePutOptions, ListedFile, StoredFile } from './files.ts'
+import {
+  usedSources,
+  type FileDone,
+  type FileGetOptions,
+  type FileListOptions,
+  type FilePutOptions,
+  type ListedFile,
+  type StoredFile,
+} from './files.ts'
 import { housekeeping, isManifest, Layout, type FileHost, type Manifest } from './layout.ts'
 import { deleteParts, eraseFile, releaseParts, sweep } from './removal.ts'
 import { checkSource } from './source.ts'
@@ -167,7 +175,12 @@ export class FileStore {
       receipt: (options) => read.receipt(options),
       stream: (options = {}) => {
         checkOptions('stream', options, callOptionKinds)
-        const chunks = download(this.#layout.partsOf({ file: this.#layout.fileOf(name), id }), manifest, options)
+        const parts = this.#layout.partsOf({ file: this.#layout.fileOf(name), id })
+        async function* noted(): AsyncGenerator<Uint8Array> {
+          usedSources.add(chunks)
+          yield* download(parts, manifest, options)
+        }
+        const chunks = noted()
         return Object.defineProperty(chunks, 'toString', { value: refuseAsText })
       },
     }

@@ -203,6 +203,9 @@ test('a stream that has been read does not replace a file', async () => {
     await files.put('scan', source)
     await expect(files.put('scan', source)).rejects.toThrow('has been read before')
   }
+  const download = (await files.get('scan'))!.stream()
+  await allOf(download)
+  await expect(files.put('scan', download)).rejects.toThrow('has been read before')
   expect(await files.get('scan')).toMatchObject({ size: small.length })
 })
 

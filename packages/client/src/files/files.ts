@@ -159,7 +159,8 @@ interface NodeStream {
   listenerCount(event: string): number
 }
 
-const usedSources = new WeakSet<object>()
+/** Nothing shows that a generator has been read, so `put` and `stream` note those that they know of. */
+export const usedSources = new WeakSet<object>()
 
 /** A stream that has been read looks empty or short, so a repeated `put` would replace the file with a part of it. */
 function requireUnread(source: FileSource): void {

@@ -39,7 +39,8 @@ export interface ReplicatedMachine<State extends object, Command, Result> {
   save?(state: State): unknown
   /**
    * Makes a state from the data of a snapshot.
-   * @param version - that of the snapshot. For an older one, return undefined to replay all commands instead.
+   * @param version - that of the snapshot. For an older one, return undefined to replay all commands instead. Under a retention
+   *   time, `load` then gets the snapshot before it.
    */
   load?(data: unknown, version: number): State | undefined
 }

@@ -76,8 +76,12 @@ async function findBeginning(context: InstanceContext, mayReplay: boolean, signa
   const { log, machine, records, scope, snapshots } = context
   const attempt = async () => {
     const listing = await snapshots?.list(signal)
-    const newest = listing?.snapshots[0]
-    return { listing, newest, held: newest && (await load(context, newest, signal)) }
+    // Where no replay is possible, a load that rejects the snapshots of a faulty version gets those from before it.
+    for (const newest of listing?.snapshots.slice(0, mayReplay ? 1 : undefined) ?? []) {
+      const held = await load(context, newest, signal)
+      if (held !== undefined) return { listing, newest, held }
+    }
+    return { listing, newest: listing?.snapshots[0], held: undefined }
   }
   // Another instance deletes the snapshot after it has stored a newer one.
   const isReplaced = (error: unknown): boolean => errorCode(error) === 'ERR_FILE_GONE'

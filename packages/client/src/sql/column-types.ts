@@ -21,7 +21,11 @@ export const columnTypes: Readonly<Record<ColumnType, TypeRule>> = {
   integer: { affinity: 'integer', takes: 'a whole number of 64 bits', cellOf: integerOf },
   real: { affinity: 'real', takes: 'a number that a double holds', cellOf: realOf },
   boolean: { affinity: 'integer', takes: 'true, false, 1 or 0', cellOf: booleanOf },
-  date: { affinity: 'text', takes: 'a Date, or ISO 8601 with a zone if it has a time', cellOf: dateOf },
+  date: {
+    affinity: 'text',
+    takes: 'a Date, or ISO 8601 with a zone and at most milliseconds if it has a time',
+    cellOf: dateOf,
+  },
   bytes: { affinity: 'blob', takes: 'bytes, or their hex digits', cellOf: bytesOf },
 }
 

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Value } from '../model/content.ts'
 import { cellOf } from './column-types.ts'
-import { declaredColumns } from './columns.ts'
+import { declaredColumns, fieldOf } from './columns.ts'
 import { Database } from './database.ts'
 import { checkQuery, realParameter, searchQueryOf } from './query.ts'
 import type { ColumnType, SqlOptions, SqlParameter, SqlValue } from './sql-view.ts'
@@ -178,6 +178,18 @@ test('any name can be a column, and a field is never inherited', () => {
     ['x', null, 'y'],
     [null, null, null],
   ])
+})
+
+test('a field is found in another case and by a dotted path, unless one has exactly its name', () => {
+  const find = (value: Value, ...path: string[]) => fieldOf(value, path)
+  expect([
+    find({ Größe: 1 }, 'größe'),
+    find({ Total: 1, total: 2 }, 'total'),
+    find({ Total: 1, TOTAL: 2 }, 'total'),
+  ]).toEqual([1, 2, undefined])
+  expect([find({ due: { Day: 1 } }, 'due.day'), find({ 'a.b': 1, a: { b: 2 } }, 'a.b'), find({ a: 1 }, 'a.b')]).toEqual(
+    [1, 1, undefined],
+  )
 })
 
 test('a parameter that is compared with a column of dates can be a Date, or any spelling of one', () => {

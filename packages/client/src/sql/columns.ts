@@ -68,12 +68,17 @@ export function collision(table: string, { name, type, path }: Omit<Column, 'isS
   )
 }
 
-/** Undefined if the value has no such field. */
-export function fieldOf(value: Value | undefined, path: readonly string[]): Value | undefined {
-  let field = value
-  for (const name of path) {
-    if (typeof field !== 'object' || field === null || !isPlain(field) || !Object.hasOwn(field, name)) return undefined
-    field = (field as Readonly<Record<string, Value>>)[name]
-  }
-  return field
+/**
+ * Undefined if the value has no such field. An import finds its fields in any case and by dotted paths, so a column does too,
+ * unless a field has exactly its name.
+ */
+export function fieldOf(value: Value | undefined, [name, ...rest]: readonly string[]): Value | undefined {
+  if (name === undefined) return value
+  if (typeof value !== 'object' || value === null || !isPlain(value)) return undefined
+  const fields = value as Readonly<Record<string, Value>>
+  if (Object.hasOwn(fields, name)) return fieldOf(fields[name], rest)
+  const lower = name.toLowerCase()
+  const similar = Object.keys(fields).filter((each) => each.toLowerCase() === lower)
+  if (similar.length === 1) return fieldOf(fields[similar[0]!], rest)
+  return name.includes('.') ? fieldOf(value, [...name.split('.'), ...rest]) : undefined
 }

@@ -102,6 +102,12 @@ export function verifyDisclosure<T = Value>(parts: {
 }): VerifiedDisclosure<T> {
   const { disclosure, trustPolicy, trustWriter, requireSignature, writerKey, policyChain } = parts
   checkArgument('the disclosure', disclosure, 'Uint8Array')
+  // Other fields are ignored, because callers pass whole objects. A misspelt demand must not pass for one.
+  const misspelt = Object.keys(parts).find(
+    (key) => key !== 'writerKey' && key !== 'policyChain' && /^(?:writer.?keys?|policy.?chain)$/i.test(key),
+  )
+  if (misspelt !== undefined)
+    throw new TypeError(`verifyDisclosure() has no option ${misspelt}; write writerKey or policyChain`)
   checkOptions(
     'verifyDisclosure',
     { trustWriter, requireSignature, writerKey, policyChain },
