@@ -28,7 +28,7 @@ beforeAll(async () => {
     await cipherlog('namespaces', 'create', name, '--machine', machine)
   }
   await cipherlog(...'namespaces create usage --machine vector --length 2 --max-abs 9 --max-count 9'.split(' '))
-  agent = await startAgent(cluster.directory, '--sql', 'orders')
+  agent = await startAgent(cluster.directory, '--sql', 'orders', '--sql-search', 'orders.note')
 })
 afterAll(async () => {
   await agent?.stop()
@@ -44,11 +44,13 @@ const failure = (status: number, code: string, words = '') => ({
 
 describe('the calls', () => {
   test('run a query that only reads', async () => {
-    await agent.call('PUT', '/v1/kv/orders/queried?partition=sql', { body: { total: 7 } })
+    await agent.call('PUT', '/v1/kv/orders/queried?partition=sql', { body: { total: 7, note: 'Café crème' } })
     const sql = (query: string, ...parameters: unknown[]) =>
       agent.call('POST', '/v1/sql', { body: { query, parameters } })
     const { json } = await sql("select value->>'total' total from orders where partition = ?", 'sql')
     expect(json).toEqual({ rows: [{ total: 7 }] })
+    const found = await agent.call('POST', '/v1/sql/search', { body: { table: 'orders', words: 'creme' } })
+    expect(found.json).toMatchObject({ rows: [{ name: 'queried' }] })
     expect(await sql('delete from orders')).toMatchObject(failure(400, 'ERR_SQL', 'read-only'))
     expect(await sql('select ?', {})).toMatchObject(failure(400, 'ERR_AGENT_REQUEST', 'Parameter 1'))
   })

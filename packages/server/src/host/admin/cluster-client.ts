@@ -149,7 +149,7 @@ export async function connectCluster(options: ClusterClientOptions): Promise<Clu
   }
 }
 
-function askBackup(
+export function askBackup(
   session: ClientHttp2Session,
   path: string,
   { method, tag }: Parameters<ClusterClient['backup']>[1] & object = {},
@@ -172,6 +172,8 @@ function askBackup(
       pipeline(stream, body, () => {
         // The reader of the body gets the error.
       })
+      // If the connection ends while bytes are still unread, Node closes the stream without an error or an end.
+      stream.once('close', () => stream.readableEnded || body.destroy(unavailable('the connection was cut')))
       resolve({ status, headers: answer as BackupAnswer['headers'], body: piecesOf(body) })
     })
   })
