@@ -94,7 +94,6 @@ export class Replicas {
   readonly #namedBy = new Map<string, string>()
   readonly #connections = new Map<string, Connection>()
   #preferred = 0
-  #namedLeader: string | undefined
   /** The newest key event that any group has synced, according to the answers so far. */
   #syncedEvent = 0
   #pinned: ReadonlySet<string> | undefined
@@ -390,12 +389,17 @@ export class Replicas {
     // Another address may then be the leader's proxy, so each gets its turn.
     if (address === from || isShared || this.events.isLost(address)) return this.next(from)
     this.#preferred = at
-    this.#namedLeader = address
   }
 
-  /** Whether a replica has applied the last proposal, is the leader according to another one, or is the only one. */
-  seemsToLead(address: string): boolean {
-    return address === this.events.leader || address === this.#namedLeader || this.#addresses.length === 1
+  /**
+   * A replica that refuses a proposal may only pose as the leader. Unless it has applied the last one, the others are asked.
+   * @returns whether another replica says that it leads, and is now preferred.
+   */
+  async leaveIfPosing(address: string): Promise<boolean> {
+    if (address === this.events.leader || this.#addresses.length === 1 || this.isOver) return false
+    const leader = await this.#otherLeader(address, true)
+    if (leader !== undefined) this.#preferred = this.#addresses.indexOf(leader)
+    return leader !== undefined
   }
 
   /**
@@ -597,12 +601,13 @@ export class Replicas {
   /**
    * The address of another replica that is leader, provided that the current one does not answer or led in an earlier
    * term.
+   * @param isDoubted - the word of the current one does not count.
    */
-  async #otherLeader(address: string): Promise<string | undefined> {
+  async #otherLeader(address: string, isDoubted = false): Promise<string | undefined> {
     const { clock } = this.#options
     const current = this.connection(address)
     const own = new Answers<ReplicaStatus>(clock)
-    own.add(address, current.status())
+    if (!isDoubted) own.add(address, current.status())
     const answers = new Answers<ReplicaStatus>(clock)
     for (const other of this.#addresses) if (other !== address) answers.add(other, this.connection(other).status())
     while (answers.awaited.length > 0) {
@@ -612,6 +617,7 @@ export class Replicas {
       const { peerKey } = this.connection(answer.address)
       // One replica may have two addresses.
       if (peerKey !== undefined && current.peerKey !== undefined && equalBytes(peerKey, current.peerKey)) continue
+      if (isDoubted) return answer.address
       const known = await own.next(successorMsMin)
       const leads = known !== undefined && 'value' in known && known.value.role === 'leader' ? known.value : undefined
       return leads === undefined || leads.term < answer.value.term ? answer.address : undefined

@@ -95,6 +95,16 @@ const retried: ReadonlySet<string> = new Set([
   'ERR_DECISION_EARLY',
 ])
 
+/** Refusals after which the client stays with the replica. */
+const awaited: ReadonlySet<string> = new Set(['ERR_BUSY', 'ERR_REGISTRY_AHEAD'])
+
+/** Whether a refusal would end or stall the delivery although no other replica has been asked. */
+function holdsUp({ code }: CipherlogError, bundle: BundleDelivery | undefined): boolean {
+  if (awaited.has(code)) return true
+  const isChecked = code === logEnded || code === 'ERR_NOT_LEADER' || (bundle !== undefined && endsSession.has(code))
+  return isCodeOfReplicas(code) && !isChecked && !retried.has(code) && !unknown.has(code)
+}
+
 /**
  * Proposes until the log answers.
  * @param verdictCount - number of verdicts that the answer must hold.
@@ -115,7 +125,7 @@ export async function deliver(
   /** The error of an answer that was not valid. */
   let doubt: VerificationError | undefined
   const noLeader = new NoLeader()
-  const asked = new Set<string>()
+  const doubted = new Set<string>()
   for (let attempt = 0; ; attempt++) {
     const address = replicas.preferred
     try {
@@ -124,9 +134,10 @@ export async function deliver(
       return Object.assign(await openAnswer(applied, digest, verdictCount, view), { signedAnswer: applied, duplicate })
     } catch (error) {
       if (!(error instanceof CipherlogError)) throw error
-      // A replica may only pose as the leader. If it does lead, the others send the proposal back to it.
-      const mayPose = isCodeOfReplicas(error.code) && !replicas.seemsToLead(address) && !asked.has(address)
-      asked.add(address)
+      if (holdsUp(error, bundle) && !doubted.has(address)) {
+        doubted.add(address)
+        if (await replicas.leaveIfPosing(address).catch(noResult)) continue
+      }
       if (error instanceof VerificationError && error.code === 'ERR_VERIFY_APPLIED') doubt = error
       else if (unknown.has(error.code)) maybeAppended = true
       else if (error.code === logEnded && !(await view.logs.hasEnded(view))) {
@@ -137,16 +148,16 @@ export async function deliver(
           return bundle.recover({ error, address, maybeAppended, deadline })
         }
         // A session in an ended log is useless, whether it was opened or not. After a lost race, the client opens another.
-        const isFutile = error.code === logEnded || (error.code === 'ERR_SESSION_EXPIRED' && !mayPose)
+        const isFutile = error.code === logEnded || error.code === 'ERR_SESSION_EXPIRED'
         if (isFutile && proposal.kind === entryKinds.sessionOpening) throw error
         // Behind a proxy, no new TLS key gives a restore away, and this refusal is its first sign.
         if (error.code === 'ERR_OTHER_GROUP') await view.logs.root.view.refresh().catch(noResult)
         const refusal = replicas.restored ?? error
+        if (refusal === error && isCodeOfReplicas(error.code) && replicas.areSeveral) noteLoneClaim(error)
         // Only a sequence conflict also covers earlier attempts, because it means that other bytes have used the
         // sequence.
-        const failure = maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT' ? outcomeUnknown(refusal) : refusal
-        if (refusal === error && isCodeOfReplicas(error.code) && replicas.areSeveral) noteLoneClaim(error)
-        if (!mayPose || refusal !== error) throw failure
+        if (maybeAppended && error.code !== 'ERR_SEQUENCE_CONFLICT') throw outcomeUnknown(refusal)
+        throw refusal
       }
       noLeader.record(address, error)
       const pause = replicas.backoff(attempt, error)
@@ -155,7 +166,7 @@ export async function deliver(
         throw doubt ?? noLeader.explain('so nothing can be written', 'Start them, and try again.') ?? error
       }
       if (error instanceof NotLeaderError) await replicas.follow(leaderIdOf(error), address)
-      else if (mayPose || (error.code !== 'ERR_BUSY' && error.code !== 'ERR_REGISTRY_AHEAD')) replicas.next(address)
+      else if (!awaited.has(error.code)) replicas.next(address)
       await sleep(clock, pause)
     }
   }
