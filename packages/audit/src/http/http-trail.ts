@@ -21,6 +21,9 @@ import { pathAt } from '../listing/tile-runs.ts'
 import type { TrailFile, TrailSource } from '../trail-source.ts'
 import { fetchRange, isAbsent, sourceError, type FetchOptions } from './fetch-file.ts'
 
+// Released programs import it from here.
+export { fetchRange }
+
 /** Bytes that one request asks for. Most files have fewer. */
 const pieceBytes = 4_194_304
 /** The size of the cache of fetched pieces. A trail up to this size is fetched once for both passes. */

@@ -26,7 +26,7 @@ export type FileSource =
 /** `timeoutMs` applies to each step of the upload, and `expiresIn` counts from its start. */
 export interface FilePutOptions extends CallOptions, ValueOptions, ExpiryOptions {
   /** A value of up to 64 KiB, such as a media type, which `get` and `list` return without reading the file. */
-  readonly meta?: object | string | number | boolean | null | undefined
+  readonly meta?: Exclude<Value, bigint> | object | undefined
   /** Called with the number of bytes that the log has accepted so far. */
   readonly onProgress?: ((bytes: number) => void) | undefined
 }
