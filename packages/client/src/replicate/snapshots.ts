@@ -48,6 +48,7 @@ interface StoreOptions {
 
 /** The file of a trial ends by itself if its instance is killed. */
 const trialMs = 3_600_000
+const listsMax = 4
 
 export const order = (a: SnapshotId, b: SnapshotId): number => a.version - b.version || a.count - b.count
 
@@ -101,10 +102,8 @@ export class Snapshots {
     }
     const name = `${snapshot.version}-${snapshot.count}`
     await this.files.put(name, chunks(), { ifPosition: ignored.get(name), signal }).catch(unlessChanged)
-    // The answer to the upload is the claim of one leader.
-    const { snapshots, bookmarks } = await this.list(signal)
-    const [newest] = snapshots
-    if (newest === undefined || order(newest, snapshot) < 0) throw notStored()
+    const { snapshots, bookmarks } = await this.#listWith(snapshot, signal)
+    const newest = snapshots[0]!
     const outdated = [...snapshots.slice(1 + olderMax), ...bookmarks.filter((each) => order(each, newest) < 0)]
     if (outdated.length === 0) return newest
     try {
@@ -116,6 +115,18 @@ export class Snapshots {
     }
     for (const { file } of outdated) await this.#delete(file, signal)
     return newest
+  }
+
+  /**
+   * A list with this snapshot or a newer one, because the answer to an upload is the claim of one leader. A list does not show
+   * one moment, so it can lack both while another instance replaces the snapshot.
+   */
+  async #listWith(snapshot: SnapshotId, signal: AbortSignal): Promise<Listing> {
+    for (let lists = 0; lists < listsMax; lists++) {
+      const listing = await this.list(signal)
+      if (listing.snapshots.some((each) => order(each, snapshot) >= 0)) return listing
+    }
+    throw notStored()
   }
 
   /** @param id - differs from that of every other call. */
