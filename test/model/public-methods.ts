@@ -39,6 +39,7 @@ const reasons: Readonly<Record<string, readonly string[]>> = {
     'LowLevel.eraseBlinded',
     'LowLevel.eraseHidden',
   ],
+  'It only adds a leaf, which no read shows. `cluster add` needs one right after a restore.': ['LowLevel.openSession'],
   'A rekey of vectors needs megabytes of keys and seconds of work in each run (rekey.test.ts).': [
     'Cipherlog.makeKeySwitches',
   ],
