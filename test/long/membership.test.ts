@@ -159,10 +159,8 @@ test('a backup without keys restores the log as the next generation, without lat
   await json('put', 'orders', 'new', '5')
   expect(await json('get', 'orders', 'new')).toMatchObject({ value: 5 })
 
-  // The log of this generation goes on from what no entry of it holds.
-  const bare = await cipherlog('cluster', 'add')
-  expect(JSON.parse(bare.err)).toMatchObject({ error: { code: 'ERR_BACKUP_FOLDER' } })
-  const added = await json<{ peerId: string }>('cluster', 'add', '--backup', backup)
+  // The new replica gets the restored state from the others, and needs no backup.
+  const added = await json<{ peerId: string }>('cluster', 'add')
   expect(await json('cluster', 'transfer', added.peerId)).toEqual({ leaderId: added.peerId })
   expect(await json('get', 'orders', 'after')).toMatchObject({ value: 3 })
   const trails = [join(nodeDirectory(1), 'data', 'trail'), '--older', join(nodeDirectory(1), 'data', 'trail-0')]
