@@ -9,7 +9,7 @@ const reasons: Readonly<Record<string, string>> = {
     cluster nodes, backup open, keys list, kit check, operators list, ceremony begin, ceremony contribute,
     ceremony verify, trustees begin, polls list, polls result, receipt verify, audit policy, audit watch, audit evidence, demo tamper,
     files get, files list`,
-  'It only calls a method of the SDK or the operator, which has a step.': `put, delete, append, add, resume, namespaces keep,
+  'It only calls a method of the SDK or the operator, which has a step.': `put, delete, append, add, resume,
     clients change-key, keys create, keys rekey, trustees contribute, trustees register, polls create, polls vote, polls open,
     files delete, files erase, files sweep`,
   'It serves the SDK to other programs, and keeps no state of its own (agent-calls.test.ts, long/bridge.test.ts).':
