@@ -6,7 +6,7 @@ import { AnswerTooLong, boundedAnswer } from './bounded-answer.ts'
 const fileBytesMax = 1_073_741_824
 const waitMsMax = 10_000
 
-export interface FetchOptions {
+export interface HttpTrailOptions {
   readonly fetch: typeof fetch
   /** Ends all requests. */
   readonly signal: AbortSignal
@@ -14,6 +14,8 @@ export interface FetchOptions {
   readonly wait: (ms: number, signal: AbortSignal) => Promise<void>
   /** Called when the server stops answering, and with undefined when it answers again. */
   readonly onSilence: (why: string | undefined) => void
+  /** A longer trail is refused. Default: the limit of a browser. */
+  readonly leavesMax?: number
 }
 
 export interface Fetched {
@@ -33,14 +35,14 @@ export function fetchRange(
   url: string,
   path: string,
   { start, length }: { readonly start: number; readonly length: number },
-  options: FetchOptions,
+  options: HttpTrailOptions,
 ): Promise<Fetched> {
   const headers = { range: `bytes=${start}-${start + length - 1}` }
   return request(url, path, headers, (status) => (status === 206 ? length : fileBytesMax), options)
 }
 
 /** As {@link fetchRange}, for a whole file. */
-export function fetchWhole(url: string, path: string, bytesMax: number, options: FetchOptions): Promise<Fetched> {
+export function fetchWhole(url: string, path: string, bytesMax: number, options: HttpTrailOptions): Promise<Fetched> {
   return request(url, path, {}, () => bytesMax, options)
 }
 
@@ -49,7 +51,7 @@ async function request(
   path: string,
   headers: Record<string, string>,
   bytesMaxOf: (status: number) => number,
-  { fetch, signal, wait, onSilence }: FetchOptions,
+  { fetch, signal, wait, onSilence }: HttpTrailOptions,
 ): Promise<Fetched> {
   for (let waitMs = 500; ; waitMs = Math.min(waitMsMax, waitMs * 2)) {
     let why: string

@@ -19,10 +19,10 @@ import {
 } from '@cipherlog/merkle/verify'
 import { pathAt } from '../listing/tile-runs.ts'
 import type { TrailFile, TrailSource } from '../trail-source.ts'
-import { fetchRange, isAbsent, sourceError, type FetchOptions } from './fetch-file.ts'
+import { fetchRange, isAbsent, sourceError, type HttpTrailOptions } from './fetch-file.ts'
 
-// Released programs import it from here.
-export { fetchRange }
+// Released programs import these from here.
+export { fetchRange, type HttpTrailOptions }
 
 /** Bytes that one request asks for. Most files have fewer. */
 const pieceBytes = 4_194_304
@@ -34,11 +34,6 @@ const tilesAhead = 2
 const missingMax = 1024
 /** A browser keeps the state of its replay in memory. */
 const browserLeavesMax = 16_777_216
-
-export interface HttpTrailOptions extends FetchOptions {
-  /** A longer trail is refused. Default: the limit of a browser. */
-  readonly leavesMax?: number
-}
 
 /** The notes of a log, from the index of a mirror. */
 export interface MirroredNotes {

@@ -6,7 +6,7 @@
  */
 import { CipherlogError, utf8ToString } from '@cipherlog/core'
 import type { TrailSource } from '../trail-source.ts'
-import { fetchWhole, type FetchOptions } from './fetch-file.ts'
+import { fetchWhole } from './fetch-file.ts'
 import { httpTrail, type HttpTrailOptions, type MirroredNotes } from './http-trail.ts'
 
 const indexBytesMax = 33_554_432
@@ -60,7 +60,7 @@ export async function mirroredTrails(url: string, options: HttpTrailOptions): Pr
  * @returns undefined if the URL is not that of a mirror.
  * @throws CipherlogError `ERR_AUDIT_SOURCE` if the index is malformed.
  */
-export async function mirrorIndex(url: string, options: FetchOptions): Promise<MirrorIndex | undefined> {
+export async function mirrorIndex(url: string, options: HttpTrailOptions): Promise<MirrorIndex | undefined> {
   const base = url.endsWith('/') ? url : `${url}/`
   const { status, bytes } = await fetchWhole(base, 'logs.json', indexBytesMax, options)
   // A static host may answer every request with a page of its own.

@@ -3,7 +3,7 @@
  * Everything that comes is verified, so by default any certificate will do.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fetchWhole, isAbsent, type FetchOptions } from '@cipherlog/audit/fetch-file'
+import { fetchWhole, isAbsent, type HttpTrailOptions } from '@cipherlog/audit/fetch-file'
 import { mirrorIndex } from '@cipherlog/audit/mirror'
 import { CipherlogError, fromBase64 } from '@cipherlog/core'
 import { tileBytes, type ReadTile } from '@cipherlog/merkle/tree'
@@ -87,8 +87,8 @@ function trailAt(url: string, isMirror: boolean, newFetch: () => typeof fetch): 
 /** Tries a request only twice, because the next check comes soon, and the other hosts must not wait for this one. */
 async function briefly<T>(
   url: string,
-  fetch: FetchOptions['fetch'],
-  ask: (options: FetchOptions) => Promise<T>,
+  fetch: HttpTrailOptions['fetch'],
+  ask: (options: HttpTrailOptions) => Promise<T>,
 ): Promise<T> {
   const silences: unknown[] = []
   try {
