@@ -30,7 +30,7 @@ export interface Operators {
 
 /** The state after the genesis or a link. */
 export interface Stage {
-  /** Of the genesis or the link's event, without the signatures. */
+  /** The digest of the genesis or the link's event, without the signatures. */
   readonly digest: Buffer
   readonly generation: number
   readonly cosigners: CosignerSet

@@ -58,7 +58,7 @@ export interface Call {
 /** Makes a call at the same replica. A stream comes as an async iterable. */
 type Send = (call: Call) => unknown
 
-/** What the faulty replica knows beside its present state. */
+/** The facts that the faulty replica has beside its present state. */
 export interface Knowledge {
   readonly groups: readonly Uint8Array[]
   readonly earlier: Recording

@@ -1,4 +1,4 @@
-/** What applications do beside the faulty replica, and what docs/reference/threat-model.md promises them. */
+/** The calls of applications beside the faulty replica, and the promises of docs/reference/threat-model.md. */
 import type { Cipherlog } from '@cipherlog/client'
 import { expect } from 'vitest'
 import { counting, scans, type World } from './world.ts'

@@ -47,7 +47,7 @@ export function noteLoneClaim(error: CipherlogError): void {
   ofOneReplica.add(error)
 }
 
-/** Whether a call has failed on the word of one replica: the leader has refused a write, or the others did not answer a read. */
+/** Whether a call has failed by the claim of one replica: the leader has refused a write, or the others did not answer a read. */
 export function isLoneClaim(error: unknown): boolean {
   return ofOneReplica.has(error as object)
 }

@@ -601,7 +601,7 @@ export class Replicas {
   /**
    * The address of another replica that is leader, provided that the current one does not answer or led in an earlier
    * term.
-   * @param isDoubted - the word of the current one does not count.
+   * @param isDoubted - the current one is not asked.
    */
   async #otherLeader(address: string, isDoubted = false): Promise<string | undefined> {
     const { clock } = this.#options

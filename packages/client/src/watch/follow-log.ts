@@ -62,7 +62,7 @@ export async function* followLog<S extends Step>(
   let doubted = 0
   /** The replicas that have refused or lied since the last leaf. One that has several addresses counts once. */
   const refusers = new Set<string>()
-  /** A reader without a time limit waits for replicas that are down, rather than end on the word of a minority. */
+  /** A reader without a time limit waits for replicas that are down, so that a minority cannot end it. */
   const areEnough = ({ size }: ReadonlySet<string>): boolean =>
     idleMsMax < Infinity || size >= Math.min(replicas.addresses.length, view.signers.quorum)
   let receivedAt = clock.monotonic()
