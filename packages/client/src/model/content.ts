@@ -1,5 +1,5 @@
 /**
- * The content of a sealed value: deterministic CBOR [name, value] (RFC 8949 §4.2.1), by cbor2 within our bounds. In a
+ * The content of a sealed value: deterministic CBOR [name, value] (RFC 8949 §4.2.1), as cbor2 has it within our bounds. In a
  * partition it is [name, value, partition]. An append with tags is ['', value, partition or null, tags].
  *
  * The name is repeated here and compared after opening, so a replica cannot return one name's value for another.
@@ -23,6 +23,7 @@ import {
 import { sealedBytes, type ValueFormat } from '@cipherlog/crypto/seal/value'
 import { tagsMax } from '@cipherlog/format'
 import { checkArgument } from './arguments.ts'
+import { depthMax, readPlain, writePlain, type Encoding } from './plain-values.ts'
 import { isBytes, isDate, isPlain, kindOf } from './realm.ts'
 import { composed, nameBytesMax } from './unicode-forms.ts'
 
@@ -44,8 +45,6 @@ export type Value =
 /** The tags of an appended record: up to four names, each with a text. */
 export type Tags = Readonly<Record<string, string>>
 
-/** The maximum nesting depth of arrays and objects. */
-const depthMax = 64
 /** CBOR integers have 64 bits. */
 const integerMax = 2n ** 64n - 1n
 /** ECMAScript's last date. */
@@ -65,42 +64,38 @@ export function encodeContent(
   partition?: string,
   tags?: Tags,
 ): Uint8Array {
-  const checked = checkedValue(value, 'value', 0, rulesVersion >= tagsSince ? tagged : untagged)
-  const isString = typeof checked === 'string' || checked instanceof Uint8Array
-  if (isString && tags === undefined) return encodeString(name, checked, partition)
-  const content =
-    tags !== undefined
-      ? [name, checked, partition ?? null, tags]
-      : partition === undefined
-        ? [name, checked]
-        : [name, checked, partition]
-  return new Uint8Array(encode(content, { cde: true, collapseBigInts: true }))
+  const encoding = rulesVersion >= tagsSince ? withTags : withoutTags
+  const length = typeof value === 'string' || value instanceof Uint8Array ? value.length : 0
+  const isLarge = length > pieceBytesMax
+  const writer = isLarge
+    ? new CborWriter(name.length + length + (partition?.length ?? 0) + 32)
+    : (idleWriter ?? new CborWriter())
+  // A getter within the value may encode another value.
+  if (!isLarge) idleWriter = undefined
+  writer.head(majorType.array, tags !== undefined ? 4 : partition !== undefined ? 3 : 2)
+  writer.text(name)
+  try {
+    writePlain(writer, value, 0, encoding)
+  } catch (error) {
+    // Only the reference knows the path to the member that is refused.
+    checkedValue(value, 'value', 0, encoding.convert)
+    throw error
+  }
+  if ((tags ?? partition) !== undefined) writePlain(writer, partition ?? null, 0, encoding)
+  if (tags !== undefined) writePlain(writer, tags, 0, encoding)
+  const encoded = writer.finishView()
+  // A writer that has grown for a large value is not kept.
+  if (encoded.length > pieceBytesMax) return encoded
+  idleWriter = writer
+  if (pieces.length - piecesUsed < encoded.length) [pieces, piecesUsed] = [new Uint8Array(16 * pieceBytesMax), 0]
+  pieces.set(encoded, piecesUsed)
+  return pieces.subarray(piecesUsed, (piecesUsed += encoded.length))
 }
 
 /** Contents up to this size share one array, because allocating an array for each costs more than encoding it. */
 const pieceBytesMax = 4096
-const writer = new CborWriter(2 * pieceBytesMax)
-let pieces = new Uint8Array(0)
-
-/** A fast path for strings and bytes, the most frequent values. It takes a tenth of the time. */
-function encodeString(name: string, value: string | Uint8Array, partition: string | undefined): Uint8Array {
-  const length = name.length + value.length + (partition?.length ?? 0)
-  // A writer that was made for a large value is not kept.
-  const own = length <= pieceBytesMax ? writer : new CborWriter(length + 16)
-  own.reset()
-  own.head(majorType.array, partition === undefined ? 2 : 3)
-  own.text(name)
-  if (typeof value === 'string') own.text(value)
-  else own.bytes(value)
-  if (partition !== undefined) own.text(partition)
-  const encoded = own.finishView()
-  if (own !== writer) return encoded
-  if (pieces.length < encoded.length) pieces = new Uint8Array(16 * pieceBytesMax)
-  const piece = pieces.subarray(0, encoded.length)
-  piece.set(encoded)
-  pieces = pieces.subarray(encoded.length)
-  return piece
-}
+let [pieces, piecesUsed] = [new Uint8Array(0), 0]
+let idleWriter: CborWriter | undefined
 
 /** An opened value with the name under which it was sealed. */
 export interface Content {
@@ -115,26 +110,17 @@ export interface Content {
  * @throws DecodeError `ERR_DECODE_CONTENT` unless it is the deterministic encoding of a name and a {@link Value}.
  */
 export function decodeContent(content: Uint8Array): Content {
-  return decodeString(content) ?? decodeAnyContent(content)
-}
-
-/** The counterpart of {@link encodeString}. Returns undefined if the value is neither a string nor bytes. */
-function decodeString(content: Uint8Array): Content | undefined {
-  const { length } = content
-  const reader = new CborReader(content)
+  let items: unknown
   try {
-    const items = reader.array(2, 4)
-    if (items === 4) return undefined
-    const name = reader.text(length)
-    const major = (content[reader.at] ?? 0) >> 5
-    if (major !== majorType.text && major !== majorType.bytes) return undefined
-    const value = major === majorType.text ? reader.text(length) : reader.bytes(0, length)
-    const decoded = items === 2 ? { name, value } : { name, value, partition: reader.text(length) }
+    const reader = new CborReader(content)
+    // The array of name and value is no level of the value.
+    items = readPlain(reader, -1, untag)
     reader.end()
-    return decoded
-  } catch (cause) {
-    throw badContent(cause)
+  } catch (error) {
+    if (error instanceof DecodeError) return decodeAnyContent(content)
+    throw error
   }
+  return contentOf(items)
 }
 
 /** As {@link decodeContent}, with the general decoder for every type of value. */
@@ -157,22 +143,25 @@ export function decodeAnyContent(content: Uint8Array): Content {
   } catch (cause) {
     throw badContent(cause)
   }
-  if (!Array.isArray(decoded)) throw badContent()
-  const [name, value, partition, tags] = decoded as unknown[]
-  const hasPartition = typeof partition === 'string'
-  const isRight =
-    decoded.length === 4
-      ? (hasPartition || partition === null) && areTags(tags)
-      : decoded.length === (hasPartition ? 3 : 2)
-  if (!isRight || typeof name !== 'string') throw badContent()
+  const found = contentOf(decoded)
   try {
-    const content = { name, value: checkedValue(value as Value, 'value', 0, untag) as Value }
-    const placed = hasPartition ? { ...content, partition } : content
-    return tags === undefined ? placed : { ...placed, tags: tags as Tags }
+    return { ...found, value: checkedValue(found.value, 'value', 0, untag) as Value }
   } catch (cause) {
     // Other tags, and other data that no {@link Value} has.
     throw badContent(cause)
   }
+}
+
+/** Checks all items but the value. */
+function contentOf(items: unknown): Content {
+  if (!Array.isArray(items)) throw badContent()
+  const [name, value, partition, tags] = items as [unknown, Value, unknown, Tags | undefined]
+  const hasPartition = typeof partition === 'string'
+  const isRight =
+    items.length === 4 ? (hasPartition || partition === null) && areTags(tags) : items.length === (hasPartition ? 3 : 2)
+  if (!isRight || typeof name !== 'string') throw badContent()
+  const placed = hasPartition ? { name, value, partition } : { name, value }
+  return tags === undefined ? placed : { ...placed, tags }
 }
 
 function areTags(tags: unknown): boolean {
@@ -239,7 +228,7 @@ export function checkFits({ length }: Uint8Array, bodiesBytesMax: number, valueF
 }
 
 /** Converts a value that CBOR has no type for, when encoding or decoding. Returns undefined to refuse it. */
-type Convert = (value: bigint | object, path: string) => unknown
+type Convert = Encoding['convert']
 
 const tagged: Convert = (value, path) => {
   if (typeof value === 'bigint') return becomesNumber(value) ? tagOfBigint(value) : value
@@ -249,6 +238,18 @@ const untagged: Convert = (value) => (typeof value === 'bigint' ? value : undefi
 const untag: Convert = (value) => {
   if (typeof value === 'bigint') return value
   return value instanceof Tag ? (dateOf(value) ?? bigintOf(value)) : undefined
+}
+
+const encodingOf = (convert: Convert): Encoding => ({
+  convert,
+  encode: (value, depth) =>
+    encode(checkedValue(value as Value, 'value', depth, convert), { cde: true, collapseBigInts: true }),
+})
+const [withTags, withoutTags] = [encodingOf(tagged), encodingOf(untagged)]
+
+/** The encoding of a value by the general encoder alone. Throws as {@link encodeContent}. */
+export function encodeAnyValue(value: Value, rulesVersion: number): Uint8Array {
+  return (rulesVersion >= tagsSince ? withTags : withoutTags).encode(value, 0)
 }
 
 /** Returns a copy that contains only what {@link Value} allows, with plain `Uint8Array`s for bytes. */
