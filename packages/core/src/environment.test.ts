@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { concatBytes } from './bytes.ts'
-import { inPieces, systemClock, type Random } from './environment.ts'
+import { inPieces, sleep, systemClock, type Random } from './environment.ts'
 
 test('inPieces() serves small requests from one random buffer without reuse, and draws large requests separately', () => {
   const draws: Uint8Array[] = []
@@ -35,6 +35,23 @@ test('a wait that is longer than one timer allows ends at its time, and can be c
     vi.advanceTimersByTime(1)
     expect([ended.mock.calls.length, cancelled.mock.calls.length]).toEqual([1, 0])
   } finally {
+    vi.useRealTimers()
+  }
+})
+
+test('without setImmediate, a wait of 0 ms needs no timer, ends after pending promises, and can be cancelled', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout'] })
+  vi.stubGlobal('setImmediate', undefined)
+  try {
+    const events: string[] = []
+    systemClock.after(0, () => events.push('cancelled'))()
+    const waited = sleep(systemClock, 0).then(() => events.push('waited'))
+    for (let i = 0; i < 100; i++) await Promise.resolve()
+    events.push('promises')
+    await waited
+    expect(events).toEqual(['promises', 'waited'])
+  } finally {
+    vi.unstubAllGlobals()
     vi.useRealTimers()
   }
 })
