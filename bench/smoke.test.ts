@@ -82,7 +82,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['scale', 6, '--entries', '1000'],
     ['snapshot', 1],
     ['groups', 5],
-    ['views', 3],
+    ['views', 3, '--release', 'a354453f'],
     ['proposals', 1],
     ['year', 1],
     ['new-values', 1],
@@ -130,19 +130,19 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     for (const name of drawn) expect(await readFile(join(out, name), 'utf8')).toMatch(/^<svg .*<circle .*<\/svg>\n$/s)
   })
 
-  test('of million prints the rates of gets and pages, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr } = await run(['million', '--quick', '--json', '--release', 'e01aaf8d'])
+  test('of million prints the rates of gets, pages and puts, or says what is missing', async ({ skip }) => {
+    const { stdout, stderr } = await run(['million', '--quick', '--json', '--release', 'a354453f'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
-    expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 4])
+    expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([3, 6])
   })
 
   test('of ycsb prints ratios that follow from its rates, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr } = await run(['ycsb', '--quick', '--json', '--rounds', '3', '--release', '46edb00b'])
+    const { stdout, stderr } = await run(['ycsb', '--quick', '--json', '--rounds', '3', '--release', 'a354453f'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { rows } = (JSON.parse(stdout) as JsonReport).tables[0]!
-    expect(rows).toHaveLength(11)
+    expect(rows).toHaveLength(12)
     for (const row of rows) {
       const [, own, etcd, toEtcd, release, toRelease] = row.map((cell) => (cell as { median: number }).median)
       expect([toEtcd, toRelease]).toEqual([own! / etcd!, own! / release!])

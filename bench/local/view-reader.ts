@@ -1,12 +1,14 @@
 /** One pass of the bench `views`. It has a process of its own, so that it begins without caches and can have a small heap. */
 import assert from 'node:assert/strict'
-import { Cipherlog, inMemory, type SqlView } from '@cipherlog/client'
+import type * as client from '@cipherlog/client'
 import { closedLoop } from '../closed-loop.ts'
 import { residentMegabytes } from '../cpu.ts'
 import { Meter } from '../size/meter.ts'
 import { nameOf } from '../size/records.ts'
 
 export interface Pass {
+  /** The module of the SDK. */
+  readonly sdk: string
   readonly directory: string
   readonly passphrase: string
   readonly nodePid: number
@@ -19,12 +21,13 @@ export interface Pass {
 
 export type PassFigures = Record<'cpuMs' | 'seconds' | 'receivedKb' | 'residentMb' | 'queryMs' | 'getMs', number>
 
-const { directory, passphrase, nodePid, reads, file, expected, calls = 0 } = JSON.parse(process.argv[2]!) as Pass
+const { sdk, directory, passphrase, nodePid, reads, file, expected, calls = 0 } = JSON.parse(process.argv[2]!) as Pass
+const { Cipherlog, inMemory } = (await import(sdk)) as typeof client
 const meter = new Meter()
 const log = await Cipherlog.open(directory, { passphrase, memory: inMemory() })
 const invoices = log.kv<{ total: number }>('invoices')
 const found = { records: 0, total: 0 }
-let view: SqlView | undefined
+let view: client.SqlView | undefined
 let seconds = 0
 const costs = await meter.measure(nodePid, 1, async () => {
   const start = performance.now()

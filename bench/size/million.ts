@@ -1,4 +1,4 @@
-/** Reads of more records than a client can cache the bundles of: the checkout, a release and etcd, in short alternating slices. */
+/** Calls on more records than a client can cache the bundles of: the checkout, a release and etcd, in short alternating slices. */
 import { join } from 'node:path'
 import type { Kv } from '@cipherlog/client'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
@@ -7,10 +7,10 @@ import { settled } from '../cpu.ts'
 import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
 import { measured, ratio, type Cell, type Measured } from '../report.ts'
 import { figures, Meter, type Costs } from './meter.ts'
-import { below, checkValue, nameOf, repeat, valueOf } from './records.ts'
+import { below, checkRecord, nameOf, recordOf, repeat, smallNote, type MixedRecord } from './records.ts'
 import { Deployment, loadSoftware, type Software } from './software.ts'
 
-const [namespace, valueBytes, pageRecords] = ['records', 100, 256]
+const [namespace, pageRecords] = ['records', 256]
 /** A prime that scatters the order of writing over the names. */
 const writingStride = 7_368_787
 /** A client that reads one of so many records, in the order of writing, meets nearly every bundle. */
@@ -18,13 +18,14 @@ const warmingStride = 16
 
 interface Workload {
   readonly title: string
-  readonly scans: boolean
+  readonly call: 'get' | 'page' | 'put'
   readonly callers: number
 }
 
 const workloads: Readonly<Record<string, Workload>> = {
-  gets: { title: 'uniform gets, 16 callers', scans: false, callers: 16 },
-  pages: { title: `pages of ${pageRecords}, 1 caller`, scans: true, callers: 1 },
+  gets: { title: 'uniform gets, 16 callers', call: 'get', callers: 16 },
+  pages: { title: `pages of ${pageRecords}, 1 caller`, call: 'page', callers: 1 },
+  puts: { title: 'puts, 256 callers', call: 'put', callers: 256 },
 }
 
 /** The costs are those of all calls. They are not measured for etcd. */
@@ -38,7 +39,7 @@ interface Side {
 
 export const million: Bench = {
   name: 'million',
-  about: 'gets and pages of a million records of 100 bytes on one node, against etcd and a release',
+  about: 'gets, pages and puts among a million small objects on one node, against etcd and a release',
   takes: ['entries', 'only', 'release'],
   rows: Object.keys(workloads),
   rounds: 7,
@@ -83,10 +84,11 @@ export const million: Bench = {
     }
     return [
       {
-        title: `Calls per second on ${records.toLocaleString('en-US')} records of ${valueBytes} bytes`,
+        title: `Calls per second on ${records.toLocaleString('en-US')} records of about 150 bytes`,
         columns: ['workload', own.name, ...others.flatMap(({ name }) => [name, `to ${name}`])],
         rows: rates,
         notes: [
+          "A record is an object of ten mixed fields, which etcd's client encodes and decodes as JSON.",
           "Each system has one node. The namespace is ordered, and Cipherlog's clients have met its bundles before.",
         ],
       },
@@ -105,19 +107,23 @@ async function startCipherlog(
   const deployment = await Deployment.create(software, join(folder, software.name), 1, scope)
   await deployment.createKv(namespace, { ordered: true })
   const writtenAt = (i: number): string => nameOf((i * writingStride) % records)
-  const written = deployment.owner.kv(namespace)
-  const put = (name: string) => written.put(name, valueOf(name, valueBytes))
+  const written = deployment.owner.kv<MixedRecord>(namespace)
+  const put = (name: string) => written.put(name, recordOf(name, smallNote))
   await repeat(records, 256, (i) => put(writtenAt(i)))
   await (await put(nameOf(0))).receipt()
-  const kv = (await deployment.connect()).kv(namespace)
-  const get = async (name: string): Promise<void> => checkValue(name, (await kv.get(name))?.value, valueBytes)
+  const kv = (await deployment.connect()).kv<MixedRecord>(namespace)
+  const get = async (name: string): Promise<void> => checkRecord(recordOf(name, smallNote), (await kv.get(name))?.value)
   say(`warming ${software.name}`)
   await repeat(records / warmingStride, 256, (i) => get(writtenAt(i * warmingStride)))
   return {
     name: software.name,
     pids: deployment.pids,
-    async measure({ scans, callers }, ms) {
-      const call = () => (scans ? readPage(kv, below(records - pageRecords + 1)) : get(nameOf(below(records))))
+    async measure({ call: kind, callers }, ms) {
+      const call = {
+        get: () => get(nameOf(below(records))),
+        page: () => readPage(kv, below(records - pageRecords + 1)),
+        put: async () => void (await put(nameOf(below(records)))),
+      }[kind]
       let calls!: CallFigures
       const costs = await meter.measure(deployment.pids[0]!, 1, async () => {
         calls = await closedLoop({ callers, ms, callsMax: Infinity }, call)
@@ -127,9 +133,9 @@ async function startCipherlog(
   }
 }
 
-async function readPage(kv: Kv, first: number): Promise<void> {
+async function readPage(kv: Kv<MixedRecord>, first: number): Promise<void> {
   const { entries } = await kv.page({ from: nameOf(first), to: nameOf(first + pageRecords), limit: pageRecords })
-  for (let i = 0; i < pageRecords; i++) checkValue(nameOf(first + i), entries[i]?.value, valueBytes)
+  for (let i = 0; i < pageRecords; i++) checkRecord(recordOf(nameOf(first + i), smallNote), entries[i]?.value)
 }
 
 async function startEtcd({ folder, scope, say }: BenchContext, loadProgram: string, records: number): Promise<Side> {
@@ -140,12 +146,14 @@ async function startEtcd({ folder, scope, say }: BenchContext, loadProgram: stri
     loadProgram,
     scope,
   })
-  const data = { prefix: namespace, records, bytes: valueBytes }
+  const data = { prefix: namespace, records, note: smallNote }
   await servers!.load({ ...data, fill: true })
   return {
     name: 'etcd',
     pids: servers!.pids,
-    measure: async ({ scans, callers }, ms) =>
-      JSON.parse(await servers!.load({ ...data, scans, page: pageRecords, callers, ms })) as Slice,
+    async measure({ call, callers }, ms) {
+      const load = { scans: call === 'page', writes: Number(call === 'put'), page: pageRecords, callers, ms }
+      return JSON.parse(await servers!.load({ ...data, ...load })) as Slice
+    },
   }
 }

@@ -1,12 +1,12 @@
 /**
  * The workloads of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", SoCC 2010) on Cipherlog.
- * etcd-ycsb/main.go is the same load on etcd. Every answer is checked: its bytes, and that it is not older than a write that was
+ * etcd-ycsb/main.go is the same load on etcd. Every answer is checked: its fields, and that it is not older than a write that was
  * acknowledged before the read.
  */
 import { randomUUID } from 'node:crypto'
 import type { Kv } from '@cipherlog/client'
 import { closedLoop, type CallFigures } from '../closed-loop.ts'
-import { below, checkValue, nameOf, repeat, valueOf } from './records.ts'
+import { below, checkRecord, largeNote, nameOf, recordOf, repeat, valueOf, type MixedRecord } from './records.ts'
 import type { Deployment } from './software.ts'
 
 export interface Workload {
@@ -18,6 +18,8 @@ export interface Workload {
   /** Reads are scans of 1 to 100 records in an ordered namespace, and writes insert. */
   readonly scans: boolean
   readonly callers: number
+  /** Puts write 1,000 bytes instead of an object. */
+  readonly raw: boolean
 }
 
 export interface Window extends Workload {
@@ -34,8 +36,8 @@ const [writingStride, rankStride] = [1_000_003, 7_368_787]
 
 export async function fill(deployment: Deployment, scans: boolean, records: number): Promise<void> {
   await deployment.createKv(namespaceOf(scans), scans ? { ordered: true } : {})
-  const kv = deployment.owner.kv(namespaceOf(scans))
-  const put = (name: string) => kv.put(name, valueOf(name))
+  const kv = deployment.owner.kv<MixedRecord>(namespaceOf(scans))
+  const put = (name: string) => kv.put(name, recordOf(name, largeNote))
   await repeat(records, 256, (i) => put(nameOf((i * writingStride) % records)))
   await (await put(nameOf(0))).receipt()
 }
@@ -46,24 +48,25 @@ export async function prepareWindow(
   window: Window,
   getOptions: Parameters<Kv['get']>[1],
 ): Promise<() => Promise<WindowFigures>> {
-  const { writes, keys, scans, callers, records, ms } = window
+  const { writes, keys, scans, callers, raw, records, ms } = window
   const { replicas } = await deployment.owner.status()
   const leaderFirst = replicas.toSorted(
     (a, b) => Number(b.status?.role === 'leader') - Number(a.status?.role === 'leader'),
   )
-  const kv = (await deployment.connect(leaderFirst.map(({ endpoint }) => endpoint))).kv(namespaceOf(scans))
+  const log = await deployment.connect(leaderFirst.map(({ endpoint }) => endpoint))
+  const [kv, ofBytes] = [log.kv<MixedRecord>(namespaceOf(scans)), log.kv(namespaceOf(scans))]
   if (keys === 'cached') await repeat(records / 10, 256, (i) => kv.get(nameOf((i * writingStride) % records)))
   const choose = chooserOf(window)
   const acknowledged = new Map<string, number>()
   const orderOf = ({ leaf, command }: { leaf: number; command: number }): number => leaf * 256 + command
   const put = async (name: string): Promise<void> => {
-    const order = orderOf(await kv.put(name, valueOf(name)))
+    const order = orderOf(await (raw ? ofBytes.put(name, valueOf(name)) : kv.put(name, recordOf(name, largeNote))))
     acknowledged.set(name, Math.max(acknowledged.get(name) ?? 0, order))
   }
   const get = async (name: string): Promise<void> => {
     const orderMin = acknowledged.get(name) ?? 0
     const read = await kv.get(name, getOptions)
-    checkValue(name, read?.value)
+    checkRecord(recordOf(name, largeNote), read?.value)
     if (orderOf(read!) < orderMin) throw new Error(`stale value of ${name}`)
   }
   const call = (): Promise<void> => {
@@ -73,13 +76,13 @@ export async function prepareWindow(
   return () => closedLoop({ callers, ms, callsMax: Infinity }, call).finally(() => deployment.disconnect())
 }
 
-async function scan(kv: Kv, first: number, records: number): Promise<void> {
+async function scan(kv: Kv<MixedRecord>, first: number, records: number): Promise<void> {
   const limit = 1 + below(100)
   // etcd 3.4 visits every key of a range whatever the limit, so both sides name the end.
   const { entries } = await kv.page({ from: nameOf(first), to: nameOf(first + limit), limit })
   let next = first
   for (const { name, value } of entries) {
-    checkValue(name, value)
+    checkRecord(recordOf(name, largeNote), value)
     if (!name.includes('+') && name !== nameOf(next++)) throw new Error(`wrong scan from ${nameOf(first)}`)
   }
   if (entries.length !== limit && next !== records) throw new Error(`short scan from ${nameOf(first)}`)

@@ -4,10 +4,11 @@ import { inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { cpuSecondsOf, settled } from '../cpu.ts'
 import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
 import { measured, ratio, type Cell, type Measured } from '../report.ts'
+import { largeNote } from './records.ts'
 import { Deployment, loadSoftware } from './software.ts'
 import { fill, namespaceOf, prepareWindow, type Window, type WindowFigures, type Workload } from './ycsb-load.ts'
 
-const gets = { writes: 0, keys: 'zipfian', scans: false, callers: 16 } as const
+const gets = { writes: 0, keys: 'zipfian', scans: false, callers: 16, raw: false } as const
 const puts = { ...gets, writes: 1, keys: 'uniform' } as const
 /** Those that overwrite come last, so that the others find the same log on every side. */
 const workloads: Readonly<Record<string, Workload>> = {
@@ -20,6 +21,7 @@ const workloads: Readonly<Record<string, Workload>> = {
   'put-1': { ...puts, title: 'puts, 1 caller', callers: 1 },
   'put-16': { ...puts, title: 'puts, 16 callers' },
   'put-256': { ...puts, title: 'puts, 256 callers', callers: 256 },
+  'bytes-256': { ...puts, title: 'puts of bytes, 256 callers', callers: 256, raw: true },
 }
 
 interface Side {
@@ -33,14 +35,16 @@ type Figures = WindowFigures & { readonly serverUs: number }
 
 export const ycsb: Bench = {
   name: 'ycsb',
-  about: 'workloads of YCSB on 100,000 records of 1 KB, against etcd and a release',
+  about: 'workloads of YCSB on 100,000 objects of 1 KB, against etcd and a release',
   takes: ['entries', 'only', 'release'],
   rows: Object.keys(workloads),
   rounds: 3,
   async run(context) {
     const { choices, quick, say } = context
     const records = choices.entries ?? (quick ? 1000 : 100_000)
-    const chosen = (choices.only ?? Object.keys(workloads)).map((name) => workloads[name]!)
+    const chosen = Object.entries(workloads).flatMap(([name, each]) =>
+      choices.only?.includes(name) === false ? [] : [each],
+    )
     const { plain, early, others } = await startSides(context, records, new Set(chosen.map(({ scans }) => scans)))
     const pids = [plain, ...others].flatMap((side) => side.pids)
     const [rates, costs]: [Cell[][], Cell[][]] = [[], []]
@@ -73,6 +77,7 @@ export const ycsb: Bench = {
         columns: ['workload', plain.name, ...others.flatMap(({ name }) => [name, `to ${name}`])],
         rows: rates,
         notes: [
+          "A record is an object of ten mixed fields and about 1 KB, which etcd's client encodes and decodes as JSON.",
           "Each window has a new client, with 16 callers unless the row says otherwise. Early gets have `early: 'quorum'`.",
           'A round of puts or cached gets consists of eight windows of one second.',
         ],
@@ -102,13 +107,16 @@ async function startSides(context: BenchContext, records: number, scanned: Reado
   const servers = (
     await EtcdServers.createEach(join(folder, 'etcd'), [], { members, tls: false, loadProgram, scope })
   )[0]!
-  for (const scans of scanned) await servers.load({ fill: true, prefix: namespaceOf(scans), records })
+  for (const scans of scanned) await servers.load({ fill: true, prefix: namespaceOf(scans), records, note: largeNote })
   const etcd: Side = {
     name: 'etcd',
     pids: servers.pids,
     prepare: ({ title: _, ...flags }) =>
       Promise.resolve(
-        async () => JSON.parse(await servers.load({ ...flags, prefix: namespaceOf(flags.scans) })) as WindowFigures,
+        async () =>
+          JSON.parse(
+            await servers.load({ ...flags, prefix: namespaceOf(flags.scans), note: largeNote }),
+          ) as WindowFigures,
       ),
   }
   const sideOf = (deployment: Deployment, isEarly = false): Side => ({

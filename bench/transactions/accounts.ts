@@ -1,14 +1,17 @@
 /** Pairs of accounts in two namespaces. Each call knows what it must read, and no two callers share a pair. */
 import type { Cipherlog, Done, Kv } from '@cipherlog/client'
 import { namespace } from '../sealed.ts'
+import { checkRecord, nameOf, recordOf, smallNote, type MixedRecord } from '../size/records.ts'
 
 /** It follows the namespace of the debited accounts, so a split can part the two. */
 export const creditNamespace = `${namespace}-credited`
 
+const accountOf = (pair: number, balance: number): MixedRecord => ({ ...recordOf(nameOf(pair), smallNote), balance })
+
 export class Accounts {
   readonly #log: Cipherlog
-  readonly #debited: Kv<number>
-  readonly #credited: Kv<number>
+  readonly #debited: Kv<MixedRecord>
+  readonly #credited: Kv<MixedRecord>
   /** The amount that each pair has moved. Both of its accounts began with 0. */
   readonly #moved: number[]
   /** The number of calls of each caller. */
@@ -26,7 +29,8 @@ export class Accounts {
   static async open(log: Cipherlog, pairs: number): Promise<Accounts> {
     const accounts = new Accounts(log, pairs)
     const names = accounts.#moved.map((_, pair) => String(pair))
-    for (const kv of [accounts.#debited, accounts.#credited]) await Promise.all(names.map((name) => kv.put(name, 0)))
+    for (const kv of [accounts.#debited, accounts.#credited])
+      await Promise.all(names.map((name, pair) => kv.put(name, accountOf(pair, 0))))
     return accounts
   }
 
@@ -39,8 +43,8 @@ export class Accounts {
     const name = String(pair)
     const { id } = await this.#log.transaction(async (tx) => {
       const moved = this.#checked(pair, await Promise.all([tx.get(this.#debited, name), tx.get(this.#credited, name)]))
-      tx.put(this.#debited, name, -moved - 1)
-      tx.put(this.#credited, name, moved + 1)
+      tx.put(this.#debited, name, accountOf(pair, -moved - 1))
+      tx.put(this.#credited, name, accountOf(pair, moved + 1))
     })
     if ((id !== undefined) !== this.#isAcrossGroups)
       throw new Error('a transfer did not use the logs that its row names')
@@ -52,13 +56,16 @@ export class Accounts {
     const pair = this.#nextPair(caller, callers)
     const name = String(pair)
     const moved = await this.#read(pair)
-    await Promise.all([this.#debited.put(name, -moved - 1), this.#credited.put(name, moved + 1)])
+    await Promise.all([
+      this.#debited.put(name, accountOf(pair, -moved - 1)),
+      this.#credited.put(name, accountOf(pair, moved + 1)),
+    ])
     this.#moved[pair]!++
   }
 
   /** A put of a name that is no account. */
   putBeside(caller: number): Promise<Done> {
-    return this.#debited.put(`beside-${caller}`, caller)
+    return this.#debited.put(`beside-${caller}`, accountOf(caller, 0))
   }
 
   /** From here on the two namespaces lie in different groups. */
@@ -80,9 +87,10 @@ export class Accounts {
     return (calls * callers + caller) % this.pairs
   }
 
-  #checked(pair: number, [debit, credit]: readonly ({ readonly value: number } | undefined)[]): number {
+  #checked(pair: number, [debit, credit]: readonly ({ readonly value: MixedRecord } | undefined)[]): number {
     const moved = this.#moved[pair]!
-    if (credit?.value === moved && debit?.value === -moved) return moved
-    throw new Error(`pair ${pair} has ${debit?.value} and ${credit?.value} after ${moved} transfers`)
+    checkRecord(accountOf(pair, -moved), debit?.value)
+    checkRecord(accountOf(pair, moved), credit?.value)
+    return moved
   }
 }

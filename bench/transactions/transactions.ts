@@ -129,7 +129,7 @@ async function inOneLog(context: BenchContext, sides: Sides): Promise<{ table: T
     ...etcdColumns,
   ]
   const notes = [
-    'A transfer reads two accounts and writes both. `cost` is its time over that of the same two reads and two plain puts; the target is at most 1.5×.',
+    'A transfer reads two accounts, which are objects of ten mixed fields, and writes both. `cost` is its time over that of the same two reads and two plain puts; the target is at most 1.5×.',
     'etcd reads both accounts in one Txn, and writes them in a second one that compares their revisions. No two callers share an account.',
   ]
   return { table: { title: 'Transfers in one log', columns, rows, notes }, etcd: ofEtcd }

@@ -14,11 +14,11 @@ import (
 	"math/rand"
 	"os"
 	"sort"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"../record"
 	"go.etcd.io/etcd/clientv3"
 )
 
@@ -211,21 +211,26 @@ func (c *caller) transfer(pair int) error {
 	if err != nil {
 		return err
 	}
+	account := record.Of(record.NameOf(pair), record.SmallNote)
 	var balances [2]int
 	var unchanged [2]clientv3.Cmp
-	for i, account := range accounts {
+	for i, name := range accounts {
 		var revision int64
 		if found := read.Responses[i].GetResponseRange().Kvs; len(found) > 0 {
 			revision = found[0].ModRevision
-			if balances[i], err = strconv.Atoi(string(found[0].Value)); err != nil {
-				return err
+			stored := record.Decode(found[0].Value)
+			balances[i], account.Balance = stored.Balance, stored.Balance
+			if stored != account {
+				return fmt.Errorf("a read did not return the stored value of %s", name)
 			}
 		}
-		unchanged[i] = clientv3.Compare(clientv3.ModRevision(account), "=", revision)
+		unchanged[i] = clientv3.Compare(clientv3.ModRevision(name), "=", revision)
 	}
+	debited, credited := account, account
+	debited.Balance, credited.Balance = balances[0]-1, balances[1]+1
 	answer, err := c.client.Txn(context.Background()).If(unchanged[:]...).Then(
-		clientv3.OpPut(accounts[0], strconv.Itoa(balances[0]-1)),
-		clientv3.OpPut(accounts[1], strconv.Itoa(balances[1]+1)),
+		clientv3.OpPut(accounts[0], debited.Encode()),
+		clientv3.OpPut(accounts[1], credited.Encode()),
 	).Commit()
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"../../etcd/record"
 	"go.etcd.io/etcd/clientv3"
 )
 
@@ -34,7 +35,8 @@ var (
 	keys     = flag.String("keys", "uniform", "uniform, zipfian or cached")
 	scans    = flag.Bool("scans", false, "reads are scans, and writes insert")
 	page     = flag.Int("page", 0, "records of each scan; 0 means 1 to 100")
-	bytes    = flag.Int("bytes", 1000, "length of a value")
+	note     = flag.Int("note", 0, "length of the note of a record")
+	raw      = flag.Bool("raw", false, "puts write 1,000 bytes instead of an object")
 	callers  = flag.Int("callers", 1, "concurrent calls")
 	ms       = flag.Int64("ms", 0, "length of the window")
 
@@ -143,7 +145,7 @@ func get(client *clientv3.Client, name string) {
 	lock.Unlock()
 	answer, err := client.Get(ctx, name)
 	must(err)
-	if len(answer.Kvs) != 1 || string(answer.Kvs[0].Value) != valueOf(name) || answer.Kvs[0].ModRevision < revisionMin {
+	if len(answer.Kvs) != 1 || record.Decode(answer.Kvs[0].Value) != recordOf(name) || answer.Kvs[0].ModRevision < revisionMin {
 		log.Fatal("wrong value of ", name)
 	}
 }
@@ -155,7 +157,7 @@ func scan(client *clientv3.Client, first int, limit int) {
 	for _, pair := range answer.Kvs {
 		name := string(pair.Key)
 		isInserted := strings.Contains(name, "+")
-		if string(pair.Value) != valueOf(name) || (!isInserted && name != nameOf(next)) {
+		if record.Decode(pair.Value) != recordOf(name) || (!isInserted && name != nameOf(next)) {
 			log.Fatal("wrong scan from ", nameOf(first))
 		}
 		if !isInserted {
@@ -167,9 +169,16 @@ func scan(client *clientv3.Client, first int, limit int) {
 	}
 }
 
-func nameOf(i int) string { return fmt.Sprintf("%s/user%08d", *prefix, i) }
+func nameOf(i int) string { return *prefix + "/" + record.NameOf(i) }
 
-func valueOf(name string) string { return strings.Repeat(name, *bytes/len(name)+1)[:*bytes] }
+func recordOf(name string) record.Record { return record.Of(name[len(*prefix)+1:], *note) }
+
+func valueOf(name string) string {
+	if *raw {
+		return strings.Repeat(name, 1000/len(name)+1)[:1000]
+	}
+	return recordOf(name).Encode()
+}
 
 func must(err error) {
 	if err != nil {
