@@ -1,8 +1,11 @@
 /** cbor2 encodes and decodes every value. */
-import type * as fast from '../../../packages/client/src/model/plain-values.ts'
+import * as fast from '../../../packages/client/src/model/content.ts'
 
-export { depthMax } from '../../../packages/client/src/model/plain-values.ts'
+export * from '../../../packages/client/src/model/content.ts'
 
-export const writePlain: typeof fast.writePlain = (writer, value, depth, { encode }) => writer.raw(encode(value, depth))
+export const decodeContent = fast.decodeAnyContent
 
-export const readPlain: typeof fast.readPlain = (reader) => reader.fail('ERR_DECODE_VALUE', 'the fast path is off')
+export const encodeContent: typeof fast.encodeContent = (name, value, rulesVersion, partition, tags) => {
+  const rest = tags !== undefined ? [partition ?? null, tags] : partition !== undefined ? [partition] : []
+  return fast.encodeAnyValue([name, value, ...rest], rulesVersion)
+}

@@ -116,14 +116,13 @@ export function decodeContent(content: Uint8Array): Content {
     // The array of name and value is no level of the value.
     items = readPlain(reader, -1, untag)
     reader.end()
-  } catch (error) {
-    if (error instanceof DecodeError) return decodeAnyContent(content)
-    throw error
+  } catch (cause) {
+    throw badContent(cause)
   }
   return contentOf(items)
 }
 
-/** As {@link decodeContent}, with the general decoder for every type of value. */
+/** The reference of {@link decodeContent}, with the general decoder. Only tests call it, so browsers do not download that decoder. */
 export function decodeAnyContent(content: Uint8Array): Content {
   let decoded: unknown
   try {
@@ -247,7 +246,7 @@ const encodingOf = (convert: Convert): Encoding => ({
 })
 const [withTags, withoutTags] = [encodingOf(tagged), encodingOf(untagged)]
 
-/** The encoding of a value by the general encoder alone. Throws as {@link encodeContent}. */
+/** The reference for the encoding of a value, with the general encoder alone. Throws as {@link encodeContent}. */
 export function encodeAnyValue(value: Value, rulesVersion: number): Uint8Array {
   return (rulesVersion >= tagsSince ? withTags : withoutTags).encode(value, 0)
 }

@@ -84,6 +84,14 @@ test('both decoders agree on every head, with short, long and missing arguments'
     for (const tail of tails) expectSameDecoding(Uint8Array.of(...fromHex(start), head, ...fromHex(tail)))
 })
 
+test('both paths agree on 16-bit floats of every exponent', () => {
+  for (let bits = 0; bits < 2 ** 16; bits += 31) {
+    const bytes = Uint8Array.of(...fromHex(start), 0xf9, bits >> 8, bits)
+    expectSameDecoding(bytes)
+    expectSameEncoding(decodeContent(bytes).value)
+  }
+})
+
 test('both decoders agree on repeated, unsorted and malformed names', () => {
   const names = ['', 'a', 'b', 'aa', 'é', '__proto__', 'a'.repeat(24), 'b'.repeat(24), 1].map((name) =>
     toHex(encode(name)),

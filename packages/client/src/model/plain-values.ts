@@ -1,8 +1,8 @@
 /**
  * A fast path for the CBOR of values. cbor2 is the reference ({@link file://./content.ts}).
  *
- * Invariant: it writes the bytes of the reference, and reads only what the reference reads as the same value. The reference words
- * every refusal.
+ * Invariant: it writes the bytes of the reference, and reads and refuses the same encodings. The reference words the refusal
+ * of a value that cannot be written.
  */
 import { Tag } from 'cbor2'
 import { majorType, plainBytes, utf8, type CborReader, type CborWriter } from '@cipherlog/core'
@@ -110,12 +110,12 @@ function writeScratch(writer: CborWriter, head: number, bytes: Uint8Array): true
 /**
  * Reads a value that a hostile writer may have made. Nothing is allocated for a length that the bytes only claim.
  * @param untag - gives the value of a tag, or undefined.
- * @throws DecodeError if the reference must decide.
+ * @throws DecodeError unless the bytes are the deterministic encoding of a value.
  */
 export function readPlain(reader: CborReader, depth: number, untag: Encoding['convert']): unknown {
   const { input, at } = reader
   const head = input[at]
-  if (head === undefined || depth > depthMax) return giveUp(reader)
+  if (head === undefined || depth > depthMax) return refuse(reader)
   const major = head >> 5
   switch (major) {
     case majorType.text:
@@ -145,8 +145,8 @@ export function readPlain(reader: CborReader, depth: number, untag: Encoding['co
 /** A tag holds a number or bytes, so it adds no level. */
 function readTag(reader: CborReader, untag: Encoding['convert']): unknown {
   const tag = reader.head(tagType)
-  if (reader.input[reader.at]! >> 5 === tagType) giveUp(reader)
-  return untag(new Tag(tag, readPlain(reader, depthMax, untag)), '') ?? giveUp(reader)
+  if (reader.input[reader.at]! >> 5 === tagType) refuse(reader)
+  return untag(new Tag(tag, readPlain(reader, depthMax, untag)), '') ?? refuse(reader)
 }
 
 function readObject(reader: CborReader, depth: number, untag: Encoding['convert']): unknown {
@@ -160,7 +160,7 @@ function readObject(reader: CborReader, depth: number, untag: Encoding['convert'
       // No encoded name is the beginning of another, so two names differ before the shorter one ends.
       let i = 0
       while (start + i < reader.at && input[before + i] === input[start + i]) i++
-      if (start + i === reader.at || input[before + i]! > input[start + i]!) giveUp(reader)
+      if (start + i === reader.at || input[before + i]! > input[start + i]!) refuse(reader)
     }
     before = start
     const value = readPlain(reader, depth + 1, untag)
@@ -201,15 +201,15 @@ function readSimple(reader: CborReader, head: number): unknown {
     return bits >= 0x8000 ? -size : size
   }
   reader.at++
-  return head === nullByte ? null : head === trueByte || (head !== falseByte && giveUp(reader))
+  return head === nullByte ? null : head === trueByte || (head !== falseByte && refuse(reader))
 }
 
 function readScratch(reader: CborReader, length: number): DataView {
-  if (reader.at + length > reader.input.length) giveUp(reader)
+  if (reader.at + length > reader.input.length) refuse(reader)
   for (let i = 0; i < length; i++) scratch[i] = reader.input[reader.at++]!
   return numbers
 }
 
-function giveUp(reader: CborReader): never {
-  return reader.fail('ERR_DECODE_VALUE', 'the value is not plain')
+function refuse(reader: CborReader): never {
+  return reader.fail('ERR_DECODE_VALUE', 'no value has this encoding')
 }
