@@ -15,8 +15,8 @@ export const envelopeContentType = 'application/connect+proto'
 const headBytes = 5
 /** The message ends the stream, and is JSON. */
 const endFlag = 0b10
-/** Shorter pieces are joined as they arrive. A sender could otherwise make each byte cost an object and a receive buffer. */
-const pieceBytesMin = 1024
+/** Shorter pieces in a row are joined. A sender could otherwise make each byte cost an object and a receive buffer. */
+const pieceBytesMin = 2048
 
 export interface EnvelopeMessage {
   readonly isEnd: boolean
@@ -48,7 +48,7 @@ export class EnvelopeReader {
   /** @throws DecodeError `ERR_DECODE_ENVELOPE` */
   *read(piece: Uint8Array): Generator<EnvelopeMessage> {
     // Sockets deliver Buffers, which some encoders treat differently from Uint8Arrays.
-    const isShort = (this.#pieces.at(-1)?.length ?? Infinity) < pieceBytesMin
+    const isShort = Math.max(this.#pieces.at(-1)?.length ?? Infinity, piece.length) < pieceBytesMin
     this.#pieces.push(isShort ? concatBytes(this.#pieces.pop()!, piece) : plainBytes(piece))
     this.#length += piece.length
     while (this.#length >= this.#wanted) {

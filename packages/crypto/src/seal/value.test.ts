@@ -20,6 +20,14 @@ const code = (action: () => unknown) => {
   return undefined
 }
 
+test('openValue() gives each long content memory of its own', () => {
+  const contents = [1, 2].map((byte) => new Uint8Array(300_000).fill(byte))
+  const all = contents.map((each) => sealValue({ contentKey, context, content: each, random }))
+  const opened = all.map((each) => openValue({ contentKey, context, sealed: each }))
+  for (const each of all) each.fill(0)
+  expect(opened.map((each, i) => Buffer.compare(each, contents[i]!))).toEqual([0, 0])
+})
+
 describe('values of format 2', () => {
   const committing = sealValue({ contentKey, context, content, valueFormat: 2, random })
   const input = { contentKey, context, sealed: committing, valueFormat: 2 } as const

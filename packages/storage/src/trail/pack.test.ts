@@ -1,7 +1,11 @@
 import { concatBytes, utf8 } from '@cipherlog/core'
 import { describe, expect, it } from 'vitest'
+import { withFile } from '../disk/disk.ts'
+import { createMemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
-import { PackTable, searchPack } from './pack.ts'
+import { Packs, PackTable, searchPack } from './pack.ts'
+import { TrailFiles } from './trail-files.ts'
+import type { TrailLeaf } from './trail-store.ts'
 
 function packOf(parts: readonly Uint8Array[]) {
   const table = new PackTable()
@@ -12,6 +16,23 @@ function packOf(parts: readonly Uint8Array[]) {
     read: (start: number, length: number) => Promise.resolve(bytes.slice(start, start + length)),
   }
 }
+
+it.each([1, 2, 3])(
+  'Packs.write() stores short, long and erased parts as if they were joined (seed %i)',
+  async (seed) => {
+    const random = seededRandom(seed)
+    const lengths = [0, 1, 5000, 256 * 1024 - 1, 256 * 1024, 600_000]
+    const parts = Array.from({ length: 24 }, (_, i) =>
+      new Uint8Array(lengths[Math.floor(random() * lengths.length)]!).fill(random() < 0.3 ? 0 : i + 1),
+    )
+    const leaves = parts.map((body, index) => ({ index, body }) as TrailLeaf)
+    const disk = createMemoryDisk()
+    const packs = new Packs(disk, { pathOf: () => 'pack', partOf: ({ index }) => parts[index]! }, new PackTable())
+    for (const some of [leaves.slice(0, 9), leaves.slice(9)]) await packs.write(new TrailFiles(disk), some)
+    const stored = await withFile(disk, 'pack', async (file) => file.read(0, await file.size()))
+    expect(Buffer.compare(stored, await packOf(parts).read(0, Infinity))).toBe(0)
+  },
+)
 
 describe('searchPack()', () => {
   it('finds a key at the beginning, at the end and repeated, but not across two leaves', async () => {

@@ -101,8 +101,11 @@ export class Packs {
       }
       const next = new PackTable(this.#table.bytes.slice(), this.#table.end)
       for (const leaf of run) next.append(leaf.index % packSlots, partOf(leaf).length)
-      const parts = run.length === 1 ? partOf(run[0]!) : concatBytes(...run.map(partOf))
-      if (parts.length > 0) await writeEnd(files, pathOf(index), parts, this.#table.end)
+      let position = this.#table.end
+      for (const bytes of joinShort(run.map(partOf))) {
+        if (bytes.length > 0) await writeEnd(files, pathOf(index), bytes, position)
+        position += bytes.length
+      }
       await files.write(pathOf(index), next.bytes)
       this.#table = next
       at += run.length
@@ -140,6 +143,18 @@ export class Packs {
         return bytes
       },
     }
+  }
+}
+
+/** A part of this length gets a write of its own. Joining all would stop the event loop while a whole batch is copied. */
+const ownWriteBytes = 256 * 1024
+
+/** The same bytes in the same order, with neighbouring short parts joined. */
+function* joinShort(parts: readonly Uint8Array[]): Generator<Uint8Array> {
+  const isShort = (at: number): boolean => at < parts.length && parts[at]!.length < ownWriteBytes
+  for (let first = 0, end = 1; first < parts.length; first = end++) {
+    if (isShort(first)) while (isShort(end)) end++
+    yield end === first + 1 ? parts[first]! : concatBytes(...parts.slice(first, end))
   }
 }
 

@@ -27,6 +27,8 @@ const refsDelayMs = 50
 
 /** The space that a short flush allocates for later ones. */
 const allocatedAheadBytes = 256 * 1024
+/** After a flush that would have used up that space, this many allocate none. The next long one would overwrite it at once. */
+const flushesWithoutZeros = 8
 
 export interface AppenderOptions {
   readonly identity: WalIdentity
@@ -69,6 +71,8 @@ export class Appender {
   #written: WrittenFlush[] = []
   /** Batches whose append has not resolved. */
   readonly #unresolved = new Set<QueuedBatch>()
+  /** The number of flushes since the last one of at least {@link allocatedAheadBytes}. */
+  #sinceBulk = Infinity
   #writer: Promise<void> | undefined
   #confirmer: Promise<void> | undefined
   #cancelDelay: (() => void) | undefined
@@ -206,7 +210,9 @@ export class Appender {
     // Appends resolve in order, so a flush behind one that waits for the refs file waits too.
     const isNext = this.#unresolved.size === this.#queue.length + batches.length
     const frames = isNext ? this.#doublewrite.frames(flush, batches, this.#confirmedSequence) : undefined
-    const writes = [segment.wal.write(frames === undefined ? records : this.#withZeros(flush), position)]
+    this.#sinceBulk = records.length >= allocatedAheadBytes ? 0 : this.#sinceBulk + 1
+    const allocates = frames !== undefined && this.#sinceBulk > flushesWithoutZeros
+    const writes = [segment.wal.write(allocates ? this.#withZeros(flush) : records, position)]
     if (frames !== undefined) writes.push(this.#doublewrite.write(frames))
     // Both must have ended before an error closes the files.
     for (const result of await Promise.allSettled(writes)) if (result.status === 'rejected') throw result.reason

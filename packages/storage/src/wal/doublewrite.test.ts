@@ -249,3 +249,49 @@ describe('the doublewrite file', () => {
     await wal.close()
   })
 })
+
+describe('long and short flushes in turn', () => {
+  const lengths = [400_000, 70_000, 10, 300_000, 20, 66_000, 30]
+  const all = lengths.map((length, i) => entry(i + 1, 1, new Uint8Array(length).fill(i + 1)))
+
+  it('keep what was acknowledged when the power fails during any write, although long flushes share a buffer', async () => {
+    for (let at = 1, acknowledged = 0; acknowledged < all.length; at++) {
+      const disk = createMemoryDisk()
+      const how = { identity, segmentBytes: 1_000_000, preallocate: true }
+      const wal = createWal(failingDuring(disk, at, seededRandom(at)), how)
+      await wal.open()
+      for (acknowledged = 0; acknowledged < all.length; acknowledged++)
+        if ((await codeOf(wal.append({ group, entries: [all[acknowledged]!], fencingTerm: 1 }))) !== undefined) break
+      disk.crash()
+      disk.restart(seededRandom(at))
+      const reopened = createMemoryWal(how, disk)
+      const { refs, holes, recovery } = (await reopened.open()).group(group)
+      expect([holes, recovery, refs.length >= acknowledged]).toEqual([[], undefined, true])
+      for (const { index } of refs) {
+        const [read] = await reopened.read(group, index, index, 1e6)
+        expect(Buffer.compare(read!.payload!, all[index - 1]!.payload!)).toBe(0)
+      }
+      await reopened.close()
+    }
+  })
+
+  it('allocate space with zeros again only after several short flushes in a row', async () => {
+    const disk = createMemoryDisk()
+    const written: number[] = []
+    const counting: Disk = {
+      ...disk,
+      async open(name, how) {
+        const file = await disk.open(name, how)
+        const write: typeof file.write = (bytes, position) => (written.push(bytes.length), file.write(bytes, position))
+        return name === segmentNames(0).wal ? { ...file, write } : file
+      },
+    }
+    const wal = createWal(counting, { identity, segmentBytes: 2_000_000, preallocate: true })
+    await wal.open()
+    await wal.append({ group, entries: [all[0]!], fencingTerm: 1 })
+    written.length = 0
+    for (let index = 2; index <= 11; index++) await wal.append(entries(1, index, index))
+    await wal.close()
+    expect(written.map((bytes) => bytes > 1000)).toEqual([...Array(8).fill(false), true, false])
+  })
+})

@@ -11,6 +11,8 @@ import { type Group, type Groups, recordWritten } from './groups.ts'
 import type { Segment } from './segment.ts'
 
 const u32Max = 0xffff_ffff
+/** Flushes between these lengths use one buffer, because new memory costs a page fault for every 4 KiB. */
+const [sharedBytesMin, sharedBytesMax] = [65_536, 4 * 1024 * 1024]
 
 /** The records of one append. After a crash all of them count, or none. */
 export interface Batch {
@@ -30,6 +32,7 @@ export interface Flush {
   readonly endSequence: number
   /** Header of the record before, if that record is in the same segment and was written by this process. */
   readonly before: Uint8Array | undefined
+  /** Valid until the next flush is encoded. */
   readonly records: Uint8Array
   readonly headers: Uint8Array
 }
@@ -38,6 +41,7 @@ export class FlushEncoder {
   readonly #groups: Groups
   #nextSequence: number
   #flushNumber = 0
+  #shared: Uint8Array | undefined
   /** The last record. */
   #last: { readonly segment: Segment; readonly header: Uint8Array } | undefined
 
@@ -49,6 +53,12 @@ export class FlushEncoder {
 
   get nextSequence(): number {
     return this.#nextSequence
+  }
+
+  /** One flush is written at a time, and its records overwrite every byte of their room. */
+  #roomFor(bytes: number): Uint8Array {
+    if (bytes < sharedBytesMin || bytes > sharedBytesMax) return new Uint8Array(bytes)
+    return (this.#shared ??= new Uint8Array(sharedBytesMax)).subarray(0, bytes)
   }
 
   /** Encodes batches for the end of `segment`. */
@@ -68,7 +78,7 @@ export class FlushEncoder {
       firstSequence: this.#nextSequence,
       endSequence: this.#nextSequence + records,
       before: this.#last?.segment === segment ? this.#last.header : undefined,
-      records: new Uint8Array(bytes),
+      records: this.#roomFor(bytes),
       headers: new Uint8Array(records * walRecordHeaderBytes),
     }
     let at = 0

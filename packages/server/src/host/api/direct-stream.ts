@@ -8,7 +8,7 @@
 import type { ServerHttp2Stream } from 'node:http2'
 import { EnvelopeReader, writeEnd } from '@cipherlog/api'
 import { replicaStopping } from './api-errors.ts'
-import { pieceBytes } from './exchange.ts'
+import { PieceWriter } from './piece-writer.ts'
 import type { RequestBudget } from './request-budget.ts'
 import { RequestsInFlight, untakenMax, type StreamSignals, type TaggedCall } from './tagged-stream.ts'
 
@@ -36,6 +36,7 @@ export function serveDirectly<Request, Response>(
   let unstarted: ReturnType<EnvelopeReader['read']> | undefined
   let answers: Response[] = []
   let isWriting = false
+  const writer = new PieceWriter(stream, onProgress)
   /** Bytes of requests that are not started yet, as counted by the budget. */
   let heldBytes = 0
   let ending: { readonly error?: unknown } | undefined
@@ -82,21 +83,13 @@ export function serveDirectly<Request, Response>(
       const taken = answers
       answers = []
       isWriting = true
-      send(taken.length === 1 ? encode(taken[0]!) : Buffer.concat(taken.map(encode)), taken)
+      writer.write(taken.map(encode), () => {
+        for (const response of taken) call.sent?.(response)
+        isWriting = false
+        write()
+      })
     }
     advance()
-  }
-
-  function send(bytes: Uint8Array, taken: readonly Response[]): void {
-    const isLast = bytes.length <= pieceBytes
-    stream.write(isLast ? bytes : bytes.subarray(0, pieceBytes), () => {
-      if (!stream.writable) return
-      onProgress?.()
-      if (!isLast) return send(bytes.subarray(pieceBytes), taken)
-      for (const response of taken) call.sent?.(response)
-      isWriting = false
-      write()
-    })
   }
 
   const drain = (): void => fail(replicaStopping())

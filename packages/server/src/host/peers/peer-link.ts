@@ -41,6 +41,8 @@ export const defaultPeerTiming: PeerTiming = {
   redialMsMax: 2_000,
 }
 
+/** Joining parts of this mean length costs more than a write for each. */
+const largePartBytes = 65_536
 /** A link that carries less than a quarter of a megabit a second counts as down. */
 const slowestBytesPerMs = 32
 /** Time for about the largest append that is sent at once. */
@@ -154,7 +156,8 @@ export class PeerLink {
         this.#unsent = []
         this.#unsentBytes = 0
         // TLS would join the parts anyway, and each write to a stream has its own cost.
-        socket.write(parts.length === 1 ? parts[0]! : Buffer.concat(parts, bytes))
+        if (bytes >= parts.length * largePartBytes) for (const part of parts) socket.write(part)
+        else socket.write(parts.length === 1 ? parts[0]! : Buffer.concat(parts, bytes))
         this.#options.metrics?.peerSentBytes.inc({ peer: this.#options.peer.peerId }, bytes)
       })
     }

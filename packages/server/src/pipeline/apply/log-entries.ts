@@ -1,5 +1,5 @@
 /** Converts proposals to payloads of log entries, and back. */
-import { type Codec, decode, DecodeError, encode } from '@cipherlog/core'
+import { CborWriter, type Codec, decode, DecodeError, encode } from '@cipherlog/core'
 import { logEntry, logEntryBytesMax } from '@cipherlog/format'
 import type { OpenedBundle, Proposal } from '@cipherlog/machine'
 import type { CommittedEntry } from '../../replicator.ts'
@@ -11,8 +11,14 @@ export interface AdmittedProposal {
   readonly opened: OpenedBundle | undefined
 }
 
+/** The shared writer would copy a longer body twice. */
+const ownWriterBytes = 65_536
+
 export function encodeEntry({ signed, body }: Proposal): Uint8Array {
-  return encode(logEntry, [signed, body])
+  if (body.length < ownWriterBytes) return encode(logEntry, [signed, body])
+  const writer = new CborWriter(signed.length + body.length + 16)
+  logEntry.write(writer, [signed, body])
+  return writer.finishView()
 }
 
 /** The proposal in an entry; undefined if it has none. */
