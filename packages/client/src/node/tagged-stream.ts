@@ -5,6 +5,7 @@
 import type { ClientHttp2Stream } from 'node:http2'
 import { envelopeContentType, EnvelopeReader } from '@cipherlog/api'
 import { CipherlogError, systemClock, TransientMap } from '@cipherlog/core'
+import { freeIfLarge, largeBytes } from '../model/large-buffers.ts'
 import type { Http2Session } from './http2-session.ts'
 
 export interface TaggedStreamOptions<Response> {
@@ -58,7 +59,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
     return this.#waiters.size
   }
 
-  /** @param encode - returns the request in its envelope. */
+  /** @param encode - returns the request in its envelope, in a new buffer that the stream may free. */
   send(encode: (tag: bigint) => Uint8Array, settle: Settle<Response>): void {
     if (this.#ended) return settle('lost')
     const tag = this.#nextTag++
@@ -100,7 +101,11 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
       stream.cork()
       process.nextTick(() => stream.uncork())
     }
-    stream.write(message)
+    if (message.length < largeBytes) return void stream.write(message)
+    stream.write(message, (error) => {
+      // The callback of a stream that was destroyed may come while the socket still reads the message.
+      if (!error && !stream.destroyed) freeIfLarge(message)
+    })
   }
 
   #read(piece: Uint8Array): void {

@@ -10,6 +10,7 @@ import type { LookupValue } from '../indexes/field-index.ts'
 import { checkArgument, checkOptions } from '../model/arguments.ts'
 import { checkedName, decodeContent, type WrittenValue, type Value } from '../model/content.ts'
 import type { CallOptions } from '../model/deadline.ts'
+import { freeIfLarge } from '../model/large-buffers.ts'
 import { subjectIdOf } from '../model/subject-id.ts'
 import type { Read } from '../read/reader.ts'
 import { retryTransient } from '../transport/read-retries.ts'
@@ -89,6 +90,19 @@ export interface Commands {
   /** The writes, one for each name in the order of their first writes, then the appends, and then the other commands. */
   readonly all: readonly AtomicWrite[]
   readonly writeCount: number
+  /** Whether they are a part of a large file. */
+  readonly isBulk?: boolean | undefined
+}
+
+/** The keys of the methods that only uploads use. */
+export const assumeRead = Symbol('assumeRead')
+export const markBulk = Symbol('markBulk')
+
+export interface UploadTransaction extends Transaction {
+  /** Takes an earlier read as this attempt's. The commit has its position as a condition, as for any read. */
+  [assumeRead](kv: Kv, name: string, read: Read): void
+  /** Lets the commit use the session for large files. Its contents are freed, so the callback must not read its own writes. */
+  [markBulk](): void
 }
 
 export class Attempt {
@@ -99,6 +113,7 @@ export class Attempt {
   readonly #written = new Set<Entry>()
   readonly #appends: (() => Promise<AtomicWrite>)[] = []
   #isOver = false
+  #isBulk = false
   /** The calls of `get` that have not returned. */
   #reading = 0
   /** The error of a `get` that failed before it had an entry. */
@@ -107,7 +122,10 @@ export class Attempt {
   readonly #indexEvents = new Map<string, number>()
 
   /** The argument of the callback. Its methods need no `this`. */
-  readonly transaction: Transaction = {
+  readonly transaction: UploadTransaction = {
+    [assumeRead]: (kv, name, found) =>
+      void Object.assign(this.#entryOf(kv, name), { found, read: Promise.resolve(found) }),
+    [markBulk]: () => void (this.#isBulk = true),
     get: async <T>(kv: Kv<T>, name: string, options: object = {}) => {
       const entry = this.#entryToRead(kv, name, options)
       const { write } = entry
@@ -166,6 +184,11 @@ export class Attempt {
     return new Set(
       [...this.#entries].filter(([, entry]) => entry.write !== undefined || isMet(entry)).map(([id]) => id),
     )
+  }
+
+  /** The log has applied the writes, so none of them is sealed again. */
+  committed(): void {
+    if (this.#isBulk) for (const { write } of this.#written) freeIfLarge(write!.content)
   }
 
   /** Refuses further calls of the callback. */
@@ -235,7 +258,7 @@ export class Attempt {
       const areStored = await Promise.all(deleted.map(({ kv, name }) => Kv.hasOtherForms(kv, name, this.#ofReads)))
       deletions = deletionsOf(deleted.filter((_, i) => areStored[i]))
     }
-    return { all: [...own, ...deletions], writeCount: writes.length }
+    return { all: [...own, ...deletions], writeCount: writes.length, isBulk: this.#isBulk }
   }
 
   #checksOf(entries: readonly Entry[]): Promise<AtomicWrite>[] {

@@ -57,7 +57,7 @@ export class Committer {
       }),
     )
     const bytes = this.#checkedSize(parts)
-    if (isOneLog) return this.#inOneLog(parts[0]!, writeCount, deadline)
+    if (isOneLog) return this.#inOneLog(parts[0]!, { writeCount, isBulk: own.isBulk }, deadline)
     return this.#acrossGroups.commit({ parts, writeCount, bytes, deadline }, mayShare)
   }
 
@@ -92,11 +92,15 @@ export class Committer {
     )
   }
 
-  async #inOneLog(part: Part, writeCount: number, deadline: Deadline | undefined): Promise<Committed | Conflict> {
+  async #inOneLog(
+    part: Part,
+    { writeCount, isBulk }: Omit<Commands, 'all'>,
+    deadline: Deadline | undefined,
+  ): Promise<Committed | Conflict> {
     const { done } = this.#writer
     let outcomes: CommandOutcome[]
     try {
-      outcomes = await this.#writer.send(part.sealed, { log: part.log, isOfTransaction: true, deadline })
+      outcomes = await this.#writer.send(part.sealed, { log: part.log, isOfTransaction: true, isBulk, deadline })
     } catch (error) {
       if (errorCode(error) === logEnded) return new Conflict('ended')
       if (writeCount === 0) throw withoutEffect(error)

@@ -123,7 +123,9 @@ export class Transactions {
     }
     try {
       const committed = await this.#committer.commit(await attempt.commands(), deadline, isFirst)
-      return committed instanceof Conflict ? committed : { value, committed }
+      if (committed instanceof Conflict) return committed
+      attempt.committed()
+      return { value, committed }
     } catch (error) {
       // Under a circuit, a put is proven from the name's newest value, and may fail before anything is sent.
       if (errorCode(error) === 'ERR_REJECTED_CHANGED') return changedValue

@@ -11,6 +11,7 @@ import { commandsPerBundleMax, entryKinds, splitBodies, verdicts, type Verdict }
 import type { TransactionDescriptor } from '@cipherlog/format/transaction'
 import type { Deadline } from '../model/deadline.ts'
 import { logEnded } from '../model/errors.ts'
+import { copiedBodies, freeIfLarge } from '../model/large-buffers.ts'
 import type { LogView } from '../verify/log-view.ts'
 import { deliver, endsSession, outcomeUnknown, type Delivered } from './delivery.ts'
 import { conflictPauseMs, notBehindHeld } from './locked-writes.ts'
@@ -62,7 +63,8 @@ interface Attempt {
 }
 
 /** Commands that stay together. */
-interface Unit extends Pick<QueuedCommands, 'reject'>, Pick<EnqueueOptions, 'isOfTransaction' | 'transaction'> {
+interface Unit
+  extends Pick<QueuedCommands, 'reject'>, Pick<EnqueueOptions, 'isOfTransaction' | 'isBulk' | 'transaction'> {
   commands: readonly Command[]
   resolve: QueuedCommands['resolve']
   /** How often the commands have met a lock, and the monotonic time when they first did. */
@@ -93,6 +95,8 @@ export interface EnqueueOptions {
    * may serve only some of their keys.
    */
   readonly isOfTransaction?: boolean | undefined
+  /** With `isOfTransaction`: the commands are a part of a large file, and need no order with other writes. */
+  readonly isBulk?: boolean | undefined
   /** Makes an atomic bundle the prepare of this transaction. */
   readonly transaction?: TransactionDescriptor | undefined
 }
@@ -112,6 +116,8 @@ export interface BundlerOptions extends SessionOptions {
   readonly moveOn?: ((queued: readonly QueuedCommands[]) => void) | undefined
   /** Resolves once a receipt proves an outcome. Without it, a command that meets a lock is not sent again. */
   readonly prove?: ((outcome: CommandOutcome) => Promise<unknown>) | undefined
+  /** Is asked before a session is opened. If it names a bundler, that one takes the queued commands instead. */
+  readonly substitute?: (() => Promise<Bundler | undefined>) | undefined
 }
 
 export class Bundler {
@@ -147,7 +153,7 @@ export class Bundler {
     commands: readonly Command[],
     resolve: Unit['resolve'],
     reject: Unit['reject'],
-    { isAtomic = false, deadline, isOfTransaction, transaction }: EnqueueOptions = {},
+    { isAtomic = false, deadline, isOfTransaction, isBulk, transaction }: EnqueueOptions = {},
   ): void {
     if (this.#closed) {
       reject(closed())
@@ -179,6 +185,7 @@ export class Bundler {
       isAtomic,
       deadline,
       isOfTransaction,
+      isBulk,
       transaction,
       resolve,
       reject,
@@ -263,6 +270,7 @@ export class Bundler {
       }
       let session: ClientSession
       try {
+        if (this.#session === undefined && this.#options.substitute !== undefined && (await this.#handOver())) continue
         session = this.#session ??= await ClientSession.open(this.#options)
         await this.#options.view.catchUp()
       } catch (error) {
@@ -302,6 +310,9 @@ export class Bundler {
         reopened = 0
         if (answered === attempt) {
           session.nextSequence += attempt.count
+          // The error of a caller that has left holds the body.
+          if (copiedBodies.has(bundle.body) && units.every(({ isBulk, isLeft }) => isBulk === true && !isLeft))
+            freeIfLarge(bundle.body)
         } else {
           // A replica had refused an earlier bundle and yet appended it. The later one was not appended.
           this.#session = undefined
@@ -413,6 +424,14 @@ export class Bundler {
           return { commands, resolve, reject, options: { isAtomic, deadline } }
         }),
     )
+    return true
+  }
+
+  /** @returns whether a substitute has taken the queue. */
+  async #handOver(): Promise<boolean> {
+    const other = await this.#options.substitute!()
+    if (other === undefined) return false
+    for (const unit of this.#queue.splice(0)) other.enqueue(unit.commands, unit.resolve, unit.reject, unit)
     return true
   }
 

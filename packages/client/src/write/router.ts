@@ -9,6 +9,7 @@ import { decode, DecodeError, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import { keyEnvelope, type CommandHead } from '@cipherlog/format'
 import { routingKeyOf } from '@cipherlog/registry'
+import { noResult } from '../model/errors.ts'
 import { Backlog } from './backlog.ts'
 import { Bundler, type BundlerOptions, type QueuedCommands, type EnqueueOptions } from './bundler.ts'
 import type { OpenLog } from '../verify/logs.ts'
@@ -34,6 +35,8 @@ export class Router {
   readonly #ofLog = new Map<OpenLog, Bundler>()
   /** Each prepare takes a bundle of its own, and a leader may hold it. So prepares have a session apart from other writes. */
   readonly #forPrepares = new Map<OpenLog, Bundler>()
+  /** A session has one bundle in flight. So large files have a session of their own, while the client has room for it. */
+  readonly #forBulk = new Map<OpenLog, Bundler>()
   readonly #rounds: Rounds
   /** Commands whose log is not known yet. Later commands wait behind them. */
   readonly #unrouted = new Backlog()
@@ -59,7 +62,10 @@ export class Router {
   ): void {
     const { logs } = this.#options.view
     const queued = { commands, resolve, reject, options }
-    if (options?.log !== undefined) return this.#give(options.log, queued, options.isForPrepare)
+    if (options?.log !== undefined) {
+      const bundlers = options.isBulk === true ? this.#forBulk : this.#ofLog
+      return this.#give(options.log, queued, options.isForPrepare === true ? this.#forPrepares : bundlers)
+    }
     const log = this.#unrouted.isEmpty && this.#moving.isEmpty ? logs.at(() => routingKeyFor(commands)) : undefined
     if (log !== undefined) this.#giveInOrder(log, queued)
     else this.#findLog(queued, this.#unrouted)
@@ -67,7 +73,8 @@ export class Router {
 
   /** Commands that were not sent reject with `ERR_CLOSED`. */
   close(): void {
-    for (const bundler of [...this.#ofLog.values(), ...this.#forPrepares.values()]) bundler.close()
+    for (const bundlers of [this.#ofLog, this.#forPrepares, this.#forBulk])
+      for (const bundler of bundlers.values()) bundler.close()
   }
 
   #findLog(queued: QueuedCommands, backlog: Backlog): void {
@@ -104,25 +111,39 @@ export class Router {
     this.#give(log, queued)
   }
 
-  #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands, isForPrepare = false): void {
-    const bundler = this.#bundlerOf(log, isForPrepare)
+  #give(log: OpenLog, { commands, resolve, reject, options }: QueuedCommands, bundlers = this.#ofLog): void {
+    const bundler = this.#bundlerOf(log, bundlers)
     if (this.#options.view.logs.areMany) this.#giveEnvelopes(bundler, commands)
     bundler.enqueue(commands, resolve, reject, options)
   }
 
-  #bundlerOf(log: OpenLog, isForPrepare = false): Bundler {
-    const bundlers = isForPrepare ? this.#forPrepares : this.#ofLog
+  #bundlerOf(log: OpenLog, bundlers = this.#ofLog): Bundler {
     let bundler = bundlers.get(log)
     if (bundler === undefined) {
       const { view, replicas } = log
       const { identity, clock, random, deadlineMs, prove } = this.#options
-      const rounds = isForPrepare ? undefined : this.#rounds
+      const rounds = bundlers === this.#ofLog ? this.#rounds : undefined
+      const substitute = bundlers === this.#forBulk ? () => this.#commonIfCrowded(log) : undefined
       const moveOn = (queued: readonly QueuedCommands[]): void =>
         queued.forEach((each) => this.#findLog(each, this.#moving))
-      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn, rounds, prove })
+      bundler = new Bundler({ view, replicas, identity, clock, random, deadlineMs, moveOn, rounds, prove, substitute })
       bundlers.set(log, bundler)
     }
     return bundler
+  }
+
+  /**
+   * Gives large files to the common bundler if more than half of the client's sessions are open. Each connection that asks
+   * has one of those. So even if all ask at once, their further sessions close no other.
+   */
+  async #commonIfCrowded(log: OpenLog): Promise<Bundler | undefined> {
+    const { client } = this.#options.identity
+    const { sessionsPerClientMax } = log.view.current.registry.genesis.limits
+    const sessions = await log.replicas.read((connection) => connection.session(client)).catch(noResult)
+    if (2 * (sessions?.open?.length ?? Infinity) <= sessionsPerClientMax) return undefined
+    const common = this.#bundlerOf(log)
+    this.#forBulk.set(log, common)
+    return common
   }
 
   /**
