@@ -44,7 +44,8 @@ export interface ConnectOptions {
   readonly readMsMax?: number | undefined
   /**
    * The memory for verified bundles of each log, in bytes. Once it is full, the roots of further bundles take at most as much
-   * again. Default: 32 MiB, which holds the bundles of about 180,000 values, and 32,768 roots.
+   * again. Default: 32 MiB, which holds the bundles of about 180,000 values, and 32,768 roots. Pages of appends keep their
+   * bundles in as much memory again.
    */
   readonly bundleCacheBytesMax?: number | undefined
   /** Keeps all verified bundles, for a handle that lists more values than its cache holds. Each read takes one more request. */

@@ -12,6 +12,8 @@ import { logTimeOf } from '../verify/stored-command.ts'
 import type { LogPart, PartEnd, PartStart } from './log-parts.ts'
 import { withEnvelopesAhead } from './read-ahead.ts'
 import type { Reading, Step } from './reading.ts'
+import type { CheckedLeaf } from './log-entry.ts'
+import type { ReadContext } from '../read/reader.ts'
 
 /**
  * Appears once among the entries, when every command that was acknowledged before the call to `watch` has been yielded.
@@ -99,6 +101,7 @@ export async function* followLog<S extends Step>(
         const claimed =
           treeSize === undefined && (tellsEnd || partEnd !== undefined)
             ? presentThenNew(
+                context,
                 connection,
                 { ...query, sizeMin: verifiedSize(view) },
                 partEnd && { lastLeaf: partEnd.lastLeaf },
@@ -226,14 +229,15 @@ const blockLeaves = 64
  *   because the reader must see that they lie past the end.
  */
 async function* presentThenNew(
+  context: ReadContext,
   connection: Connection,
-  { sizeMin, ...query }: WatchQuery & { readonly sizeMin: number },
+  { sizeMin, ...query }: WatchQuery & { readonly generation: number; readonly sizeMin: number },
   range: { readonly lastLeaf: number } | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<WatchedLeaf> {
   let next = query.fromLeaf
   const lastLeaf = Math.min(range?.lastLeaf ?? Infinity, Number.MAX_SAFE_INTEGER)
-  for await (const leaf of presentLeaves(connection, { ...query, lastLeaf }, signal)) {
+  for await (const leaf of leavesOfPage(context, connection, { ...query, lastLeaf }, signal)) {
     if (leaf.record.length === 0) requireSize(leaf.leaf, Math.min(sizeMin, lastLeaf + 1))
     next = leaf.record.length === 0 ? leaf.leaf : leaf.leaf + 1
     yield leaf
@@ -250,6 +254,19 @@ export function requireSize(claimed: number, verified: number): void {
   throw new BehindError(
     `The replica's log has ${claimed} leaves, but this client has seen ${verified}; ask another one.`,
   )
+}
+
+/** As {@link presentLeaves}. A selection of appends uses few commands of each bundle, so its bundles are kept for other readers. */
+export async function* leavesOfPage(
+  context: ReadContext,
+  connection: Connection,
+  query: RangeQuery & { readonly generation: number },
+  signal: AbortSignal,
+): AsyncGenerator<CheckedLeaf> {
+  const read = (asked: RangeQuery) => presentLeaves(connection, asked, signal)
+  if (query.selection === undefined) return yield* read(query)
+  const { withRecentBundles } = await import('./pages/recent-bundles.ts')
+  yield* withRecentBundles(context, connection, query, read)
 }
 
 /** As {@link Connection.readLeaves}, with a fallback for replicas whose software does not support it. */

@@ -232,9 +232,16 @@ export class Erasures {
     if (subject !== undefined) yield* this.#envelopesOf({ keyset, subject })
   }
 
-  /** Numbers of the commands of a bundle whose bodies are erased. */
-  of(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>): number[] {
-    return [...heads.keys()].filter((command) => {
+  /**
+   * Numbers of the commands of a bundle whose bodies are erased.
+   * @param among - the commands to look up; default: all.
+   */
+  of(
+    leaf: number,
+    { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>,
+    among: readonly number[] = [...heads.keys()],
+  ): number[] {
+    return among.filter((command) => {
       const head = heads[command]!
       if (!this.canErase(head)) return false
       const bytes = head.key && this.#state.get(stateKeys.erasure(head.namespace, head.key))
