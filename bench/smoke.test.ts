@@ -81,13 +81,13 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['traces', 1],
     ['scale', 6, '--entries', '1000'],
     ['snapshot', 1],
-    ['groups', 5],
+    ['groups', 5, '--release', 'e01aaf8d'],
     ['views', 3, '--release', 'a354453f'],
     ['proposals', 1],
     ['year', 1],
     ['new-values', 1],
-    ['indexes', 3],
-    ['tenants', 2],
+    ['indexes', 4, '--release', 'a354453f'],
+    ['tenants', 3, '--release', 'a354453f'],
     ['growth', 8, '--release', '46edb00b'],
     ['history', 2, '--only', 'nodes', '--release', 'a354453f'],
     ['history', 2, '--only', 'first-copy,follow,fast,backfill,restore,single,restore-single'],
@@ -160,7 +160,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 
   test('of transactions has a table for each target, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json'])
+    const { stdout, stderr, rest } = await run(['transactions', '--quick', '--json', '--release', 'a354453f'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     expect((JSON.parse(stdout) as JsonReport).tables.map(({ rows }) => rows.length)).toEqual([2, 2, 3])
@@ -168,7 +168,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
   })
 
   test('of idle compares with etcd, or says what is missing', async ({ skip }) => {
-    const { stdout, stderr, rest } = await run(['idle', '--quick', '--json'])
+    const { stdout, stderr, rest } = await run(['idle', '--quick', '--json', '--release', 'e01aaf8d'])
     const [, missing] = /^Skipped: (.+)$/m.exec(stderr) ?? []
     if (missing !== undefined) skip(missing)
     const { tables } = JSON.parse(stdout) as JsonReport

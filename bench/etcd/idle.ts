@@ -1,4 +1,4 @@
-/** The CPU of servers that nobody uses. Both clusters are idle at the same time, after each has served some puts. */
+/** The CPU of servers that nobody uses. All clusters are idle at the same time, after each has served some puts. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Bench } from '../bench.ts'
@@ -7,40 +7,41 @@ import { putWindow } from '../groups/group-puts.ts'
 import { valueBytes } from '../load.ts'
 import { measured, ratio } from '../report.ts'
 import { SealedCluster } from '../sealed.ts'
+import { loadSoftware } from '../size/software.ts'
 import { buildEtcdLoad, EtcdServers } from './etcd-servers.ts'
 
 const proposers = 16
 
 export const idle: Bench = {
   name: 'idle',
-  about: 'CPU of an idle server, against etcd',
+  about: 'CPU of an idle server, against etcd and a release',
+  takes: ['release'],
   rounds: 3,
   async run(context) {
     const { folder, quick, rounds, scope, say } = context
     // The pause lets the compiler and the garbage collector finish the work that the puts have caused.
     const [putsMs, pauseMs, windowMs] = quick ? [100, 0, 1_000] : [3_000, 20_000, 20_000]
-    say('starting both clusters')
+    say('starting the clusters')
     const options = { members: quick ? 1 : 3, tls: false, loadProgram: await buildEtcdLoad(folder), scope }
     const etcd = (await EtcdServers.createEach(join(folder, 'etcd'), [], options))[0]!
-    const sealed = await SealedCluster.create(join(folder, 'sealed'), context)
+    const clusters: SealedCluster[] = []
+    for (const software of await loadSoftware(context))
+      clusters.push(await SealedCluster.create(join(folder, software.name), context, { software }))
     await etcd.run({ proposers, putsPerCall: 1, valueBytes, prefix: 'idle', warmUpMs: 0, windowMs: putsMs })
-    await putWindow(sealed, proposers, 'idle', putsMs)
+    for (const cluster of clusters) await putWindow(cluster, proposers, 'idle', putsMs)
     await sleep(pauseMs)
-    const [own, theirs]: [number[], number[]] = [[], []]
+    const sides = [etcd, ...clusters].map(({ pids }) => ({ pids, used: new Array<number>() }))
     for (let round = 1; round <= rounds; round++) {
       say(`round ${round} of ${rounds}`)
-      const [ofSealed, ofEtcd] = await Promise.all([
-        usedPercent(sealed.pids, windowMs),
-        usedPercent(etcd.pids, windowMs),
-      ])
-      own.push(ofSealed)
-      theirs.push(ofEtcd)
+      await Promise.all(sides.map(async ({ pids, used }) => used.push(await usedPercent(pids, windowMs))))
     }
+    const [ofEtcd, own, ...released] = sides.map(({ used }) => measured(used))
+    const names = [`etcd ${etcd.version}`, ...clusters.slice(1).map(({ software }) => software.name)]
     return [
       {
         title: 'An idle server',
-        columns: ['', 'Cipherlog', `etcd ${etcd.version}`, 'Cipherlog / etcd'],
-        rows: [['% of one core', measured(own), measured(theirs), ratio(measured(own), measured(theirs))]],
+        columns: ['', 'Cipherlog', ...names.flatMap((name) => [name, `Cipherlog / ${name}`])],
+        rows: [['% of one core', own, ...[ofEtcd!, ...released].flatMap((other) => [other, ratio(own!, other)])]],
         notes: ['Each figure is the mean of the servers of a cluster.'],
       },
     ]

@@ -11,6 +11,9 @@ type Cluster = Pick<SealedCluster, 'log' | 'profile'> & { readonly software?: So
 /** Far more than a group takes to end and its successors to begin. */
 const changeMsMax = 300_000
 const pollMs = 50
+/** Longer than the election timeout. */
+const pauseMs = 3_000
+const electionsMax = 20
 
 /** The groups that serve data now. */
 export async function servingGroups({ log, software = checkout }: Cluster): Promise<GroupInfo[]> {
@@ -53,6 +56,38 @@ export async function splitAt(cluster: Cluster, places: readonly Uint8Array[]): 
     admin.close()
   }
   await untilServing(cluster, (now) => places.every((place) => now.some(({ from }) => equalBytes(from, place))))
+}
+
+/**
+ * Gives each of the cluster's two groups and its root log a leader on a node of its own, as placement does under load. Leaders
+ * that share a node also share syncs, so the luck of elections would otherwise decide a comparison.
+ */
+export async function spreadLeaders(cluster: SealedCluster): Promise<void> {
+  if (cluster.nodes.length < 3) return
+  const peerIds = await Promise.all(
+    cluster.endpoints.map(async (address) => (await cluster.log.replicas.connection(address).status()).peerId),
+  )
+  const admin = await cluster.software.cluster.openAdmin(cluster.profile.directory, cluster.log)
+  try {
+    for (let attempt = 0; attempt < electionsMax; attempt++) {
+      await untilServing(cluster, (groups) => groups.length === 2)
+      const leaders = (await servingGroups(cluster)).map(({ leaderId }) => leaderId)
+      if (leaders.includes(undefined)) continue
+      if (leaders[0] !== leaders[1]) {
+        const free = peerIds.find((peerId) => !leaders.includes(peerId))!
+        if ((await admin.status()).peerId !== free) await admin.transferLeadership(free)
+        return
+      }
+      // No call names the leader of a group. A pause causes elections, and unlike a restart it keeps the compiled code.
+      const pid = cluster.pids[peerIds.indexOf(leaders[0]!)]!
+      process.kill(pid, 'SIGSTOP')
+      await sleep(pauseMs).finally(() => process.kill(pid, 'SIGCONT'))
+      await sleep(pauseMs / 4)
+    }
+    throw new Error(`both groups still have the same leader after ${electionsMax} elections`)
+  } finally {
+    admin.close()
+  }
 }
 
 /** Merges the cluster's only two groups. Resolves once the new one has a leader. */

@@ -1,38 +1,49 @@
 /** Field indexes: the cost of a lookup at two sizes, of an insert beside a put, and of a plain put under rules 5. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
+import type { Cipherlog } from '@cipherlog/client'
 import { routingKeyOf } from '@cipherlog/registry'
 import { alone, inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { closedLoop } from '../closed-loop.ts'
 import { cpuSecondsOf, ownCpuSeconds } from '../cpu.ts'
-import { haveGroups, splitAt } from '../groups/group-cluster.ts'
+import { haveGroups, splitAt, spreadLeaders } from '../groups/group-cluster.ts'
 import { measured, ratio, short, type Cell, type Measured, type Table } from '../report.ts'
 import { createKv, SealedCluster } from '../sealed.ts'
-import { Operator } from '@cipherlog/client/operator'
 import { Meter } from './meter.ts'
-import { Deployment, loadSoftware } from './software.ts'
+import { Deployment, loadSoftware, type Software } from './software.ts'
 
-const sections = { find: lookups, insert: inserts, put: plainPuts }
+const sections = {
+  find: lookups,
+  insert: (context: BenchContext, versions: readonly Software[]) => inserts(context, versions, 'one log'),
+  across: (context: BenchContext, versions: readonly Software[]) => inserts(context, versions, 'two groups'),
+  put: plainPuts,
+}
 
 export const indexes: Bench = {
   name: 'indexes',
   about: 'lookups at two sizes, inserts with two indexes beside puts, and puts with and without key commitments',
-  takes: ['only'],
+  takes: ['callers', 'only', 'release'],
   rows: Object.keys(sections),
   async run(context) {
+    const { only = Object.keys(sections), callers, release } = context.choices
+    if ((callers ?? release) !== undefined && !only.includes('insert') && !only.includes('across'))
+      throw new RangeError('--callers and --release apply only to insert and across')
+    const versions = await loadSoftware(context)
+    if (!versions.every(({ operator }) => 'createIndex' in operator.Operator.prototype))
+      throw new RangeError(`${release} has no indexes; name a later release`)
     const tables: Table[] = []
-    for (const name of context.choices.only ?? Object.keys(sections))
-      tables.push(await alone(context, sections[name as keyof typeof sections]))
+    for (const name of only)
+      tables.push(await alone(context, (own) => sections[name as keyof typeof sections](own, versions)))
     return tables
   },
 }
 
 const carOf = (n: number) => ({ plate: `P-${n}`, owner: `owner-${n}`, notes: 'x'.repeat(200) })
 
-async function lookups(context: BenchContext): Promise<Table> {
+async function lookups(context: BenchContext, [software]: readonly Software[]): Promise<Table> {
   const { folder, quick, scope } = context
   const meter = scope.use(new Meter())
-  const deployment = await Deployment.create((await loadSoftware(context))[0]!, join(folder, 'find'), 1, scope)
+  const deployment = await Deployment.create(software!, join(folder, 'find'), 1, scope)
   const sizes = quick ? [40, 400] : [20_000, 200_000]
   const counts = quick ? [5, 10] : [20, 200]
   const costNames = ['requests', 'KB that the node reads', 'KB received'] as const
@@ -84,44 +95,60 @@ async function lookups(context: BenchContext): Promise<Table> {
   }
 }
 
-async function inserts(context: BenchContext): Promise<Table> {
-  const cluster = await SealedCluster.create(join(context.folder, 'insert'), context)
-  const { log } = cluster
-  for (const name of ['cars', 'plain']) await createKv(log, name)
-  await new Operator(log).createIndex('cars', 'plate', { fields: ['plate'], unique: true })
-  await new Operator(log).createIndex('cars', 'owner', { fields: ['owner'] })
-  let count = 0
-  const rows: Cell[][] = []
-  for (const where of ['one log', 'two groups']) {
+async function inserts(
+  context: BenchContext,
+  versions: readonly Software[],
+  where: 'one log' | 'two groups',
+): Promise<Table> {
+  const { quick, folder, choices } = context
+  const logs: Cipherlog[] = []
+  for (const software of versions) {
+    const cluster = await SealedCluster.create(join(folder, `${software.name}-${where.replace(' ', '-')}`), context, {
+      software,
+    })
+    const operator = new software.operator.Operator(cluster.log)
+    for (const name of ['cars', 'plain']) await createKv(cluster.log, name, software)
+    await operator.createIndex('cars', 'plate', { fields: ['plate'], unique: true })
+    await operator.createIndex('cars', 'owner', { fields: ['owner'] })
     if (where === 'two groups') {
       await haveGroups(cluster, 1)
       await splitAt(cluster, [routingKeyOf('cars.indexes')])
+      await spreadLeaders(cluster)
     }
-    for (const callers of [1, 16, 256]) {
-      const load = { callers, ms: context.quick ? 100 : 1000, callsMax: Infinity }
-      const sideOf = (namespace: string) => async () =>
-        (await closedLoop(load, () => log.kv(namespace).put(`car-${++count}`, carOf(count)))).callsPerSecond
-      const [plain, indexed] = await paired(context, `${where}, ${callers} at a time`, [
-        sideOf('plain'),
-        sideOf('cars'),
-      ])
-      rows.push([where, String(callers), plain, indexed, ratio(plain!, indexed!)])
-    }
+    logs.push(cluster.log)
   }
-  await log.kv('cars').put('last', carOf(0))
-  assert.equal((await log.kv('cars').findOne('plate', 'P-0'))?.name, 'last')
+  let count = 0
+  const rows: Cell[][] = []
+  for (const callers of choices.callers === undefined ? [1, 16, 256] : [choices.callers]) {
+    // Many callers can take a second for one insert each.
+    const load = { callers, ms: quick ? 100 : callers > 16 ? 3000 : 1000, callsMax: Infinity }
+    const sideOf = (log: Cipherlog, namespace: string) => async () =>
+      (await closedLoop(load, () => log.kv(namespace).put(`car-${++count}`, carOf(count)))).callsPerSecond
+    const [plain, indexed, ...released] = await paired(context, `${where}, ${callers} at a time`, [
+      sideOf(logs[0]!, 'plain'),
+      ...logs.map((log) => sideOf(log, 'cars')),
+    ])
+    const toRelease = released.flatMap((rate) => [rate, ratio(indexed!, rate)])
+    rows.push([where, String(callers), plain, indexed, ratio(plain!, indexed!), ...toRelease])
+  }
+  for (const log of logs) {
+    await log.kv('cars').put('last', carOf(0))
+    assert.equal((await log.kv('cars').findOne('plate', 'P-0'))?.name, 'last')
+  }
+  const ofRelease = versions
+    .slice(1)
+    .flatMap(({ name }) => [`${name}, inserts per second`, `rate over that of ${name}`])
   return {
-    title: 'An insert with a unique and a plain index',
-    columns: ['in', 'callers', 'puts per second', 'inserts per second', 'cost'],
+    title: `An insert with a unique and a plain index, in ${where}`,
+    columns: ['in', 'callers', 'puts per second', 'inserts per second', 'cost', ...ofRelease],
     rows,
     notes: ['`cost` is the time of an insert over that of a put. The target in one log is at most 3×.'],
   }
 }
 
 /** Under rules 4 the same software seals values without a key commitment. */
-async function plainPuts(context: BenchContext): Promise<Table> {
+async function plainPuts(context: BenchContext, [software]: readonly Software[]): Promise<Table> {
   const { folder, quick, scope } = context
-  const [software] = await loadSoftware(context)
   const deployments: Deployment[] = []
   for (const rulesVersion of [4, 5]) {
     const directory = join(folder, `rules-${rulesVersion}`)

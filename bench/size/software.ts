@@ -103,7 +103,7 @@ export class Deployment {
   /** A client as a new process has it: without caches, sessions or content keys. */
   async connect(
     endpoints: readonly string[] = this.#profile.endpoints,
-    { admitValue }: Pick<client.ConnectOptions, 'admitValue'> = {},
+    { admitValue, bundleCacheBytesMax }: Pick<client.ConnectOptions, 'admitValue' | 'bundleCacheBytesMax'> = {},
   ): Promise<client.Cipherlog> {
     const { Cipherlog, Keyring } = this.software.client
     const keyring = new Keyring(this.owner.keyring.entries.filter(({ type }) => type !== 'contentKey'))
@@ -113,6 +113,7 @@ export class Deployment {
       keyring,
       readMsMax: 300_000,
       admitValue,
+      bundleCacheBytesMax,
     })
     this.#logs.push(log)
     return log

@@ -3,8 +3,9 @@ import { join } from 'node:path'
 import { routingKeyOf } from '@cipherlog/registry'
 import { inTurns, type Bench, type BenchContext } from '../bench.ts'
 import { closedLoop, type CallFigures } from '../closed-loop.ts'
+import { cpuSecondsOf, ownCpuSeconds } from '../cpu.ts'
 import { buildEtcdLoad, EtcdServers } from '../etcd/etcd-servers.ts'
-import { haveGroups, splitAt } from '../groups/group-cluster.ts'
+import { haveGroups, splitAt, spreadLeaders } from '../groups/group-cluster.ts'
 import { measured, ratio, type Measured, type Table } from '../report.ts'
 import { createKv, SealedCluster } from '../sealed.ts'
 import { loadSoftware, type Software } from '../size/software.ts'
@@ -13,12 +14,18 @@ import { Accounts, creditNamespace } from './accounts.ts'
 const levels = [1, 64]
 
 /** One way to keep callers busy for a window. */
-type Side = (callers: number) => Promise<CallFigures>
+type Side = (callers: number) => Promise<Window>
+
+interface Window extends CallFigures {
+  /** The CPU of the client and all nodes for each call, if the side measures it. */
+  readonly cpuMicros?: number
+}
 
 /** The figures of a side, by round. */
 interface Figures {
   readonly rate: Measured
   readonly latency: Measured
+  readonly cpu: Measured
 }
 
 export const transactions: Bench = {
@@ -31,7 +38,9 @@ export const transactions: Bench = {
     const options = { members: quick ? 1 : 3, tls: false, loadProgram, scope }
     const [etcd] = await EtcdServers.createEach(join(folder, 'etcd'), [], options)
     const [own, release] = await loadSoftware(context)
-    const { accounts, split } = await openBank(context, own!)
+    const bank = await openBank(context, own!)
+    const released = release && (await openBank(context, release))
+    const { accounts } = bank
 
     const [warmUpMs, windowMs] = quick ? [0, 200] : [500, 2_500]
     const load = { ms: warmUpMs + windowMs, warmUpMs, callsMax: Infinity }
@@ -39,8 +48,19 @@ export const transactions: Bench = {
       (call: (caller: number, callers: number) => Promise<unknown>): Side =>
       (callers) =>
         closedLoop({ ...load, callers }, async (_, caller) => void (await call(caller, callers)))
+    const transfersOf =
+      (of: typeof bank): Side =>
+      async (callers) => {
+        const cpu = async () => ownCpuSeconds() + (await cpuSecondsOf(of.pids))
+        const before = await cpu()
+        // The calls of the warm-up count too, as their CPU does.
+        let calls = 0
+        const figures = await sideOf((caller) => of.accounts.transfer(caller, callers).then(() => calls++))(callers)
+        return { ...figures, cpuMicros: (((await cpu()) - before) * 1e6) / calls }
+      }
+    const ofRelease = released ? [transfersOf(released)] : []
     const sides = {
-      transfers: sideOf((caller, callers) => accounts.transfer(caller, callers)),
+      transfers: transfersOf(bank),
       plain: sideOf((caller, callers) => accounts.readAndPut(caller, callers)),
       receipts: sideOf(async (caller) => (await accounts.putBeside(caller)).receipt()),
       puts: sideOf((caller) => accounts.putBeside(caller)),
@@ -56,13 +76,11 @@ export const transactions: Bench = {
         }),
     }
 
-    const oneLog = await inOneLog(context, sides)
+    const oneLog = await inOneLog(context, sides, ofRelease)
     await accounts.checkAll()
     await etcd!.stop()
-    await split()
-    const released = release && (await openBank(context, release))
+    await bank.split()
     await released?.split()
-    const ofRelease = released && sideOf((caller, callers) => released.accounts.transfer(caller, callers))
     const tables = [
       oneLog.table,
       await acrossGroups(context, sides, oneLog.etcd, ofRelease),
@@ -80,9 +98,10 @@ async function openBank(context: BenchContext, software: Software) {
   const split = async (): Promise<void> => {
     await haveGroups(cluster, 1)
     await splitAt(cluster, [routingKeyOf(creditNamespace)])
+    await spreadLeaders(cluster)
     await accounts.expectGroups()
   }
-  return { accounts, split }
+  return { accounts, split, pids: cluster.pids }
 }
 
 type Sides = Record<'transfers' | 'plain' | 'receipts' | 'puts' | 'etcd', Side>
@@ -95,7 +114,7 @@ async function compare(
   sides: readonly Side[],
 ): Promise<Figures[]> {
   const { quick, rounds, say } = context
-  const windows = sides.map((): CallFigures[] => [])
+  const windows = sides.map((): Window[] => [])
   for (let round = quick ? 1 : 0; round <= rounds; round++) {
     say(`${round === 0 ? 'warming up' : `round ${round} of ${rounds}`}: ${what}, ${callers} at a time`)
     await inTurns(
@@ -109,16 +128,34 @@ async function compare(
   return windows.map((own) => ({
     rate: measured(own.map(({ callsPerSecond }) => callsPerSecond)),
     latency: measured(own.map(({ p50Ms }) => p50Ms)),
+    cpu: measured(own.map(({ cpuMicros = NaN }) => cpuMicros)),
   }))
 }
 
-async function inOneLog(context: BenchContext, sides: Sides): Promise<{ table: Table; etcd: Figures[] }> {
+async function inOneLog(
+  context: BenchContext,
+  sides: Sides,
+  ofRelease: readonly Side[],
+): Promise<{ table: Table; etcd: Figures[] }> {
   const [rows, ofEtcd] = [new Array<Table['rows'][number]>(), new Array<Figures>()]
   for (const callers of levels) {
-    const compared = await compare(context, 'one log', callers, [sides.transfers, sides.plain, sides.etcd])
-    const [own, plain, etcd] = compared as [Figures, Figures, Figures]
+    const compared = await compare(context, 'one log', callers, [
+      sides.transfers,
+      sides.plain,
+      sides.etcd,
+      ...ofRelease,
+    ])
+    const [own, plain, etcd, ...released] = compared as [Figures, Figures, Figures, ...Figures[]]
     ofEtcd.push(etcd)
-    rows.push([String(callers), own.rate, own.latency, plain.rate, ratio(plain.rate, own.rate), ...beside(own, etcd)])
+    rows.push([
+      String(callers),
+      own.rate,
+      own.latency,
+      plain.rate,
+      ratio(plain.rate, own.rate),
+      ...beside(own, etcd),
+      ...released.flatMap((other) => toRelease(own, other)),
+    ])
   }
   const columns = [
     'callers',
@@ -127,6 +164,7 @@ async function inOneLog(context: BenchContext, sides: Sides): Promise<{ table: T
     'reads and puts alone, per second',
     'cost',
     ...etcdColumns,
+    ...ofRelease.flatMap(() => releaseColumns),
   ]
   const notes = [
     'A transfer reads two accounts, which are objects of ten mixed fields, and writes both. `cost` is its time over that of the same two reads and two plain puts; the target is at most 1.5×.',
@@ -138,19 +176,22 @@ async function inOneLog(context: BenchContext, sides: Sides): Promise<{ table: T
 const etcdColumns = ['etcd, per second', 'etcd, median, ms', 'rate over that of etcd']
 const beside = (own: Figures, etcd: Figures): Measured[] => [etcd.rate, etcd.latency, ratio(own.rate, etcd.rate)]
 
+const releaseColumns = ['release, per second', 'rate over that of the release', 'CPU over that of the release']
+const toRelease = (own: Figures, other: Figures): Measured[] => [
+  other.rate,
+  ratio(own.rate, other.rate),
+  ratio(own.cpu, other.cpu),
+]
+
 async function acrossGroups(
   context: BenchContext,
   sides: Sides,
   etcd: readonly Figures[],
-  ofRelease?: Side,
+  ofRelease: readonly Side[],
 ): Promise<Table> {
   const rows: Table['rows'][number][] = []
   for (const [level, callers] of levels.entries()) {
-    const compared = await compare(context, 'two groups', callers, [
-      sides.transfers,
-      sides.receipts,
-      ...(ofRelease ? [ofRelease] : []),
-    ])
+    const compared = await compare(context, 'two groups', callers, [sides.transfers, sides.receipts, ...ofRelease])
     const [own, put, ...released] = compared as [Figures, Figures, ...Figures[]]
     const latencies = [own.latency, put.latency, ratio(own.latency, put.latency)]
     rows.push([
@@ -158,7 +199,7 @@ async function acrossGroups(
       own.rate,
       ...latencies,
       ...beside(own, etcd[level]!),
-      ...released.flatMap(({ rate }) => [rate, ratio(own.rate, rate)]),
+      ...released.flatMap((other) => toRelease(own, other)),
     ])
   }
   return {
@@ -170,11 +211,12 @@ async function acrossGroups(
       'put with receipt, median, ms',
       'latency',
       ...etcdColumns,
-      ...(ofRelease ? ['release, per second', 'rate over that of the release'] : []),
+      ...ofRelease.flatMap(() => releaseColumns),
     ],
     rows,
     notes: [
       '`latency` is that of a transfer, with its reads, over that of a put that waits for its receipt; the target is at most 1.5×. etcd has one log, and its figures are those above.',
+      'The two groups and the root log begin with their leaders on three different nodes.',
     ],
   }
 }
