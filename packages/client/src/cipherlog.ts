@@ -296,6 +296,7 @@ export class Cipherlog {
       clock,
       random,
       readMsMax,
+      fixedLimits: others,
       onConnection: options.onConnection,
     })
     const view = new RegistryView({

@@ -38,9 +38,9 @@ export interface ConnectOptions {
    * writes.
    */
   readonly registryMaxAgeMs?: number | undefined
-  /** How long a write is retried with the same bytes until the log answers, in milliseconds. Default: 60,000. */
+  /** How long a write is retried with the same bytes until the log answers, in milliseconds. Default: 60,000, and longer on a slow line. */
   readonly proposeMsMax?: number | undefined
-  /** How long a read is retried on one replica after another, in milliseconds. Default: 15,000. */
+  /** How long a read is retried on one replica after another, in milliseconds. Default: 15,000, and longer on a slow line. */
   readonly readMsMax?: number | undefined
   /**
    * The memory for verified bundles of each log, in bytes. Once it is full, the roots of further bundles take at most as much

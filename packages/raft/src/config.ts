@@ -7,6 +7,7 @@ export function completeConfig(config: RaftConfig): Required<RaftConfig> {
   const complete: Required<RaftConfig> = {
     ...config,
     idleHeartbeatTicks: config.idleHeartbeatTicks ?? config.heartbeatTicks,
+    maxProbeBytes: config.maxProbeBytes ?? 0,
     priority: config.priority ?? 0,
     commitInRefusals: config.commitInRefusals ?? true,
     forwardProposals: config.forwardProposals ?? false,
@@ -21,7 +22,7 @@ export function completeConfig(config: RaftConfig): Required<RaftConfig> {
     caughtUpEntries: config.caughtUpEntries ?? 1000,
   }
   check(isPeerId(complete.id), 'a peer id is 32 lowercase hex digits')
-  const { heartbeatTicks, idleHeartbeatTicks, electionTicks, checkQuorum, leaseMs } = complete
+  const { heartbeatTicks, idleHeartbeatTicks, electionTicks, checkQuorum, leaseMs, maxProbeBytes } = complete
   for (const count of [heartbeatTicks, idleHeartbeatTicks, electionTicks, complete.maxInflightMessages]) {
     check(Number.isSafeInteger(count) && count >= 1, 'ticks and message limits are whole numbers from 1')
   }
@@ -36,6 +37,7 @@ export function completeConfig(config: RaftConfig): Required<RaftConfig> {
     check(Number.isSafeInteger(value) && value >= 0, 'times are whole numbers of milliseconds from 0')
   }
   check(Number.isSafeInteger(complete.priority) && complete.priority >= 0, 'priority is a whole number from 0')
+  check(Number.isSafeInteger(maxProbeBytes) && maxProbeBytes >= 0, 'maxProbeBytes is a whole number from 0')
   check(electionTicks > heartbeatTicks, 'electionTicks must exceed heartbeatTicks')
   check(electionTicks > idleHeartbeatTicks, 'electionTicks must exceed idleHeartbeatTicks')
   check(leaseMs === 0 || checkQuorum, 'leaseMs needs checkQuorum: without it nobody promises to refuse votes')

@@ -247,9 +247,10 @@ export class Replication {
     const entries: EntryRef[] = []
     let bytes = 0
     if (progress.windowOpen) {
+      const probeBytesMax = (progress.state === 'probe' && config.maxProbeBytes) || Infinity
       for (let index = progress.next; index <= log.lastIndex; index++) {
         const more = log.payloadBytes(index) + refBytes
-        if (entries.length > 0 && bytes + more > config.maxAppendBytes) break
+        if ((entries.length > 0 && bytes + more > config.maxAppendBytes) || bytes + more > probeBytesMax) break
         entries.push(log.ref(index))
         bytes += more
       }

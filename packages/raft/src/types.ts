@@ -86,6 +86,11 @@ export interface RaftConfig {
   // Optional settings, each with its default.
 
   /**
+   * Bytes of entries in a probe, which has none if the first is larger. A probe is repeated for each answer to a heartbeat, so a
+   * distant peer gets several. 0: as `maxAppendBytes`, like etcd. Default: 0.
+   */
+  readonly maxProbeBytes?: number
+  /**
    * Preference for leadership, from 0. A replica refuses its vote to one of lower priority whose log is not longer.
    * Default: 0.
    */

@@ -10,7 +10,7 @@ import type { Connection, Dial } from '@cipherlog/client'
 import { CipherlogError, toHex } from '@cipherlog/core'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
 
-export type Method = Exclude<keyof Connection, 'peerKey' | 'isOpen' | 'close' | 'inGroup'>
+export type Method = Exclude<keyof Connection, 'peerKey' | 'isOpen' | 'line' | 'cancelReads' | 'close' | 'inGroup'>
 
 /** A call that is added to the schema fails the type check until it has a line here. */
 const methodsOf: Record<keyof typeof CipherlogService.method, readonly Method[]> = {
@@ -199,7 +199,7 @@ export function dialThrough(around: (call: Call, send: Send) => unknown): Dial {
         get(target, name: keyof Connection) {
           if (name === 'inGroup') return wrap
           if (name === 'close') return () => target.close()
-          if (name === 'peerKey' || name === 'isOpen') return target[name]
+          if (name === 'peerKey' || name === 'isOpen' || name === 'line') return target[name]
           if (!methods.includes(name)) return undefined
           return (...args: unknown[]) => around({ address, method: name, args, group }, send)
         },

@@ -7,8 +7,9 @@ import type { Transport } from '@connectrpc/connect'
 import type { UniversalClientFn } from '@connectrpc/connect/protocol'
 import { createTransport } from '@connectrpc/connect/protocol-connect'
 import { replicaHeader } from '@cipherlog/api'
-import { CipherlogError, concatBytes, systemClock } from '@cipherlog/core'
+import { CipherlogError, concatBytes, limitClock, Line, systemClock } from '@cipherlog/core'
 import type { Dial } from '../transport/connection.ts'
+import { metered } from '../transport/metered-client.ts'
 import {
   headersOf,
   readTile,
@@ -23,18 +24,11 @@ export function fetchDial(options: DialOptions = {}, send: typeof fetch = (...re
   return (route, _checkPeerKey, onSynced = () => undefined) => {
     const [address, replica] = route.split('#') as [string, string?]
     const headers = { ...headersOf(options), ...(replica && { [replicaHeader]: replica }) }
-    const httpClient = httpClientOf(address, send)
+    const line = new Line(systemClock)
+    const httpClient = metered(httpClientOf(address, send), line)
     // The transport of connect-web does not limit the size of an answer.
-    const transport = createTransport({
-      httpClient,
-      baseUrl: address,
-      useBinaryFormat: true,
-      interceptors: [],
-      ...transportLimits,
-      sendCompression: null,
-      compressMinBytes: 0,
-    })
-    return new FetchConnection({ address, httpClient, transport }, headers, onSynced)
+    const transport = createTransport({ httpClient, baseUrl: address, ...transportLimits })
+    return new FetchConnection({ address, httpClient, transport, line }, headers, onSynced)
   }
 }
 
@@ -42,6 +36,7 @@ interface Route {
   readonly address: string
   readonly httpClient: UniversalClientFn
   readonly transport: Transport
+  readonly line: Line
 }
 
 class FetchConnection extends RpcConnection {
@@ -49,7 +44,7 @@ class FetchConnection extends RpcConnection {
   readonly #route: Route
 
   constructor(route: Route, headers: RequestHeaders, onSynced: (event: number) => void) {
-    super(route.transport, headers, onSynced)
+    super(route.transport, route.line, headers, onSynced)
     this.#route = route
   }
 
@@ -60,7 +55,7 @@ class FetchConnection extends RpcConnection {
   async tile(path: string): Promise<Uint8Array | undefined> {
     const { address, httpClient } = this.#route
     const over = new AbortController()
-    const cancel = systemClock.after(unaryMsMax, () => over.abort())
+    const cancel = limitClock(systemClock, this.line).after(unaryMsMax, () => over.abort())
     try {
       const { status, body } = await httpClient({
         url: `${address}/trail/${path}`,

@@ -21,6 +21,11 @@ export interface CallOptions {
 
 export const callOptionKinds: OptionKinds<CallOptions> = { timeoutMs: ['number'], signal: ['object', 'null'] }
 
+interface Limits extends CallOptions {
+  /** The clock of the timeout, if it is a default that extends on a slow line. */
+  readonly timer?: TimedClock | undefined
+}
+
 interface Fault {
   readonly address: string
   readonly error: CipherlogError
@@ -59,7 +64,7 @@ export class Deadline {
  */
 export function withDeadline<T>(
   clock: TimedClock,
-  options: CallOptions,
+  options: Limits,
   work: (deadline: Deadline | undefined) => Promise<T>,
 ): Promise<T> {
   return hasLimits(options) ? limited(clock, options, work) : work(undefined)
@@ -71,7 +76,7 @@ export function hasLimits({ timeoutMs, signal }: CallOptions): boolean {
 
 async function limited<T>(
   clock: TimedClock,
-  { timeoutMs = Infinity, signal }: CallOptions,
+  { timeoutMs = Infinity, signal, timer = clock }: Limits,
   work: (deadline: Deadline) => Promise<T>,
 ): Promise<T> {
   // Not `timeoutMs <= 0`: NaN is to be refused too.
@@ -85,7 +90,7 @@ async function limited<T>(
   }
   const abort = (): void => deadline.end(aborted(signal!.reason))
   signal?.addEventListener('abort', abort, { once: true })
-  const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, expire)
+  const cancel = timeoutMs === Infinity ? undefined : timer.after(timeoutMs, expire)
   try {
     return await new Promise<T>((resolve, reject) => {
       deadline.signal.addEventListener('abort', () => {

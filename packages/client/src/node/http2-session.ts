@@ -18,7 +18,7 @@ import {
 import { isIP, type Socket } from 'node:net'
 import { connect as connectTls, type ConnectionOptions, type TLSSocket } from 'node:tls'
 import { replicaHeader } from '@cipherlog/api'
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, Line, systemClock } from '@cipherlog/core'
 import { watchForSilence } from './silence.ts'
 
 const noPinnedKey =
@@ -45,6 +45,7 @@ export type Tunnel = (host: string, port: number) => Promise<Socket>
 export class Http2Session {
   /** `https://host:port`, in the form that the Connect transport compares. */
   readonly authority: string
+  readonly line = new Line(systemClock)
   readonly #url: URL
   readonly #trust: SessionTrust
   readonly #checkPeerKey: (key: Uint8Array) => CipherlogError | undefined

@@ -4,8 +4,8 @@
  */
 import type { ClientHttp2Stream } from 'node:http2'
 import { envelopeContentType, EnvelopeReader } from '@cipherlog/api'
-import { CipherlogError, systemClock, TransientMap } from '@cipherlog/core'
 import { freeIfLarge, largeBytes } from '../model/large-buffers.ts'
+import { CipherlogError, limitClock, systemClock, TransientMap, type Line } from '@cipherlog/core'
 import type { Http2Session } from './http2-session.ts'
 
 export interface TaggedStreamOptions<Response> {
@@ -29,6 +29,9 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
   readonly #options: TaggedStreamOptions<Response>
   readonly #waiters = new TransientMap<bigint, Waiter<Response>>()
   readonly #reader: EnvelopeReader
+  readonly #line: Line
+  /** Ends the wait for the next piece of an answer. */
+  #endWait: (() => void) | undefined
   #stream: ClientHttp2Stream | undefined
   /** Requests that wait for the stream to open. */
   readonly #outbox: Uint8Array[] = []
@@ -37,6 +40,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
 
   constructor(session: Http2Session, options: TaggedStreamOptions<Response>) {
     this.#options = options
+    this.#line = session.line
     this.#reader = new EnvelopeReader(options.answerBytesMax)
     const headers = { ...options.headers, 'content-type': envelopeContentType, 'connect-protocol-version': '1' }
     session.request('POST', options.path, headers, {}).then(
@@ -64,7 +68,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
     if (this.#ended) return settle('lost')
     const tag = this.#nextTag++
     const message = encode(tag)
-    const cancelTimer = systemClock.after(this.#options.answerMsMax, () => this.#settle(tag, 'late'))
+    const cancelTimer = limitClock(systemClock, this.#line).after(this.#options.answerMsMax, () => this.#settle(tag, 'late'))
     this.#waiters.set(tag, { settle, cancelTimer })
     this.#write(message)
   }
@@ -73,6 +77,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
   close(): void {
     if (this.#ended) return
     this.#ended = true
+    this.#awaitPiece(false)
     this.#stream?.end()
     for (const [tag] of this.#waiters.entries()) this.#settle(tag, 'lost')
   }
@@ -109,6 +114,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
   }
 
   #read(piece: Uint8Array): void {
+    this.#line.received(piece.length)
     try {
       for (const { isEnd, bytes } of this.#reader.read(piece)) {
         const response = isEnd ? undefined : this.#options.decode(bytes)
@@ -119,6 +125,12 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
       if (!(error instanceof CipherlogError)) throw error
       this.abort()
     }
+    this.#awaitPiece(!this.#ended && this.#reader.pending > 0)
+  }
+
+  #awaitPiece(isAwaited: boolean): void {
+    this.#endWait?.()
+    this.#endWait = isAwaited ? this.#line.awaitPiece() : undefined
   }
 
   #settle(tag: bigint, response: Response | 'late' | 'lost'): void {

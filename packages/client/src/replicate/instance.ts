@@ -112,14 +112,14 @@ export class Instance {
   /** Appends a record, and waits until this instance has applied it. Without a deadline, it waits for `proposeMsMax` more. */
   async send(record: Proposal | Request | Report, deadline?: Deadline): Promise<unknown> {
     this.requireRunning()
-    const { records, writer } = this.#context
+    const { log, records, writer } = this.#context
     const [value, tags] = record[0] === 'propose' ? [packProposal(record)] : [record, tagsOfKind[record[0]]]
     const [id, sender, signal] = [record[1], Promise.withResolvers<unknown>(), deadline?.signal]
     const giveUp = (): void => sender.reject(outcomeUnknown(signal?.reason ?? notApplied()))
     let cancelTimer: (() => void) | undefined
     const onAppended = (): void => {
       if (!this.#senders.has(id)) return
-      if (signal === undefined) cancelTimer = writer.clock.after(writer.done.proposeMsMax, giveUp)
+      if (signal === undefined) cancelTimer = log.replicas.limitClock('proposeMsMax').after(writer.done.proposeMsMax, giveUp)
       else if (signal.aborted) giveUp()
       else signal.addEventListener('abort', giveUp)
     }

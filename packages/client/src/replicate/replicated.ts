@@ -67,7 +67,8 @@ export class Replicated<State, Command, Result> {
     checkOptions('read', options, readOptionKinds)
     const [{ clock, replicas }, instance] = [this.#context.log, this.#instance]
     const { linearizable = true, timeoutMs = linearizable ? replicas.readMsMax : undefined, signal } = options
-    await withDeadline(clock, { timeoutMs, signal }, async () =>
+    const timer = options.timeoutMs === undefined ? replicas.limitClock('readMsMax') : clock
+    await withDeadline(clock, { timeoutMs, signal, timer }, async () =>
       linearizable ? instance.follower.barrier() : undefined,
     )
     instance.requireRunning()

@@ -88,7 +88,8 @@ export class Transactions {
 
   /** Runs the callback. Without a timeout of the call, it may take as long as a write. */
   #call<T>(callback: TransactionCallback<T>, attempt: Attempt, { timeoutMs }: CallOptions): Promise<T> {
-    const { clock, done } = this.#writer
+    const { done } = this.#writer
+    const clock = done.replicas.limitClock('proposeMsMax')
     return new Promise<T>((resolve, reject) => {
       const result = callback(attempt.transaction)
       const cancel =

@@ -41,6 +41,13 @@ export function denyErasure(cause: unknown): never {
   throw new CipherlogError('ERR_INTERNAL', 'The replica claims an erasure that it cannot know; check it.', { cause })
 }
 
+/** The SDK has cancelled a request. That says nothing about the replica. */
+export class LostRequestError extends CipherlogError {
+  constructor() {
+    super('ERR_CANCELED', 'The request was cancelled, because another replica has answered first.')
+  }
+}
+
 const ofOneReplica = new WeakSet<object>()
 
 export function noteLoneClaim(error: CipherlogError): void {

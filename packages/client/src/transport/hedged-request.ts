@@ -40,6 +40,11 @@ export class Answers<T> {
     )
   }
 
+  /** Stops waiting for an address. */
+  drop(address: string): void {
+    this.#awaited.delete(address)
+  }
+
   /** The next answer, or undefined if none arrives within `ms`. */
   async next(ms: number): Promise<Answer<T> | undefined> {
     let cancel = (): void => undefined
@@ -74,19 +79,49 @@ export class SignsOfLife {
   }
 }
 
+/**
+ * Cancels the requests that have lost against another replica. Reads share their requests, so this happens once no read waits
+ * for the replica any more.
+ */
+export class LostRequests {
+  readonly #cancel: (address: string) => void
+  /** The number of reads that wait, by address. */
+  readonly #waiting = new Map<string, number>()
+  readonly #withLost = new Set<string>()
+
+  constructor(cancel: (address: string) => void) {
+    this.#cancel = cancel
+  }
+
+  wait(address: string): void {
+    this.#waiting.set(address, (this.#waiting.get(address) ?? 0) + 1)
+  }
+
+  /** @param isLost - the request is still under way. */
+  endWait(address: string, isLost = false): void {
+    const waiting = this.#waiting.get(address)! - 1
+    this.#waiting.set(address, waiting)
+    if (isLost) this.#withLost.add(address)
+    if (waiting === 0 && this.#withLost.delete(address)) this.#cancel(address)
+  }
+}
+
 const hedgeMsMin = 100
 const hedgeMsMax = 1_000
 /** The delay before any answer has been measured. Connecting takes a few round trips. */
 const hedgeMsFirst = 500
 
-/** The time after which an answer is late: the mean latency plus four times its deviation, as in TCP (RFC 6298). */
+/**
+ * The time after which an answer is late: the mean latency plus four times its deviation, as in TCP (RFC 6298). It is at least three
+ * times the mean, because the first piece of a large answer takes longer than a small answer.
+ */
 export class HedgeDelay {
   #usualMs: number | undefined
   #deviationMs = 0
 
   get ms(): number {
     if (this.#usualMs === undefined) return hedgeMsFirst
-    return Math.min(hedgeMsMax, Math.max(hedgeMsMin, this.#usualMs + 4 * this.#deviationMs))
+    return Math.min(hedgeMsMax, Math.max(hedgeMsMin, 3 * this.#usualMs, this.#usualMs + 4 * this.#deviationMs))
   }
 
   /** Records the latency of an answer. */

@@ -30,7 +30,8 @@ export async function quorumRead<T>(
   const { clock, readMsMax } = replicas
   const needed = (): number => (which === 'all' ? view.signers.members.length : view.signers.quorum)
   const recheck = memberRecheck(view, clock)
-  const deadline = clock.monotonic() + readMsMax
+  const limit = replicas.limitClock('readMsMax')
+  const deadline = limit.monotonic() + readMsMax
   let isOver = false
   /** The latest error of each address that has not answered. The deadline can pass while one is being retried. */
   const errors = new Map<string, unknown>()
@@ -46,7 +47,7 @@ export async function quorumRead<T>(
         replicas.events.failed(address, error, replicas.addresses)
         errors.set(address, error)
         const pause = replicas.backoff(attempt, error)
-        if (isOver || faultOf(error) !== 'transient' || clock.monotonic() + pause > deadline) throw error
+        if (isOver || faultOf(error) !== 'transient' || limit.monotonic() + pause > deadline) throw error
         await sleep(clock, pause)
       }
     }
@@ -72,7 +73,7 @@ export async function quorumRead<T>(
         if (!asked.has(address)) answers.add(address, askUntilAnswered(address))
         asked.add(address)
       }
-      const left = deadline - clock.monotonic()
+      const left = deadline - limit.monotonic()
       const mayFindMore = replicas.routes?.continueSurvey() === true
       if (left <= 0 || (answers.awaited.length === 0 && !mayFindMore))
         throw tooFew(counted().length, view.signers.members.length, which, [...errors.values()])

@@ -29,25 +29,26 @@ export function lacksQuorum(error: unknown): boolean {
  */
 export async function retryTransient<T>(
   replicas: Replicas,
-  { timeoutMs = replicas.readMsMax, signal }: CallOptions,
+  { timeoutMs, signal }: CallOptions,
   read: (signal: AbortSignal | undefined) => Promise<T>,
   passes: (error: unknown) => boolean = isTransient,
 ): Promise<T> {
   const { clock } = replicas
-  const endsAt = clock.monotonic() + timeoutMs
+  const limit = timeoutMs === undefined ? replicas.limitClock('readMsMax') : clock
+  const endsAt = limit.monotonic() + (timeoutMs ?? replicas.readMsMax)
   let fault: unknown
   for (let attempt = 0; ; attempt++) {
     try {
       // The first attempt may need longer, for example to open a large sum.
       if (attempt === 0) return await read(signal)
-      const left = { timeoutMs: Math.max(1, endsAt - clock.monotonic()), signal }
+      const left = { timeoutMs: Math.max(1, endsAt - limit.monotonic()), signal, timer: limit }
       return await withDeadline(clock, left, (deadline) => read(deadline!.signal))
     } catch (error) {
       // An earlier fault explains more than the timeout does.
       if (fault === undefined || errorCode(error) !== 'ERR_TIMEOUT') fault = error
       if (!passes(fault) || signal?.aborted === true) throw error
       const pause = replicas.backoff(attempt * replicas.addresses.length, error)
-      if (clock.monotonic() + pause >= endsAt) throw fault
+      if (limit.monotonic() + pause >= endsAt) throw fault
       await sleep(clock, pause)
     }
   }

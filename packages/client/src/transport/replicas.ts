@@ -10,12 +10,15 @@ import {
   CipherlogError,
   equalBytes,
   errorCode,
+  extendingBytesMax,
+  limitClock,
   NotLeaderError,
   PolicyError,
   ProposalOutcomeUnknownError,
   toHex,
   type Random,
   type TimedClock,
+  type Traffic,
 } from '@cipherlog/core'
 import type { ReadSigner } from '../keys/read-signer.ts'
 import { noteFault } from '../model/deadline.ts'
@@ -24,7 +27,7 @@ import { checkedAddress, isAddress } from './addresses.ts'
 import { ConnectionEvents, type ConnectionEvent } from './connection-events.ts'
 import type { Connection, Dial, ReplicaStatus } from './connection.ts'
 import { faultOf, WithoutAnswer } from './faults.ts'
-import { Answers, HedgeDelay, SignsOfLife } from './hedged-request.ts'
+import { Answers, HedgeDelay, LostRequests, SignsOfLife } from './hedged-request.ts'
 import { NodeRoutes, type NamedNode } from './node-routes.ts'
 import { signing } from './signed-connection.ts'
 
@@ -53,6 +56,8 @@ const successorMsMax = 2_000
 /** Time in which a healthy cluster publishes a checkpoint that covers what it has just applied. */
 export const publishingMs = 1_000
 
+type LimitName = 'readMsMax' | 'proposeMsMax'
+
 export interface ReplicasOptions {
   /** `https://host:port`, at least one. */
   readonly endpoints: readonly string[]
@@ -61,6 +66,8 @@ export interface ReplicasOptions {
   readonly random: Random
   /** Time for which a read tries one replica after another, in milliseconds. */
   readonly readMsMax: number
+  /** The limits that the application has set. They do not extend on a slow line. */
+  readonly fixedLimits?: Readonly<Partial<Record<LimitName, number | undefined>>>
   readonly onConnection?: ((event: ConnectionEvent) => void) | undefined
   /** Called whenever all known addresses have failed, so that the owner can look for others. */
   readonly onExhausted?: () => void
@@ -105,6 +112,11 @@ export class Replicas {
   #restored: PolicyError | undefined
   readonly #hedgeDelay = new HedgeDelay()
   readonly #life = new SignsOfLife()
+  readonly #lost = new LostRequests((address) => {
+    if (!this.isOver) this.#connections.get(address)?.cancelReads?.()
+  })
+  /** The sum over all replicas, because they may share one line. */
+  readonly #traffic: Traffic
   /**
    * Replicas that stayed silent while another one answered, each with the monotonic time until which it is asked last.
    */
@@ -112,6 +124,19 @@ export class Replicas {
 
   constructor(options: ReplicasOptions) {
     this.#options = options
+    const sum = (of: keyof Traffic): number => {
+      let total = 0
+      for (const { line } of (options.root ?? this).#connections.values()) total += line?.[of] ?? 0
+      return total
+    }
+    this.#traffic = {
+      get busyMs() {
+        return sum('busyMs')
+      },
+      get bytes() {
+        return sum('bytes')
+      },
+    }
     this.events = new ConnectionEvents(options.onConnection, options.onExhausted, (address, error) => {
       noteFailedRequest(error)
       if (faultOf(error) === 'transient') noteFault(options.clock, address, error)
@@ -174,6 +199,19 @@ export class Replicas {
   /** Time for which a read tries one replica after another, in milliseconds. */
   get readMsMax(): number {
     return this.#options.readMsMax
+  }
+
+  /** A clock for one time limit, which stands still while a slow line is busy. @param name - the option that sets the limit. */
+  limitClock(name?: LimitName): TimedClock {
+    const isFixed = name !== undefined && (this.#options.root ?? this).#options.fixedLimits?.[name] !== undefined
+    return isFixed ? this.clock : limitClock(this.clock, this.#traffic)
+  }
+
+  /** For one read: tells whether a replica is sending at the minimum rate, until so much has moved that it must have answered. */
+  watchLines(): (address: string) => boolean {
+    const bytesEnd = this.#traffic.bytes + extendingBytesMax
+    return (address) =>
+      (this.#options.root ?? this).#connections.get(address)?.line?.isReceiving === true && this.#traffic.bytes < bytesEnd
   }
 
   get addresses(): readonly string[] {
@@ -404,7 +442,7 @@ export class Replicas {
 
   /**
    * Runs `ask` on one replica after another until it succeeds. If an answer is late, the next one is asked too, and the
-   * first answer counts. Faults of single replicas are retried until `readMsMax` has passed. A replica that refuses, has sent
+   * first answer counts. An answer is not late while the replica's line is receiving. Faults of single replicas are retried until `readMsMax` has passed. A replica that refuses, has sent
    * invalid data, or is too old to support the request, is not asked again.
    * @param ask - may run on several replicas at a time.
    * @param options.worksMs - time that a healthy replica may need for the answer, such as for the next checkpoint.
@@ -419,7 +457,11 @@ export class Replicas {
     return new Promise((resolve, reject) => {
       let isLate = false
       const turnToOthers = (): void => {
-        this.#readFromOthers(ask, { address, answer, start, isLate }, { hedgeMs, worksMs }).then(resolve, reject)
+        const answers = new Answers<T>(clock)
+        answers.add(address, answer, start)
+        this.#readFromOthers(ask, { answers, start, isLate }, { hedgeMs, worksMs })
+          .finally(() => this.#drop(answers, answers.awaited))
+          .then(resolve, reject)
       }
       const cancel = clock.after(hedgeMs, () => {
         isLate = true
@@ -429,6 +471,7 @@ export class Replicas {
         (value) => {
           if (isLate) return
           cancel()
+          this.#lost.endWait(address)
           resolve(value)
         },
         () => {
@@ -443,22 +486,24 @@ export class Replicas {
   /** Continues a {@link Replicas.read} whose first answer is late or has failed. */
   async #readFromOthers<T>(
     ask: Ask<T>,
-    first: { readonly address: string; readonly answer: Promise<T>; readonly start: number; readonly isLate: boolean },
+    { answers, start, isLate }: { readonly answers: Answers<T>; readonly start: number; readonly isLate: boolean },
     { hedgeMs, worksMs }: { readonly hedgeMs: number; readonly worksMs: number },
   ): Promise<T> {
     const { clock, readMsMax } = this.#options
-    const { start } = first
+    const limit = this.limitClock('readMsMax')
+    const isReceiving = this.watchLines()
     /** Endpoints that have refused the connection since the last other event. */
     const refused = new Set<string>()
     const noLeader = new NoLeader()
     const without = new WithoutAnswer(this.areSeveral)
-    const answers = new Answers<T>(clock)
-    answers.add(first.address, first.answer, start)
     let waitMs = hedgeMs
-    for (let attempt = 0, hasWaited = first.isLate; ; hasWaited = false) {
+    for (let attempt = 0, hasWaited = isLate; ; hasWaited = false) {
       const answer = hasWaited || waitMs === 0 ? undefined : await answers.next(waitMs)
       if (answer === undefined) {
-        if (waitMs > 0 && this.#isBusy(answers, hedgeMs)) continue
+        const receiving = answers.awaited.filter(isReceiving)
+        // Two copies would share the line.
+        this.#drop(answers, receiving.slice(1))
+        if (waitMs > 0 && (receiving.length > 0 || this.#isBusy(answers, hedgeMs))) continue
         const address = this.#nextToAsk([...answers.awaited, ...without.done])
         if (address === undefined) {
           if (without.error !== undefined && waitMs === lastMsMax) throw without.error
@@ -469,8 +514,12 @@ export class Replicas {
         answers.add(address, this.#timed(address, ask, worksMs === 0))
         continue
       }
+      this.#lost.endWait(answer.address)
       if ('value' in answer) {
-        for (const silent of answers.awaited) this.#silent.set(silent, clock.monotonic() + silentMsMax)
+        const now = clock.monotonic()
+        // A replica that has held a read up for long does not get the next one soon.
+        for (const silent of answers.awaited)
+          this.#silent.set(silent, now + Math.max(silentMsMax, now - answers.askedAt(silent)))
         return answer.value
       }
       const { address, error } = answer
@@ -487,12 +536,19 @@ export class Replicas {
       const isNobodyThere = this.#addresses.every((each) => refused.has(each))
       waitMs = this.backoff(attempt++, error)
       const msMax = isNobodyThere ? Math.min(readMsMax, refusedMsMax) : readMsMax
-      if (clock.monotonic() + waitMs > start + msMax) {
+      if (limit.monotonic() + waitMs > start + msMax) {
         throw (
           noLeader.explain('so the newest value cannot be confirmed', 'Start them, or read without `linearizable`.') ??
           error
         )
       }
+    }
+  }
+
+  #drop(answers: Answers<unknown>, addresses: readonly string[]): void {
+    for (const address of addresses) {
+      answers.drop(address)
+      this.#lost.endWait(address, true)
     }
   }
 
@@ -518,6 +574,7 @@ export class Replicas {
   /** Runs `ask` on one replica, times it, and reports to {@link ReplicasOptions.onConnection} whether it answers. */
   async #timed<T>(address: string, ask: Ask<T>, isUsual: boolean, start = this.clock.monotonic()): Promise<T> {
     let value: T
+    this.#lost.wait(address)
     try {
       value = await ask(this.connection(address), address)
     } catch (error) {
@@ -556,13 +613,18 @@ export class Replicas {
    * Proposes to one replica. Throws as {@link Connection.propose}, and also as soon as another replica is the leader.
    */
   async propose(address: string, proposal: Proposal): Promise<ProposalAnswer> {
+    let sent: (() => void) | undefined
     try {
-      const answer = await this.#unlessReplaced(address, this.connection(address).propose(proposal))
+      const connection = this.connection(address)
+      sent = connection.line?.sending(proposal.signed.length + proposal.body.length)
+      const answer = await this.#unlessReplaced(address, connection.propose(proposal))
       this.events.led(address)
       return answer
     } catch (error) {
       this.events.failed(address, error, this.#addresses)
       throw error
+    } finally {
+      sent?.()
     }
   }
 

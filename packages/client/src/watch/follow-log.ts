@@ -29,7 +29,7 @@ export interface CaughtUp {
 const roundsMax = 5
 /** An idle watch gets no message, so only its duration shows that it was served. A failure to connect takes less time. */
 const servedMsMin = 10_000
-/** An endless proven stream leaves a replica that is silent for this long. The time doubles, because the line may be slow. */
+/** An endless proven stream leaves a replica that is silent for this long. The time doubles, because all may be that slow. */
 const silentMsMin = 3000
 
 export interface FollowOptions<S extends Step> {

@@ -119,7 +119,8 @@ export async function deliver(
   { replicas, view, clock, deadlineMs }: DeliveryOptions,
   bundle?: BundleDelivery,
 ): Promise<Delivered> {
-  const deadline = clock.monotonic() + deadlineMs
+  const limit = replicas.limitClock('proposeMsMax')
+  const endsAt = limit.monotonic() + deadlineMs
   const digest = sha256(proposal.signed)
   let maybeAppended = bundle?.sentBefore ?? false
   /** The error of an answer that was not valid. */
@@ -145,6 +146,7 @@ export async function deliver(
         if (bundle !== undefined) maybeAppended = true
       } else if (!retried.has(error.code) && !(error instanceof NotLeaderError)) {
         if (bundle !== undefined && (endsSession.has(error.code) || error.code === logEnded)) {
+          const deadline = clock.monotonic() + endsAt - limit.monotonic()
           return bundle.recover({ error, address, maybeAppended, deadline })
         }
         // A session in an ended log is useless, whether it was opened or not. After a lost race, the client opens another.
@@ -161,7 +163,7 @@ export async function deliver(
       }
       noLeader.record(address, error)
       const pause = replicas.backoff(attempt, error)
-      if (clock.monotonic() + pause > deadline) {
+      if (limit.monotonic() + pause > endsAt) {
         if (maybeAppended) throw doubt ?? outcomeUnknown(error)
         throw doubt ?? noLeader.explain('so nothing can be written', 'Start them, and try again.') ?? error
       }

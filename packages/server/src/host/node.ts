@@ -262,6 +262,7 @@ async function openPipeline(
     transport: {
       send: (to, header, bodies) => network.send(to, header, bodies),
       connected: (peerId) => network.connected(peerId),
+      isReceiving: (peerId) => network.isReceiving(peerId),
     },
     clock,
     logBytesMax: () => context.config.storage.logBytesMax,

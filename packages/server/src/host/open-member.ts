@@ -65,6 +65,7 @@ export function memberOptions(
     memberObserver: memberObserver(metrics),
     send: (to, header, bodies) => network.send(to, header, bodies),
     connected: (peerId) => network.connected(peerId),
+    isReceiving: (peerId) => network.isReceiving(peerId),
     snapshotBytesPerSecond: config.storage.snapshotBytesPerSecond,
     retention: {
       get entriesMax() {
@@ -132,6 +133,7 @@ export const raftSettings = (tuning: NodeConfig['tuning']): GroupMemberOptions['
   maxInflightMessages: 256,
   maxInflightBytes: 32 * 1024 * 1024,
   maxAppendBytes: 1024 * 1024,
+  maxProbeBytes: 16 * 1024,
   maxUncommittedBytes: 64 * 1024 * 1024,
   // Two election timeouts without a finished write: a leader with a hanging disk must give up leadership.
   diskStallTicks: tuning.electionTicks * 2,

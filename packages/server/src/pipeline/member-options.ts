@@ -20,6 +20,7 @@ import type { BackfillOptions } from './repair/backfill.ts'
 import type { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 import { DiskReserve } from './space/disk-reserve.ts'
 import type { SpaceAdmission } from './space/space-admission.ts'
+import type { IsReceiving } from './repair/waiting-ticks.ts'
 
 /** The events of a member, for metrics. */
 export interface MemberObserver {
@@ -70,6 +71,7 @@ export interface GroupMemberOptions extends ReplicaSettings {
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
   readonly connected: (peerId: string) => boolean
+  readonly isReceiving?: IsReceiving
   /** The highest rate at which a snapshot is fetched. */
   readonly snapshotBytesPerSecond: number
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
@@ -124,6 +126,7 @@ export function createInstaller(
     ledgerOptions,
     send,
     connected,
+    isReceiving,
     snapshotBytesPerSecond,
     diskReserve = new DiskReserve(),
     tickMs,
@@ -140,6 +143,7 @@ export function createInstaller(
     stores,
     ledgerOptions,
     connected,
+    isReceiving,
     send: (to, request) => send(to, request, []),
     reserve: diskReserve,
     bytesPerSecond: snapshotBytesPerSecond,

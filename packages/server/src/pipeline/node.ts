@@ -28,7 +28,7 @@ export interface NodePipelineOptions {
   readonly root: GroupMemberOptions
   /** Creates the stores of the groups. They open each member with `open`. */
   readonly groupStores: (open: OpenMember) => GroupStores
-  readonly transport: Pick<NodeGroupsOptions, 'send' | 'connected'>
+  readonly transport: Pick<NodeGroupsOptions, 'send' | 'connected' | 'isReceiving'>
   readonly clock: TimedClock
   /** The size limit of the write-ahead log. It can change while the node runs. */
   readonly logBytesMax: () => number
@@ -80,6 +80,7 @@ export class NodePipeline {
       router: this.router,
       send: transport.send,
       connected: transport.connected,
+      isReceiving: transport.isReceiving,
       clock,
       logger,
       onFatal,

@@ -58,7 +58,7 @@ const stream = () => ({ [Symbol.asyncIterator]: () => ({ next: never }) })
 function freezing(connection: Connection): Connection {
   return new Proxy(connection, {
     get(target, name: keyof Connection) {
-      if (name === 'close' || name === 'peerKey' || name === 'isOpen') return target[name]
+      if (name === 'close' || name === 'peerKey' || name === 'isOpen' || name === 'line') return target[name]
       const call = target[name]?.bind(target) as ((...args: unknown[]) => unknown) | undefined
       const frozen = name === 'watch' || name === 'readLeaves' ? stream : never
       return (...args: unknown[]) => (isFrozen ? frozen() : call!(...args))

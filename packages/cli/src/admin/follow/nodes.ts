@@ -1,5 +1,5 @@
 /** The follower's connections. A node that fails, hangs or lies costs time, and then the others are asked. */
-import { CipherlogError, decode, InvariantViolation, plainBytes, toHex, type Codec } from '@cipherlog/core'
+import { CipherlogError, decode, InvariantViolation, limitClock, Line, plainBytes, systemClock, toHex, type Codec } from '@cipherlog/core'
 import { followHeads, namedFileBytesMax, type ClusterClient, type FollowHeads } from '@cipherlog/server'
 
 export type FollowedNode = Pick<ClusterClient, 'backup' | 'close' | 'tlsKey'>
@@ -34,6 +34,7 @@ export class Nodes {
   readonly #askedLastUntil = new Map<string, number>()
   readonly #waitedFor = new Set<FollowedNode>()
   readonly #outdated = new WeakSet<FollowedNode>()
+  readonly #lines = new WeakMap<FollowedNode, Line>()
   #connecting: Promise<void> | undefined
   #connectAt = 0
   #pauseMs = reconnectMs.min
@@ -113,14 +114,21 @@ export class Nodes {
   /** @returns undefined if the connection fails. It is then closed. */
   async request(node: FollowedNode, path: string, { method, range }: RequestOptions = {}) {
     if (this.#open.get(keyOf(node)) !== node) return undefined
-    const start = performance.now()
+    const line = this.#lines.get(node) ?? new Line(systemClock)
+    this.#lines.set(node, line)
+    const limit = limitClock(systemClock, line, range ? fileBytesMax : undefined)
+    const start = limit.monotonic()
+    let endWait: (() => void) | undefined
     const isFirstTry = /^\/follow\/(?:leaves|wraps)\//.test(path) && this.#open.size > 1 && !this.#isAskedLast(node)
-    const timer = setTimeout(() => node.close(), isFirstTry ? firstTryMsMax : answerMsMax)
+    const cancelTimer = limit.after(isFirstTry ? firstTryMsMax : answerMsMax, () => node.close())
     try {
       const { status, body } = await node.backup(path, method && { method })
       const pieces: Uint8Array[] = []
       let size = 0
       for await (const piece of body) {
+        endWait?.()
+        line.received(piece.length)
+        endWait = line.awaitPiece()
         const from = (range?.start ?? 0) - size
         if ((size += piece.length) > (range ? fileBytesMax : answerBytesMax)) throw faulty('Its answer is too long')
         const part = range ? piece.subarray(Math.max(0, from), Math.max(0, from + range.length)) : piece
@@ -136,8 +144,9 @@ export class Nodes {
       this.#connectAt = Math.min(this.#connectAt, performance.now() + reconnectMs.min)
       return undefined
     } finally {
-      clearTimeout(timer)
-      if (performance.now() - start > slowMs) this.#askLast(node)
+      endWait?.()
+      cancelTimer()
+      if (limit.monotonic() - start > slowMs) this.#askLast(node)
     }
   }
 

@@ -30,10 +30,10 @@ export class ConfirmedKeys {
 
   /** The newest command of a key; undefined if it has none. @throws as {@link ConfirmedRead.run} */
   async newest(namespace: string, key: Uint8Array, confirmers: Confirmers): Promise<ProvenPut | undefined> {
-    const { clock, readMsMax } = this.#context.replicas
-    const deadline = clock.monotonic() + readMsMax
+    const limit = this.#context.replicas.limitClock('readMsMax')
+    const start = limit.monotonic()
     const read = async (keys: Uint8Array[]) => {
-      const { puts } = await new ConfirmedRead(this.#context, { namespace, keys }, confirmers).run(deadline)
+      const { puts } = await new ConfirmedRead(this.#context, { namespace, keys }, confirmers).run(limit, start)
       return new Map(puts.map((put) => [toHex(put.head.key!), put]))
     }
     const name = toHex(key)

@@ -212,7 +212,8 @@ export class Follower {
       await this.#until(() => isReopened || (result !== undefined && isDone(result)))
       return isReopened ? undefined : result
     }
-    const cancel = this.#context.clock.after(barrierMsMax, reopen)
+    // On a slow line, a new stream would fetch again whatever is on its way.
+    const cancel = this.#context.replicas.limitClock().after(barrierMsMax, reopen)
     try {
       const haveArrived = (ends: End[]) => ends.every(({ origin, size }) => this.#sizeOf(origin) >= size)
       const ends = await awaitOrReopen(this.#presentEnds(over.signal), haveArrived)

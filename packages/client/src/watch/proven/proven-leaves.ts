@@ -5,7 +5,7 @@
  * Invariant: a leaf is yielded only after a checkpoint has proven it and all earlier leaves of the stream.
  */
 import type { WatchedLeaf } from '@cipherlog/api'
-import { decode, emptyBytes, equalBytes, VerificationError } from '@cipherlog/core'
+import { decode, emptyBytes, equalBytes, limitClock, VerificationError } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { commandBundle, leafKinds, leafRecord, leafRecordBytesMax, signedCommandBundle } from '@cipherlog/format'
 import type { CommandBundle } from '@cipherlog/format'
@@ -53,7 +53,11 @@ export async function* provenLeaves(source: LeafSource, interest: Interest): Asy
   let hashes: Uint8Array[] = []
   const wanted: ProvenLeaf[] = []
   let timeoutMs = source.silentMsMax
-  const take = () => withDeadline(part.context.clock, { timeoutMs }, () => buffer.take())
+  const { clock } = part.context
+  const take = () => {
+    const { line } = source.connection
+    return withDeadline(clock, { timeoutMs, timer: line && limitClock(clock, line) }, () => buffer.take())
+  }
 
   async function* prove(): AsyncGenerator<ProvenLeaf> {
     if (hashes.length === 0) return

@@ -24,10 +24,10 @@ export function endWhenGone(session: Http2Session, intervalMs = pingIntervalMs):
   session.on('connect', (_session: Http2Session, socket: Socket) => {
     let isAnswered = true
     let wasOver = false
-    let written = 0
+    let total = 0
     const timer = setInterval(() => {
-      const moved = socket.bytesWritten - written
-      written += moved
+      const moved = socket.bytesWritten + socket.bytesRead - total
+      total += moved
       if (session.destroyed) {
         if (wasOver) socket.destroy()
         wasOver = true

@@ -6,7 +6,7 @@
  * with a hello of the same cluster.
  */
 import { connect, type TLSSocket } from 'node:tls'
-import { CipherlogError, equalBytes, toHex, type Logger } from '@cipherlog/core'
+import { CipherlogError, equalBytes, slowestBytesPerMs, toHex, type Logger } from '@cipherlog/core'
 import {
   encodePeerFrameHead,
   PeerFrameReader,
@@ -43,8 +43,6 @@ export const defaultPeerTiming: PeerTiming = {
 
 /** Joining parts of this mean length costs more than a write for each. */
 const largePartBytes = 65_536
-/** A link that carries less than a quarter of a megabit a second counts as down. */
-const slowestBytesPerMs = 32
 /** Time for about the largest append that is sent at once. */
 const underWayMsMax = 30_000
 
@@ -241,12 +239,14 @@ export class PeerLink {
     if (header.type !== 'pong')
       throw new CipherlogError('ERR_PEER_PROTOCOL', `The peer sent ${header.type} as an answer.`)
     const ping = this.#ping
+    const now = performance.now()
+    // The peer reports that frames are arriving, although the ping has not.
+    if (header.sequence === 0) this.#aliveAt = this.#progressAt = now
     if (ping.isAnswered || header.sequence !== ping.sequence) return
     ping.isAnswered = true
     this.#arrived = ping.behind
-    this.#aliveAt = performance.now()
-    this.#progressAt = this.#aliveAt
-    metrics?.peerRoundTripTime.observe({ peer: peer.peerId }, (this.#aliveAt - ping.sentAt) / 1000)
+    this.#aliveAt = this.#progressAt = now
+    metrics?.peerRoundTripTime.observe({ peer: peer.peerId }, (now - ping.sentAt) / 1000)
   }
 
   #onConnected(): void {

@@ -9,7 +9,7 @@
  */
 import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
-import { CipherlogError, equalBytes, InvariantViolation, toHex } from '@cipherlog/core'
+import { CipherlogError, equalBytes, InvariantViolation, Line, systemClock, toHex } from '@cipherlog/core'
 import { encodePeerFrameHead, peerFrameBytesMax, PeerFrameReader, type PeerHeader } from '@cipherlog/format/peer-frame'
 import { parseAddress, type Address } from '../config/config.ts'
 import { listen } from '../net/listen.ts'
@@ -68,6 +68,7 @@ export class PeerListener {
   /** All open sockets, including those in their handshake: the server closes only when none is left. */
   readonly #sockets = new Set<Socket>()
   readonly #byPeer = new Map<string, TLSSocket>()
+  readonly #lines = new WeakMap<object, Line>()
 
   constructor(options: PeerListenerOptions) {
     this.#options = options
@@ -92,6 +93,12 @@ export class PeerListener {
   /** @throws CipherlogError `ERR_LISTEN_*` */
   start(): Promise<Address> {
     return listen(this.#server, this.#options.listen)
+  }
+
+  /** Whether a frame of the peer is arriving at the minimum rate. */
+  isReceiving(peerId: string): boolean {
+    const socket = this.#byPeer.get(peerId)
+    return socket !== undefined && this.#lines.get(socket)!.isReceiving
   }
 
   /** Ends the connections of peers that are no longer members, or have another key. */
@@ -167,13 +174,20 @@ export class PeerListener {
       fail(new CipherlogError('ERR_PEER_TIMEOUT', 'The peer went silent.'))
     })
     const reader = new PeerFrameReader(shortFrameBytesMax)
+    const line = new Line(systemClock)
+    this.#lines.set(socket, line)
+    let endWait: (() => void) | undefined
+    let answeredAt = performance.now()
     const receive = (chunk: Uint8Array): void => {
       origin.heardAt = performance.now()
+      endWait?.()
+      line.received(chunk.length)
       for (const { header, bodies } of reader.push(chunk)) {
         if (socket.destroyed) return
         if (header.type === 'introduction' && parseAddress(header.peers ?? '') !== undefined)
           origin.peers = header.peers
         if (peerId !== undefined) {
+          if (header.type === 'ping') answeredAt = origin.heardAt
           this.#receive(socket, peerId, header, bodies)
           continue
         }
@@ -198,7 +212,14 @@ export class PeerListener {
         origins.opened(peerId, origin)
         socket.write(encodePeerFrameHead(hello, 0))
       }
-      if (peerId !== undefined) this.#options.metrics?.peerReceivedBytes.inc({ peer: peerId }, chunk.length)
+      endWait = reader.isInFrame ? line.awaitPiece() : undefined
+      if (peerId === undefined || socket.destroyed) return
+      this.#options.metrics?.peerReceivedBytes.inc({ peer: peerId }, chunk.length)
+      // On a slow line the ping waits behind other frames, and the sender cannot see that these arrive.
+      if (origin.heardAt - answeredAt > 1.5 * timing.pingIntervalMs) {
+        answeredAt = origin.heardAt
+        this.#receive(socket, peerId, { type: 'ping', sequence: 0 }, chunk)
+      }
     }
     socket.on('data', (chunk) => {
       try {

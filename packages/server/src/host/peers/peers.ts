@@ -95,6 +95,8 @@ export interface PeerTransport {
    */
   send(to: string, header: PeerMessageHeader, bodies?: readonly Uint8Array[]): boolean
   connected(peerId: string): boolean
+  /** Whether a frame of the peer is arriving at the minimum rate, so that its answers may be waiting for the line. */
+  isReceiving(peerId: string): boolean
   readonly origins: Pick<PeerOrigins, 'of' | 'problems'>
   /** Newest rules that a peer claims to support; undefined before it was connected. */
   rulesVersionMax(peerId: string): number | undefined
@@ -188,6 +190,7 @@ export function createPeerTransport(options: PeerTransportOptions): PeerTranspor
       return address
     },
     send: (to, header, bodies = []) => links.get(to)?.send(header, bodies) ?? false,
+    isReceiving: (peerId) => running?.listener.isReceiving(peerId) ?? false,
     connected: (peerId) => links.get(peerId)?.connected ?? false,
     origins,
     rulesVersionMax: (peerId) => rulesVersions.get(peerId),

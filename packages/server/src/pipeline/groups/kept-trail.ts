@@ -24,6 +24,7 @@ export interface KeptTrailOptions extends Pick<TrailHolders, 'erasersElsewhere' 
   readonly erased: ErasedCommands
   readonly oldestFirst?: boolean | undefined
   readonly send: TrailExchangeOptions['send']
+  readonly isReceiving?: TrailExchangeOptions['isReceiving']
   /** Called with the leaves that came from a peer. `to` is exclusive. */
   readonly onFetched: (from: number, to: number) => void
   readonly logger: Logger
@@ -49,6 +50,7 @@ export class KeptTrail implements GroupEndpoint {
     this.#exchange = new TrailExchange({
       group,
       send,
+      isReceiving: options.isReceiving,
       logger,
       trail: (older) => (older === undefined ? this.#store : undefined),
     })

@@ -79,6 +79,7 @@ export class NodeGroups {
       stores,
       router,
       connected,
+      isReceiving: options.isReceiving,
       send,
       wal,
       sweepProgress,

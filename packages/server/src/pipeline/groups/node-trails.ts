@@ -31,7 +31,7 @@ const removeAgainMs = 60_000
 
 export interface NodeTrailsOptions
   extends
-    Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'logger' | 'onFatal'>,
+    Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'isReceiving' | 'logger' | 'onFatal'>,
     Pick<EarlierLogsOptions, 'selfId' | 'entries' | 'nodes'> {
   readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send']
   readonly questions: GroupQuestions
@@ -138,6 +138,7 @@ export class NodeTrails {
     }
     const erasersElsewhere = () => this.erasersElsewhere(toHex(group))
     const trail = new KeptTrail({
+      isReceiving: this.#options.isReceiving,
       group,
       files,
       answers,

@@ -30,6 +30,7 @@ import { NodeTrails, type NodeTrailsOptions } from './node-trails.ts'
 import type { TrailReader, Wal } from '@cipherlog/storage'
 import type { TrailPiece, TrailRequest } from '../repair/trail-exchange.ts'
 import { RangeCleanup } from './range-cleanup.ts'
+import type { IsReceiving } from '../repair/waiting-ticks.ts'
 
 /** The time between two checks whether the node is still a member of each group. */
 const lookMs = 1_000
@@ -47,6 +48,7 @@ export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | '
   readonly stores: GroupStores
   readonly router: Pick<GroupRouter, 'add'>
   readonly connected: (peerId: string) => boolean
+  readonly isReceiving?: IsReceiving
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupFrame, bodies?: readonly Uint8Array[]) => boolean
   readonly wal: Pick<Wal, 'purge'>
@@ -90,6 +92,7 @@ export class RunningGroups {
       selfId,
       files: stores.trails,
       seed: options.seed,
+      isReceiving: options.isReceiving,
       oldestFirst: options.oldestFirst,
       claimRoom: options.claimRoom,
       router,

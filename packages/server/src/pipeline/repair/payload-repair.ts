@@ -9,6 +9,7 @@ import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { repairEntriesMax } from '@cipherlog/format/peer-frame'
 import type { EntryRef } from '@cipherlog/raft'
 import type { Wal } from '@cipherlog/storage'
+import { tickOfWaiting, type IsReceiving } from './waiting-ticks.ts'
 
 /** Ticks without an answer after which another peer is asked. */
 const retryTicks = 5
@@ -29,6 +30,7 @@ export interface PayloadRepairOptions {
   readonly peers: () => readonly string[]
   /** @returns false if the request was not sent. */
   readonly request: (to: string, entries: readonly EntryName[]) => boolean
+  readonly isReceiving?: IsReceiving
   readonly logger: Logger
   /** A payload was fetched and written. */
   readonly onRepaired: (bytes: number) => void
@@ -72,7 +74,8 @@ export class PayloadRepair {
     // Entries that the log has dropped are not missing any more.
     if (this.#waiting.length > 0) this.#wake(this.#holes())
     for (const request of this.#requests) {
-      if (!request.isAnswered && ++request.ticks >= retryTicks) this.#requests.delete(request)
+      request.ticks += tickOfWaiting(request.to, this.#options.isReceiving)
+      if (!request.isAnswered && request.ticks >= retryTicks) this.#requests.delete(request)
     }
     this.#sinceLogged++
     this.#ask()

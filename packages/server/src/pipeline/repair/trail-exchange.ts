@@ -7,6 +7,7 @@ import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { pieceBytesMax, type PeerHeader } from '@cipherlog/format/peer-frame'
 import type { TrailRepair, TrailSource } from '@cipherlog/storage'
 import { isTrailPath } from './trail-path.ts'
+import { tickOfWaiting, type IsReceiving } from './waiting-ticks.ts'
 
 /** Ticks without an answer after which a request has failed. */
 const answerTicks = 30
@@ -25,6 +26,7 @@ export interface TrailExchangeOptions {
   readonly trail: (generation?: number) => Pick<TrailRepair, 'storedFile'> | undefined
   /** @returns false if it was not sent. */
   readonly send: (to: string, header: TrailRequest | TrailPiece, body: readonly Uint8Array[]) => boolean
+  readonly isReceiving?: IsReceiving
   readonly logger: Logger
 }
 
@@ -81,7 +83,7 @@ export class TrailExchange {
 
   tick(): void {
     for (const waiting of this.#waiting) {
-      if (++waiting.ticks <= answerTicks) continue
+      if ((waiting.ticks += tickOfWaiting(waiting.from, this.#options.isReceiving)) <= answerTicks) continue
       this.#waiting.delete(waiting)
       waiting.reject(silent(waiting.from))
     }

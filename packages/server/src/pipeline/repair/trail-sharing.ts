@@ -5,13 +5,14 @@ import type { MemberRole } from '../member-role.ts'
 import type { Members } from '../membership/members.ts'
 import { Backfill, type BackfillOptions } from './backfill.ts'
 import { goneBodies, type GoneBodiesOptions } from './gone-bodies.ts'
-import { TrailExchange } from './trail-exchange.ts'
+import { TrailExchange, type TrailExchangeOptions } from './trail-exchange.ts'
 import { olderHolders, type TrailHolders } from './trail-holders.ts'
 
 export interface TrailSharingOptions
   extends
     Pick<BackfillOptions, 'olderTrails' | 'oldestFirst' | 'seed' | 'onFetched' | 'onFilled' | 'logger' | 'onFatal'>,
     Pick<TrailHolders, 'erasersElsewhere' | 'claimRoom'>,
+    Pick<TrailExchangeOptions, 'isReceiving'>,
     Pick<GoneBodiesOptions, 'ledgersOfNode'> {
   readonly applied: () => AppliedState
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
@@ -34,6 +35,7 @@ export class TrailSharing {
       group: applied().ledger.group,
       trail: (generation) => (generation === undefined ? applied().trail : olderTrails?.storeOf?.(generation)),
       send,
+      isReceiving: options.isReceiving,
       logger,
     })
     this.holders = {

@@ -24,6 +24,7 @@ import type { OfferedSnapshot } from '../../replicator.ts'
 import type { ClaimRoom, DiskReserve } from '../space/disk-reserve.ts'
 import type { NewSnapshotRequest } from './own-snapshots.ts'
 import type { SnapshotReply, SnapshotRequest } from './snapshot-server.ts'
+import { tickOfWaiting, type IsReceiving } from '../repair/waiting-ticks.ts'
 
 /** Ticks after which an unanswered request is made again, to another peer. */
 const retryTicks = 10
@@ -46,6 +47,7 @@ export interface SnapshotFetcherOptions {
   readonly reserve: Pick<DiskReserve, 'beginFile'>
   /** Replicas that can be asked now. */
   readonly connected: (peerId: string) => boolean
+  readonly isReceiving?: IsReceiving
   /** The replicas that the operators have listed together with a peer. */
   readonly listedWith?: ((peerId: string) => readonly string[]) | undefined
   readonly send: (to: string, request: SnapshotRequest | NewSnapshotRequest) => boolean
@@ -147,24 +149,27 @@ export class SnapshotFetcher {
   tick(): void {
     const fetch = this.#fetch
     if (fetch === undefined) return
-    const { bytesPerSecond, tickMs } = this.#options
+    const { bytesPerSecond, tickMs, isReceiving } = this.#options
     this.#allowance = Math.min(bytesPerSecond, this.#allowance + (bytesPerSecond * tickMs) / 1000)
     fetch.queryTicks++
     if (++fetch.ticks === unopposedTicks) this.#chooseUnopposed(fetch)
-    if (fetch.working === 0 && ++fetch.idleTicks > giveUpTicks) {
+    // The offer may have come with much else, and the first answer waits behind that.
+    const awaited = [fetch.from, ...[...fetch.requests.values()].map(({ to }) => to)]
+    const [idleBefore, tick] = [fetch.idleTicks, Math.min(...awaited.map((peer) => tickOfWaiting(peer, isReceiving)))]
+    if (fetch.working === 0 && (fetch.idleTicks += tick) > giveUpTicks) {
       // A voter that crashed while it wrote this snapshot never confirms it, and an idle log takes no other one by itself.
       if (fetch.chosen === undefined)
         this.#options.send(fetch.from, { type: 'snapshotWish', group: this.#options.group })
       this.#end(fetch, false, 'nobody sends it')
       return
     }
-    if (fetch.manifest !== undefined && ++fetch.manifest.ticks > retryTicks) {
+    if (fetch.manifest !== undefined && (fetch.manifest.ticks += tickOfWaiting(fetch.manifest.from, isReceiving)) > retryTicks) {
       fetch.useless.add(fetch.manifest.from)
       fetch.manifest = undefined
     }
-    for (const [chunk, request] of fetch.requests) if (++request.ticks > retryTicks) fetch.requests.delete(chunk)
+    for (const [chunk, request] of fetch.requests) if ((request.ticks += tickOfWaiting(request.to, isReceiving)) > retryTicks) fetch.requests.delete(chunk)
     // Peers that did not have the snapshot may have it by now.
-    if (fetch.idleTicks > 0 && fetch.idleTicks % (4 * retryTicks) === 0) fetch.useless.clear()
+    if (fetch.idleTicks % (4 * retryTicks) < idleBefore % (4 * retryTicks)) fetch.useless.clear()
     this.#advance()
   }
 

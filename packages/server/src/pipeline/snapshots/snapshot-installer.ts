@@ -64,6 +64,7 @@ export class SnapshotInstaller implements SnapshotReceiver {
       cluster: options.cluster,
       group: options.group,
       connected: options.connected,
+      isReceiving: options.isReceiving,
       listedWith: options.listedWith,
       send: options.send,
       bytesPerSecond: options.bytesPerSecond,

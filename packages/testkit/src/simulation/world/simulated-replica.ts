@@ -96,6 +96,7 @@ const raftConfig = {
   maxInflightMessages: 256,
   maxInflightBytes: 32 * 1024 * 1024,
   maxAppendBytes: 1024 * 1024,
+  maxProbeBytes: 16 * 1024,
   maxUncommittedBytes: 64 * 1024 * 1024,
   diskStallTicks: 20,
   snapshotRetryTicks: 100,
