@@ -200,7 +200,7 @@ export function dialThrough(around: (call: Call, send: Send) => unknown): Dial {
           if (name === 'inGroup') return wrap
           if (name === 'close') return () => target.close()
           if (name === 'peerKey' || name === 'isOpen' || name === 'line') return target[name]
-          if (!methods.includes(name)) return undefined
+          if (name === 'cancelReads' || !methods.includes(name)) return undefined
           return (...args: unknown[]) => around({ address, method: name, args, group }, send)
         },
       })
