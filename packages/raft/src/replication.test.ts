@@ -226,6 +226,21 @@ describe('a leader', () => {
     ])
   })
 
+  it('leaves an entry above maxProbeBytes out of the repeated probes, and then sends it once', () => {
+    const node = new TestNode({ config: { maxProbeBytes: 200 } })
+    node.lead()
+    node.accept(b, 1)
+    node.propose(1, 5000)
+    node.receive(refusal(b, 2, 1, 1))
+    node.take()
+    for (let i = 0; i < 2; i++) node.receive({ type: 'heartbeatResp', from: b, readContext: 0, clockMs: 0 })
+    node.accept(b, 1)
+    node.accept(b, 1)
+    const entries = node.sent('append').flatMap((append) => (append.to === b ? append.entries : []))
+    expect(entries.map(({ index }) => index)).toEqual([2])
+    expect(node.sent('append')[0]).toMatchObject({ to: b, prevLogIndex: 1, entries: [] })
+  })
+
   it('detects a lost append through heartbeats', () => {
     const node = new TestNode()
     node.lead()

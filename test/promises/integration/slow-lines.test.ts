@@ -2,8 +2,10 @@
 import { randomBytes } from 'node:crypto'
 import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { Readable } from 'node:stream'
 import { Cipherlog, inMemory, type OpenOptions } from '@cipherlog/client'
 import { connectCluster, cosignerMemberOf, freePorts, readNodeKeys } from '@cipherlog/server'
+import { eventually } from '@cipherlog/testkit/eventually'
 import { parse, stringify } from 'smol-toml'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { fetchBackup } from '../../../packages/cli/src/admin/backup/fetch-backup.ts'
@@ -56,7 +58,6 @@ async function start(
       bytes.push(line.bytes)
       line.speed = fast
     }
-    console.log('BYTES', bytes)
     return bytes[1]! / bytes[0]!
   }
   return { cluster, line, configs, compare }
@@ -99,7 +100,7 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     expect(await compare(() => withClient(cluster, (log) => log.files('scans').put('a', content)))).toBeLessThan(1.3)
     const get = async (log: Cipherlog): Promise<void> => {
       const file = await log.files('scans').get('a')
-      expect(same(Buffer.concat(await Array.fromAsync(file!.stream())), content)).toBe(true)
+      expect(same(Buffer.concat(await Readable.from(file!.stream()).toArray()), content)).toBe(true)
     }
     expect(await compare(() => withClient(cluster, get))).toBeLessThan(1.3)
     const value = content.subarray(0, 4_500_000)
@@ -113,7 +114,7 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     const { cluster, compare } = await startForClients(context)
     await fill(cluster, 6, 1500)
     const count = 1507
-    const list = async (log: Cipherlog) => expect((await Array.fromAsync(log.kv('scans').list())).length).toBe(count)
+    const list = async (log: Cipherlog) => expect((await Readable.from(log.kv('scans').list()).toArray()).length).toBe(count)
     expect(await compare(() => withClient(cluster, list))).toBeLessThan(1.3)
     const view = async (log: Cipherlog): Promise<void> => {
       await using db = await log.sql(['scans'])
@@ -125,6 +126,24 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
       for await (const _ of log.watch({ namespace: 'scans', proven: true })) if (++seen === count) break
     }
     expect(await compare(() => withClient(cluster, watch))).toBeLessThan(1.3)
+  })
+
+  test('a query of a view that has to catch up with megabytes of writes', async (context) => {
+    const { cluster, compare } = await startForClients(context)
+    await withClient(cluster, async (log) => {
+      const file = join(cluster.directory, 'view.db')
+      let round = 0
+      const write = async (): Promise<void> => {
+        await (await log.sql(['scans'], { file })).close()
+        await fill(cluster, 9, 500)
+        await cluster.log.kv('scans').put('round', { round: ++round })
+      }
+      const query = async (): Promise<void> => {
+        await using db = await log.sql(['scans'], { file })
+        expect(await db.query("select value ->> 'round' as round from scans where name = 'round'")).toEqual([{ round }])
+      }
+      expect(await compare(query, write)).toBeLessThan(1.3)
+    })
   })
 
   test('a backup, and a continuous one', async (context) => {
@@ -159,7 +178,7 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
   test.for([
     { from: 'the log', storage: {} },
     { from: 'a snapshot', storage: { log_entries_max: 100 } },
-  ])('a node that catches up from $from', async ({ storage }, context) => {
+  ])('a node that catches up from $from', async ({ from, storage }, context) => {
     const { cluster, compare } = await start(context, async (config, line, all) => {
       config.storage = { ...config.storage, ...storage }
       const third = all[2]!.listen.peers
@@ -183,9 +202,11 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
         const status = await statusOf(3)
         return status !== undefined && status.treeSize >= wanted && status.trailFrom === 0
       }
-      await expect.poll(isWhole, { timeout: 200_000, interval: 250 }).toBe(true)
+      await context.expect.poll(isWhole, { timeout: 200_000, interval: 250 }).toBe(true)
     }
     expect(await compare(catchUp, fallBehind)).toBeLessThan(1.3)
+    const said = await readFile(cluster.nodes[2]!.logFile, 'utf8')
+    expect(said.includes('a snapshot is offered')).toBe(from === 'a snapshot')
   })
 
   test('a trickle is left for another replica and cancelled, and limits that the caller has set hold', async (context) => {
@@ -195,14 +216,14 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     await withClient(cluster, async (log) => {
       await log.kv('scans').get('none')
       const trickling = configs[cluster.profile.endpoints.indexOf(log.replicas.preferred)]!
-      const connection = log.replicas.connection()
+      const connection = await log.replicas.read(async (preferred) => preferred)
       let outcome: unknown
       const { values } = connection
       connection.values = (...asked) => values!(...asked).catch((error: unknown) => Promise.reject((outcome = error)))
       // The value would take two minutes.
       line.trickles.set(portOf(trickling.listen.api), 0.128)
       expect(same((await log.kv('scans').get('a'))?.value, value)).toBe(true)
-      await expect.poll(() => outcome).toMatchObject({ code: 'ERR_CANCELED' })
+      await eventually(() => expect(outcome).toMatchObject({ code: 'ERR_CANCELED' }))
       line.trickles.clear()
     })
     line.speed = slow

@@ -166,11 +166,12 @@ export class Http2Session {
     const over = (): void => {
       if (current !== undefined) this.#forget(current)
     }
-    watchForSilence(session, socket, () => {
+    const gone = (): void => {
       // The connection may close slowly, and takes no requests meanwhile.
       over()
       socket.destroy()
-    })
+    }
+    watchForSilence(session, socket, gone, this.line)
     session.on('goaway', over)
     session.on('close', over)
     await new Promise<void>((resolve, reject) => {

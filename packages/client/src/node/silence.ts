@@ -6,6 +6,7 @@
  */
 import type { ClientHttp2Session } from 'node:http2'
 import type { Socket } from 'node:net'
+import type { Line } from '@cipherlog/core'
 
 export const tickMs = 500
 /** Three seconds without data, as between replicas. */
@@ -22,9 +23,12 @@ const pingBytesMax = 128
 /**
  * Calls `gone` if an answer is due and nothing arrives, or if the connection is closed and its socket stays open that
  * long.
+ * @param line - learns of bytes that no reader has asked for yet. If the answer to a ping waits behind them, so do all others.
  */
-export function watchForSilence(session: ClientHttp2Session, socket: Socket, gone: () => void): void {
+export function watchForSilence(session: ClientHttp2Session, socket: Socket, gone: () => void, line?: Line): void {
   let read = 0
+  let counted = 0
+  let endWait: (() => void) | undefined
   /** Ticks since data arrived or a question was sent. Time in which this process did not run counts as one. */
   let silent = 0
   let isAsked = false
@@ -33,18 +37,28 @@ export function watchForSilence(session: ClientHttp2Session, socket: Socket, gon
   let ticksSinceArrived = 0
   let bytesPerTick = bytesPerTickMin
 
+  const stopWaiting = (): void => {
+    endWait?.()
+    endWait = undefined
+  }
   const ask = (): void => {
     const before = socket.bytesWritten
     isAsked = true
     silent = 0
     askForLife(session, () => {
       isAsked = false
+      stopWaiting()
       bytesPerTick = Math.max(bytesPerTickMin, bytesPerTick / 2, (before - arrived) / Math.max(1, ticksSinceArrived))
       arrived = before
       ticksSinceArrived = 0
     })
   }
   const timer = setInterval(() => {
+    if (isAsked && line !== undefined) {
+      line.received(Math.max(0, socket.bytesRead - read - (line.bytes - counted)))
+      endWait ??= line.awaitPiece()
+    }
+    counted = line?.bytes ?? 0
     silent = socket.bytesRead === read ? silent + 1 : 0
     read = socket.bytesRead
     ticksSinceArrived++
@@ -56,7 +70,10 @@ export function watchForSilence(session: ClientHttp2Session, socket: Socket, gon
     }
   }, tickMs)
   timer.unref()
-  socket.on('close', () => clearInterval(timer))
+  socket.on('close', () => {
+    clearInterval(timer)
+    stopWaiting()
+  })
 }
 
 /** Node sends no pings after a GOAWAY, but calls may still run. Settings are answered as well (RFC 9113 §6.5.3). */

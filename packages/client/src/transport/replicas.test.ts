@@ -3,6 +3,7 @@ import {
   CipherlogError,
   DecodeError,
   equalBytes,
+  extendingBytesMax,
   NotLeaderError,
   PolicyError,
   RefusedError,
@@ -339,5 +340,68 @@ describe('a replica with several addresses', () => {
       isFaulty(connection) ? failing('')(connection) : connection.status(),
     )
     expect(await answers).toHaveLength(2)
+  })
+})
+
+describe('on a slow line', () => {
+  /** Replicas that answer when the test says so. Their lines are receiving as long as the test says so. */
+  function slowReplicas() {
+    const lines = new Map(testLog.endpoints.map((each) => [each, { isReceiving: false, busyMs: 0, bytes: 0 }]))
+    const answers = new Map(testLog.endpoints.map((each) => [each, Promise.withResolvers<string>()]))
+    const [asked, cancelled]: [string[], string[]] = [[], []]
+    const dial: Dial = (address) =>
+      ({
+        line: lines.get(address),
+        cancelReads: () => cancelled.push(address),
+        tile: () => answers.get(address)!.promise,
+      }) as unknown as Connection
+    const timers = new Set<() => void>()
+    let now = 0
+    const after = (_ms: number, run: () => void) => (timers.add(run), () => void timers.delete(run))
+    const clock = { now: () => now, monotonic: () => now, after }
+    const replicas = new Replicas({ endpoints: testLog.endpoints, dial, clock, random: systemRandom, readMsMax: 300 })
+    const read = () => replicas.read((_, address) => (asked.push(address), answers.get(address)!.promise))
+    const passHedgeDelays = async (count: number): Promise<void> => {
+      for (let i = 0; i < count; i++) {
+        now += 1000
+        for (const run of [...timers]) if (timers.delete(run)) run()
+        await new Promise(setImmediate)
+      }
+    }
+    return { replicas, lines, answers, asked, cancelled, read, passHedgeDelays }
+  }
+
+  test('waits for a replica that is sending, until it has sent more than any answer', async () => {
+    const { lines, asked, read, passHedgeDelays } = slowReplicas()
+    lines.get(first)!.isReceiving = true
+    void read()
+    await passHedgeDelays(30)
+    expect(asked).toEqual([first])
+    lines.get(first)!.bytes += extendingBytesMax
+    await passHedgeDelays(1)
+    expect(asked).toEqual([first, second])
+  })
+
+  test('keeps one transfer if two replicas begin to send', async () => {
+    const { lines, answers, asked, cancelled, read, passHedgeDelays } = slowReplicas()
+    const reading = read()
+    await passHedgeDelays(1)
+    for (const line of lines.values()) line.isReceiving = true
+    await passHedgeDelays(3)
+    expect([asked, cancelled]).toEqual([[first, second], [second]])
+    answers.get(first)!.resolve(first)
+    expect([await reading, cancelled]).toEqual([first, [second]])
+  })
+
+  test('cancels a request that has lost, but not while another caller waits for that replica', async () => {
+    const { replicas, answers, cancelled, read, passHedgeDelays } = slowReplicas()
+    const reading = read()
+    const other = replicas.connection(first).tile('')
+    await passHedgeDelays(1)
+    answers.get(second)!.resolve(second)
+    expect([await reading, cancelled]).toEqual([second, []])
+    answers.get(first)!.resolve(first)
+    await other
+    expect(cancelled).toEqual([first])
   })
 })

@@ -100,6 +100,8 @@ export class Replicas {
   /** For each address from a poll, the address of the replica that has named it first. The oldest comes first. */
   readonly #namedBy = new Map<string, string>()
   readonly #connections = new Map<string, Connection>()
+  /** The same connections for {@link Replicas.read}, which itself knows whether it still waits for an answer. */
+  readonly #forReads = new WeakMap<Connection, Connection>()
   #preferred = 0
   /** The newest key event that any group has synced, according to the answers so far. */
   #syncedEvent = 0
@@ -292,7 +294,13 @@ export class Replicas {
         },
         (event) => this.noteSyncedEvent(event),
       )
-      connection = signing(dialled, () => this.#signer)
+      const signer = () => this.#signer
+      connection = signing(dialled, signer, (answer) => {
+        const endWait = (): void => this.#lost.endWait(address)
+        this.#lost.wait(address)
+        answer.then(endWait, endWait)
+      })
+      this.#forReads.set(connection, signing(dialled, signer))
       this.#connections.set(address, connection)
     }
     return connection
@@ -576,7 +584,7 @@ export class Replicas {
     let value: T
     this.#lost.wait(address)
     try {
-      value = await ask(this.connection(address), address)
+      value = await ask(this.#forReads.get(this.connection(address))!, address)
     } catch (error) {
       this.events.failed(address, error, this.#addresses)
       throw error

@@ -538,6 +538,22 @@ describe('peer transport, dialling', () => {
     expect(left.states.map(([, connected]) => connected)).toEqual([true])
   })
 
+  it('keeps a link whose ping waits behind frames, while the peer reports that they arrive', async () => {
+    let reporting: NodeJS.Timeout | undefined
+    const raw = await startRaw(b, (socket) => {
+      socket.write(frame(helloOf(cluster, fromHex(b.peerId))))
+      reporting ??= setInterval(() => socket.write(frame({ type: 'pong', sequence: 0 })), 5)
+    })
+    const left = await start(a, () => [memberOf(b, raw.address)], {
+      timing: { ...timing, pingIntervalMs: 5, silenceMsMax: 1000, idleMsMax: 1000 },
+    })
+    await eventually(() => expect(left.transport.connected(b.peerId)).toBe(true))
+    await new Promise((resolve) => setTimeout(resolve, 2500))
+    expect(left.states.map(([, connected]) => connected)).toEqual([true])
+    clearInterval(reporting)
+    await eventually(() => expect(left.states[1]?.[1]).toBe(false))
+  })
+
   it('dials again when the link is cut, although small frames are still sent', async () => {
     const raw = await startRaw(b, (socket) => {
       socket.write(frame(helloOf(cluster, fromHex(b.peerId))))
