@@ -114,7 +114,8 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     const { cluster, compare } = await startForClients(context)
     await fill(cluster, 6, 1500)
     const count = 1507
-    const list = async (log: Cipherlog) => expect((await Readable.from(log.kv('scans').list()).toArray()).length).toBe(count)
+    const list = async (log: Cipherlog) =>
+      expect((await Readable.from(log.kv('scans').list()).toArray()).length).toBe(count)
     expect(await compare(() => withClient(cluster, list))).toBeLessThan(1.3)
     const view = async (log: Cipherlog): Promise<void> => {
       await using db = await log.sql(['scans'])
@@ -149,7 +150,9 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
   test('a backup, and a continuous one', async (context) => {
     const { cluster, line, configs, compare } = await start(context, async () => undefined)
     await fill(cluster, 8, 500)
-    const keys = await Promise.all(cluster.nodes.map((node) => readNodeKeys(join(dirname(node.configFile), 'node.keys'))))
+    const keys = await Promise.all(
+      cluster.nodes.map((node) => readNodeKeys(join(dirname(node.configFile), 'node.keys'))),
+    )
     const accept = keys.map((each) => cosignerMemberOf(each).tlsKey)
     const ports = await Promise.all(configs.map(({ listen }) => line.relay(portOf(listen.peers))))
     const connect = (port: number) => connectCluster({ address: { host: '127.0.0.1', port }, keys: keys[0]!, accept })
@@ -158,7 +161,9 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     const backUp = async (): Promise<void> => {
       const node = await connect(ports[0]!)
       const unused = (): Promise<never> => Promise.reject(new Error('the cluster has one log'))
-      await fetchBackup(node, { to: folder(), earlier: [], mark: unused, others: unused, onProgress() {} }).finally(node.close)
+      await fetchBackup(node, { to: folder(), earlier: [], mark: unused, others: unused, onProgress() {} }).finally(
+        node.close,
+      )
     }
     expect(await compare(backUp)).toBeLessThan(1.3)
     const warnings: string[] = []
@@ -187,7 +192,8 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
           peer.address = `127.0.0.1:${await line.relay(portOf(peer.address))}`
     })
     const statusOf = async (node: number) =>
-      (await cluster.log.status()).replicas.find(({ endpoint }) => endpoint === cluster.profile.endpoints[node - 1])?.status
+      (await cluster.log.status()).replicas.find(({ endpoint }) => endpoint === cluster.profile.endpoints[node - 1])
+        ?.status
     let wanted = 0
     const fallBehind = async (): Promise<void> => {
       await cluster.stop(3)
@@ -228,7 +234,9 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     })
     line.speed = slow
     const late = { code: 'ERR_TIMEOUT' }
-    await withClient(cluster, (log) => expect(log.kv('scans').get('a', { timeoutMs: 3000 })).rejects.toMatchObject(late))
+    await withClient(cluster, (log) =>
+      expect(log.kv('scans').get('a', { timeoutMs: 3000 })).rejects.toMatchObject(late),
+    )
     const confirmed = (log: Cipherlog) =>
       expect(log.kv('scans').get('a', { confirmed: true })).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
     await withClient(cluster, confirmed, { readMsMax: 4000 })

@@ -1,5 +1,6 @@
 import { Duplex } from 'node:stream'
 import { setImmediate } from 'node:timers/promises'
+import { Line, systemClock } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Http2Session } from './http2-session.ts'
 import { TaggedStream } from './tagged-stream.ts'
@@ -14,7 +15,7 @@ async function openStream() {
       done()
     },
   })
-  const session = { request: () => Promise.resolve(connection) } as unknown as Http2Session
+  const session = { request: () => Promise.resolve(connection), line: new Line(systemClock) } as unknown as Http2Session
   const options = { path: '/', headers: {}, decode: () => ({ tag: 0n }), answerBytesMax: 100, answerMsMax: 60_000 }
   const stream = new TaggedStream(session, options)
   onTestFinished(() => stream.abort())

@@ -68,7 +68,9 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
     if (this.#ended) return settle('lost')
     const tag = this.#nextTag++
     const message = encode(tag)
-    const cancelTimer = limitClock(systemClock, this.#line).after(this.#options.answerMsMax, () => this.#settle(tag, 'late'))
+    const cancelTimer = limitClock(systemClock, this.#line).after(this.#options.answerMsMax, () =>
+      this.#settle(tag, 'late'),
+    )
     this.#waiters.set(tag, { settle, cancelTimer })
     this.#write(message)
   }

@@ -119,7 +119,8 @@ export class Instance {
     let cancelTimer: (() => void) | undefined
     const onAppended = (): void => {
       if (!this.#senders.has(id)) return
-      if (signal === undefined) cancelTimer = log.replicas.limitClock('proposeMsMax').after(writer.done.proposeMsMax, giveUp)
+      if (signal === undefined)
+        cancelTimer = log.replicas.limitClock('proposeMsMax').after(writer.done.proposeMsMax, giveUp)
       else if (signal.aborted) giveUp()
       else signal.addEventListener('abort', giveUp)
     }

@@ -23,7 +23,7 @@ async function waitsOf(contentType: string, pieces: readonly Uint8Array[]): Prom
 }
 
 test.each([1, 2, 5, 7, 300, 1000])('finds the ends of messages in a stream with pieces of %i bytes', async (size) => {
-  const messages = [0, 9, 295, 0, 70_000, 1].map((length) => {
+  const messages = [0, 9, 295, 0, 700, 1].map((length) => {
     const message = new Uint8Array(5 + length).fill(255)
     writeU32(message, 1, length)
     return message

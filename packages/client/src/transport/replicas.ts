@@ -213,7 +213,8 @@ export class Replicas {
   watchLines(): (address: string) => boolean {
     const bytesEnd = this.#traffic.bytes + extendingBytesMax
     return (address) =>
-      (this.#options.root ?? this).#connections.get(address)?.line?.isReceiving === true && this.#traffic.bytes < bytesEnd
+      (this.#options.root ?? this).#connections.get(address)?.line?.isReceiving === true &&
+      this.#traffic.bytes < bytesEnd
   }
 
   get addresses(): readonly string[] {

@@ -1,5 +1,15 @@
 /** The follower's connections. A node that fails, hangs or lies costs time, and then the others are asked. */
-import { CipherlogError, decode, InvariantViolation, limitClock, Line, plainBytes, systemClock, toHex, type Codec } from '@cipherlog/core'
+import {
+  CipherlogError,
+  decode,
+  InvariantViolation,
+  limitClock,
+  Line,
+  plainBytes,
+  systemClock,
+  toHex,
+  type Codec,
+} from '@cipherlog/core'
 import { followHeads, namedFileBytesMax, type ClusterClient, type FollowHeads } from '@cipherlog/server'
 
 export type FollowedNode = Pick<ClusterClient, 'backup' | 'close' | 'tlsKey'>

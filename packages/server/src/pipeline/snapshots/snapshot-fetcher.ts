@@ -163,11 +163,15 @@ export class SnapshotFetcher {
       this.#end(fetch, false, 'nobody sends it')
       return
     }
-    if (fetch.manifest !== undefined && (fetch.manifest.ticks += tickOfWaiting(fetch.manifest.from, isReceiving)) > retryTicks) {
+    if (
+      fetch.manifest !== undefined &&
+      (fetch.manifest.ticks += tickOfWaiting(fetch.manifest.from, isReceiving)) > retryTicks
+    ) {
       fetch.useless.add(fetch.manifest.from)
       fetch.manifest = undefined
     }
-    for (const [chunk, request] of fetch.requests) if ((request.ticks += tickOfWaiting(request.to, isReceiving)) > retryTicks) fetch.requests.delete(chunk)
+    for (const [chunk, request] of fetch.requests)
+      if ((request.ticks += tickOfWaiting(request.to, isReceiving)) > retryTicks) fetch.requests.delete(chunk)
     // Peers that did not have the snapshot may have it by now.
     if (fetch.idleTicks % (4 * retryTicks) < idleBefore % (4 * retryTicks)) fetch.useless.clear()
     this.#advance()
