@@ -49,9 +49,13 @@ async function start(
   })
   await createKv(cluster, 'scans')
   /** Runs `work` on a fast and then on the slow line. @returns the ratio of the bytes. */
-  const compare = async (work: () => Promise<unknown>, prepare?: () => Promise<unknown>): Promise<number> => {
+  const compare = async (
+    work: () => Promise<unknown>,
+    prepare?: () => Promise<unknown>,
+    at = slow,
+  ): Promise<number> => {
     const bytes: number[] = []
-    for (const speed of [fast, slow]) {
+    for (const speed of [fast, at]) {
       await prepare?.()
       Object.assign(line, { speed, bytes: 0 })
       await work()
@@ -92,6 +96,15 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
     expect(await compare(() => withClient(cluster, (log) => log.kv('scans').put('a', value)))).toBeLessThan(1.3)
     const get = async (log: Cipherlog) => expect(same((await log.kv('scans').get('a'))?.value, value)).toBe(true)
     expect(await compare(() => withClient(cluster, get))).toBeLessThan(1.3)
+  })
+
+  test('a value just above the minimum rate, in both directions', async (context) => {
+    const { cluster, compare } = await startForClients(context)
+    const [value, slowest] = [randomBytes(1_200_000), { ...slow, megabitsPerSecond: 0.3 }]
+    const put = (log: Cipherlog) => log.kv('scans').put('a', value)
+    expect(await compare(() => withClient(cluster, put), undefined, slowest)).toBeLessThan(1.3)
+    const get = async (log: Cipherlog) => expect(same((await log.kv('scans').get('a'))?.value, value)).toBe(true)
+    expect(await compare(() => withClient(cluster, get), undefined, slowest)).toBeLessThan(1.3)
   })
 
   test('a file in both directions, and a confirmed read', async (context) => {

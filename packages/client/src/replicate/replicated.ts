@@ -84,8 +84,9 @@ export class Replicated<State, Command, Result> {
     const [{ log, writer }, { follower }] = [this.#context, this.#instance]
     if (follower.error !== undefined) return
     const { timeoutMs = writer.done.proposeMsMax, signal } = options
+    const timer = options.timeoutMs === undefined ? log.replicas.limitClock('proposeMsMax') : log.clock
     try {
-      await withDeadline(log.clock, { timeoutMs, signal }, () => (this.#closing ??= this.#upkeep.close()))
+      await withDeadline(log.clock, { timeoutMs, signal, timer }, () => (this.#closing ??= this.#upkeep.close()))
     } finally {
       follower.stop()
     }
