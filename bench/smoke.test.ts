@@ -67,7 +67,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['versions', 1, '--only', '1/16,list'],
     ['cold', 1],
     ['agent', 1],
-    ['files', 1],
+    ['files', 1, '--release', 'a354453f'],
     ['follow', 1],
     ['stages', 2, '--callers', '8', '--identities', '2'],
     ['costs', 9],
