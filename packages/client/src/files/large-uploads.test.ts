@@ -88,6 +88,24 @@ test('an upload whose further session was closed continues in the common one', a
   expect([before, openings(), await storedDigest('b')]).toEqual([17, 17, digestOf(partsOf(12))])
 })
 
+test('in the common session, a small write travels with one part and overtakes the others', async () => {
+  const { log, files, onBundle, openSessions, storedDigest, bundlesOfParts } = await started()
+  await openSessions(9)
+  const writes: Promise<unknown>[] = []
+  onBundle(async (proposal, next) => {
+    if (partsIn(proposal) > 0) writes.push(log.log('audit').append('beside a part'))
+    await new Promise((resolve) => setTimeout(resolve, 20))
+    return next()
+  })
+  await files.put('a', partsOf(24))
+  await Promise.all(writes)
+  let sent = 0
+  const shared = bundlesOfParts()
+    .filter((bundle) => (sent += partsIn(bundle)) > 8)
+    .filter(({ signed }) => openSent(signed).heads.some(({ op }) => op === 'append'))
+  expect([new Set(shared.map(partsIn)), await storedDigest('a')]).toEqual([new Set([1]), digestOf(partsOf(24))])
+})
+
 test('a bundle carries one part at 2 Mbit/s, and several on a fast line', async () => {
   const { files, time, onBundle, bundlesOfParts } = await started()
   let bytesPerMs = 250

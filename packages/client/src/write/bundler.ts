@@ -2,7 +2,7 @@
  * Collects commands into bundles. A session has one bundle in flight. Commands that arrive in the same tick of the
  * event loop, or while that bundle is in flight, form the next one, up to 256 commands and the cluster's byte limits.
  *
- * Invariants: commands keep the order in which they were enqueued, and those of one call stay together. A command keeps
+ * Invariants: commands but the parts of large files keep the order in which they were enqueued, and those of one call stay together. A command keeps
  * its sequence number until it is known not to have been applied. The next bundle is sent before any caller gets the
  * result of the previous one, unless it waits for the next round ({@link file://./rounds.ts}).
  */
@@ -129,6 +129,8 @@ export class Bundler {
   /** Bundles that were sent under the session's next sequence. A refusal does not prove that one was not appended. */
   #attempts: Attempt[] = []
   #running = false
+  /** Spares other bundlers a search of their queue. */
+  #hasHadBulk = false
   /**
    * When the log first refused a session because it has ended. A successor may never appear, so the wait is bounded.
    */
@@ -191,6 +193,7 @@ export class Bundler {
       reject,
       isLeft: false,
     })
+    if (isBulk === true) this.#hasHadBulk = true
     this.#queue.push(deadline === undefined ? unit : this.#limited(unit, deadline))
     if (!this.#running) void this.#run()
   }
@@ -443,7 +446,8 @@ export class Bundler {
   #take(): Unit[] {
     const { bundleBytes, bodiesBytes } = this.#limits()
     let [commands, heads, bodies, count] = [0, 0, 0, 0]
-    const free = this.#held.size === 0 ? this.#queue : notBehindHeld(this.#queue, this.#held)
+    let free = this.#held.size === 0 ? this.#queue : notBehindHeld(this.#queue, this.#held)
+    if (this.#hasHadBulk) free = withOnePartBesideOthers(free)
     for (const unit of free) {
       if (unit.isAtomic && count > 0) break
       commands += unit.commands.length
@@ -497,6 +501,13 @@ export class Bundler {
 
 /** Refusals that one command of a bundle causes. */
 export const ofOneCommand: ReadonlySet<string> = new Set(['ERR_PROOF', 'ERR_GATE', 'ERR_BODY_DIGEST'])
+
+/** Other writes overtake all parts of files but one. They then wait for no long bundle, and the upload still advances. */
+function withOnePartBesideOthers(units: Unit[]): Unit[] {
+  const first = units.find(({ isBulk }) => isBulk === true)
+  if (first === undefined || units.every(({ isBulk }) => isBulk === true)) return units
+  return units.filter((unit) => unit === first || unit.isBulk !== true)
+}
 
 const isRemoval = ({ commands }: Unit): boolean =>
   commands.some((command) => 'head' in command && ['delete', 'erase'].includes(command.head.op))
