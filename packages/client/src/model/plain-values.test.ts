@@ -12,6 +12,9 @@ const text = fc.oneof(
   fc.string(),
   fc.string({ unit: 'binary' }),
   fc.string({ minLength: 22, maxLength: 26 }),
+  fc
+    .tuple(fc.string({ minLength: 45, maxLength: 50 }), fc.constantFrom('', 'é', '\u{10000}'))
+    .map((parts) => parts.join('')),
   // UTF-8 and UTF-16 order the last two differently.
   fc.constantFrom('\ufeffa', '__proto__', 'constructor', 'toJSON', '1', '10', '9', 'é', 'zz', '\uffffa', '\u{10000}'),
 )
@@ -26,7 +29,15 @@ const number = fc.oneof(
   fc.constantFrom(-0, NaN, Infinity, -Infinity, 19.5, 19.99),
 )
 const foreign = runInNewContext('[new Date(5), Uint8Array.of(1), { b: [1], a: 2 }, new Map()]') as unknown[]
-const odd = fc.constantFrom(undefined, '\ud800', { '\udc00': undefined }, Symbol.iterator, Math.abs, ...foreign)
+const odd = fc.constantFrom(
+  undefined,
+  '\ud800',
+  `${'a'.repeat(60)}\ud800`,
+  { '\udc00': undefined },
+  Symbol.iterator,
+  Math.abs,
+  ...foreign,
+)
 const { value } = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof(
     { maxDepth: 3 },
