@@ -72,6 +72,16 @@ test('a query sees whole transactions and all acknowledged ones, also if replace
   await moving
 })
 
+test('a load indexes names, with and without a schema', async () => {
+  await create('named')
+  for (const schema of ['', 'create index by_time on named (time)']) {
+    const view = await world.log.sql(['named'], { schema })
+    const { rows } = await view.table("explain query plan select * from named where name = 'a'")
+    expect(rows.join()).toContain('USING INDEX')
+    await view.close()
+  }
+})
+
 test('a view of only a log loses an erased subject, although the command names another namespace', async () => {
   await create('later')
   await world.log.log('audit').append('visit of eve', { subject: 'eve' })

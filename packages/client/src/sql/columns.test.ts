@@ -15,7 +15,8 @@ function open(records: readonly Value[], options: Pick<SqlOptions, 'columns' | '
   onTestFinished(() => database.close())
   const store = new Store(database, systemClock)
   const columns = declaredColumns(['cars'], options)
-  store.reset([{ namespace: 'cars', isLog: false, columns: columns.get('cars')! }], options.schema ?? '', 'basis')
+  const layouts = [{ namespace: 'cars', isLog: false, columns: columns.get('cars')! }]
+  store.reset(layouts, options.schema ?? '', 'basis')
   const table = store.tables.get('cars')!
   const rows = records.map((value, i) => ({
     key: `c${i}`,
@@ -24,6 +25,7 @@ function open(records: readonly Value[], options: Pick<SqlOptions, 'columns' | '
     expires: undefined,
   }))
   store.change(() => table.addAll(rows))
+  store.indexNames(layouts)
   const select = (text: string, ...parameters: SqlParameter[]) => {
     const found: (readonly SqlValue[])[] = []
     database.select(checkQuery(text, parameters, columns), (row) => found.push(row))

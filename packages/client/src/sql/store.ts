@@ -65,11 +65,18 @@ export class Store {
       this.#database.dropAll()
       this.#createState()
       for (const layout of layouts) Table.create(this.#database, layout)
+      // The triggers of an application may look names up during the load.
+      if (schema !== '') for (const layout of layouts) Table.indexNames(this.#database, layout)
       this.#database.addSchema(schema)
     }
     this.#commit({ basis, hasRemains: true }, recreate)
     this.removeRemains()
     this.resume(layouts)
+  }
+
+  /** Call it at the end of a load. */
+  indexNames(layouts: readonly TableLayout[]): void {
+    this.change(() => layouts.forEach((layout) => Table.indexNames(this.#database, layout)))
   }
 
   /** Runs one transaction, in which `work` may change the tables and the state. */

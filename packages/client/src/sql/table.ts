@@ -60,6 +60,9 @@ const keyWidth = 7
 
 const repeated = (text: string, count: number): string => new Array<string>(count).fill(text).join()
 
+/** `flat` takes longer than SQLite needs to store the cells. */
+const joined = (lists: readonly SqlValue[][]): SqlValue[] => new Array<SqlValue>().concat(...lists)
+
 /** No namespace has a space in its name. */
 const namesOf = (namespace: string) => ({
   rows: quoted(namespace),
@@ -107,7 +110,12 @@ export class Table {
       ${textIndexOf(namespace, columns)}`)
     for (const column of ['earlier', 'subject', 'expires', 'problem'])
       database.exec(`create index ${named(column)} on ${keys} (${column}) where ${column} not null`)
-    if (!isLog) database.exec(`create index ${named('name')} on ${rows} (name)`)
+  }
+
+  /** Blinded names arrive in no order, so an index is built much faster from all of them than row by row. */
+  static indexNames(database: Database, { namespace, isLog }: TableLayout): void {
+    if (!isLog)
+      database.exec(`create index if not exists ${quoted(`_name ${namespace}`)} on ${quoted(namespace)} (name)`)
   }
 
   constructor(database: Database, layout: TableLayout) {
@@ -198,9 +206,9 @@ export class Table {
   #addTogether(rows: readonly Row[]): boolean {
     const cells = rows.map((row) => this.#cellsOf(row))
     if (cells.some(({ problem }) => problem !== undefined)) return false
-    this.#statements.addKeys.run(...cells.flatMap(({ ofKey }) => ofKey))
+    this.#statements.addKeys.run(...joined(cells.map(({ ofKey }) => ofKey)))
     try {
-      this.#statements.addRows.run(...cells.flatMap(({ ofRow }) => ofRow))
+      this.#statements.addRows.run(...joined(cells.map(({ ofRow }) => ofRow)))
       return true
     } catch (error) {
       // A trigger can roll the whole transaction back.

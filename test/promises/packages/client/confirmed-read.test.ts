@@ -9,7 +9,7 @@ import {
   type Conduct,
   type PastState,
 } from '../../../../packages/client/src/fixtures/confirming.fixture.ts'
-import { allOf } from '../../../../packages/client/src/fixtures/many-values.fixture.ts'
+import { allOf, dialManyValues } from '../../../../packages/client/src/fixtures/many-values.fixture.ts'
 import { testGenesis, type TestLog } from '../../../../packages/client/src/fixtures/test-log.fixture.ts'
 import { testWorld, type TestWorld } from '../../../../packages/client/src/fixtures/test-world.fixture.ts'
 import type { Kv } from '../../../../packages/client/src/values/kv.ts'
@@ -207,6 +207,19 @@ test('after a split and a merge, a deleted value does not reappear because of it
     expect(await listOf(await reader())).toEqual([])
     replicas.conduct.length = 0
   }
+})
+
+test('a page takes its values from one list, and asks by key for those that the list lacks', async () => {
+  await Promise.all(['a', 'b', 'c'].map((name) => written.put(name, 1)))
+  const honest = dialManyValues(world.testLog, [], 1)(world.testLog.endpoints[0]!, () => undefined)
+  let [lists, keys] = [0, 0]
+  const calls: Conduct['calls'] = {
+    list: (query) => (lists++, honest.list!(query)),
+    value: (query) => (keys++, honest.value(query)),
+  }
+  replicas.conduct.push({ calls }, { calls }, { calls })
+  expect(await listOf(await reader())).toEqual(['a=1', 'b=1', 'c=1'])
+  expect({ lists, keys }).toEqual({ lists: 1, keys: 2 })
 })
 
 test('a client with an outdated directory follows a split, and lists both halves', async () => {

@@ -8,38 +8,49 @@ import type { Confirmation, ConfirmedKey } from '@cipherlog/format'
 import type { LogView } from '../../verify/log-view.ts'
 import type { ProvenPut } from '../proven-put.ts'
 
+/** A stored key, and the same in hex. */
+export interface NamedKey {
+  readonly key: Uint8Array
+  readonly name: string
+}
+
 /** A verified confirmation, with its keys indexed. */
 export class Vote {
   readonly confirmation: Confirmation
   /** The last key that it covers. Undefined if it covers the whole request. */
   readonly reach: Uint8Array | undefined
-  readonly #found: ReadonlyMap<string, ConfirmedKey>
+  /** By key in hex. */
+  readonly found: ReadonlyMap<string, ConfirmedKey>
+  /** The generation of each log that a command came from. */
+  readonly #generations = new Map<string, number>()
 
   constructor(confirmation: Confirmation) {
     const { found, more } = confirmation
     this.confirmation = confirmation
     this.reach = more ? found.at(-1)!.key : undefined
-    this.#found = new Map(found.map((entry) => [toHex(entry.key), entry]))
+    this.found = new Map(found.map((entry) => [toHex(entry.key), entry]))
   }
 
   /** Whether the member has a command for the key. */
-  names(key: Uint8Array): boolean {
-    return this.#found.has(toHex(key))
+  names({ name }: NamedKey): boolean {
+    return this.found.has(name)
   }
 
-  supportsAbsence(key: Uint8Array): boolean {
-    return isWithin(key, this.reach) && !this.names(key)
+  supportsAbsence(named: NamedKey): boolean {
+    return !this.names(named) && isWithin(named.key, this.reach)
   }
 
   /**
    * The member supports the command that it names, and any command that this log applied after the member's read barrier.
    * So a key that is written all the time causes no retries.
+   * @param name - the key of the command, in hex.
    */
-  supports(put: ProvenPut, view: Pick<LogView, 'trusted' | 'logAt'>): boolean {
+  supports(put: ProvenPut, name: string, view: Pick<LogView, 'trusted' | 'logAt'>): boolean {
     const { head, origin, leaf, command, ciphertext } = put
     const gone = ciphertext.length === 0
-    const named = this.#found.get(toHex(head.key!))
-    if (named?.leaf === leaf && named.command === command && named.generation === view.logAt(origin)!.generation) {
+    const named = this.found.get(name)
+    if (!this.#generations.has(origin)) this.#generations.set(origin, view.logAt(origin)!.generation)
+    if (named?.leaf === leaf && named.command === command && named.generation === this.#generations.get(origin)) {
       return named.gone === gone
     }
     // Nothing proves that a put without its ciphertext has expired or is erased.
@@ -62,7 +73,12 @@ export function reachOf(votes: readonly Vote[], needed: number): Uint8Array | un
 }
 
 /** The keys up to `reach` that any vote names, in order. Every other key is absent for all votes that cover it. */
-export function namedKeys(votes: readonly Vote[], reach: Uint8Array | undefined): Uint8Array[] {
-  const named = votes.flatMap(({ confirmation }) => confirmation.found.map(({ key }) => [toHex(key), key] as const))
-  return [...new Map(named).values()].filter((key) => isWithin(key, reach)).sort(compareBytes)
+export function namedKeys(votes: readonly Vote[], reach: Uint8Array | undefined): NamedKey[] {
+  const named: NamedKey[] = []
+  for (const [i, { found }] of votes.entries()) {
+    const earlier = votes.slice(0, i)
+    for (const [name, { key }] of found)
+      if (isWithin(key, reach) && !earlier.some((vote) => vote.found.has(name))) named.push({ key, name })
+  }
+  return named.sort((a, b) => compareBytes(a.key, b.key))
 }
