@@ -1,8 +1,8 @@
 import { Writable } from 'node:stream'
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
+import { longPieceBytes, PieceWriter } from './direct-stream.ts'
 import { pieceBytes } from './exchange.ts'
-import { longPieceBytes, PieceWriter } from './piece-writer.ts'
 
 /** A stream whose client takes a piece only when `take` is called. */
 function streamOf(session: object) {
