@@ -109,7 +109,7 @@ function provingKeysOf({ circuits }: Registry): NodeStatus['provingKeys'] {
 /** The problems that keep a replica from serving clients, and the data that it lacks. */
 export function problemsOf(
   { replicator, trail, condition, keys }: ReplicaView,
-  { publishedSize, paused, stopping }: ReplicaMoment,
+  { publishedSize, paused, stopping }: Omit<ReplicaMoment, 'olderGenerations'>,
 ): Problem[] {
   const { leaderId } = replicator.status()
   const { membership, inDoubt, damagedEntries } = condition()
