@@ -72,6 +72,21 @@ test('a query sees whole transactions and all acknowledged ones, also if replace
   await moving
 })
 
+test('a load is complete although the list of its second page fails', async () => {
+  const kv = await create('resumed')
+  await Promise.all(Array.from({ length: 300 }, (_, i) => kv.put(`n${i}`, i)))
+  let lists = 0
+  const failure = new CipherlogError('ERR_UNAVAILABLE', 'The connection is lost.')
+  const dial = interceptedDial(({ method }, send) =>
+    method === 'list' && ++lists === 2 ? Promise.reject(failure) : send(),
+  )
+  const log = await world.connect({ dial })
+  const view = await log.sql(['resumed'])
+  expect((await view.table('select count(*), count(distinct name) from resumed')).rows).toEqual([[300, 300]])
+  expect(lists).toBe(2)
+  await log.close()
+})
+
 test('a load indexes names, with and without a schema', async () => {
   await create('named')
   for (const schema of ['', 'create index by_time on named (time)']) {
