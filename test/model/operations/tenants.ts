@@ -31,19 +31,23 @@ export const tenants = {
     await send(scene, step, [write], async (log) => [await append(log, write, step.key)])
   }),
 
-  /** A change and its record in two partitions. Another client's read right after the commit must have the records. */
+  /** A change and its records in two partitions. Another client's read right after the commit must have the records. */
   tenantTransaction: operation('write', 8, { by, ...selection, subject }, async (scene, step) => {
     if (!(await hasPartitions(scene, step.by))) return skipped
     const put = scene.model.updateOf({ namespace: 'people', name: 'ada' }, { n: scene.next() })
-    const appends = [step, { ...step, partition: 'zenith' }].map((each) => appendOf(scene, each))
+    // A handle keeps only large bundles for later pages.
+    const appends = [step, { ...step, partition: 'zenith' }].flatMap((each) =>
+      Array.from({ length: 4 }, () => appendOf(scene, each)),
+    )
     const admin = await scene.handle('admin')
     await sendTogether(scene, step.by, [put, ...appends], async (log) => {
       const done = await log.transaction((tx) => {
         for (const each of appends) tx.append(handleOf(log, each), each.value as Value, optionsOf(each))
         tx.put(kvOf(log, put), put.name, put.value as Value)
       })
-      const { entries } = await handleOf(admin, appends[1]!).read({ backwards: true, limit: 1 })
-      assert.deepEqual(entries[0]?.value, appends[1]!.value, 'the newest record right after a commit')
+      const newest = appends.at(-1)!
+      const { entries } = await handleOf(admin, newest).read({ backwards: true, limit: 1 })
+      assert.deepEqual(entries[0]?.value, newest.value, 'the newest record right after a commit')
       return done.writes()
     })
   }),
