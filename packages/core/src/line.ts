@@ -22,6 +22,7 @@ export interface Traffic {
 export class Line implements Traffic {
   bytes = 0
   readonly #clock: Pick<Clock, 'monotonic'>
+  readonly #isOpen: () => boolean
   #busyMs = 0
   #countedAt = 0
   /** The messages that have begun to arrive, and whose readers wait for more. */
@@ -33,8 +34,10 @@ export class Line implements Traffic {
   #sentBytes = 0
   #sentEnd = 0
 
-  constructor(clock: Pick<Clock, 'monotonic'>) {
+  /** @param isOpen - whether there is a connection. A request that waits for one does not make the line busy. */
+  constructor(clock: Pick<Clock, 'monotonic'>, isOpen = (): boolean => true) {
     this.#clock = clock
+    this.#isOpen = isOpen
   }
 
   get busyMs(): number {
@@ -83,7 +86,8 @@ export class Line implements Traffic {
   /** Brings the total up to date. @returns the time. */
   #count(): number {
     const now = this.#clock.monotonic()
-    this.#busyMs += Math.max(0, Math.min(now, Math.max(this.#receivingEnd, this.#sentEnd)) - this.#countedAt)
+    const busyEnd = Math.max(this.#receivingEnd, this.#isOpen() ? this.#sentEnd : 0)
+    this.#busyMs += Math.max(0, Math.min(now, busyEnd) - this.#countedAt)
     return (this.#countedAt = now)
   }
 }

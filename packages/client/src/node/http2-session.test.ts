@@ -90,3 +90,17 @@ test('the client eventually closes the socket of a replica that sends GOAWAY but
     vi.useRealTimers()
   }
 })
+
+test('a large request extends time limits only while there is a connection', async () => {
+  const server = createSecureServer({ cert, key }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const { port } = server.address() as AddressInfo
+  const session = new Http2Session(`https://127.0.0.1:${port}`, { kind: 'pinned' }, () => undefined)
+  session.line.sending(8_000_000)
+  await new Promise(setImmediate)
+  expect(session.line.busyMs).toBe(0)
+  await session.ready()
+  expect(session.line.busyMs).toBeGreaterThan(0)
+  session.close()
+  server.close()
+})

@@ -45,7 +45,7 @@ export type Tunnel = (host: string, port: number) => Promise<Socket>
 export class Http2Session {
   /** `https://host:port`, in the form that the Connect transport compares. */
   readonly authority: string
-  readonly line = new Line(systemClock)
+  readonly line: Line = new Line(systemClock, () => this.isReady)
   readonly #url: URL
   readonly #trust: SessionTrust
   readonly #checkPeerKey: (key: Uint8Array) => CipherlogError | undefined

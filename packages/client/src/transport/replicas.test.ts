@@ -345,7 +345,7 @@ describe('a replica with several addresses', () => {
 
 describe('on a slow line', () => {
   /** Replicas that answer when the test says so. Their lines are receiving as long as the test says so. */
-  function slowReplicas() {
+  function slowReplicas(fixedLimits: { readonly readMsMax?: number } = {}) {
     const lines = new Map(testLog.endpoints.map((each) => [each, { isReceiving: false, busyMs: 0, bytes: 0 }]))
     const answers = new Map(testLog.endpoints.map((each) => [each, Promise.withResolvers<string>()]))
     const [asked, cancelled]: [string[], string[]] = [[], []]
@@ -359,7 +359,8 @@ describe('on a slow line', () => {
     let now = 0
     const after = (_ms: number, run: () => void) => (timers.add(run), () => void timers.delete(run))
     const clock = { now: () => now, monotonic: () => now, after }
-    const replicas = new Replicas({ endpoints: testLog.endpoints, dial, clock, random: systemRandom, readMsMax: 300 })
+    const limits = { readMsMax: 300, ...fixedLimits, fixedLimits }
+    const replicas = new Replicas({ endpoints: testLog.endpoints, dial, clock, random: systemRandom, ...limits })
     const read = () => replicas.read((_, address) => (asked.push(address), answers.get(address)!.promise))
     const passHedgeDelays = async (count: number): Promise<void> => {
       for (let i = 0; i < count; i++) {
@@ -380,6 +381,18 @@ describe('on a slow line', () => {
     lines.get(first)!.bytes += extendingBytesMax
     await passHedgeDelays(1)
     expect(asked).toEqual([first, second])
+  })
+
+  test('waits for a replica that is sending no longer than the application has allowed', async () => {
+    const { lines, answers, asked, read, passHedgeDelays } = slowReplicas({ readMsMax: 4500 })
+    lines.get(first)!.isReceiving = true
+    const reading = read()
+    await passHedgeDelays(4)
+    expect(asked).toEqual([first])
+    await passHedgeDelays(1)
+    expect(asked).toEqual([first, second])
+    answers.get(second)!.resolve(second)
+    expect(await reading).toBe(second)
   })
 
   test('keeps one transfer if two replicas begin to send', async () => {

@@ -509,7 +509,9 @@ export class Replicas {
     for (let attempt = 0, hasWaited = isLate; ; hasWaited = false) {
       const answer = hasWaited || waitMs === 0 ? undefined : await answers.next(waitMs)
       if (answer === undefined) {
-        const receiving = answers.awaited.filter(isReceiving)
+        // A replica that poses as a slow line must not hold a read beyond the limit that the application has set.
+        const isOverdue = limit === clock && clock.monotonic() > start + readMsMax
+        const receiving = isOverdue ? [] : answers.awaited.filter(isReceiving)
         // Two copies would share the line.
         this.#drop(answers, receiving.slice(1))
         if (waitMs > 0 && (receiving.length > 0 || this.#isBusy(answers, hedgeMs))) continue

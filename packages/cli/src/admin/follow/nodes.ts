@@ -127,7 +127,7 @@ export class Nodes {
     const line = this.#lines.get(node) ?? new Line(systemClock)
     this.#lines.set(node, line)
     const limit = limitClock(systemClock, line, range ? fileBytesMax : undefined)
-    const start = limit.monotonic()
+    const start = performance.now()
     let endWait: (() => void) | undefined
     const isFirstTry = /^\/follow\/(?:leaves|wraps)\//.test(path) && this.#open.size > 1 && !this.#isAskedLast(node)
     const cancelTimer = limit.after(isFirstTry ? firstTryMsMax : answerMsMax, () => node.close())
@@ -156,7 +156,9 @@ export class Nodes {
     } finally {
       endWait?.()
       cancelTimer()
-      if (limit.monotonic() - start > slowMs) this.#askLast(node)
+      // The time on a slow line counts here, because the line to another node may be faster.
+      const tookMs = performance.now() - start
+      if (tookMs > slowMs) this.#askLast(node, Math.max(distrustMs, tookMs))
     }
   }
 
@@ -172,8 +174,8 @@ export class Nodes {
     return (this.#askedLastUntil.get(keyOf(node)) ?? 0) > performance.now()
   }
 
-  #askLast(node: FollowedNode): void {
-    this.#askedLastUntil.set(keyOf(node), performance.now() + distrustMs)
+  #askLast(node: FollowedNode, forMs = distrustMs): void {
+    this.#askedLastUntil.set(keyOf(node), performance.now() + forMs)
   }
 
   async close(): Promise<void> {
