@@ -58,15 +58,19 @@ export const files = {
     },
   ),
 
-  /** Something happens after the first parts of an upload. */
+  /** Something happens before the last part of an upload. With `furtherParts`, its parts have a session of their own by then. */
   interruptUpload: operation(
     'alone',
     6,
-    { ...target, meanwhile: oneOf('kill', 'kill', 'erase', 'eraseSubject', 'split', 'rotate', 'rotateNames', 'sweep') },
+    {
+      ...target,
+      furtherParts: oneOf(undefined, undefined, 8),
+      meanwhile: oneOf('kill', 'kill', 'erase', 'eraseSubject', 'split', 'rotate', 'rotateNames', 'sweep'),
+    },
     async (scene, step) => {
       if (!(await createNamespace(scene))) return skipped
       const { cluster, model } = scene
-      const file = newFile(scene, { ...step, subject: 'bob' }, largeBytes)
+      const file = newFile(scene, { ...step, subject: 'bob' }, largeBytes + (step.furtherParts ?? 0) * partBytes)
       const [log, admin] = [await cluster.open(), await scene.handle('admin')]
       const uploading = upload(
         scene,
@@ -208,12 +212,13 @@ async function upload(
 ): Promise<void> {
   const { name, subject, expiresAt } = file
   const bytes = bytesOf(file)
+  const pauseAt = Math.max(bytes.length - (bytes.length % partBytes), 2 * partBytes)
   async function* source() {
-    yield bytes.subarray(0, 2 * partBytes)
-    // The second part may still be in flight, and arrive after an erasure.
+    yield bytes.subarray(0, pauseAt)
+    // All parts but the first may still be in flight, and arrive after an erasure.
     file.pieces.push(...cluster.wire.takeParts(1))
     await meanwhile?.()
-    yield bytes.subarray(2 * partBytes)
+    yield bytes.subarray(pauseAt)
   }
   cluster.wire.takeParts()
   const expiresIn = expiresAt && (expiresAt - model.hour) * hourMs
