@@ -3,7 +3,7 @@
  * and health checks. The events come from the application's own calls, so an idle client notices nothing.
  */
 import { CipherlogError } from '@cipherlog/core'
-import { LostRequestError } from './faults.ts'
+import { isLostRequest } from './faults.ts'
 
 export type ConnectionEvent =
   /** A replica has answered, for the first time or after `disconnected`. */
@@ -57,7 +57,7 @@ export class ConnectionEvents {
 
   /** @param endpoints - all known endpoints. */
   failed(endpoint: string, error: unknown, endpoints: readonly string[]): void {
-    if (!(error instanceof CipherlogError) || error.code === 'ERR_CLOSED' || error instanceof LostRequestError) return
+    if (!(error instanceof CipherlogError) || error.code === 'ERR_CLOSED' || isLostRequest(error)) return
     if (error.code === 'ERR_POLICY_ENDPOINT') this.#unlisted.add(endpoint)
     else if (noAnswer.has(error.code)) this.#lost.add(endpoint)
     else this.answered(endpoint)

@@ -41,12 +41,19 @@ export function denyErasure(cause: unknown): never {
   throw new CipherlogError('ERR_INTERNAL', 'The replica claims an erasure that it cannot know; check it.', { cause })
 }
 
-/** The SDK has cancelled a request. That says nothing about the replica. */
-export class LostRequestError extends CipherlogError {
-  constructor() {
-    super('ERR_CANCELED', 'The request was cancelled, because another replica has answered first.')
-  }
+const lostRequests = new WeakSet<object>()
+
+export function lostRequest(): CipherlogError {
+  const error = new CipherlogError(
+    'ERR_CANCELED',
+    'The request was cancelled, because another replica has answered first.',
+  )
+  lostRequests.add(error)
+  return error
 }
+
+/** Whether the SDK has cancelled the request, which says nothing about the replica. */
+export const isLostRequest = (error: CipherlogError): boolean => lostRequests.has(error)
 
 const ofOneReplica = new WeakSet<object>()
 
