@@ -49,7 +49,10 @@ async function started() {
     bundlesOfParts: () => testLog.proposals(entryKinds.commandBundle).filter((proposal) => partsIn(proposal) > 0),
     storedDigest: async (name: string) => digestOf([await buffer((await files.get(name))!.stream())]),
     openSessions: async (count: number) => {
-      for (let i = 0; i < count; i++) await (await connect()).log('audit').append('of another process')
+      const others = []
+      for (let i = 0; i < count; i++) others.push((await connect()).log('audit'))
+      for (const other of others) await other.append('of another process')
+      return others
     },
   }
 }
@@ -76,6 +79,23 @@ test.each([
   await openSessions(others)
   await files.put('a', partsOf(11))
   expect([openings(), await storedDigest('a')]).toEqual([others + 1 + further, digestOf(partsOf(11))])
+})
+
+test.each([
+  { used: 7, ms: 60_000, further: 1 },
+  { used: 7, ms: 59_000, further: 0 },
+  { used: 8, ms: 60_000, further: 0 },
+])('if $used of 15 other sessions write within $ms ms, uploads open $further further ones', async (given) => {
+  const { files, time, openSessions, openings, storedDigest } = await started()
+  const used = (await openSessions(15)).slice(0, given.used)
+  const write = () => Promise.all(used.map((other) => other.append('again')))
+  await files.put('a', partsOf(9))
+  await write()
+  time.ms += given.ms
+  await files.put('b', partsOf(10))
+  // None of these has lost its session.
+  await write()
+  expect([openings(), await storedDigest('b')]).toEqual([16 + given.further, digestOf(partsOf(10))])
 })
 
 test('an upload whose further session was closed continues in the common one', async () => {

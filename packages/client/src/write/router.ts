@@ -20,6 +20,8 @@ import type { SealedCommand, SessionOptions } from './session.ts'
 
 /** The maximum number of envelopes that are kept for further logs. A client has one for each keyset and version. */
 const envelopesMax = 64
+/** A session without a bundle for this long may be closed to make room for large files. */
+const idleSessionMs = 60_000
 
 export interface RouterOptions extends SessionOptions, Pick<BundlerOptions, 'prove'> {}
 
@@ -37,6 +39,8 @@ export class Router {
   readonly #forPrepares = new Map<OpenLog, Bundler>()
   /** A session has one bundle in flight. So large files have a session of their own, while the client has room for it. */
   readonly #forBulk = new Map<OpenLog, Bundler>()
+  /** When a log last had no room for that session, and the number and last sequence of each session that was open then. */
+  readonly #crowded = new Map<OpenLog, { readonly at: number; readonly open: readonly string[] | undefined }>()
   readonly #rounds: Rounds
   /** Commands whose log is not known yet. Later commands wait behind them. */
   readonly #unrouted = new Backlog()
@@ -133,17 +137,23 @@ export class Router {
   }
 
   /**
-   * Gives large files to the common bundler if more than half of the client's sessions are open. Each connection that asks
-   * has one of those. So even if all ask at once, their further sessions close no other.
+   * Gives large files to the common bundler if more than half of the client's sessions may be in use. Each connection that
+   * asks uses one of those. So even if all ask at once, their further sessions close only idle ones.
+   *
+   * The session of a process that has ended stays open. Only a second look shows that it is idle.
    */
   async #commonIfCrowded(log: OpenLog): Promise<Bundler | undefined> {
-    const { client } = this.#options.identity
+    const { identity, clock } = this.#options
+    const { at = -Infinity, open: before = [] } = this.#crowded.get(log) ?? {}
+    if (clock.monotonic() - at < idleSessionMs) return this.#bundlerOf(log)
     const { sessionsPerClientMax } = log.view.current.registry.genesis.limits
-    const sessions = await log.replicas.read((connection) => connection.session(client)).catch(noResult)
-    if (2 * (sessions?.open?.length ?? Infinity) <= sessionsPerClientMax) return undefined
-    const common = this.#bundlerOf(log)
-    this.#forBulk.set(log, common)
-    return common
+    const sessions = await log.replicas.read((connection) => connection.session(identity.client)).catch(noResult)
+    const open = sessions?.open?.map(({ number, lastSequence }) => `${number}/${lastSequence}`)
+    const used = open?.filter((each) => !before.includes(each)).length ?? Infinity
+    this.#crowded.delete(log)
+    if (2 * used <= sessionsPerClientMax) return undefined
+    this.#crowded.set(log, { at: clock.monotonic(), open })
+    return this.#bundlerOf(log)
   }
 
   /**
