@@ -137,7 +137,8 @@ export class Attempt {
         const kept = subjectAndExpiryAfter(read, write.options)
         const subject = subjectOfWrite(this.#writer, kept)
         return transactionRead({
-          value: decodeContent(write.content).value as T,
+          // Decoded bytes are views, and the content shares its buffer with those of other writes.
+          value: decodeContent(write.content.slice()).value as T,
           position: undefined,
           expiresAt: kept.expiresAt === undefined ? undefined : Number(kept.expiresAt),
           subjectId: subject && subjectIdOf(this.#writer.cluster, subject),
