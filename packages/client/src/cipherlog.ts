@@ -669,14 +669,15 @@ export class Cipherlog {
   /**
    * A health check. It succeeds if the registry was proven recently, a replica answers and knows the leader, every
    * group has a majority, and the identity, if there is one, is registered and not revoked.
-   * @param options.timeoutMs - default 5,000.
+   * @param options.timeoutMs - default 5,000, and longer on a slow line.
    * @throws the reason why the client is not ready: CipherlogError `ERR_UNAVAILABLE`, `ERR_TIMEOUT`; PolicyError
    *   `ERR_KEY_UNPROVEN`, `ERR_POLICY_CLIENT`, `ERR_POLICY_REVOKED`, …
    */
   async ready(options: CallOptions = {}): Promise<void> {
     checkOptions('ready', options, callOptionKinds)
     const { timeoutMs = answerMsMax, signal } = options
-    return withDeadline(this.clock, { timeoutMs, signal }, async () => {
+    const timer = options.timeoutMs === undefined ? this.replicas.limitClock() : this.clock
+    return withDeadline(this.clock, { timeoutMs, signal, timer }, async () => {
       await this.view.fresh()
       const status = await this.replicas.read(async (connection) => {
         const answer = await connection.status()

@@ -3,6 +3,7 @@
  * first answer. So a frozen or partitioned replica costs a reader little.
  */
 import type { TimedClock } from '@cipherlog/core'
+import type { Connection } from './connection.ts'
 
 export type Answer<T> =
   | { readonly address: string; readonly value: T }
@@ -91,6 +92,27 @@ export class LostRequests {
 
   constructor(cancel: (address: string) => void) {
     this.#cancel = cancel
+  }
+
+  /**
+   * Makes each call of a connection count as a wait, so that no request is cancelled while somebody needs it.
+   * @returns the same connection for hedged reads, which count their waits themselves.
+   */
+  countCalls(address: string, connection: Connection): Connection {
+    const [wait, endWait] = [() => this.wait(address), () => this.endWait(address)]
+    const methods = connection as unknown as Record<string, unknown>
+    for (const [name, method] of Object.entries(methods)) {
+      if (typeof method !== 'function' || name === 'propose') continue
+      methods[name] = function (this: unknown, ...args: unknown[]): unknown {
+        const answer: unknown = method(...args)
+        if (this === connection && answer instanceof Promise) {
+          wait()
+          answer.then(endWait, endWait)
+        }
+        return answer
+      }
+    }
+    return Object.create(connection) as Connection
   }
 
   wait(address: string): void {

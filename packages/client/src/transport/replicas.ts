@@ -295,13 +295,8 @@ export class Replicas {
         },
         (event) => this.noteSyncedEvent(event),
       )
-      const signer = () => this.#signer
-      connection = signing(dialled, signer, (answer) => {
-        const endWait = (): void => this.#lost.endWait(address)
-        this.#lost.wait(address)
-        answer.then(endWait, endWait)
-      })
-      this.#forReads.set(connection, signing(dialled, signer))
+      connection = signing(dialled, () => this.#signer)
+      this.#forReads.set(connection, this.#lost.countCalls(address, connection))
       this.#connections.set(address, connection)
     }
     return connection
