@@ -31,6 +31,7 @@ export interface Choices {
   readonly groups?: number
   /** Signing keys that share the callers evenly. */
   readonly identities?: number
+  readonly nodes?: number
   /** A folder for files that outlive the bench: profiles, figures, generated data. */
   readonly out?: string
   /** A folder in test/released, whose package runs beside the checkout. */

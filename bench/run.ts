@@ -115,6 +115,7 @@ const { values: options, positionals } = parseArgs({
     etcd: { type: 'string' },
     groups: { type: 'string' },
     identities: { type: 'string' },
+    nodes: { type: 'string' },
     only: { type: 'string' },
     out: { type: 'string' },
     release: { type: 'string' },
@@ -129,6 +130,7 @@ const choices: Choices = {
   ...(options.etcd === undefined ? {} : { etcd: options.etcd.split(',') }),
   ...(options.groups === undefined ? {} : { groups: Number(options.groups) }),
   ...(options.identities === undefined ? {} : { identities: Number(options.identities) }),
+  ...(options.nodes === undefined ? {} : { nodes: Number(options.nodes) }),
   ...(options.out === undefined ? {} : { out: options.out }),
   ...(options.release === undefined ? {} : { release: options.release }),
   ...(options.only === undefined ? {} : { only: options.only.split(',') }),
@@ -152,7 +154,7 @@ function isCount(value: number, max: number): boolean {
 
 /** Whether the bench takes the chosen options, and their values are valid. */
 function fits(chosen: Choices, { takes = [], rows }: Bench): boolean {
-  const { callers = 1, entries = 1, groups: logs = 1, identities = 1, only = [] } = chosen
+  const { callers = 1, entries = 1, groups: logs = 1, identities = 1, nodes = 1, only = [] } = chosen
   return (
     Object.keys(chosen).every((name) => takes.some((known) => known === name)) &&
     isCount(callers, 1e6) &&
@@ -160,6 +162,7 @@ function fits(chosen: Choices, { takes = [], rows }: Bench): boolean {
     isCount(logs, 256) &&
     Number.isInteger(Math.log2(logs)) &&
     isCount(identities, 1e4) &&
+    isCount(nodes, 7) &&
     only.every((row) => rows?.includes(row))
   )
 }

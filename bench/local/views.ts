@@ -16,7 +16,7 @@ export const views: Bench = {
   name: 'views',
   about:
     'a SQL view of 100,000 and of a million records: its first load, opening its file again, and the wait of a query',
-  takes: ['entries', 'only', 'release'],
+  takes: ['entries', 'nodes', 'only', 'release'],
   rows: ['memory', 'file'],
   rounds: 1,
   async run(context) {
@@ -103,8 +103,8 @@ export const views: Bench = {
 
 type Side = Awaited<ReturnType<typeof startSide>>
 
-async function startSide({ folder, scope, say }: BenchContext, software: Software, entries: number) {
-  const deployment = await Deployment.create(software, join(folder, software.name), 1, scope)
+async function startSide({ choices, folder, scope, say }: BenchContext, software: Software, entries: number) {
+  const deployment = await Deployment.create(software, join(folder, software.name), choices.nodes ?? 1, scope)
   await deployment.createKv('invoices')
   const invoices = deployment.owner.kv('invoices')
   const totals = new Uint32Array(entries)

@@ -4,8 +4,9 @@
  */
 import type { ClientHttp2Stream } from 'node:http2'
 import { envelopeContentType, EnvelopeReader } from '@cipherlog/api'
-import { freeIfLarge, largeBytes } from '../model/large-buffers.ts'
 import { CipherlogError, limitClock, systemClock, TransientMap, type Line } from '@cipherlog/core'
+import { freeIfLarge, largeBytes } from '../model/large-buffers.ts'
+import { noteLargeMessage } from './dead-buffers.ts'
 import type { Http2Session } from './http2-session.ts'
 
 export interface TaggedStreamOptions<Response> {
@@ -109,6 +110,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
       process.nextTick(() => stream.uncork())
     }
     if (message.length < largeBytes) return void stream.write(message)
+    noteLargeMessage(message.length)
     stream.write(message, (error) => {
       // The callback of a stream that was destroyed may come while the socket still reads the message.
       if (!error && !stream.destroyed) freeIfLarge(message)
@@ -119,6 +121,7 @@ export class TaggedStream<Response extends { readonly tag: bigint }> {
     this.#line.received(piece.length)
     try {
       for (const { isEnd, bytes } of this.#reader.read(piece)) {
+        if (bytes.length >= largeBytes) noteLargeMessage(bytes.length)
         const response = isEnd ? undefined : this.#options.decode(bytes)
         if (response === undefined) this.close()
         else this.#settle(response.tag, response)

@@ -18,6 +18,11 @@ describe('a simulated Raft cluster', () => {
     for (const [name, count] of Object.entries(total)) expect(count, name).toBeGreaterThan(0)
   })
 
+  it('keeps them if probes leave out large entries', () => {
+    for (let seed = 1001; seed <= 1020; seed++)
+      expect(() => runRaftSeed(seed, 'short', { config: { maxProbeBytes: 100 } }), `seed ${seed}`).not.toThrow()
+  })
+
   it('the same seed gives the same run, step by step', () => {
     const trace = (seed: number): string[] => {
       const lines: string[] = []

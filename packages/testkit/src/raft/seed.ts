@@ -118,7 +118,6 @@ function configOf(prng: Prng, feverish: boolean, plain: boolean): Partial<Omit<R
     maxInflightMessages: prng.pick([1, 3, 64]),
     maxInflightBytes: prng.pick([100, 4096]),
     maxAppendBytes: feverish ? 1 : prng.pick([1, 300, 4096]),
-    maxProbeBytes: electionTicks === 6 ? 100 : 0,
     maxUncommittedBytes: prng.pick([200, 1 << 20]),
     // One tick less than an election timeout.
     leaseMs: lease ? (electionTicks - 1) * roundMs : 0,

@@ -13,11 +13,13 @@ import { pieceBytes } from './exchange.ts'
 import type { RequestBudget } from './request-budget.ts'
 import { RequestsInFlight, untakenMax, type StreamSignals, type TaggedCall } from './tagged-stream.ts'
 
+const freedBytesMin = 262_144
+
 export interface DirectStreamOptions<Request, Response> extends Pick<StreamSignals, 'draining'> {
   readonly call: TaggedCall<Request, Response>
   /** Decodes a message. An error ends the stream. */
   readonly decode: (bytes: Uint8Array) => Request
-  /** Encodes a message with its envelope. */
+  /** Encodes a message with its envelope, in a new buffer. */
   readonly encode: (response: Response) => Uint8Array
   readonly messageBytesMax: number
   readonly budget: RequestBudget
@@ -84,7 +86,12 @@ export function serveDirectly<Request, Response>(
       const taken = answers
       answers = []
       isWriting = true
-      writer.write(taken.map(encode), () => {
+      const messages = taken.map(encode)
+      writer.write(messages, () => {
+        // The next long answer can then reuse the memory, which saves a page fault for every 4 KiB.
+        for (const { buffer, length } of messages)
+          if (length >= freedBytesMin && !stream.destroyed)
+            (buffer as { transfer?(length: number): unknown }).transfer?.(0)
         for (const response of taken) call.sent?.(response)
         isWriting = false
         write()
