@@ -14,6 +14,7 @@ export const atNight: readonly string[] = [
   'test/promises/integration/large-lists.test.ts',
   'test/promises/integration/machines.test.ts',
   'test/promises/integration/many-envelopes.test.ts',
+  'test/promises/integration/slow-lines.test.ts',
   'test/promises/model-tour.test.ts',
   'test/promises/operator-slips.test.ts',
   'test/promises/packages/crypto/fuzz.test.ts',

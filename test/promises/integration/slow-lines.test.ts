@@ -195,7 +195,7 @@ describe.concurrent('a slow line carries at most 1.3 times the bytes of a fast o
 
   test.for([
     { from: 'the log', storage: {} },
-    { from: 'a snapshot', storage: { log_entries_max: 100 } },
+    { from: 'a snapshot', storage: { log_entries_max: 100, log_bytes_max: 4 * 2 ** 20 } },
   ])('a node that catches up from $from', async ({ from, storage }, context) => {
     const { cluster, compare } = await start(context, async (config, line, all) => {
       config.storage = { ...config.storage, ...storage }
