@@ -335,6 +335,8 @@ export class ClusterReplay {
       throw root.contradicted(registry.event(common)!.leafIndex, group.title)
     }
     for (const { event, signed: lost } of this.#eventsFor(group, registry.head.number, attestation, leafIndex)) {
+      // The event must get the time at which the group first followed it, and a base does not show that time.
+      if (event.number <= group.eventAtBase) throw group.base!.rejected('the root log lacks its key events')
       const refusal =
         changesPolicy(event.operation) || event.operation.type === 'restoreGroup'
           ? 'it changes the cosigners or operators, or restores a group'

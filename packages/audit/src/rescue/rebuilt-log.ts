@@ -118,6 +118,8 @@ export class RebuiltLog implements Lineage {
   /** The number of leaves that came from trails. Only committed entries get there. */
   committed = 0
   held = Infinity
+  /** The number of the newest key event in the base. */
+  eventAtBase = 0
   partsFrom: number | undefined
   /** The last order that the group had. */
   order: GroupEntry['order']
@@ -188,6 +190,7 @@ export class RebuiltLog implements Lineage {
     this.#replay = new Replay({ ...start, quarantines }, tools, own)
     if (this.base === undefined) for (const leaf of await this.#replay.begin(first)) await this.#append(leaf)
     else await this.#resume(this.base)
+    if (this.base !== undefined) this.eventAtBase = this.ledger.registry.head.number
     this.source = this.copies[0]?.of.source
     while (this.#tree.size < limit && (await this.#replayLeaf(logs)));
     for (const copy of this.copies) copy.release()
