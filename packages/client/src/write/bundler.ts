@@ -2,7 +2,8 @@
  * Collects commands into bundles. A session has one bundle in flight. Commands that arrive in the same tick of the
  * event loop, or while that bundle is in flight, form the next one, up to 256 commands and the cluster's byte limits.
  *
- * Invariants: commands but the parts of large files keep the order in which they were enqueued, and those of one call stay together. A command keeps
+ * Invariants: commands keep the order in which they were enqueued, except for the parts of large files. Those of one call
+ * stay together. A command keeps
  * its sequence number until it is known not to have been applied. The next bundle is sent before any caller gets the
  * result of the previous one, unless it waits for the next round ({@link file://./rounds.ts}).
  */
