@@ -25,6 +25,6 @@ test('the dead buffers of a transfer are freed early, and the application gets n
   expect(exposed).toEqual(['undefined', 'undefined'])
 })
 
-test("an application that starts with --expose-gc keeps its function gc", () => {
+test('an application that starts with --expose-gc keeps its function gc', () => {
   expect(run(true, '--expose-gc').exposed).toEqual(['function', 'function'])
 })
