@@ -1,44 +1,57 @@
 /**
- * Writes docs/figures/page.png: the page of a node, as the README's cluster shows it after a minute of writes. It takes the
- * picture once the page says that the cluster is healthy, so run it while the machine has little else to do.
+ * Writes docs/figures/page.png: the page of a node after the README's example. It runs the README's own blocks, on the
+ * ports that the README names. It waits until the page says that the cluster is healthy, so run it while the machine has
+ * little else to do.
  *
- *     npm run page && node scripts/page-figure.ts [FIRST-PORT]
+ *     npm run page-figure
  */
-import { fileURLToPath } from 'node:url'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { createCluster } from '@cipherlog/cli/cluster'
+import { execFileSync } from 'node:child_process'
+import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { startBrowser } from '../test/support/browser.ts'
-import { createKv, startProcesses } from '../test/integration/processes.ts'
+import { linkPackage } from '../test/support/manual.ts'
+import { dist, root } from './pack/entries.ts'
 
-const picture = fileURLToPath(new URL('../docs/figures/page.png', import.meta.url))
-const basePort = Number(process.argv[2] ?? 7101)
-const writingMs = 60_000
-/** Time for the disks of a busy machine to become fast again. */
-const healthyMsMax = 600_000
+/** Time for the page to measure a rate, and for the disks of a busy machine to become fast again. */
+const waitMsMax = 600_000
 
-const cluster = await startProcesses({
-  create: (directory, options) => createCluster(directory, { ...options, name: 'example.org/shop', basePort }),
-})
-const browser = await startBrowser()
+const readme = await readFile(join(root, 'README.md'), 'utf8')
+const application = await mkdtemp(join(tmpdir(), 'cipherlog-figure-'))
+
+await linkPackage(application)
+// Without this link, npx would look for the command in a registry.
+await mkdir(join(application, 'node_modules/.bin'))
+await symlink(join(dist, 'bin/cipherlog.js'), join(application, 'node_modules/.bin/cipherlog'))
+await writeFile(join(application, 'first-steps.mjs'), blockOf('first-steps'))
 try {
-  await createKv(cluster, 'orders')
-  const orders = cluster.log.kv('orders')
-  let isWriting = true
-  const writing = (async () => {
-    // The rate of writes varies, as with real customers.
-    for (let n = 0; isWriting; n++) {
-      await orders.put(`order-${n}`, { total: n })
-      await sleep(30 + 25 * Math.sin(n / 60))
-    }
-  })()
-  const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1040, height: 780 } })
-  await page.goto(cluster.profile.endpoints[0]!)
-  await sleep(writingMs)
-  await page.getByRole('heading', { name: 'The cluster is healthy' }).waitFor({ timeout: healthyMsMax })
-  await page.screenshot({ path: picture })
-  isWriting = false
-  await writing
+  run(`${blockOf('start')}node first-steps.mjs`)
+  await takePicture(fromReadme(/The page above is now at `(.+?)`/))
 } finally {
-  await browser.close()
-  await cluster.close()
+  run('npx cipherlog down')
+  await rm(application, { recursive: true })
+}
+
+function fromReadme(pattern: RegExp): string {
+  const found = pattern.exec(readme)?.[1]
+  if (found === undefined) throw new Error(`README.md has nothing that matches ${pattern}`)
+  return found
+}
+
+function blockOf(name: string): string {
+  return fromReadme(new RegExp(`<!-- ${name} -->\n\`\`\`\\w+\n([^]*?)\`\`\`\n<!-- /${name} -->`))
+}
+
+function run(commands: string): void {
+  execFileSync('sh', ['-ec', commands], { cwd: application, stdio: 'inherit' })
+}
+
+async function takePicture(address: string): Promise<void> {
+  await using browser = await startBrowser()
+  const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1040, height: 672 } })
+  await page.goto(address)
+  await page.getByText('add in revenue').waitFor()
+  await page.getByText('collecting samples').waitFor({ state: 'hidden', timeout: waitMsMax })
+  await page.getByRole('heading', { name: 'The cluster is healthy', exact: true }).waitFor({ timeout: waitMsMax })
+  await page.screenshot({ path: join(root, 'docs/figures/page.png') })
 }
