@@ -1,5 +1,5 @@
 /**
- * Lets a read of an ended log see what later groups have erased in it (docs/concepts/guarantees.md "Limits of erasure").
+ * Lets a read of an ended log see what later groups have erased in it (docs/operating/erasure.md "Limits").
  * This node may be a follower of such a group, and may not have applied an erasure that the leader has acknowledged.
  */
 import { compareBytes, type Clock, type Signal } from '@cipherlog/core'
