@@ -12,6 +12,7 @@ import { execFileSync } from 'node:child_process'
 import { isAbsolute } from 'node:path'
 import { buildMain, buildProver, proverPackage } from './pack/build.ts'
 import { root, writeSourceEntries } from './pack/entries.ts'
+import { npmCommand } from './pack/npm.ts'
 
 const [step] = process.argv.slice(2)
 // npm names the folder that it packs, and none when it only installs.
@@ -29,5 +30,8 @@ else if (step === 'postpack') {
   await writeSourceEntries()
   // The prover's tarball goes beside the main one. npm passes its own options on in the environment.
   const { npm_config_pack_destination: destination = root } = process.env
-  execFileSync('npm', ['pack', proverPackage, '--pack-destination', destination], { cwd: root, stdio: 'inherit' })
+  execFileSync(...npmCommand(['pack', proverPackage, '--pack-destination', destination]), {
+    cwd: root,
+    stdio: 'inherit',
+  })
 } else throw new Error(`Usage: node scripts/pack.ts prepare|page|prover|postpack, not ${step}`)

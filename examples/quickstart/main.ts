@@ -88,7 +88,7 @@ try {
   if (!(options.keep && process.exitCode === undefined)) {
     await scene?.log.close()
     await stopNodes(scene?.running ?? [])
-    if (!options.keep) await rm(folder, { recursive: true, force: true })
+    if (!options.keep) await rm(folder, { recursive: true, force: true, maxRetries: 5 })
   } else {
     await scene?.log.close()
   }
@@ -169,13 +169,14 @@ async function createScene({ doing, fact }: Step): Promise<Scene> {
  * there. This process, which holds the keys, does not.
  */
 async function watched<T>(spyFolder: string, start: () => Promise<T>): Promise<T> {
+  const { NODE_OPTIONS: before = '' } = process.env
   process.env['SPY_FOLDER'] = spyFolder
-  process.env['NODE_OPTIONS'] = `--import=${import.meta.resolve('@cipherlog/testkit/spy')}`
+  process.env['NODE_OPTIONS'] = `${before} --import=${import.meta.resolve('@cipherlog/testkit/spy')}`
   try {
     return await start()
   } finally {
     delete process.env['SPY_FOLDER']
-    delete process.env['NODE_OPTIONS']
+    process.env['NODE_OPTIONS'] = before
   }
 }
 
@@ -374,10 +375,14 @@ async function search(at: Scene, rows: readonly UsageEvent[], { doing, fact }: S
 }
 
 function sayWhatToTry({ directory, passphrase, profile }: Scene): void {
+  const settings =
+    process.platform === 'win32'
+      ? `$env:CIPHERLOG_DIR = '${directory}'; $env:CIPHERLOG_PASSPHRASE = '${passphrase}'`
+      : `export CIPHERLOG_DIR='${directory}' CIPHERLOG_PASSPHRASE=${passphrase}`
   say(`
 The cluster is still up. Try:
 
-  export CIPHERLOG_DIR=${directory} CIPHERLOG_PASSPHRASE=${passphrase}
+  ${settings}
   npx cipherlog status
   npx cipherlog get ${events} event-0
   npx cipherlog read ${amounts}

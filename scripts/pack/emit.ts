@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { join, relative } from 'node:path'
+import { join, normalize, posix, relative } from 'node:path'
 import type TS from 'typescript'
 import { pathTo, root } from './entries.ts'
 
@@ -44,9 +44,12 @@ export function emit(files: readonly string[], out: string, importOf: ImportOf):
     })
   const declarations = (context: TS.TransformationContext) => (file: TS.SourceFile | TS.Bundle) =>
     ts.isSourceFile(file) ? rewrite(context)(file) : file
-  const wanted = new Set(paths)
+  const [wanted, unwritten] = [new Set(paths), new Set(paths.filter((path) => !path.endsWith('.d.ts')))]
   const write: TS.WriteFileCallback = (path, text, _mark, _onError, sources) => {
-    if (!sources?.some(({ fileName }) => wanted.has(fileName))) return
+    // TypeScript names files with slashes, also on Windows.
+    const source = normalize(sources?.[0]?.fileName ?? '')
+    if (!wanted.has(source)) return
+    unwritten.delete(source)
     ts.sys.writeFile(path, path.endsWith('.d.ts') ? withNodeTypes(text) : withoutYoungImports(text))
   }
   const { emitSkipped } = program.emit(undefined, write, undefined, false, {
@@ -54,6 +57,7 @@ export function emit(files: readonly string[], out: string, importOf: ImportOf):
     afterDeclarations: [declarations],
   })
   if (emitSkipped) throw new Error('TypeScript wrote nothing.')
+  if (unwritten.size > 0) throw new Error(`TypeScript wrote nothing for ${[...unwritten].join(', ')}.`)
 }
 
 /** Replaces the specifier of every import, whatever its form. */
@@ -131,7 +135,7 @@ export function sourceOf(specifier: string): string {
   }
   const file = exports[subpath] ?? exports['./*']?.replace('*', rest.join('/'))
   if (file === undefined) throw new Error(`${specifier} is no entry of packages/${name!}.`)
-  return join('packages', name!, file)
+  return posix.join('packages', name!, file)
 }
 
 /** Imports within one package: a relative path to the file that was built from the other source. */

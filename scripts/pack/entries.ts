@@ -62,7 +62,7 @@ export const fileOf = ({ name }: Entry): string => (name === '.' ? 'index' : nam
 export const bundledFileOf = (entry: Entry): string => fileOf(entry).replaceAll('/', '-')
 
 /** The entries as package.json must have them. A test compares the two. */
-export function manifestEntries(): { exports: Record<string, unknown>; bin: Record<string, string> } {
+export function manifestEntries(): Record<'exports' | 'typesVersions' | 'bin', Record<string, unknown>> {
   const exports = [...publicEntries, ...proverEntries].map((entry): [string, unknown] => [
     entry.name,
     {
@@ -72,7 +72,15 @@ export function manifestEntries(): { exports: Record<string, unknown>; bin: Reco
     },
   ])
   const bin = commands.map(({ name }): [string, string] => [name, `./dist/bin/${name}.js`])
-  return { exports: Object.fromEntries(exports), bin: Object.fromEntries(bin) }
+  // With `moduleResolution: node10`, TypeScript does not read `exports`.
+  const types = [...publicEntries, ...proverEntries]
+    .filter(({ name }) => name !== '.')
+    .map((entry): [string, string[]] => [fileOf(entry), [`./dist/${fileOf(entry)}.d.ts`]])
+  return {
+    exports: Object.fromEntries(exports),
+    typesVersions: { '*': Object.fromEntries(types) },
+    bin: Object.fromEntries(bin),
+  }
 }
 
 /** For a checkout: everything leads to the sources. */

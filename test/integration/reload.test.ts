@@ -11,8 +11,11 @@ import {
   type NodeFiles,
   type NodeProcess,
 } from '@cipherlog/cli/cluster'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect } from 'vitest'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { browserTlsIdentity } from '../../packages/server/src/host/net/tls.ts'
+
+const test = testUnless(needsUnix('the signals'))
 
 let folder: string
 let node: NodeFiles

@@ -1,7 +1,8 @@
 /** Nodes use signature tables, the SDK uses them only for the answers of replicas, and no other program uses them. */
-import { globSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
 

@@ -3,7 +3,7 @@
  * audit finding; and nothing else. Codes are read off the syntax tree: where a code is made, its class is named beside
  * it; where it is only compared with, it must be one that somebody makes.
  */
-import { globSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { CipherlogError } from '@cipherlog/core'
 import { RejectedError } from '@cipherlog/client'
@@ -11,6 +11,7 @@ import { verdicts } from '@cipherlog/format'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
 import { exitCodeOf, exitCodes } from '../../packages/cli/src/exit-codes.ts'
+import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/ERRORS.md'), 'utf8')

@@ -1,7 +1,8 @@
 /** Yarn's Plug'n'Play replaces the file handles of node:fs/promises. Its own lack some methods, and read nothing without a length. */
-import { globSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { globSync } from '../support/glob.ts'
 
 test('the sources use only those calls of a file handle that Yarn implements', () => {
   const lacking = /\.(sync|datasync|utimes|readv|readableWebStream)\(|\.read\(.*, null, |await using .* open\(/

@@ -1,7 +1,8 @@
 /** The manual stays readable: its pages are short, its terms are defined, and its index is complete. */
-import { globSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
 const index = 'docs/README.md'

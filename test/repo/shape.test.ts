@@ -1,8 +1,9 @@
 /** Limits on the shape of the packages' sources. Each rule is also shown to find what it forbids. */
-import { globSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { describe, expect, test } from 'vitest'
+import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
 

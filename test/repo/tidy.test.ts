@@ -4,7 +4,7 @@
  * "The server cannot decrypt" rests on the import table below. All violations are reported at once; each rule is
  * shown to find what it forbids, so that a green run means something.
  */
-import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import ts from 'typescript'
@@ -13,6 +13,7 @@ import { manifestEntries, publicEntries } from '../../scripts/pack/entries.ts'
 import { brokenReferences, type References } from './references.ts'
 import { mutants } from '../simulation/mutants.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
+import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
 
@@ -243,10 +244,10 @@ const rules: Readonly<Record<string, Rule>> = {
 
   'pure code does no I/O': (source) => {
     if (isTest(source) || !pure.some((folder) => source.path.startsWith(folder))) return []
-    // This file has an entry of its own, which counts as a module of Node.
-    if (source.path === 'packages/core/src/node/processes.ts') return []
+    // These files have entries of their own, which count as modules of Node.
+    if (source.path.startsWith('packages/core/src/node/')) return []
     return importsOf(source)
-      .filter(({ from }) => /^node:|(?:core|node)\/processes/.test(from))
+      .filter(({ from }) => /^node:|(?:core|node)\/(?:processes|rename)/.test(from))
       .map(({ from, line }) => ({ at: `${source.path}:${line}`, says: `${from} has no place in pure code` }))
   },
 
@@ -540,8 +541,9 @@ function incompleteProduct(): Violation[] {
   for (const library of new Set([...Object.keys(needed), ...Object.keys(product.dependencies ?? {})])) {
     same('package.json', `dependencies["${library}"]`, product.dependencies?.[library], needed[library])
   }
-  const { exports, bin } = manifestEntries()
+  const { exports, typesVersions, bin } = manifestEntries()
   same('package.json', 'exports', product.exports, exports)
+  same('package.json', 'typesVersions', product.typesVersions, typesVersions)
   same('package.json', 'bin', product.bin, bin)
   const { compilerOptions } = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8')) as {
     compilerOptions: { paths: unknown }
@@ -611,6 +613,7 @@ interface Manifest {
   readonly license?: string
   readonly description?: string
   readonly exports?: unknown
+  readonly typesVersions?: unknown
   readonly bin?: unknown
   readonly dependencies?: Record<string, string>
   readonly devDependencies?: Record<string, string>

@@ -1,14 +1,16 @@
 /** Every test belongs to one tier, the nightly workflow runs every part, and the report of a run hides nothing. */
 import { spawnSync } from 'node:child_process'
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { describeTimes } from '../../scripts/test-times.ts'
 import { atNight } from '../promises/at-night.ts'
 import { unitMutants } from '../simulation/unit-mutants.ts'
 import config from '../../vitest.config.ts'
+import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
 
@@ -57,7 +59,7 @@ test('each mutant that a test must notice names a file that exists', () => {
   expect(unitMutants.map(({ test }) => test.file).filter((file) => !existsSync(join(root, file)))).toEqual([])
 })
 
-test('the hosted workflow has a job for each part of .ci/nightly', () => {
+testUnless(needsUnix('the shell'))('the hosted workflow has a job for each part of .ci/nightly', () => {
   const { jobs } = parse(readFileSync(join(root, '.github/workflows/nightly.yml'), 'utf8')) as {
     jobs: { test: { strategy: { matrix: { part: string[] } } } }
   }

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
 import { utf8 } from '@cipherlog/core'
 import { tilePath } from '@cipherlog/merkle/verify'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { trailDirectory } from './node.ts'
 
 const root = await mkdtemp(join(tmpdir(), 'cipherlog-audit-'))
@@ -61,21 +62,24 @@ describe('trailDirectory()', () => {
     expect(await source.read('checkpoint', 0, 6)).toEqual(utf8('a note'))
   })
 
-  test('reports symbolic links instead of following them, whether they leave the trail or form a cycle', async () => {
-    await symlink('/dev/zero', join(directory, 'policy-chain'))
-    await symlink(directory, join(directory, 'tile/again'))
-    await symlink('nowhere', join(directory, 'tile/0/001'))
-    expect(await listed()).toEqual([
-      { path: 'checkpoint', bytes: 6 },
-      { path: 'policy-chain', bytes: undefined },
-      { path: 'tile/0/000', bytes: 8192 },
-      { path: 'tile/0/001', bytes: undefined },
-      { path: 'tile/again', bytes: undefined },
-    ])
-    await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(unreadable(/ELOOP/))
-  })
+  testUnless(needsUnix('the links'))(
+    'reports symbolic links instead of following them, whether they leave the trail or form a cycle',
+    async () => {
+      await symlink('/dev/zero', join(directory, 'policy-chain'))
+      await symlink(directory, join(directory, 'tile/again'))
+      await symlink('nowhere', join(directory, 'tile/0/001'))
+      expect(await listed()).toEqual([
+        { path: 'checkpoint', bytes: 6 },
+        { path: 'policy-chain', bytes: undefined },
+        { path: 'tile/0/000', bytes: 8192 },
+        { path: 'tile/0/001', bytes: undefined },
+        { path: 'tile/again', bytes: undefined },
+      ])
+      await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(unreadable(/ELOOP/))
+    },
+  )
 
-  test('reports a named pipe in place of a file, without hanging', async () => {
+  testUnless(needsUnix('the named pipes'))('reports a named pipe in place of a file, without hanging', async () => {
     execFileSync('mkfifo', [join(directory, 'policy-chain')])
     expect(await listed()).toContainEqual({ path: 'policy-chain', bytes: undefined })
     await expect(trailDirectory(directory).read('policy-chain', 0, 8)).rejects.toThrow(

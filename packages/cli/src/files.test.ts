@@ -3,26 +3,30 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, vi } from 'vitest'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { replaceContent, writeNew } from './files.ts'
 
-test('replaceContent() syncs the new file before the rename, and the folder after it', async () => {
-  const folder = await mkdtemp(join(tmpdir(), 'cipherlog-files-'))
-  onTestFinished(() => rm(folder, { recursive: true }))
-  const path = join(folder, 'policy')
-  await writeNew(path, 'old', 0o666)
-  const { mode } = await stat(path)
-  const seen: string[] = []
-  const sync = vi.spyOn(fs, 'fsync').mockImplementation((descriptor, done) => {
-    seen.push(`${fs.fstatSync(descriptor).isDirectory() ? 'folder' : 'file'} ${fs.readFileSync(path, 'utf8')}`)
-    done(null)
-  })
-  syncBuiltinESMExports()
-  onTestFinished(() => {
-    sync.mockRestore()
+testUnless(needsUnix('the synced folders'))(
+  'replaceContent() syncs the new file before the rename, and the folder after it',
+  async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'cipherlog-files-'))
+    onTestFinished(() => rm(folder, { recursive: true }))
+    const path = join(folder, 'policy')
+    await writeNew(path, 'old', 0o666)
+    const { mode } = await stat(path)
+    const seen: string[] = []
+    const sync = vi.spyOn(fs, 'fsync').mockImplementation((descriptor, done) => {
+      seen.push(`${fs.fstatSync(descriptor).isDirectory() ? 'folder' : 'file'} ${fs.readFileSync(path, 'utf8')}`)
+      done(null)
+    })
     syncBuiltinESMExports()
-  })
-  await replaceContent(path, 'new')
-  expect(seen).toEqual(['file old', 'folder new'])
-  expect([await readdir(folder), (await stat(path)).mode]).toEqual([['policy'], mode])
-})
+    onTestFinished(() => {
+      sync.mockRestore()
+      syncBuiltinESMExports()
+    })
+    await replaceContent(path, 'new')
+    expect(seen).toEqual(['file old', 'folder new'])
+    expect([await readdir(folder), (await stat(path)).mode]).toEqual([['policy'], mode])
+  },
+)

@@ -1,9 +1,10 @@
 /** Reads and writes files that the user names. Errors contain the path. */
 import { fsync, type ReadStream } from 'node:fs'
-import { access, constants, mkdir, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
+import { access, constants, mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { CipherlogError, decodeFileText, DecodeError, plainBytes, utf8 } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import type { TrustPolicy } from '@cipherlog/format'
 
 /** @throws CipherlogError `ERR_FILE`, also if it has more than `bytesMax` bytes */

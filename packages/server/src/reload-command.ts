@@ -20,6 +20,8 @@ export function addReloadCommand(program: Command): void {
   reload.action(async (pid: string, { config: file }: { config?: string }) => {
     const { config } = await loadConfig({ file, env: process.env, flags: flags() })
     if (config.tls !== undefined) await apiIdentities(config, await readNodeKeys(config.keysFile, config.token))
+    if (process.platform === 'win32')
+      throw new CipherlogError('ERR_UNAVAILABLE', 'Windows has no signal that reloads a node; restart the node.')
     try {
       // 0 and negative numbers would mean groups of processes.
       if (!/^[1-9]\d{0,9}$/.test(pid)) throw new Error('this is not a process id')

@@ -7,6 +7,7 @@ import { auditInto, ReplayStore } from '@cipherlog/audit/store'
 import { LevelTables } from '@cipherlog/storage'
 import { FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { policyOf } from '../../../packages/cli/src/admin/backup/rebuild-backup.ts'
 import { withReplayStore } from '../../../packages/cli/src/replay/kept-store.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
@@ -131,15 +132,18 @@ test('an interrupted audit leaves the store unchanged, and two concurrent audits
   expect(new Set(reports.map(({ complete, leavesReplayed }) => complete && leavesReplayed))).toEqual(new Set([0, 2]))
 })
 
-test('a folder with other files, of another cluster, or open to all users is refused', async () => {
-  await writeFile(join(folder, 'kept'), '')
-  await expect(audit(early)).rejects.toThrow('holds other files')
-  await rm(join(folder, 'kept'))
-  await audit(early)
-  await expect(audit(early, { trustPolicy: policyOf(new Uint8Array(32)) })).rejects.toThrow('another cluster')
-  await chmod(folder, 0o777)
-  await expect(audit(early)).rejects.toThrow('every user')
-})
+testUnless(needsUnix('the file modes'))(
+  'a folder with other files, of another cluster, or open to all users is refused',
+  async () => {
+    await writeFile(join(folder, 'kept'), '')
+    await expect(audit(early)).rejects.toThrow('holds other files')
+    await rm(join(folder, 'kept'))
+    await audit(early)
+    await expect(audit(early, { trustPolicy: policyOf(new Uint8Array(32)) })).rejects.toThrow('another cluster')
+    await chmod(folder, 0o777)
+    await expect(audit(early)).rejects.toThrow('every user')
+  },
+)
 
 test('a store continues with groups and across a restore', async () => {
   const { before, root, lower, upper } = await restored()

@@ -1,5 +1,5 @@
 /** Makes exports on a real node, for the vectors and for the test of fresh files. */
-import { globSync, readFileSync, statSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, inMemory } from '@cipherlog/client'
@@ -13,6 +13,7 @@ import { eventually } from '../../../packages/testkit/src/eventually.ts'
 import { readProfile } from '@cipherlog/cli/cluster'
 import { passphrase, type ProcessCluster } from '../../integration/processes.ts'
 import type { ExportVector, ExportVectors } from './vectors.ts'
+import { globSync } from '../../support/glob.ts'
 
 export async function command({ directory }: ProcessCluster, line: string): Promise<string> {
   const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })

@@ -14,6 +14,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { publicEntries } from '../../../scripts/pack/entries.ts'
 import { createApplication, type Application } from '../../support/application.ts'
 import { codeBlocksOf, outputPattern } from '../../support/manual.ts'
+import { markedBlock } from '../../support/marked-block.ts'
 
 const root = join(import.meta.dirname, '../../..')
 const { version } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as { version: string }
@@ -30,13 +31,8 @@ beforeAll(async () => {
   return application.remove
 })
 
-/** A block of code that the page marks with this name. */
-function blockOf(page: string, name: string): string {
-  return new RegExp(`<!-- ${name} -->\n\`\`\`(?:sh|ts)\n([^]*?)\`\`\`\n<!-- /${name} -->`).exec(page)![1]!
-}
-
 test('npm pack writes both packages, and leaves the checkout on its sources', async () => {
-  const install = blockOf(installPage, 'install')
+  const install = markedBlock(installPage, 'install')
   // The clone and its `npm ci` are there already: this checkout.
   expect(install).toMatch(/^git clone URL \.\.\/cipherlog\n\(cd \.\.\/cipherlog && npm ci && npm pack\)\n/)
   await pack()
@@ -177,9 +173,9 @@ test('a bundler for browsers finds the build that needs no Node', async () => {
 
 /** Runs the README's commands and example in a folder, with the commands of its package manager. */
 async function expectReadmeRuns(folder: string, { setUp = '', npx = 'npx', node = 'node', more = '' } = {}) {
-  await writeFile(join(folder, 'first-steps.mjs'), blockOf(readme, 'first-steps'))
+  await writeFile(join(folder, 'first-steps.mjs'), markedBlock(readme, 'first-steps'))
   const up = 'npx cipherlog up --detach'
-  const [start, finish] = [blockOf(readme, 'start'), blockOf(readme, 'finish')]
+  const [start, finish] = [markedBlock(readme, 'start'), markedBlock(readme, 'finish')]
   expect(start).toContain(`${up}\n`)
   const commands = `trap 'npx cipherlog down' EXIT\n${start.replace(up, `${up} --base-port 0`)}\n${more}\n${finish}`
   const out = await shell(`cd '${folder}'\n${setUp}\n${commands.replaceAll('npx', npx).replaceAll(/^node/gm, node)}`)
@@ -220,7 +216,7 @@ test.each(byForm([], otherManagers))(
 )
 
 test('with the prover installed as well, a counter can use Groth16', async () => {
-  await shell(blockOf(installPage, 'prover'))
+  await shell(markedBlock(installPage, 'prover'))
   const out = await shell(`export CIPHERLOG_PASSPHRASE=correct-horse
     npx cipherlog up --detach
     npx cipherlog namespaces create small --machine counter --circuit sealed-amount-32
@@ -255,6 +251,10 @@ test('a strict TypeScript application finds no error in any declaration', async 
     const tsc = join(root, 'node_modules', compiler, 'bin/tsc')
     await shell(`node "${tsc}" --strict --noEmit --module nodenext --target es2022 first-steps.mts entries.mts`)
   }
+  // This older resolution does not read `exports`.
+  await cp(join(app, 'entries.mts'), join(app, 'entries.ts'))
+  const node10 = '--module commonjs --moduleResolution node10 --ignoreDeprecations 6.0 --skipLibCheck'
+  await shell(`node "${join(root, 'node_modules/typescript/bin/tsc')}" --strict --noEmit ${node10} entries.ts`)
   const counts = (await shell('node entries.mts')).trim().split('\n').map(Number)
   expect(counts).toHaveLength(names.length)
   expect(Math.min(...counts)).toBeGreaterThan(0)

@@ -8,6 +8,7 @@ import { isExternalKey } from '@cipherlog/crypto/signature'
 import { openToken } from '@cipherlog/crypto/signature/token'
 import type { KeyringEntry } from '@cipherlog/format'
 import { memoryTokens } from '@cipherlog/testkit/memory-tokens'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { Keyring, keyringEntriesMax } from './keyring.ts'
 import { createKeyringFile, openKeyringFile } from '../node/keyring-file.ts'
 
@@ -123,7 +124,7 @@ describe('keyring files', () => {
     const keyring = await createKeyringFile(path, { ...options, label: 'ada' })
     keyring.add(client(0x5a))
     await keyring.save()
-    expect((await stat(path)).mode & 0o777).toBe(0o600)
+    expect((await stat(path)).mode & 0o777).toBe(privateMode)
     expect((await readFile(path)).includes(Buffer.alloc(16, 0x5a))).toBe(false)
     const opened = await openKeyringFile(path, options)
     expect(opened.entries).toEqual(keyring.entries)

@@ -3,10 +3,11 @@
  * or the new one. Node only.
  */
 import { fsync } from 'node:fs'
-import { open, readFile, rename, rm } from 'node:fs/promises'
+import { open, readFile, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { array, bytes, decode, encode, Semaphore, systemRandom, text, toHex, tuple } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import { group0 } from '@cipherlog/format'
 import { trustedStateBytesMax, type ClientMemory } from '../verify/trusted-state.ts'
 

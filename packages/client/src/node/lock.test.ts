@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import { systemClock, type TimedClock } from '@cipherlog/core'
-import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { needsLinux, needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createKeyringFile } from './keyring-file.ts'
 import { withLock } from './lock.ts'
@@ -63,44 +63,46 @@ test('withLock() releases the lock when the action throws', async () => {
   expect(await withLock(path, () => Promise.resolve('again'))).toBe('again')
 })
 
-test('a process keeps its lock while it is paused, and loses it as soon as it is killed', async () => {
-  const path = join(directory, 'c')
-  const child = spawn(process.execPath, ['-e', holding(path)])
-  onTestFinished(() => void child.kill('SIGKILL'))
-  await once(child.stdout, 'data')
-  // 0.2.0 respects only this content.
-  expect(await readFile(path, 'utf8')).toBe(`${child.pid}\n`)
-  child.kill('SIGSTOP')
-  expect(await waitFor(path)).toBe('ERR_LOCKED')
-  child.kill('SIGKILL')
-  await once(child, 'exit')
-  expect(await waitFor(path)).toBe(0)
-})
-
-testUnless(needs('Linux', process.platform === 'linux'))(
-  'two worker threads take turns, also if one is terminated',
+testUnless(needsUnix('the signals'))(
+  'a process keeps its lock while it is paused, and loses it as soon as it is killed',
   async () => {
-    const path = join(directory, 'i')
-    const start = () => {
-      const worker = new Worker(holding(path), { eval: true, stdout: true, execArgv: [] })
-      onTestFinished(async () => void (await worker.terminate()))
-      return { worker, holds: once(worker.stdout, 'data') }
-    }
-    const first = start()
-    await first.holds
-    const second = start()
-    expect(await Promise.race([second.holds, waitFor(path)])).toBe('ERR_LOCKED')
-    await first.worker.terminate()
-    await second.holds
-    await second.worker.terminate()
-    expect(await waitFor(path)).toBeTypeOf('number')
+    const path = join(directory, 'c')
+    const child = spawn(process.execPath, ['-e', holding(path)])
+    onTestFinished(() => void child.kill('SIGKILL'))
+    await once(child.stdout, 'data')
+    // 0.2.0 respects only this content.
+    expect(await readFile(path, 'utf8')).toBe(`${child.pid}\n`)
+    child.kill('SIGSTOP')
+    expect(await waitFor(path)).toBe('ERR_LOCKED')
+    child.kill('SIGKILL')
+    await once(child, 'exit')
+    expect(await waitFor(path)).toBe(0)
   },
 )
+
+testUnless(needsLinux)('two worker threads take turns, also if one is terminated', async () => {
+  const path = join(directory, 'i')
+  const start = () => {
+    const worker = new Worker(holding(path), { eval: true, stdout: true, execArgv: [] })
+    onTestFinished(async () => void (await worker.terminate()))
+    return { worker, holds: once(worker.stdout, 'data') }
+  }
+  const first = start()
+  await first.holds
+  const second = start()
+  expect(await Promise.race([second.holds, waitFor(path)])).toBe('ERR_LOCKED')
+  await first.worker.terminate()
+  await second.holds
+  await second.worker.terminate()
+  expect(await waitFor(path)).toBeTypeOf('number')
+})
+
+const { pid: endedPid } = spawnSync(process.execPath, ['--version'])
 
 test.for([
   ['of this process', process.pid],
   ['of another process', process.ppid],
-  ['that is unused here', spawnSync('true').pid],
+  ['that is unused here', endedPid],
 ] as const)(
   'a lock from another container, with an id %s, lasts ten seconds after its last renewal',
   async ([, pid]) => {
@@ -122,7 +124,7 @@ test('a holder renews its lock', async () => {
 
 test.for([
   ['0.2.0, whose process runs', `${process.ppid}\n`, 'ERR_LOCKED'],
-  ['0.2.0, whose process has exited', `${spawnSync('true').pid}\n`, 10_000],
+  ['0.2.0, whose process has exited', `${endedPid}\n`, 10_000],
   ['0.2.0, with the id of this process', `${process.pid}\n`, 10_000],
   ['a full disk', '', 10_000],
 ] as const)('a lock without a holder file lasts only while its process runs: %s', async ([, content, outcome]) => {
@@ -166,7 +168,7 @@ test('withLock() admits one holder at a time, even if several callers take over 
   expect(await readdir(directory)).toEqual([])
 })
 
-test('withLock() removes the lock file if writing it fails', () => {
+testUnless(needsUnix('the limits'))('withLock() removes the lock file if writing it fails', () => {
   // A limit on file sizes stands for a full disk. Its signal would end the process.
   const program = `
     import { existsSync } from 'node:fs'

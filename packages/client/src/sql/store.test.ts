@@ -5,6 +5,7 @@ import { DatabaseSync } from 'node:sqlite'
 import { systemClock, toHex, utf8 } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import type { Value } from '../model/content.ts'
 import type { Column } from './columns.ts'
 import { Database } from './database.ts'
@@ -275,5 +276,5 @@ test('a view takes only a file that is new or its own, and keeps others out', ()
   expect(() => open('no/folder.db')).toThrow(coded('ERR_FILE'))
   open('a.db')
   expect(() => open('a.db')).toThrow(coded('ERR_LOCKED'))
-  for (const name of ['a.db', 'a.db-wal']) expect(statSync(join(folder, name)).mode & 0o777).toBe(0o600)
+  for (const name of ['a.db', 'a.db-wal']) expect(statSync(join(folder, name)).mode & 0o777).toBe(privateMode)
 })

@@ -2,6 +2,7 @@ import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { fileMemory } from '../node/file-memory.ts'
 import { TrustedState, inMemory, type ClientMemory } from './trusted-state.ts'
 
@@ -110,7 +111,7 @@ describe('fileMemory()', () => {
   test('creates a file that only its owner can read, and leaves no temporary file', async () => {
     const path = join(folder, 'owner')
     await fileMemory(path).save(origin, new Uint8Array([1]))
-    expect((await stat(path)).mode & 0o777).toBe(0o600)
+    expect((await stat(path)).mode & 0o777).toBe(privateMode)
     expect((await readdir(folder)).filter((name) => name.startsWith('owner'))).toEqual(['owner'])
   })
 

@@ -1,5 +1,5 @@
 /**
- * Decides whether a process of this host still runs. Node only, and the only part of this package that does I/O.
+ * Decides whether a process of this host still runs. Node only.
  *
  * A process id alone does not tell: threads share it, each container counts its own, and the system uses it again.
  */
@@ -49,7 +49,7 @@ export function threadState(name: string): 'running' | 'ended' | 'unknown' {
   return startOf(task) === start ? 'running' : 'ended'
 }
 
-/** The arguments of a process, separated by spaces. Empty if there is no such process. */
+/** The arguments of a process, separated by spaces, and on Windows quoted if they have one. Empty if there is no such process. */
 export async function commandLine(pid: number): Promise<string> {
   // On Linux, `ps` may be missing, refuse the options (BusyBox), or replace the letters that the locale lacks.
   if (process.platform === 'linux') {
@@ -58,15 +58,34 @@ export async function commandLine(pid: number): Promise<string> {
     if (read() === '') await sleep(systemClock, 100)
     return (read() ?? '').replaceAll('\0', ' ').trimEnd()
   }
+  if (hasEnded(pid)) return ''
   const { execFile } = await import('node:child_process')
+  const [program, args] =
+    process.platform === 'win32'
+      ? ['powershell.exe', ['-NoProfile', '-NonInteractive', '-Command', `& { ${printCommandLine} } ${pid}`]]
+      : ['ps', ['-ww', '-o', 'args=', '-p', String(pid)]]
   try {
-    const env = { ...process.env, LC_ALL: 'en_US.UTF-8' }
-    return (await promisify(execFile)('ps', ['-ww', '-o', 'args=', '-p', String(pid)], { env })).stdout.trimEnd()
+    const asked = promisify(execFile)(program, args, {
+      env: { ...process.env, LC_ALL: 'en_US.UTF-8' },
+      windowsHide: true,
+    })
+    // PowerShell may wait for the end of its input.
+    asked.child.stdin?.end()
+    return (await asked).stdout.trim()
   } catch (error) {
     if (hasEnded(pid)) return ''
     throw error
   }
 }
+
+/** For PowerShell. Windows hides the arguments of an administrator's process, and such a node must not count as ended. */
+const printCommandLine = [
+  "$ErrorActionPreference = 'Stop'",
+  "$found = Get-CimInstance Win32_Process -Filter ('ProcessId=' + $args[0])",
+  "if ($found.Name -eq 'node.exe' -and -not $found.CommandLine) { throw 'Run this command as the user who started the node.' }",
+  '[Console]::OutputEncoding = [Text.Encoding]::UTF8',
+  '[Console]::Write([string]$found.CommandLine)',
+].join('; ')
 
 /** The start time of a thread, which is field 22 in proc_pid_stat(5); undefined if it has ended, or is a zombie. */
 function startOf(task: string): string | undefined {

@@ -2,9 +2,10 @@
  * The stores of groups in the data directory of a node. The files of the root log are in the directory itself. Each
  * group has files with the same names in a folder of its own.
  */
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, equalBytes, fromHex, InvariantViolation, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import {
   archivedDisk,
   beginFileTrail,

@@ -1,9 +1,12 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, expect, vi } from 'vitest'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { createLogger } from './telemetry/logging.ts'
 import { tellServiceManager } from './service-manager.ts'
+
+const test = testUnless(needsUnix('the shell'))
 
 const logger = createLogger({ level: 'silent', pretty: false })
 let folder: string

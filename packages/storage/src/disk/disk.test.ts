@@ -1,7 +1,8 @@
+import fs from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { utf8, utf8ToString } from '@cipherlog/core'
 import { seededRandom } from '../random.fixture.ts'
 import { type Disk, replaceFile } from './disk.ts'
@@ -170,4 +171,20 @@ describe('createMemoryDisk() at a crash', () => {
     disk.restart(seededRandom(1))
     expect(await read(disk, 'f')).toBe('old')
   })
+})
+
+it('createDirectory() ends where mkdir names the new directory with a prefix, as on Windows', async () => {
+  const folder = await mkdtemp(path.join(tmpdir(), 'cipherlog-disk-'))
+  const { mkdir, open } = fs
+  onTestFinished(() => (vi.restoreAllMocks(), rm(folder, { recursive: true })))
+  type Done = (error: Error | null, first?: string) => void
+  vi.spyOn(fs, 'mkdir').mockImplementation(((target: string, options: fs.MakeDirectoryOptions, done: Done) =>
+    mkdir(target, options, (error, first) => done(error, path.win32.toNamespacedPath(`C:${first}`)))) as typeof mkdir)
+  // A loop that climbs too far syncs the root again and again.
+  vi.spyOn(fs, 'open').mockImplementation(((...args: Parameters<typeof open>) => {
+    expect(args[0]).toContain(folder)
+    open(...args)
+  }) as typeof open)
+  await createDirectory(path.join(folder, 'a/b'))
+  expect(fs.existsSync(path.join(folder, 'a/b'))).toBe(true)
 })

@@ -5,11 +5,12 @@
  * checkpoint still needs, and a file of an earlier backup can be damaged. So a copy that fails the check is made again.
  */
 import { hash } from 'node:crypto'
-import { lstat, mkdir, mkdtemp, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { lstat, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { CipherlogError, errorCode, plainBytes } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import { openPolicyChain } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'

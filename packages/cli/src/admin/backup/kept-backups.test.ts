@@ -5,6 +5,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode } from '@cipherlog/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { addBackupTo, backupAt, backupsAround, backupsIn, makeBackup, newerThan } from './kept-backups.ts'
 
 let folder: string
@@ -32,7 +33,7 @@ test('repeated failures leave one partial backup and the last good one', async (
   expect(await backupsIn(backups)).toHaveLength(1)
 })
 
-test('removing a linked backup removes the link and not its target', async () => {
+testUnless(needsUnix('the links'))('removing a linked backup removes the link and not its target', async () => {
   const elsewhere = join(folder, 'elsewhere')
   await mkdir(elsewhere)
   await make(elsewhere)

@@ -5,10 +5,11 @@
  * Invariant: a folder with such a name is complete. Backups are written, and removed, under other names.
  */
 import { existsSync } from 'node:fs'
-import { mkdtemp, readdir, rename, rm, symlink } from 'node:fs/promises'
+import { mkdtemp, readdir, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { errorCode } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import { asidePattern, isBackup, readManifest, rootTrailName, type Manifest } from '@cipherlog/server/backup-folder'
 import { UsageError } from '../../exit-codes.ts'
 import { createFolder, renameDurably, requireAbsent, syncDirectory } from '../../files.ts'
@@ -175,5 +176,7 @@ async function replaceLink(folder: string, name: string): Promise<void> {
     if (!['EPERM', 'ENOTSUP', 'EOPNOTSUPP'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
     return
   }
+  // Windows does not replace a link to a folder.
+  if (process.platform === 'win32') await rm(join(folder, 'latest'), { force: true })
   await rename(next, join(folder, 'latest'))
 }

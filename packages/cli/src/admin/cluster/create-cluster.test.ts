@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createCluster } from './create-cluster.ts'
 import { listNodes } from './layout.ts'
 import type { Profile } from '@cipherlog/client/profile'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { hasNewZones, setNewZones } from './register.ts'
 import { readTrustPolicy } from '../../files.ts'
 
@@ -36,7 +37,7 @@ describe('createCluster()', () => {
     )
     expect(configs.map(({ peers }) => peers.length)).toEqual([2, 2, 2])
     expect(configs.map(({ listen }) => `https://127.0.0.1:${listen.api.port}`)).toEqual(profile.endpoints)
-    expect((await stat(nodes[0]!.keysFile)).mode & 0o777).toBe(0o600)
+    expect((await stat(nodes[0]!.keysFile)).mode & 0o777).toBe(privateMode)
   })
 
   test('makes folders for other hosts, one of them behind a router, and keeps their zones until they are on the log', async () => {

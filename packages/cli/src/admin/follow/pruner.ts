@@ -4,9 +4,10 @@
  * Invariant: only committed leaves cause a removal, so the folder always shows why something is missing. Files change before the
  * index is saved, so a kill only makes it repeat work. The index can be rebuilt from the folder.
  */
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { decode, errorCode, toHex } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import {
   batchRecord,
   commandArguments,

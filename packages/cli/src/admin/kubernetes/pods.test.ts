@@ -2,7 +2,8 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { describeUnless, needsLinux } from '@cipherlog/testkit/skipping'
 import { Pods } from './pods.ts'
 
 const limits = { msMax: 50, pollMs: 1 }
@@ -13,7 +14,7 @@ const podOf = (name: string, metadata = {}, state: object = { running: {} }) => 
 })
 
 // The scripts are for the tools of the image.
-describe.runIf(process.platform === 'linux')('the keys of the continuous backup', () => {
+describeUnless(needsLinux)('the keys of the continuous backup', () => {
   let folder: string
   let followers: object[] | undefined
   const ofFollower = (name: string): string => join(folder, 'followed/.node', name)

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { stringify } from 'smol-toml'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { carrySettings } from './node-settings.ts'
 
 let directory: string
@@ -32,7 +33,7 @@ test('new nodes get the newest settings with their certificates, and do not shar
   for (const path of Object.values(tls)) await write(`nodes.10/2/${path}`, path)
   expect(await carry(2)).toEqual({ settings: [own, { ...own, log: { level: 'warn' } }], warnings: [] })
   const key = join(directory, 'nodes/2', tls.key_file)
-  expect([await readFile(key, 'utf8'), (await stat(key)).mode & 0o777]).toEqual([tls.key_file, 0o600])
+  expect([await readFile(key, 'utf8'), (await stat(key)).mode & 0o777]).toEqual([tls.key_file, privateMode])
   expect(await carry(1, false)).toEqual({
     settings: [origins],
     warnings: [expect.stringContaining(': tls, archive, log.')],

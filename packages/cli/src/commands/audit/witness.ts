@@ -70,7 +70,12 @@ export function addWitness(program: CliCommand): void {
       const { settings, changed } = await useWitnesses(directory, file)
       for (const node of await listNodes(directory)) {
         const pid = await runningPid(node)
-        if (pid !== undefined) process.kill(pid, 'SIGHUP')
+        if (pid === undefined) continue
+        if (process.platform !== 'win32') process.kill(pid, 'SIGHUP')
+        else
+          output.warn(
+            `Windows cannot reload node ${node.number}; restart it with \`cipherlog down\` and \`cipherlog up\`.`,
+          )
       }
       const { witnesses, witnesses_required: required } = settings
       output.result(

@@ -1,10 +1,11 @@
 import { execFileSync } from 'node:child_process'
 import { join, resolve } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { expect, vi } from 'vitest'
+import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { movingSteps } from './init.ts'
 import { shown } from '../../terminal/shown-path.ts'
 
-test('paths are shown as absolute if the working directory is /, as in a service', () => {
+testUnless(needsUnix('the paths'))('paths are shown as absolute if the working directory is /, as in a service', () => {
   const cwd = vi.spyOn(process, 'cwd').mockReturnValue('/')
   expect(shown('/var/lib/cipherlog')).toBe('/var/lib/cipherlog')
   cwd.mockReturnValue('/var')
@@ -12,7 +13,7 @@ test('paths are shown as absolute if the working directory is /, as in a service
   cwd.mockRestore()
 })
 
-test('a path is shown quoted, so that a shell reads it as one word', () => {
+testUnless(needsUnix('the shell'))('a path is shown quoted, so that a shell reads it as one word', () => {
   for (const path of ['.cipherlog/hosts/1', 'my logs/hosts/1', "it's/$HOME & more/1", resolve('/tmp/a b')]) {
     const typed = shown(resolve(path))
     expect(execFileSync('sh', ['-c', `printf '%s' ${typed}`], { encoding: 'utf8' })).toBe(path)

@@ -1,9 +1,10 @@
 /** `cipherlog export NS`: the contents of a namespace for other programs, as CSV, JSON Lines or JSON. */
 import { createWriteStream } from 'node:fs'
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import type { Cipherlog, CounterReading, Kv, UnreadableSum, UnreadableValue, WatchOptions } from '@cipherlog/client'
 import { CipherlogError, counted } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { shortPosition } from '../../arguments/positions.ts'
 import { parsePeriod } from '../../arguments/units.ts'

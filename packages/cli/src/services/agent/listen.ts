@@ -11,6 +11,8 @@ const socketPathBytesMax = 103
 
 /** @throws CipherlogError `ERR_FILE`, `ERR_LISTEN_ADDRESS_IN_USE`, `ERR_LISTEN_FAILED`; UsageError. */
 export async function listenOnSocket(server: Server, path: string): Promise<void> {
+  if (process.platform === 'win32')
+    throw new UsageError('Node has no Unix sockets on Windows; start the agent with --port and --token-file.')
   if (Buffer.byteLength(path) > socketPathBytesMax)
     throw new UsageError(
       `The path of a socket has at most ${socketPathBytesMax} bytes; name a shorter one than ${path} with --socket.`,

@@ -8,13 +8,14 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { fsync } from 'node:fs'
-import { mkdir, open, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, open, rm, stat } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { get as httpsGet } from 'node:https'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { promisify } from 'node:util'
 import type { Logger } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import { chunkBytes, textResponse, type TrailResponse } from './trail-http.ts'
 
 /** The command that creates these files has the same limit. */

@@ -4,9 +4,10 @@
  * generations. In a cluster with many logs, it holds the same for each group.
  */
 import { existsSync } from 'node:fs'
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, toHex } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import type { BegunLedger, ClosedBatch, Leaf, State } from '@cipherlog/machine'
 import {
   copyFolderWithHoles,

@@ -6,6 +6,7 @@ import { isExternalKey, publicKeyOf } from '@cipherlog/crypto/signature'
 import { openToken } from '@cipherlog/crypto/signature/token'
 import { memoryTokens } from '@cipherlog/testkit/memory-tokens'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { cosignerMemberOf, generateNodeKeys, readNodeKeys, writeNodeKeys } from './keys.ts'
 
 let folder: string
@@ -26,7 +27,7 @@ describe('node keys', () => {
     const keys = generateNodeKeys()
     await writeNodeKeys(file, keys)
     expect(await readNodeKeys(file)).toEqual(keys)
-    expect((await stat(file)).mode & 0o777).toBe(0o600)
+    expect((await stat(file)).mode & 0o777).toBe(privateMode)
     // Not views into Node's pool, whose neighbours would be kept and seen.
     expect((await readNodeKeys(file)).log.constructor).toBe(Uint8Array)
   })

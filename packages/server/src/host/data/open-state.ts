@@ -3,9 +3,10 @@
  *
  * Invariant: a damaged state is deleted only once the replica has another. Until then it may be the only copy of some keys.
  */
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import {
   createFileDisk,
   createLevelStateStore,

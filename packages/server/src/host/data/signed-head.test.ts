@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { privateMode } from '@cipherlog/testkit/skipping'
 import { openSignedHead } from './signed-head.ts'
 
 let folder: string
@@ -30,7 +31,7 @@ describe('openSignedHead()', () => {
     expect((await openSignedHead(file, { isNew: false })).read()).toEqual({ size: 2 ** 40 + 5, rootHash: root })
     expect((await openSignedHead(file, { isNew: true })).read()).toEqual({ size: 2 ** 40 + 5, rootHash: root })
     expect(await readdir(folder)).toEqual(['signed-head'])
-    expect((await stat(file)).mode & 0o777).toBe(0o600)
+    expect((await stat(file)).mode & 0o777).toBe(privateMode)
   })
 
   it('stores 72 bytes: the u64 size, the root, and their SHA-256', async () => {

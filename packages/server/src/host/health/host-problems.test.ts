@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { needsLinux, testUnless } from '@cipherlog/testkit/skipping'
 import { expect, test } from 'vitest'
 import { HostProblems, lookAtHost, type HostFacts } from './host-problems.ts'
 
@@ -20,7 +20,7 @@ test('host findings come only from values that the system reports', async () => 
   expect(await codesOf(bad)).toEqual(['files-few', 'swapped', 'clock-free', 'keys-readable'])
 })
 
-testUnless(needs('Linux', process.platform === 'linux'))(
+testUnless(needsLinux)(
   'on Linux, the open-file limit and the mode of the key file are read from the system',
   async () => {
     const folder = await mkdtemp(join(tmpdir(), 'cipherlog-host-'))

@@ -25,7 +25,7 @@ export interface NodeProcess {
   readonly apiUrl: string
   /** Resolves with the exit code, or the signal that ended it. */
   readonly exited: Promise<number | NodeJS.Signals>
-  /** Asks the process to stop, and waits for its end. */
+  /** Asks the process to stop, and waits for its end. Windows has no such request, so there it is the same as `kill`. */
   stop(): Promise<void>
   /** Ends the process at once, as a crash would. */
   kill(): Promise<void>

@@ -3,7 +3,7 @@
  * counts as a node only if its command line names the node's own configuration.
  */
 import { existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { dirname, isAbsolute } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CipherlogError, pollUntil, systemClock } from '@cipherlog/core'
 import { commandLine, pidIn } from '@cipherlog/core/processes'
@@ -112,8 +112,9 @@ const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).
 async function isNode({ configFile }: NodeFiles, pid: number): Promise<boolean> {
   const line = await commandLine(pid)
   if (line.includes(configFile)) return true
-  const named = / run --config (\/.+)$/s.exec(line)?.[1]
-  if (named === undefined || !existsSync(named) || !existsSync(configFile)) return false
-  const [its, own] = [statSync(dirname(named)), statSync(dirname(configFile))]
+  const named = / run --config "?(.+?)"?$/s.exec(line)?.[1]
+  if (named === undefined || !isAbsolute(named) || !existsSync(named) || !existsSync(configFile)) return false
+  // The ids of files on Windows have more bits than a number holds.
+  const [its, own] = [statSync(dirname(named), { bigint: true }), statSync(dirname(configFile), { bigint: true })]
   return its.dev === own.dev && its.ino === own.ino
 }

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { needs, testUnless } from '@cipherlog/testkit/skipping'
+import { needsLinux, needsUnix, testUnless } from '@cipherlog/testkit/skipping'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { nodeFiles } from '../layout.ts'
 import { forgetEnded, removePidFile, runningPid, stopRunning } from './pid-file.ts'
@@ -34,7 +34,7 @@ test.each([
   const node = nodeFiles(directory, 7)
   await mkdir(node.directory, { recursive: true })
   await writeFile(node.logFile, 'ERR_WAL_LOST: The disk is not mounted.\n')
-  const failing = () => ['sh', '-c', `echo ${output}; exit 3`]
+  const failing = () => [process.execPath, '-e', `console.log('${output}'); process.exitCode = 3`, '--']
   await expect(startNodes([node], { startWith: failing })).rejects.toThrow(expected)
 })
 
@@ -62,24 +62,27 @@ test('of two commands that start a node at the same moment, one is refused, and 
   expect(codes.toSorted()).toEqual(['ERR_ALREADY_RUNNING', 'ERR_NODE_START'])
 })
 
-test('`down` finds a node that restarts while `down` checks whether the old process has exited', async () => {
-  const node = nodeFiles(directory, 4)
-  await mkdir(node.directory, { recursive: true })
-  const again = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
-  const ended = new Promise((resolve) => again.once('exit', (_code, signal) => resolve(signal)))
-  // The question about the ended process is answered after the node runs again.
-  const { pid } = spawnSync('true')
-  await writeFile(node.pidFile, `${pid}\n`)
-  const stopping = stopRunning(node)
-  writeFileSync(node.pidFile, `${again.pid}\n`)
-  try {
-    expect(await stopping).toBe(true)
-    expect(await ended).toBe('SIGTERM')
-    expect(await readdir(node.directory)).toEqual([])
-  } finally {
-    again.kill('SIGKILL')
-  }
-})
+testUnless(needsUnix('the signals'))(
+  '`down` finds a node that restarts while `down` checks whether the old process has exited',
+  async () => {
+    const node = nodeFiles(directory, 4)
+    await mkdir(node.directory, { recursive: true })
+    const again = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
+    const ended = new Promise((resolve) => again.once('exit', (_code, signal) => resolve(signal)))
+    // The question about the ended process is answered after the node runs again.
+    const { pid } = spawnSync('true')
+    await writeFile(node.pidFile, `${pid}\n`)
+    const stopping = stopRunning(node)
+    writeFileSync(node.pidFile, `${again.pid}\n`)
+    try {
+      expect(await stopping).toBe(true)
+      expect(await ended).toBe('SIGTERM')
+      expect(await readdir(node.directory)).toEqual([])
+    } finally {
+      again.kill('SIGKILL')
+    }
+  },
+)
 
 test('a pid file is removed only if it still names the same process', async () => {
   const node = nodeFiles(directory, 5)
@@ -92,35 +95,33 @@ test('a pid file is removed only if it still names the same process', async () =
   expect(await readdir(node.directory)).toEqual([])
 })
 
-testUnless(needs('Linux', process.platform === 'linux'))(
-  '`down` stops a node on a machine without ps',
-  async ({ onTestFinished }) => {
-    const node = nodeFiles(directory, 6)
-    await mkdir(node.directory, { recursive: true })
-    const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
-    const ended = new Promise((resolve) => child.once('exit', (_code, signal) => resolve(signal)))
-    onTestFinished(() => void child.kill('SIGKILL'))
-    onTestFinished(() => void vi.unstubAllEnvs())
-    await writeFile(node.pidFile, `${child.pid}\n`)
-    vi.stubEnv('PATH', node.directory)
-    expect([await stopRunning(node), await ended, await runningPid(node)]).toEqual([true, 'SIGTERM', undefined])
-  },
-)
-
-test('a node is found in any locale and through any path to its folder, and no other node is', async ({
-  onTestFinished,
-}) => {
-  const [node, linked, other] = ['журнал 1', 'link', 'other'].map((name) => nodeFiles(join(directory, name), 1))
-  const words = ['run', '--config', node!.configFile]
-  const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', ...words])
+testUnless(needsLinux)('`down` stops a node on a machine without ps', async ({ onTestFinished }) => {
+  const node = nodeFiles(directory, 6)
+  await mkdir(node.directory, { recursive: true })
+  const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', node.configFile])
+  const ended = new Promise((resolve) => child.once('exit', (_code, signal) => resolve(signal)))
   onTestFinished(() => void child.kill('SIGKILL'))
   onTestFinished(() => void vi.unstubAllEnvs())
-  for (const each of [node!, other!]) {
-    await mkdir(each.directory, { recursive: true })
-    await writeFile(each.configFile, '')
-    await writeFile(each.pidFile, `${child.pid}\n`)
-  }
-  await symlink('журнал 1', join(directory, 'link'))
-  vi.stubEnv('LC_ALL', 'POSIX')
-  expect(await Promise.all([node!, linked!, other!].map(runningPid))).toEqual([child.pid, child.pid, undefined])
+  await writeFile(node.pidFile, `${child.pid}\n`)
+  vi.stubEnv('PATH', node.directory)
+  expect([await stopRunning(node), await ended, await runningPid(node)]).toEqual([true, 'SIGTERM', undefined])
 })
+
+testUnless(needsUnix('the links'))(
+  'a node is found in any locale and through any path to its folder, and no other node is',
+  async ({ onTestFinished }) => {
+    const [node, linked, other] = ['журнал 1', 'link', 'other'].map((name) => nodeFiles(join(directory, name), 1))
+    const words = ['run', '--config', node!.configFile]
+    const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', '--', ...words])
+    onTestFinished(() => void child.kill('SIGKILL'))
+    onTestFinished(() => void vi.unstubAllEnvs())
+    for (const each of [node!, other!]) {
+      await mkdir(each.directory, { recursive: true })
+      await writeFile(each.configFile, '')
+      await writeFile(each.pidFile, `${child.pid}\n`)
+    }
+    await symlink('журнал 1', join(directory, 'link'))
+    vi.stubEnv('LC_ALL', 'POSIX')
+    expect(await Promise.all([node!, linked!, other!].map(runningPid))).toEqual([child.pid, child.pid, undefined])
+  },
+)

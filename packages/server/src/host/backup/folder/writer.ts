@@ -4,9 +4,10 @@
  *
  * Invariant: a file has its name only once it is complete and durable.
  */
-import { link, mkdir, open, rename, stat, utimes } from 'node:fs/promises'
+import { link, mkdir, open, stat, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { encode, utf8 } from '@cipherlog/core'
+import { rename } from '@cipherlog/core/rename'
 import { backedUpEnvelopes, envelopesPerFile, type BackedUpEnvelope } from '@cipherlog/format'
 import type { State } from '@cipherlog/machine'
 import { createFileDisk, writeFileWithHoles, type LevelTables } from '@cipherlog/storage'
