@@ -74,10 +74,15 @@ export default defineConfig({
       // These pack the checkout, and meanwhile no other test could import `cipherlog`.
       ...promises('install', 'test/promises/install/*.test.ts', step(5, 1)),
 
-      // `.ci/nightly` adds the projects `night-*`, the folders called `long`, and the benches.
+      // `.ci/nightly` adds the projects `night-*`, the folders called `long`, the benches, and the emulated platforms.
       project('long', ['test/long/*.test.ts', 'packages/*/src/**/long/*.test.ts'], step(6, 1)),
       project('mutants', ['test/long/mutants/*.test.ts'], step(7, 1)),
       project('bench', ['bench/*.test.ts'], step(8, 1)),
+      project('platforms', ['test/platforms/*.test.ts'], {
+        ...step(9, 1),
+        testTimeout: 1_800_000,
+        hookTimeout: 1_800_000,
+      }),
     ],
   },
 })

@@ -16,3 +16,18 @@ jobs:
       # The script installs MinIO with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
+  # Packs and installs the package, and runs the README's example, `up`, `down`, `cipherlog/testing` and the quickstart.
+  first-hour:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: npm ci
+      - run: npm run test:first-hour

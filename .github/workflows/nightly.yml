@@ -34,8 +34,11 @@ jobs:
           - model
           - model-processes
           - native
+          - platforms
     steps:
       - uses: actions/checkout@v4
+      # Tests list the files of the checkout, which belongs to a user outside the container.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The script installs MinIO and Kubernetes with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/nightly ${{ matrix.part }}

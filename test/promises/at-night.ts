@@ -6,6 +6,7 @@ export const atNight: readonly string[] = [
   'test/promises/amounts.test.ts',
   'test/promises/auditors-page.test.ts',
   'test/promises/bank.test.ts',
+  'test/promises/install/git-url.test.ts',
   'test/promises/integration/deployments.test.ts',
   'test/promises/integration/example-verifier.test.ts',
   'test/promises/integration/examples.test.ts',

@@ -1,0 +1,124 @@
+/**
+ * A developer's first hour, with the packed package, on the system that runs this script. It needs only Node and npm, and no
+ * shell. The hosted jobs for macOS and Windows run it, and so does emulated.test.ts.
+ *
+ *     npm run test:first-hour                              all steps, in a new folder
+ *     npm run test:first-hour -- --folder F pack install   some steps; later ones can continue in F
+ */
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { root } from '../../scripts/pack/entries.ts'
+import { npmCommand } from '../../scripts/pack/npm.ts'
+import { markedBlock } from '../support/marked-block.ts'
+
+const { values, positionals } = parseArgs({ options: { folder: { type: 'string' } }, allowPositionals: true })
+const folder = resolve(values.folder ?? mkdtempSync(join(tmpdir(), 'cipherlog-first-hour-')))
+/** The name has a space and a letter outside ASCII, as many home folders do. */
+const app = join(folder, 'Zoë app')
+const installed = join(app, 'node_modules/cipherlog')
+const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string }
+const readme = readFileSync(join(root, 'README.md'), 'utf8')
+// `npm run` describes this repository in the environment, which would mislead the application's npm.
+const own = /^(?:npm_package_|npm_config_local_prefix$|CIPHERLOG_)/i
+const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !own.test(name)))
+
+/** @returns the standard output. @throws if the program fails. */
+function run(program: string, args: readonly string[], cwd = app): string {
+  console.log(`  ${args.join(' ')}`)
+  const { status, signal, error, stdout, stderr } = spawnSync(program, args, {
+    cwd,
+    env,
+    encoding: 'utf8',
+    maxBuffer: 2 ** 26,
+  })
+  if (status === 0) return stdout
+  throw new Error(`${args.join(' ')} ended with ${status ?? signal}:\n${stdout}${stderr}`, { cause: error })
+}
+
+const node = (...args: string[]): string => run(process.execPath, args)
+const npm = (args: readonly string[], cwd = app): string => run(...npmCommand(args), cwd)
+/** Without npx, which is slow in an emulator. The step `install` shows that npx finds the command. */
+const cipherlog = (...args: string[]): string => node(join('node_modules', 'cipherlog/dist/bin/cipherlog.js'), ...args)
+
+/** Runs the lines of a block of the README. @param up - further arguments of `cipherlog up`. */
+function follow(block: string, up: readonly string[] = []): string {
+  let out = ''
+  for (const line of markedBlock(readme, block).trim().split('\n')) {
+    const [program, first = '', ...rest] = line.split(' ')
+    if (program === 'export') env[first.split('=')[0]!] = first.split('=')[1]
+    else if (program === 'node') out += node(first, ...rest)
+    else if (program === 'npx' && first === 'cipherlog') out += cipherlog(...rest, ...(rest[0] === 'up' ? up : []))
+    else throw new Error(`This script cannot run the README's line "${line}".`)
+  }
+  return out
+}
+
+/** The README's commands and example, and then a second `up` and `down` of the same cluster. */
+function example(nodes: number): void {
+  for (const name of ['.cipherlog', 'order-42.disclosure']) rmSync(join(app, name), { recursive: true, force: true })
+  writeFileSync(join(app, 'first-steps.mjs'), markedBlock(readme, 'first-steps'))
+  try {
+    follow('start', ['--nodes', String(nodes), '--base-port', '0'])
+    assert.throws(() => cipherlog('up', '--detach'), /ERR_ALREADY_RUNNING/)
+    const out = follow('finish')
+    for (const expected of [/total: 1999/, /revenue 1999n/, /^valid$/m]) assert.match(out, expected)
+    const started = JSON.parse(cipherlog('up', '--detach', '--json')) as { nodes: { pid: number }[] }
+    assert.equal(started.nodes.length, nodes)
+    assert.match(cipherlog('get', 'orders', 'order-42'), /1999/)
+    assert.equal((JSON.parse(cipherlog('down', '--json')) as { stopped: number[] }).stopped.length, nodes)
+  } catch (error) {
+    if (existsSync(join(app, '.cipherlog/nodes'))) {
+      console.error(error)
+      cipherlog('down')
+    }
+    throw error
+  }
+}
+
+const steps: Readonly<Record<string, () => void>> = {
+  pack: () => void npm(['pack', '--pack-destination', folder], root),
+  install() {
+    writeFileSync(join(app, 'package.json'), '{}')
+    const install = (name: string) => npm(['install', '--no-audit', '--no-fund', `../${name}-${version}.tgz`])
+    install('cipherlog')
+    assert.equal(npm(['exec', '--no', '--', 'cipherlog', '--version']).includes(version), true)
+    const files = readdirSync(installed, { recursive: true, encoding: 'utf8' })
+    const underGpl = files.filter((file) => /packages[\\/]prover|\.(?:zkey|r1cs|circom)$/.test(file))
+    assert.deepEqual(underGpl, [])
+    install('cipherlog-prover')
+    node('--input-type=module', '--eval', "import '@cipherlog/prover'")
+  },
+  'one-node': () => example(1),
+  'three-nodes': () => example(3),
+  testing() {
+    copyFileSync(join(root, 'examples/own-test.ts'), join(app, 'own-test.mts'))
+    assert.match(node('--test', '--test-reporter=tap', 'own-test.mts'), /^# pass 1$/m)
+  },
+  quickstart: () => assert.match(npm(['run', 'quickstart'], root), /Every step held/),
+}
+
+const chosen = positionals.length > 0 ? positionals : Object.keys(steps)
+const unknown = chosen.find((name) => !Object.hasOwn(steps, name))
+if (unknown !== undefined)
+  throw new Error(`There is no step ${unknown}. The steps are: ${Object.keys(steps).join(' ')}`)
+mkdirSync(app, { recursive: true })
+for (const name of chosen) {
+  console.log(`${name} in ${folder}`)
+  steps[name]!()
+  console.log(`${name}: passed on ${process.platform}-${process.arch} with Node ${process.version}`)
+}
+// After a failure the folder stays, with the logs of the nodes.
+if (values.folder === undefined) rmSync(folder, { recursive: true, maxRetries: 5 })

@@ -1,0 +1,32 @@
+// Loaded into every Node under Wine, whose PowerShell does nothing. Each process records its command line in the form that
+// Windows reports, and a question to PowerShell is answered from those records.
+const childProcess = require('node:child_process')
+const { realpathSync, writeFileSync } = require('node:fs')
+const { registerHooks, syncBuiltinESMExports } = require('node:module')
+const { join } = require('node:path')
+const { fileURLToPath, pathToFileURL } = require('node:url')
+const { promisify } = require('node:util')
+const { isMainThread } = require('node:worker_threads')
+
+const recordOf = (pid) => join(process.env.COMMAND_LINES, String(pid))
+const words = [process.execPath, ...process.execArgv, ...process.argv.slice(1)]
+const line = words.map((word) => (word.includes(' ') ? `"${word}"` : word)).join(' ')
+if (isMainThread) writeFileSync(recordOf(process.pid), line)
+
+const { execFile } = childProcess
+childProcess.execFile = (...args) => execFile(...args)
+childProcess.execFile[promisify.custom] = (program, args, options) => {
+  if (program !== 'powershell.exe') return promisify(execFile)(program, args, options)
+  const print = 'process.stdout.write(fs.readFileSync(process.argv[1]))'
+  return promisify(execFile)(process.execPath, ['-e', print, recordOf(/\d+$/.exec(args.at(-1))[0])], options)
+}
+syncBuiltinESMExports()
+
+// Wine has no junctions, so the links of the workspace are those of Linux. Only the native `realpath` sees through them.
+registerHooks({
+  resolve(specifier, context, next) {
+    const found = next(specifier, context)
+    if (!/\/node_modules\/@cipherlog\/.*\/(?:src\/.*\.ts|bin\/.*\.js)$/.test(found.url)) return found
+    return { ...found, url: pathToFileURL(realpathSync.native(fileURLToPath(found.url))).href }
+  },
+})
