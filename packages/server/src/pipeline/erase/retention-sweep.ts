@@ -44,7 +44,7 @@ export interface SweptLog {
   readonly trail: ErasableTrail & Partial<Pick<TrailStore, 'held'>>
   /** The trail is that of an earlier log, whose last pack never fills. */
   readonly isEnded?: boolean
-  readonly replica: { readonly deletions: number; status(): { readonly publishedSize: number } }
+  readonly replica: { readonly deletions: number; readonly publishedSize: number }
   readonly ownSnapshots: Pick<OwnSnapshots, 'oldestTreeSize' | 'request' | 'renew'>
   readonly areVotersConnected: boolean
 }
@@ -132,7 +132,7 @@ export class RetentionSweep {
     this.#followTrail(end)
     this.#countDeletions()
     if (this.#found !== undefined) {
-      return replica.status().publishedSize < this.#found.size ? undefined : this.#drop(this.#found)
+      return replica.publishedSize < this.#found.size ? undefined : this.#drop(this.#found)
     }
     const unscanned = this.#unscanned(end)
     if (unscanned.length > 0) return this.#look(unscanned, 'scan')
@@ -246,7 +246,7 @@ export class RetentionSweep {
 
   /** Only published leaves are known to be in the files. */
   get #publishedSize(): number {
-    return Math.min(this.#log.trail.size, this.#log.replica.status().publishedSize)
+    return Math.min(this.#log.trail.size, this.#log.replica.publishedSize)
   }
 
   /** A log with few writes would take snapshots too rarely. */

@@ -94,9 +94,8 @@ export class ValueSweep {
     const { ledger, trail, replica } = this.#log
     const { progress, reserve, olderTrails, hasOlderTrails, onFatal } = this.#options
     const periods = ledger.retention.periodsOfValues
-    // A status visits all older trails, which a node with many groups should not do for logs without retention.
     if (periods.size === 0 || ledger.successors.length > 0) return
-    const publishedSize = Math.min(replica.status().publishedSize, trail.size)
+    const publishedSize = Math.min(replica.publishedSize, trail.size)
     if (publishedSize <= trail.trailFrom) return
     const older = olderTrails()
     const isWhole = hasOlderTrails?.() !== false && [trail, ...older.values()].every(({ trailFrom }) => trailFrom === 0)

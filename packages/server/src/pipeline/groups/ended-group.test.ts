@@ -15,7 +15,7 @@ test.each([
 ])('the replica of an ended group: %j', ({ publishedSize, leaderId, ofOthers, leaves }) => {
   const replica = {
     ledger: { hasEnded: true, logTime: 0 },
-    replica: { status: () => ({ publishedSize }) },
+    replica: { publishedSize },
     replicator: { status: () => ({ leaderId }) },
   }
   const options = {

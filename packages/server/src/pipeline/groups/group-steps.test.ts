@@ -16,10 +16,7 @@ function entry(number: number, names: readonly string[], more: Partial<GroupEntr
 
 /** A log with 10 leaves, which has successors or serves. */
 function log(number: number, successors: readonly Successor[] = [], publishedSize = 10): [string, RunningLog] {
-  return [
-    nameOf(number),
-    { ledger: { origin: `log ${number}`, successors }, replica: { status: () => ({ publishedSize }) } },
-  ]
+  return [nameOf(number), { ledger: { origin: `log ${number}`, successors }, replica: { publishedSize } }]
 }
 
 /** Group `number`, which succeeds others. */

@@ -12,7 +12,7 @@ import type { Ledger, Successor } from '@cipherlog/machine'
 /** A log that runs here. */
 export interface RunningLog {
   readonly ledger: Pick<Ledger, 'origin' | 'successors'>
-  readonly replica: { status(): { readonly publishedSize: number } }
+  readonly replica: { readonly publishedSize: number }
 }
 
 /** A node's part in the groups of its cluster. Groups are named by their ids in hex. */
@@ -45,7 +45,7 @@ export function nextStep<Log extends RunningLog>(view: NodeView<Log>): GroupStep
     for (const successor of ledger.successors) {
       if (!mayBegin(view, successor)) continue
       const before = logsBefore(view, successor)!
-      if (before.every(({ log, end }) => log.replica.status().publishedSize >= end)) {
+      if (before.every(({ log, end }) => log.replica.publishedSize >= end)) {
         return { type: 'begin', successor, before: before.map(({ log }) => log) }
       }
       isWaiting = true

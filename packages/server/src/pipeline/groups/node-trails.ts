@@ -240,26 +240,28 @@ export class NodeTrails {
 
   /** The trails of a group's predecessors. */
   before(group: Uint8Array): OlderTrails {
-    const trailOf = (generation: number): ErasableTrail | undefined => {
-      const log = this.#lineageOf(group).get(generation)
+    const trailOf = (generation: number, lineage = this.#lineageOf(group)): ErasableTrail | undefined => {
+      const log = lineage.get(generation)
       const [root] = this.#options.running()
       if (log === toHex(group0) && generation < root!.ledger.generation) return this.#rootBefore(generation)
       return log === undefined ? root!.olderTrails.get(generation) : this.#trail(log)
     }
     return {
       // A root log that is being rebuilt may not know the predecessors yet.
-      areWhole: () =>
-        !this.#options.running()[0]!.isRebuilding &&
-        this.#options.running()[0]!.olderTrails.areWhole?.() !== false &&
-        [...this.#lineageOf(group).keys()].every((generation) => trailOf(generation)?.trailFrom === 0),
+      areWhole: () => {
+        const [root, lineage] = [this.#options.running()[0]!, this.#lineageOf(group)]
+        if (root.isRebuilding || root.olderTrails.areWhole?.() === false) return false
+        return [...lineage.keys()].every((generation) => trailOf(generation, lineage)?.trailFrom === 0)
+      },
       areKnown: () => this.#lineageOf(group).size > 0 || this.#lineages.has(toHex(group)),
       copyCount: () => this.#countCopies(),
       forget: (erasures) => this.earlier.forget(erasures),
-      get: trailOf,
+      get: (generation) => trailOf(generation),
       has: (generation) => trailOf(generation) !== undefined,
       keys: () => {
-        const generations = [...this.#options.running()[0]!.olderTrails.keys(), ...this.#lineageOf(group).keys()]
-        return [...new Set(generations)].filter((generation) => trailOf(generation) !== undefined)
+        const lineage = this.#lineageOf(group)
+        const generations = [...this.#options.running()[0]!.olderTrails.keys(), ...lineage.keys()]
+        return [...new Set(generations)].filter((generation) => trailOf(generation, lineage) !== undefined)
       },
     }
   }

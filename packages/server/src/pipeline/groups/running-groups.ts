@@ -467,7 +467,7 @@ export class RunningGroups {
     const { configuration, commitIndex } = member.replicator.status()
     const { voters, learners, votersOutgoing } = configuration
     const hasPart = [voters, learners, votersOutgoing].some((peers) => peers.includes(from))
-    const { publishedSize: treeSize } = member.replica.status()
+    const treeSize = member.replica.publishedSize
     return { trailFrom: member.trail.trailFrom, treeSize, ...(hasPart ? {} : { removedAt: commitIndex }) }
   }
 
