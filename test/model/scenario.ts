@@ -44,6 +44,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   nodes: [
     'split',
     'move',
+    'cancelMove',
     'addNode',
     'replaceNode',
     'removeNode',

@@ -166,6 +166,12 @@ const nodeMutants: readonly UnitMutant[] = [
     'from after a backup',
   ),
   server(
+    'move-before-refusal-is-applied',
+    ['pipeline/membership/group-move', 'ledger().appliedIndex >= since', 'replicator.status().commitIndex >= since'],
+    'pipeline/membership/group-move',
+    'which may hold a refusal',
+  ),
+  server(
     'announcement-is-ignored',
     ['pipeline/root/root-sync', 'if (announcedBackup !== undefined)', 'if (false)'],
     'pipeline/root/backup-attestation',

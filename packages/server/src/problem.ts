@@ -28,6 +28,7 @@ export const problemCodes = [
   'state-missing',
   'history-missing',
   'member-gone',
+  'move-slow',
   // The machines and the network.
   'node-down',
   'node-moved',

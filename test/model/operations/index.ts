@@ -2,6 +2,7 @@
 import { access } from './access.ts'
 import { agent } from './agent.ts'
 import { backups } from './backups.ts'
+import { cancelledMoves } from './cancelled-moves.ts'
 import { cluster } from './cluster.ts'
 import { custody } from './custody.ts'
 import { disclosing } from './disclosing.ts'
@@ -60,6 +61,7 @@ const ofOperators = [
   rescues,
   access,
   cluster,
+  cancelledMoves,
   nodes,
   trailIndex,
   fullDisks,

@@ -93,6 +93,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog cluster groups split': ['cipherlog cluster groups split 3fa85f64 --at orders'],
   'cipherlog cluster groups merge': ['cipherlog cluster groups merge 3fa85f64'],
   'cipherlog cluster groups move': ['cipherlog cluster groups move 3fa85f64 --from 2 --to 4'],
+  'cipherlog cluster groups cancel': ['cipherlog cluster groups cancel 3fa85f64'],
   'cipherlog cluster groups restore': ['cipherlog cluster groups restore 3fa85f64 --from 1'],
   'cipherlog cluster groups pause': ['cipherlog cluster groups pause'],
   'cipherlog cluster groups resume': ['cipherlog cluster groups resume'],

@@ -5,7 +5,19 @@
 import type { ChosenNode } from '../choices/index.ts'
 import { boundedGroup, boundedNode } from './reports.ts'
 import type { PlacementSettings } from './settings.ts'
-import type { ClusterView, GroupView, Transfer, Move, NodeView, Obstacle, Order, Plan, Reason, Goal } from './view.ts'
+import type {
+  ClusterView,
+  GroupMemory,
+  GroupView,
+  Transfer,
+  Move,
+  NodeView,
+  Obstacle,
+  Order,
+  Plan,
+  Reason,
+  Goal,
+} from './view.ts'
 
 export interface DraftNode {
   readonly view: NodeView
@@ -28,8 +40,10 @@ export interface DraftGroup {
   order: Order | undefined
   /** Its load has been measured since it changed. */
   settled: boolean
-  /** When it was last moved to spread load. */
+  /** When it was last moved to spread load, or declined a move. */
   movedMs: number | undefined
+  /** Set for `moveAgainMs` after the group has declined a move. */
+  readonly declined: GroupMemory['declined']
 }
 
 /** The goal of an order, and its explanation for people. */
@@ -67,7 +81,9 @@ export class Draft {
     }
     this.nodes = nodes
     this.groups = view.groups.map(boundedGroup).map((group) => {
-      const { sinceMs, leader, movedMs } = view.memory?.groups[group.id] ?? { sinceMs: view.nowMs }
+      const memory = view.memory?.groups[group.id] ?? { sinceMs: view.nowMs }
+      const { sinceMs, leader } = memory
+      const declined = declinedBy(group, memory, view.nowMs, settings)
       const settled = view.nowMs - sinceMs >= settings.settleMs
       const leads = !settled && leader !== undefined && group.members.includes(leader) ? leader : group.leader
       return {
@@ -75,7 +91,8 @@ export class Draft {
         sinceMs,
         settled,
         order: group.order,
-        movedMs,
+        movedMs: declined?.atMs ?? memory.movedMs,
+        declined,
         members: group.members.map(nodeOf),
         leader: leads === undefined ? undefined : nodeOf(leads),
       }
@@ -179,11 +196,12 @@ export class Draft {
   finish(spreading: boolean): Plan {
     const { nowMs, memory } = this.view
     const transferred = new Map(this.#transfers.map(({ group, to }) => [group, to]))
-    const groups = this.groups.map(({ view, sinceMs, settled, order, movedMs }) => {
+    const groups = this.groups.map(({ view, sinceMs, settled, order, movedMs, declined }) => {
       const before = memory?.groups[view.id]
       const to = transferred.get(view.id)
       const leader = to ?? (settled ? undefined : before?.leader)
       const isCold = view.leaderLoad < this.settings.coldLoad
+      const coming = comingOf(order)
       const changed = to !== undefined || order !== undefined
       return [
         view.id,
@@ -191,6 +209,8 @@ export class Draft {
           sinceMs: changed ? nowMs : sinceMs,
           ...(isCold ? { coldSinceMs: before?.coldSinceMs ?? nowMs } : {}),
           ...(movedMs === undefined ? {} : { movedMs }),
+          ...(coming === undefined ? {} : { coming }),
+          ...(declined === undefined ? {} : { declined }),
           ...(leader === undefined ? {} : { leader }),
         },
       ] as const
@@ -219,6 +239,20 @@ export class Draft {
     }
     group.members = [...group.members.filter((member) => member !== gone && member !== came), ...(came ? [came] : [])]
   }
+}
+
+const comingOf = (order: Order | undefined): string | undefined => (order?.kind === 'move' ? order.comes : undefined)
+
+/** No log tells the driver of a refusal. It sees that an order is gone, and that its node is no member. */
+function declinedBy(
+  { members, order }: GroupView,
+  { coming, declined }: GroupMemory,
+  nowMs: number,
+  { moveAgainMs }: PlacementSettings,
+): GroupMemory['declined'] {
+  if (coming !== undefined && comingOf(order) !== coming && !members.includes(coming))
+    return { node: coming, atMs: nowMs }
+  return declined !== undefined && nowMs - declined.atMs < moveAgainMs ? declined : undefined
 }
 
 function draftNode(view: NodeView, nowMs: number, { awayMs, lostMs }: PlacementSettings): DraftNode {

@@ -44,7 +44,9 @@ export function findRoom(
   const hindranceOf = (node: DraftNode): string | undefined =>
     obstacleOf(draft, node, group) ??
     (!allowed.includes(node) ? 'not allowed by the choice' : needsZone && !addsZone(node) ? 'in its zones' : undefined)
-  const fit = allowed.filter((node) => hindranceOf(node) === undefined)
+  const able = allowed.filter((node) => hindranceOf(node) === undefined)
+  // The node of a declined move is the last resort, because the group needs a member all the same.
+  const fit = able.length > 1 ? able.filter(({ view }) => view.id !== group.declined?.node) : able
   const after = (node: DraftNode): number => shareOf(node) + group.view.followerLoad / (node.view.weight ?? 1)
   const apart = fit.filter((node) => addsZone(node) && after(node) < settings.busyLoad)
   const among = apart.length > 0 ? apart : fit

@@ -42,7 +42,7 @@ export interface PlacementSettings {
   /** After a change, a group is left alone for this long, until reports reflect it. Lost nodes are replaced regardless. */
   readonly settleMs: number
 
-  /** A group is moved to spread load at most once in this time, because each move copies all its data. */
+  /** A group is moved to spread load at most once in this time, because each move copies all its data. A declined move counts too. */
   readonly moveAgainMs: number
 
   /** Neighbours are merged only if the load of both is below this. */

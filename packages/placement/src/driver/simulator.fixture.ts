@@ -14,6 +14,8 @@ export interface SimulatorOptions {
   readonly settings?: Partial<PlacementSettings>
   /** The weights from which each node gets one at random. */
   readonly weights?: readonly number[]
+  /** The chance of each disturbed step that an operator cancels a move. Default: 0. */
+  readonly cancelChance?: number
 }
 
 interface SimulatedNode {
@@ -39,6 +41,7 @@ interface SimulatedGroup {
   stateBytes: number
   order?: Order
   answerMs: number
+  cancelledMs?: number
 }
 
 const second = 1000
@@ -127,6 +130,17 @@ export class Simulator {
       const group = groups[random.between(0, groups.length - 1)]!
       group.load = Math.min(1, random.chance(0.3) ? 0 : (group.load + 0.05) * 4 * random.float())
       if (random.chance(0.2)) group.stateBytes += 2 * gibibyte
+    }
+  }
+
+  /** An operator cancels the first move that brings a node in. */
+  cancel(): void {
+    for (const group of this.groups.values()) {
+      if (group.order?.kind !== 'move' || group.order.comes === undefined) continue
+      this.#count('move cancelled')
+      group.cancelledMs = this.nowMs
+      delete group.order
+      return
     }
   }
 
@@ -238,7 +252,13 @@ export class Simulator {
         busy.add(group)
       }
       if (order.kind !== 'move') continue
-      const { members } = this.groups.get(order.group)!
+      const { members, cancelledMs = -Infinity } = this.groups.get(order.group)!
+      if (this.nowMs - cancelledMs < this.settings.moveAgainMs) {
+        this.#demand(
+          !order.why.includes('has a load of'),
+          `${order.group} is moved for load right after a cancellation`,
+        )
+      }
       const after = afterMove(members, order)
       const zones = (ids: readonly string[]): number => new Set(ids.map((id) => this.nodes.get(id)!.zone)).size
       const least = Math.min(membersMin, members.length)
@@ -280,7 +300,7 @@ export class Simulator {
     if (order.kind === 'move') {
       const comes = order.comes === undefined ? undefined : this.nodes.get(order.comes)!
       if (comes?.up === false) {
-        // The group waits for the new node, and refuses the order after ten minutes.
+        // The group waits for the new node, and refuses the order after ten minutes without progress.
         if (this.nowMs < group.answerMs + 10 * minute) return
         this.#count('move refused')
       } else {
@@ -364,6 +384,7 @@ export function runPlacementSeed(
   const steps = (hours: number): number => (hours * 60 * minute) / stepMs
   for (let i = 0; i < steps(disturbed); i++) {
     if (random.chance(0.05)) simulator.disturb()
+    if (options.cancelChance !== undefined && random.chance(options.cancelChance)) simulator.cancel()
     simulator.step()
   }
   simulator.rest()

@@ -89,8 +89,12 @@ export interface GroupMemory {
   readonly sinceMs: number
   /** Since when the group has had almost no load. */
   readonly coldSinceMs?: number
-  /** When the group was last moved to spread load. */
+  /** When the group was last moved to spread load, or declined a move. */
   readonly movedMs?: number
+  /** The node that the group's open move brings in. */
+  readonly coming?: string
+  /** The last node that did not join although it was ordered to, because its move was cancelled or given up. */
+  readonly declined?: { readonly node: string; readonly atMs: number }
   /** The member that was asked to lead. The driver assumes that it leads until reports arrive. */
   readonly leader?: string
 }

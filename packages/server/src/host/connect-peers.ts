@@ -68,6 +68,7 @@ export async function connectPeers(
     selfId,
     groups,
     load: context.load,
+    choice: context.placementChoice.choice,
     clock,
     logger,
     send: (to, header) => void network.send(to, header),
@@ -99,6 +100,7 @@ export async function connectPeers(
     cluster: findings.watchedCluster(member.cluster),
     groups,
     placement: () => placement.placement,
+    choice: context.placementChoice,
     keys: () => administratorKeys(member, context),
     logger,
   })

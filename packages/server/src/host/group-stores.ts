@@ -83,8 +83,12 @@ export function fileGroupStores(
     return (await newestGood(snapshots, (index) => index >= baseIndex)) !== undefined
   }
 
-  async function clear(group: Uint8Array): Promise<void> {
+  async function removeOwnFiles(group: Uint8Array): Promise<void> {
     for (const name of ownFiles) await rm(join(folderOf(group), name), { recursive: true, force: true })
+  }
+
+  async function clear(group: Uint8Array): Promise<void> {
+    await removeOwnFiles(group)
     await emptyLog(wal, group, logOf(group))
   }
 
@@ -188,6 +192,10 @@ export function fileGroupStores(
     },
     leave: (group, order) => replaceFile(leftMarkerOf(group), utf8(`${order}\n`)),
     clear,
+    async discardJoin(group) {
+      const { baseIndex, refs, recovery } = logOf(group)
+      if (baseIndex === 0 && refs.length === 0 && recovery === undefined) await removeOwnFiles(group)
+    },
   }
   return namingDamage(stores, folderOf)
 }

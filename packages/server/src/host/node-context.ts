@@ -14,6 +14,7 @@ import type { NodeLoad } from '../pipeline/placement/node-load.ts'
 import type { Metrics } from './telemetry/metrics.ts'
 import type { NodeListeners } from './telemetry/listeners.ts'
 import type { PeerTraces } from './telemetry/peer-traces.ts'
+import type { PlacementChoice } from './placement-choice.ts'
 import type { BoundAddresses } from './config/own-addresses.ts'
 
 export interface NodeContext {
@@ -30,6 +31,7 @@ export interface NodeContext {
   readonly metrics: Metrics
   /** The processor time that each group costs this node. */
   readonly load: NodeLoad
+  readonly placementChoice: PlacementChoice
   readonly history: History
   readonly namespaces: NamespaceCounts
   readonly traces: PeerTraces

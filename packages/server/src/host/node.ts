@@ -8,6 +8,7 @@ import { CipherlogError, toHex, type Clock } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import type { StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
+import type { Choice } from '@cipherlog/placement/choices'
 import { cachedVerifier } from '@cipherlog/proof'
 import { createWorkerVerifier } from '@cipherlog/proof/worker'
 import { openGenesis, rulesVersionMax } from '@cipherlog/registry'
@@ -61,6 +62,7 @@ import { trailOfGroup, trailOfLog } from './api/trail-of-log.ts'
 import { openKeysUsedMarker } from './data/keys-used-marker.ts'
 import { createThreadedEvaluator } from './evaluator/vector-evaluator.ts'
 import { witnessMember } from './witness-member.ts'
+import { placementChoiceOf } from './placement-choice.ts'
 import { nodeClock } from './clock.ts'
 
 /** The version of this software. */
@@ -77,6 +79,11 @@ export interface NodeOptions extends NodeListeners {
   readonly processMetrics?: boolean
   /** An application's own state machines; the same on every replica and in every audit. */
   readonly machines?: readonly StateMachine[]
+  /**
+   * Ranks the nodes for a new member of a group, instead of the setting `placement.choice`. The key is the group's id in hex.
+   * If it throws, returns anything but its nodes, or takes more than half a second for one plan, rendezvous hashing is used.
+   */
+  readonly placementChoice?: Choice
   /** Default: the clock of this host. */
   readonly clock?: Clock
   /** Replaces the checks of a leader before it appends. Tests use it to imitate a faulty leader. */
@@ -204,6 +211,7 @@ async function createContext(config: NodeConfig, options: NodeOptions) {
   const logger = options.logger ?? createLogger({ ...config.log })
   const metrics = createMetrics({ process: options.processMetrics ?? false })
   const clock = nodeClock(options.clock)
+  const placementChoice = placementChoiceOf(config, options.placementChoice, { clock, logger })
   const keys = await readNodeKeys(config.keysFile, config.token)
   const signedGenesis = await readGenesis(config.genesisFile)
   const { cluster, genesis } = openGenesis(signedGenesis)
@@ -221,6 +229,7 @@ async function createContext(config: NodeConfig, options: NodeOptions) {
     logger,
     metrics,
     load: new NodeLoad({ clock, cpuMs }),
+    placementChoice,
     findings: new Findings({ clock, logger, disk: () => diskSpace.status() }),
     diskSpace,
     diskTimes: new DiskLatency({ selfId, clock, registry: metrics.registry }),

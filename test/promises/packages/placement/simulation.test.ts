@@ -1,3 +1,5 @@
+import { hashRing, jumpHash, type Choice } from '@cipherlog/placement/choices'
+import { Prng } from '@cipherlog/testkit'
 import { describe, expect, test } from 'vitest'
 import { runPlacementSeed, Simulator } from '../../../../packages/placement/src/driver/simulator.fixture.ts'
 
@@ -6,6 +8,23 @@ describe('the driver keeps groups intact, gives a group one order at a time, and
   test.each([1, 2, 3, 4, 5, 6])('seed %i', (seed) => {
     const counts = runPlacementSeed(seed, undefined, { disturbed: 1, settling: 1.5, resting: 0.5 })
     expect(counts['move ordered']).toBeGreaterThan(0)
+  })
+
+  const random = new Prng(1)
+  const byChance: Choice = (nodes) => () =>
+    nodes
+      .map((node) => ({ node, draw: random.float() }))
+      .sort((a, b) => a.draw - b.draw)
+      .map(({ node }) => node)
+
+  test.each([
+    ['the hash ring', hashRing(8)],
+    ['jump hashing', jumpHash],
+    ['a choice that ranks by chance', byChance],
+  ])('with %s, while an operator cancels moves', (_, choice) => {
+    const cluster = { nodes: 9, groups: 30, zones: 3, settings: { zonesMin: 2, choice }, cancelChance: 0.3 }
+    const counts = runPlacementSeed(1, cluster, { disturbed: 2, settling: 1.5, resting: 0.5 })
+    expect(counts['move cancelled']).toBeGreaterThan(5)
   })
 
   test('100 nodes and 1,000 groups', () => {

@@ -235,3 +235,79 @@ describe('a move', () => {
     expect(many.faults).toEqual([])
   })
 })
+
+/** A group of eight chunks that has been ordered to a fourth node, whose line delivers only the chunks that a test allows. */
+async function slowMove() {
+  many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'], [], 100)
+  const fourth = many.nodes[3]!
+  const alice = await many.writer()
+  const { group } = (await many.group()).ledger
+  await move(group, { goes: 'r4' })
+  await until(() => fourth.left.has(toHex(group)), 'the fourth has left')
+  const leader = await many.group()
+  for (let n = 0; n < 16; n++) {
+    const bundle = alice.bundle(alice.put(`large ${n}`, new Uint8Array(500_000).fill(n + 1)))
+    await leader.replica.propose({ ...bundle, receipt: false })
+  }
+  for (let n = 0; leader.ledger.treeSize < 102; n++) await many.write(alice, `small ${n}`)
+  await until(() => many!.up.every((node) => node === fourth || node.group!.stateBytes > 8e6), 'it has a snapshot')
+  const line = { delivers: 0, sentByLeader: -1 }
+  fourth.misses = (header, from) => {
+    if (header.type !== 'chunk' || header.chunk === undefined) return false
+    if (from === leader.replicator.status().leaderId) line.sentByLeader = Math.max(line.sentByLeader, header.chunk)
+    return header.chunk >= line.delivers
+  }
+  const root = await ordered(({ groups }) => groups.move(group, { comes: idOf('r4'), goes: idOf('r1') }))
+  await until(() => line.sentByLeader >= 0, 'the fourth asks for its first chunk')
+  const pass = (minutes: number): void => {
+    for (const node of many!.up) node.laterMs += minutes * 60_000
+  }
+  return { group, fourth, alice, line, pass, entry: () => entryOf(root, group) }
+}
+
+describe('a move behind a slow line', () => {
+  it('finishes although it takes much longer than ten minutes', async () => {
+    const { fourth, line, pass, entry } = await slowMove()
+    for (line.delivers = 1; line.delivers <= 3; line.delivers++) {
+      await until(() => line.sentByLeader >= line.delivers || entry().order === undefined, 'a chunk arrives')
+      await sleep(systemClock, 600)
+      pass(6)
+    }
+    line.delivers = Infinity
+    await until(() => entry().order === undefined, 'the group has answered')
+    expect(membersOf(entry())).toContain(fourth.id)
+    expect(many!.faults).toEqual([])
+  })
+
+  it('keeps the snapshot that the node fetches beside two newer ones, until the node stops advancing', async () => {
+    const { fourth, alice, pass } = await slowMove()
+    const leader = await many!.group()
+    const { ownSnapshots, ledger } = leader
+    const { digest } = ownSnapshots.fetches.of(fourth.id)!
+    // The fourth node gives up a fetch that gets no chunks, and begins the newest snapshot. This peer does not.
+    ownSnapshots.receive(toHex(idOf('r9')), { type: 'chunkRequest', group: ledger.group, digest, chunk: 0 })
+    const writeUpTo = async (treeSize: number): Promise<void> => {
+      while (ledger.treeSize < treeSize) await many!.write(alice, `leaf ${ledger.treeSize}`)
+    }
+    await writeUpTo(300)
+    const before = leader.snapshotIndex
+    await writeUpTo(402)
+    await until(() => leader.replicator.status().compactedIndex > before, 'the log is compacted after the pruning')
+    expect(Math.floor(ownSnapshots.oldestTreeSize / 100)).toBe(1)
+    pass(6)
+    await writeUpTo(502)
+    await until(() => ownSnapshots.oldestTreeSize >= 200, 'the snapshot is removed')
+    expect(many!.faults).toEqual([])
+  })
+
+  it('is given up if the node only repeats its requests', async () => {
+    const { fourth, pass, entry } = await slowMove()
+    const leader = await many!.group()
+    await until(() => leader.move!.state?.totalBytes !== undefined, 'the leader has seen the first request')
+    pass(11)
+    await until(() => entry().order === undefined, 'the group has answered')
+    expect(membersOf(entry())).not.toContain(fourth.id)
+    await until(() => leader.move!.state?.stage === 'declined', 'the learner is removed')
+    expect([leader.move!.state?.reason, many!.faults]).toEqual(['stalled', []])
+  })
+})

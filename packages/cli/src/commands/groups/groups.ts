@@ -13,6 +13,7 @@ import { UsageError } from '../../exit-codes.ts'
 import { withOperator, withReadOnlyLog } from '../../session.ts'
 import { table } from '../../terminal/table.ts'
 import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
+import { addGroupsCancel } from './cancel.ts'
 import { addGroupsMerge } from './merge.ts'
 import { addGroupsMove } from './move.ts'
 import { addGroupsRestore } from './restore.ts'
@@ -112,6 +113,7 @@ export function addClusterGroups(cluster: CliCommand): void {
 
   addGroupsMerge(groups)
   addGroupsMove(groups)
+  addGroupsCancel(groups)
   addGroupsRestore(groups)
   addPlacement(groups)
 }

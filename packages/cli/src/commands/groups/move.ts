@@ -2,16 +2,20 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
-import type { ClusterAdmin } from '../../admin/cluster/members/admin.ts'
+import type { ClusterAdmin, MoveReports } from '../../admin/cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
-import { formatDuration } from '../../arguments/units.ts'
+import { formatDuration, formatSize } from '../../arguments/units.ts'
 import { UsageError } from '../../exit-codes.ts'
 import { withAnonymousAdmin, showProgress } from '../../admin/cluster/members/admin-session.ts'
 import { groupNamed, listGroups, peerIdNamed } from '../../arguments/lookups.ts'
 
-/** A group gives up after 10 minutes. */
-const moveMsMax = 11 * 60_000
+/**
+ * The group's leader decides when a move has stalled, so the command gives up only after this long without a report of
+ * it. A leader that is too old to report gives up after 10 minutes.
+ */
+const silenceMsMax = 11 * 60_000
 const pollMs = 250
+const reportMs = 1000
 
 interface MoveOptions {
   readonly from?: string
@@ -60,7 +64,7 @@ export function addGroupsMove(groups: CliCommand): void {
     })
 }
 
-const isCarriedOut = ({ comes, goes }: Exchange, members: readonly string[]): boolean =>
+export const isCarriedOut = ({ comes, goes }: Exchange, members: readonly string[]): boolean =>
   (comes === undefined || members.includes(comes)) && (goes === undefined || !members.includes(goes))
 
 /**
@@ -69,7 +73,7 @@ const isCarriedOut = ({ comes, goes }: Exchange, members: readonly string[]): bo
  */
 export async function move(
   { output }: Pick<Context, 'output'>,
-  admin: Pick<ClusterAdmin, 'moveGroup'>,
+  admin: Pick<ClusterAdmin, 'moveGroup' | 'moveReports'>,
   { view }: Pick<Cipherlog, 'view'>,
   { group, comes, goes }: Exchange,
 ): Promise<{ group: string; members: string[] }> {
@@ -85,35 +89,63 @@ export async function move(
         ...(goes === undefined ? {} : { goes: fromHex(goes) }),
       })
   const start = performance.now()
+  const report = async () => {
+    const { leader } = await admin.moveReports(fromHex(group))
+    return leader?.order === order ? leader : undefined
+  }
   let isKnown = isGiven
+  let [askedAt, copyingAt] = [start, start]
+  let state: MoveReports['leader']
   for (;;) {
     const entry = await entryOf()
     const members = entry?.members.members.map(({ peerId }) => toHex(peerId)) ?? []
     if (isCarriedOut({ group, comes, goes }, members)) return { group, members }
     // The directory may be older than the order.
     const isOpen = entry?.order?.number === order
-    if (isKnown && !isOpen) throw refused({ comes, goes })
+    if (isKnown && !isOpen) throw refused({ comes, goes }, (await report())?.reason)
     isKnown = isOpen
-    const ms = performance.now() - start
-    if (ms > moveMsMax) {
+    if (performance.now() > askedAt + reportMs) {
+      state = await report()
+      askedAt = performance.now()
+      if (state?.stage === 'copying') copyingAt = askedAt
+      // The order was cancelled before this command saw it in the directory.
+      if (state?.stage === 'declined' && !isOpen) throw refused({ comes, goes }, state.reason)
+    }
+    if (performance.now() > copyingAt + silenceMsMax) {
       throw new CipherlogError(
         'ERR_TIMEOUT',
         'The group was told to exchange the node and has not answered. `cipherlog cluster groups` shows when it has.',
       )
     }
-    const since = formatDuration(Math.floor(ms / 1000) * 1000)
-    output.progress(
-      comes === undefined ? `${goes} leaves the group … ${since}` : `${comes} takes the data of the group … ${since}`,
-    )
+    const since = formatDuration(Math.floor((performance.now() - start) / 1000) * 1000)
+    output.progress(`${progressOf({ comes, goes }, state)} … ${since}`)
     await sleep(pollMs)
   }
 }
 
-function refused({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>): RefusedError {
+function progressOf({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>, state: MoveReports['leader']): string {
+  if (comes === undefined) return `${goes} leaves the group`
+  if (state?.stage !== 'copying' || state.totalBytes === 0) return `${comes} takes the data of the group`
+  const { copiedBytes, totalBytes, lackingEntries } = state
+  const entries = `${lackingEntries} entries behind`
+  return `${comes.slice(0, 8)} has copied ${formatSize(copiedBytes)} of ${formatSize(totalBytes)}, ${entries}`
+}
+
+/** @param reason - as in `GetMoveResponse`; unknown if the leader has changed, or is too old to say. */
+function refused({ comes, goes }: Pick<Exchange, 'comes' | 'goes'>, reason: string | undefined): RefusedError {
+  if (reason === 'cancelled') {
+    return new RefusedError('ERR_GROUP_ORDER', 'The move was cancelled, and the group keeps its members.')
+  }
+  if (reason === 'outrun') {
+    return new RefusedError(
+      'ERR_GROUP_ORDER',
+      `The group has declined the move, because it is written faster than ${comes} can copy it. Split the group, or raise storage.log_entries_max and storage.log_bytes_max on its members, and repeat the command.`,
+    )
+  }
   const why =
     comes === undefined
       ? `${goes} stays, because the other members could not continue without it`
-      : `${comes} did not answer, or did not have its data within 10 minutes, so its members stay`
+      : `${comes} did not answer, or made no progress for 10 minutes, or the move was cancelled`
   return new RefusedError(
     'ERR_GROUP_ORDER',
     `The group has declined the move. ${why}. Check that the nodes are running and reach each other, and repeat the command.`,

@@ -3,7 +3,7 @@ import { GetPlacementResponseSchema } from '@cipherlog/api'
 import { expect, test } from 'vitest'
 import { run } from '../../program.ts'
 import { testIo } from '../../streams.fixture.ts'
-import { about, explained } from './placement.ts'
+import { about, choiceText, explained } from './placement.ts'
 
 const id = (digit: string): string => digit.repeat(32)
 const [ada, ben, first, second] = ['a', 'b', '1', '2'].map(id) as [string, string, string, string]
@@ -57,4 +57,15 @@ test.each([
   const io = testIo()
   expect(await run(['cluster', 'groups', ...options], io)).toBe(2)
   expect(io.err()).toContain(named)
+})
+
+test('names the choice in use, its fault, and the nodes that would use another', () => {
+  expect(choiceText({ choice: 'ring', choiceFault: '' }, { [ada]: 'ring' })).toBe(
+    'New members are chosen by the hash ring.',
+  )
+  expect(choiceText({ choice: 'own', choiceFault: 'no map' }, { [ada]: 'own', [ben]: 'jump' }).split('\n')).toEqual([
+    "New members are chosen by the application's own function.",
+    'That function has failed, so rendezvous hashing is used instead: no map',
+    'As leader of the root log, bbbbbbbb would use jump hashing. Give all nodes the same choice.',
+  ])
 })

@@ -85,11 +85,14 @@ export function addPlacement(groups: CliCommand): void {
     .description('explain the decisions of automatic placement')
     .argument('[group]', "the group's id, or a prefix of it; default: all groups")
     .handle(async (context, name: string | undefined) => {
-      const found = await withAnonymousAdmin(context, async (admin, log) => {
+      const { found, choices } = await withAnonymousAdmin(context, async (admin, log) => {
         const group = name === undefined ? undefined : groupNamed(name, await listGroups(log)).group
-        return about(await admin.placement(), group)
+        const placement = await admin.placement()
+        // Older nodes name no choice.
+        const found = about({ ...placement, choice: placement.choice || 'rendezvous' }, group)
+        return { found, choices: await admin.placementChoices() }
       })
-      context.output.result(printed(found), explained(found))
+      context.output.result({ ...printed(found), choices }, `${choiceText(found, choices)}\n\n${explained(found)}`)
     })
 }
 
@@ -116,17 +119,39 @@ export function about(placement: GetPlacementResponse, group: string | undefined
 }
 
 /** Protobuf's own fields left out, and 64-bit numbers as numbers. */
-const printed = (placement: GetPlacementResponse): unknown =>
+const printed = (placement: GetPlacementResponse): object =>
   JSON.parse(
     JSON.stringify(placement, (key, value: unknown) =>
       key === '$typeName' ? undefined : typeof value === 'bigint' ? Number(value) : value,
     ),
-  )
+  ) as object
 
 const percent = (share: number): string => `${Math.round(share * 100)} %`
 const gigabytes = (bytes: bigint): string => `${(Number(bytes) / 1e9).toFixed(1)} GB`
 /** Ids are long, and their beginning is enough for every command. */
 const shortIds = (text: string): string => text.replaceAll(/\b([0-9a-f]{8})[0-9a-f]{24}\b/g, '$1')
+
+const choiceNames = new Map([
+  ['rendezvous', 'rendezvous hashing'],
+  ['ring', 'the hash ring'],
+  ['jump', 'jump hashing'],
+  ['own', "the application's own function"],
+])
+
+/** @param choices - the choice of each node, by peer id. */
+export function choiceText(
+  { choice, choiceFault }: Pick<GetPlacementResponse, 'choice' | 'choiceFault'>,
+  choices: Readonly<Record<string, string>>,
+): string {
+  const nameOf = (name: string): string => choiceNames.get(name) ?? name
+  const others = Object.entries(choices).filter(([, each]) => each !== choice)
+  const uses = others.map(([peerId, each]) => `${shortIds(peerId)} would use ${nameOf(each)}`)
+  return [
+    `New members are chosen by ${nameOf(choice)}.`,
+    ...(choiceFault === '' ? [] : [`That function has failed, so rendezvous hashing is used instead: ${choiceFault}`]),
+    ...(uses.length === 0 ? [] : [`As leader of the root log, ${uses.join(', ')}. Give all nodes the same choice.`]),
+  ].join('\n')
+}
 
 export function explained({ paused, nodes, groups, steps, reasons }: GetPlacementResponse): string {
   const busy = groups.flatMap(({ order }) => (order === undefined ? [] : [`${stepText(order)}: under way`]))

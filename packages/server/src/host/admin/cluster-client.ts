@@ -12,6 +12,7 @@ import {
   ClusterService,
   fromConnectError,
   type Configuration,
+  type GetMoveResponse,
   type GetPlacementResponse,
   type StatusResponse,
 } from '@cipherlog/api'
@@ -58,6 +59,12 @@ export interface ClusterClient {
    * @returns the number of the order.
    */
   moveGroup(group: Uint8Array, change: ExchangedNodes): Promise<number>
+  /** This node's view of a group's open or last move. */
+  getMove(group: Uint8Array): Promise<GetMoveResponse>
+  /** Makes this node refuse the open move of a group whenever it leads. @param order - the number of that move. */
+  cancelMove(group: Uint8Array, order: number): Promise<void>
+  /** The name of the choice that this node's placement driver uses. */
+  placementChoice(): Promise<string>
   /** The view and the plan of the placement driver. */
   placement(): Promise<GetPlacementResponse>
   /**
@@ -139,6 +146,9 @@ export async function connectCluster(options: ClusterClientOptions): Promise<Clu
       call(async () => Number((await client.splitGroup({ group, at })).order)),
     mergeGroups: (left, right) => call(async () => Number((await client.mergeGroups({ left, right })).order)),
     moveGroup: (group, change) => call(async () => Number((await client.moveGroup({ group, ...change })).order)),
+    getMove: (group) => call(() => client.getMove({ group })),
+    cancelMove: (group, order) => call(async () => void (await client.cancelMove({ group, order: BigInt(order) }))),
+    placementChoice: () => call(async () => (await client.getPlacementChoice({})).choice),
     placement: () => call(() => client.getPlacement({})),
     backup: (path, options) => call(() => askBackup(session, path, options)),
     close() {

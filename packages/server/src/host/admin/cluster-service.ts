@@ -13,6 +13,7 @@ import type { ServiceImpl } from '@connectrpc/connect'
 import { connectNodeAdapter } from '@connectrpc/connect-node'
 import {
   ClusterService,
+  type GetMoveResponseSchema,
   type GetPlacementResponseSchema,
   type ChangeMembershipRequest,
   type PlacementStepSchema,
@@ -22,6 +23,7 @@ import type { Order } from '@cipherlog/placement'
 import type { ClusterApi, RequestedChange } from '../../node-api.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { Placement } from '../../pipeline/placement/placement-driver.ts'
+import type { PlacementChoice } from '../placement-choice.ts'
 import type { BackupSource } from '../backup/backup-source.ts'
 import { parseAddress } from '../config/config.ts'
 import { badRequest, refusal } from '../api/api-errors.ts'
@@ -43,9 +45,10 @@ const routingKeyBytesMax = 641
 export interface ClusterServerOptions {
   readonly cluster: ClusterApi
   /** Splits, merges and moves groups. */
-  readonly groups: Pick<NodeGroups, 'split' | 'splitPointOf' | 'merge' | 'move'>
+  readonly groups: Pick<NodeGroups, 'split' | 'splitPointOf' | 'merge' | 'move' | 'find' | 'holds'>
   /** The view and the plan of the placement driver. Undefined if this node does not run it. */
   readonly placement: () => Placement | undefined
+  readonly choice: PlacementChoice
   /** Answers requests below `/backup`. */
   readonly backups: Pick<BackupSource, 'answer'>
   /** Raw Ed25519 keys that may call. */
@@ -116,7 +119,8 @@ async function giveBackup(
   else await pipeline(Readable.from(body), response)
 }
 
-function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions): ServiceImpl<typeof ClusterService> {
+function serviceOf(options: ClusterServerOptions): ServiceImpl<typeof ClusterService> {
+  const { cluster, groups, placement, choice, logger } = options
   const unary =
     <Request, Response>(method: string, handle: (request: Request) => Promise<Response>) =>
     async (request: Request): Promise<Response> => {
@@ -159,6 +163,16 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
       })
       return { order: BigInt(order) }
     }),
+    getMove: unary('GetMove', ({ group }) => {
+      checkGroupId('group', group)
+      return Promise.resolve(moveMessage(groups, toHex(group)))
+    }),
+    cancelMove: unary('CancelMove', ({ group, order }) => {
+      checkGroupId('group', group)
+      groups.find(toHex(group))?.move?.cancel(Number(order))
+      return Promise.resolve({})
+    }),
+    getPlacementChoice: unary('GetPlacementChoice', () => Promise.resolve({ choice: choice.name })),
     splitGroup: unary('SplitGroup', async ({ group, at }) => {
       checkGroupId('group', group)
       if (at.length > routingKeyBytesMax) throw badRequest('at', `must have at most ${routingKeyBytesMax} bytes`)
@@ -171,7 +185,7 @@ function serviceOf({ cluster, groups, placement, logger }: ClusterServerOptions)
     }),
     getPlacement: unary('GetPlacement', () => {
       const found = placement()
-      if (found !== undefined) return Promise.resolve(placementMessage(found))
+      if (found !== undefined) return Promise.resolve(placementMessage(found, choice))
       const { role, leaderId } = cluster.status()
       if (role !== 'leader') throw new NotLeaderError(leaderId)
       throw new CipherlogError(
@@ -217,10 +231,47 @@ function checkPeerId(field: string, id: string): string {
   return id
 }
 
-function placementMessage({ view, plan, paused }: Placement): MessageInitShape<typeof GetPlacementResponseSchema> {
+function moveMessage(
+  groups: ClusterServerOptions['groups'],
+  group: string,
+): MessageInitShape<typeof GetMoveResponseSchema> {
+  const holdsCopy = groups.holds(group)
+  const member = groups.find(group)
+  const state = member?.move?.state
+  if (member === undefined || state === undefined) return { holdsCopy }
+  const {
+    stage,
+    order,
+    comes = '',
+    goes = '',
+    reason = '',
+    copiedBytes = 0,
+    totalBytes = 0,
+    lackingEntries = 0,
+  } = state
+  return {
+    holdsCopy,
+    stage,
+    term: BigInt(member.replicator.status().term),
+    order: BigInt(order),
+    comes,
+    goes,
+    reason,
+    copiedBytes: BigInt(copiedBytes),
+    totalBytes: BigInt(totalBytes),
+    lackingEntries: BigInt(lackingEntries),
+  }
+}
+
+function placementMessage(
+  { view, plan, paused }: Placement,
+  { name, fault = '' }: PlacementChoice,
+): MessageInitShape<typeof GetPlacementResponseSchema> {
   const uses = nodeUses(view)
   return {
     paused,
+    choice: name,
+    choiceFault: fault,
     nodes: view.nodes.map(({ id, zone, retired = false, seenMs, freeBytes }) => ({
       peerId: id,
       zone,

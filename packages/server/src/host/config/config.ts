@@ -151,6 +151,10 @@ const schema = z.strictObject({
     })
     .readonly()
     .optional(),
+  placement: z
+    .strictObject({ choice: z.enum(['rendezvous', 'ring', 'jump']).default('rendezvous') })
+    .readonly()
+    .prefault({}),
   log: z
     .strictObject({
       level: z.enum(logLevels).default('info'),
@@ -237,6 +241,8 @@ export interface NodeConfig {
   readonly archive?: { readonly place: string; readonly keepLeaves: number } | undefined
   /** The bucket that receives the public files of the trails, and the pause between two updates. */
   readonly mirror?: { readonly location: string; readonly intervalMs: number } | undefined
+  /** How the placement driver ranks the nodes for a new member, while this node leads the root log. */
+  readonly placement?: { readonly choice: 'rendezvous' | 'ring' | 'jump' } | undefined
   readonly log: Pick<LoggerOptions, 'level' | 'pretty' | 'file' | 'fileBytesMax'>
   readonly tuning: {
     readonly tickMs: number
@@ -317,6 +323,7 @@ export const configKeys: readonly ConfigKey[] = [
   key('archive.keep_leaves', 'integer', '<n>', 'newest leaves of each log whose files stay'),
   key('mirror.location', 'text', '<url>', 'bucket that receives the public part of the trail, for auditors'),
   key('mirror.interval_ms', 'integer', '<ms>', 'pause between two updates of that mirror'),
+  key('placement.choice', 'text', '<choice>', 'how nodes are ranked for a group: rendezvous, ring or jump'),
   key('log.level', 'text', '<level>', `one of ${logLevels.join(', ')}`),
   key('log.pretty', 'boolean', '<true|false>', 'log text for people instead of JSON'),
   key('log.file', 'path', '<file>', 'where the log goes; default: standard error'),
@@ -627,6 +634,7 @@ function toNodeConfig(data: z.infer<typeof schema>): NodeConfig {
       archive: { place: (data.archive.location ?? data.archive.place)!, keepLeaves: data.archive.keep_leaves },
     }),
     ...(data.mirror && { mirror: { location: data.mirror.location, intervalMs: data.mirror.interval_ms } }),
+    placement: data.placement,
     log: {
       level: data.log.level,
       pretty: data.log.pretty,

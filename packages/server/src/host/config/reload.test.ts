@@ -28,6 +28,7 @@ const others: Readonly<Record<string, string>> = {
   'archive.keep_leaves': '5000',
   'mirror.location': 'https://s3.test/bucket',
   'mirror.interval_ms': '5000',
+  'placement.choice': 'jump',
   witnesses,
   witnesses_required: '1',
 }

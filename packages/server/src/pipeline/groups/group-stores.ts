@@ -71,6 +71,8 @@ export interface GroupStores {
    * it once the replica has stopped. After a crash it can be called again.
    */
   clear(group: Uint8Array): Promise<void>
+  /** Deletes the data that an unfinished join has fetched, unless the log of the group has begun. No replica may be open. */
+  discardJoin?(group: Uint8Array): Promise<void>
   readonly trails: KeptTrailFiles
   /** Default: each run scans all states for data of other groups. */
   readonly cleanupMarkers?: CleanupMarkers

@@ -131,6 +131,11 @@ export class NodeGroups {
     return this.#running.isJoining(group)
   }
 
+  /** As {@link RunningGroups.holds}. */
+  holds(group: string): boolean {
+    return this.#running.holds(group)
+  }
+
   /** The trail of a log, also of one that has no replica here. @param group - its id in hex. */
   trailOf(group: string): TrailReader | undefined {
     return this.#running.trailOf(group)

@@ -67,6 +67,10 @@ export class RunningGroups {
   readonly #joined = new Set<Uint8Array>()
   readonly #left = new Map<string, number>()
   readonly #lacking = new Set<string>()
+  /** The groups that this node was joining when it last stopped, or whose state it had lost. */
+  readonly #interrupted = new Set<string>()
+  /** The group whose files are being deleted. */
+  #leaving: string | undefined
   /** The members that have halted because their files are damaged, and are not closed yet. */
   readonly #halted = new Map<string, CipherlogError>()
   /** The groups that do not run here because their files are damaged. */
@@ -169,6 +173,13 @@ export class RunningGroups {
     return this.#joining.has(group)
   }
 
+  /** Whether this node has a replica of a group, or files of one that it has yet to open or delete. */
+  holds(group: string): boolean {
+    const isJoined = [...this.#joined].some((each) => toHex(each) === group)
+    const isBetween = isJoined || this.#leaving === group || this.#interrupted.has(group) || !this.#isKnown
+    return isBetween || this.#members.has(group) || this.#joining.has(group)
+  }
+
   /** The groups that damage keeps from running here, by their ids in hex. */
   get damaged(): ReadonlySet<string> {
     return this.#damaged
@@ -247,6 +258,7 @@ export class RunningGroups {
     // Its directory is older than one on which this node has acted.
     if (this.#options.root.isRebuilding) return
     await this.#leaveMoved()
+    await this.#discardInterrupted()
     while (!this.#stopped) {
       const beginning = this.#beginAll()
       await allOf(beginning)
@@ -275,7 +287,7 @@ export class RunningGroups {
   /** Opens the groups and trails from earlier runs. */
   async #openKnown(): Promise<void> {
     const { whole, lacking, left } = await this.#options.stores.known()
-    for (const group of lacking) this.#lacking.add(toHex(group))
+    for (const group of lacking) for (const set of [this.#lacking, this.#interrupted]) set.add(toHex(group))
     for (const { group, order } of left) this.#left.set(toHex(group), order)
     for (const group of [...lacking, ...left.map((each) => each.group)]) await this.#trails.keep(group)
     const semaphore = new Semaphore(opensAtOnceMax)
@@ -341,6 +353,7 @@ export class RunningGroups {
   async #join({ group, members }: GroupEntry): Promise<void> {
     const { stores, router, root, onFatal } = this.#options
     const name = toHex(group)
+    this.#interrupted.delete(name)
     await this.#trails.release(group)
     let joining: JoiningMember
     try {
@@ -393,6 +406,15 @@ export class RunningGroups {
     }
   }
 
+  /** A move may have been declined while this node was down. No erasure would reach the snapshot that it had fetched. */
+  async #discardInterrupted(): Promise<void> {
+    for (const name of this.#interrupted) {
+      if (!isExchanged(this.#view, fromHex(name))) continue
+      await this.#options.stores.discardJoin?.(fromHex(name))
+      this.#interrupted.delete(name)
+    }
+  }
+
   /** Whether the group has ended, and nobody needs its replica here any more. */
   #mayLeave(view: NodeView, member: GroupMember, entry: GroupEntry): boolean {
     if (entry.successors === undefined) return false
@@ -428,6 +450,7 @@ export class RunningGroups {
     const { stores, root, logger } = this.#options
     const name = toHex(group)
     const order = root.ledger.role.lastOrder ?? 0
+    this.#leaving = name
     await stores.leave(group, order)
     this.#left.set(name, order)
     this.#routes.get(name)?.()
@@ -439,6 +462,7 @@ export class RunningGroups {
       await this.#trails.keep(group)
       await stores.clear(group)
     })
+    this.#leaving = undefined
     logger.info({ group: name }, 'this node has left a group')
   }
 

@@ -49,12 +49,15 @@ function nodesOf({ registry, entries, reports, since, nodeCores }: ViewSource): 
       .filter(({ successors }) => successors === undefined)
       .map(({ group, members }) => [toHex(group), new Set(members.members.map(({ peerId }) => toHex(peerId)))]),
   )
+  // Jump hashing moves few groups only if new nodes get the last numbers, and the log lists nodes in the order of their arrival.
+  const arrivals = new Map([...replicas, ...listed].map(({ id }, at) => [id, at]))
   return [...listed, ...replicas].map((node) => {
     const { at = since, report } = reports.get(node.id) ?? {}
     // A node that joins or leaves a group has load from it without being a member.
     const ofGroups = (report?.groups ?? []).filter(({ group }) => membersOf.get(toHex(group))?.has(node.id))
     const other = (report?.load ?? 0) - ofGroups.reduce((sum, { load }) => sum + load, 0)
-    return { ...node, seenMs: at, freeBytes: report?.freeBytes ?? 0, otherLoad: Math.max(0, other) / 1000 / nodeCores }
+    const otherLoad = Math.max(0, other) / 1000 / nodeCores
+    return { ...node, since: arrivals.get(node.id)!, seenMs: at, freeBytes: report?.freeBytes ?? 0, otherLoad }
   })
 }
 

@@ -19,6 +19,7 @@ export interface NodePlacementOptions {
   readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'split' | 'move' | 'merge'>
   readonly send: (to: string, header: PlacementHeader) => void
   readonly load: NodeLoad
+  readonly choice?: PlacementDriverOptions['choice']
   readonly disk: DiskUse
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
@@ -42,6 +43,7 @@ export class NodePlacement {
       observer,
       onFatal,
       root: groups.root,
+      choice: options.choice,
       order: (order) => this.#order(order),
       transfer: (leader, { group, to }) =>
         this.#send(leader, { type: 'leadershipWish', group: fromHex(group), to: fromHex(to) }),

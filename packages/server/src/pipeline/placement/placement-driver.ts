@@ -4,6 +4,7 @@
  */
 import { errorCode, type Clock, type Logger } from '@cipherlog/core'
 import { plan, type ClusterView, type Order, type Plan, type Transfer } from '@cipherlog/placement'
+import type { Choice } from '@cipherlog/placement/choices'
 import type { GroupMember } from '../group-member.ts'
 import { clusterView, type NodeReport, type ReceivedReport } from './cluster-view.ts'
 import { limitsOf } from './limits.ts'
@@ -17,6 +18,8 @@ export interface Placement {
 
 export interface PlacementDriverOptions {
   readonly root: Pick<GroupMember, 'ledger' | 'replicator'>
+  /** Default: rendezvous hashing. */
+  readonly choice?: Choice | undefined
   /** Gives a group an order. Resolves once the root log has it. */
   readonly order: (order: Order) => Promise<unknown>
   /** Asks the leader of a group to let another member lead. */
@@ -80,7 +83,8 @@ export class PlacementDriver {
       nodeCores: limits.nodeCores,
       memory,
     })
-    this.#placement = { view, plan: plan(view, limits), paused: limits.paused }
+    const { choice = limits.choice } = this.#options
+    this.#placement = { view, plan: plan(view, { ...limits, choice }), paused: limits.paused }
     observer.planned(this.#placement)
     this.#ordering = true
     this.#carryOut(this.#placement)

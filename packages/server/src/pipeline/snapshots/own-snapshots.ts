@@ -49,6 +49,7 @@ import { BaseSigner, type BaseSignerOptions } from './base-signer.ts'
 import type { MemberStores } from './installation.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
+import { PeerFetches } from './peer-fetches.ts'
 import type { SnapshotPacer } from './snapshot-pacer.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
 import { SnapshotQueue } from './snapshot-queue.ts'
@@ -116,6 +117,7 @@ export class OwnSnapshots {
   readonly #options: OwnSnapshotsOptions
   readonly #queue: SnapshotQueue<DueSnapshot>
   readonly #server: SnapshotServer
+  readonly fetches: PeerFetches
   /** Index up to which state and trail are durable. */
   #persistedIndex: number
   #compacting: Promise<void> | undefined
@@ -141,6 +143,7 @@ export class OwnSnapshots {
     const { ledger } = applied()
     this.#persistedIndex = ledger.appliedIndex
     this.#server = new SnapshotServer({ group: ledger.group, snapshots: stores.snapshots, send, logger, onFatal })
+    this.fetches = new PeerFetches(stores.snapshots, options.clock)
     this.#queue = new SnapshotQueue({
       write: (due) => this.#write(due),
       leaveOut: ({ taken }) => release(taken.pairs),
@@ -158,6 +161,8 @@ export class OwnSnapshots {
     const edgeFrom = trailFromOf(this.#options.applied().ledger.treeSize)
     const count = edgeFrom === this.#queries.edgeFrom ? this.#queries.count : 0
     this.#queries = { count: request.type === 'snapshotQuery' ? count + 1 : 0, edgeFrom }
+    if (request.type === 'chunkRequest' && request.chunk !== undefined)
+      this.fetches.requested(from, request.digest, request.chunk)
     this.#server.receive(from, request)
   }
 
@@ -391,12 +396,17 @@ export class OwnSnapshots {
 
   /**
    * Keeps one snapshot that the persisted state has reached: a restart reads the first configuration of the log from
-   * it.
+   * it. Unless space is short, it also keeps one that a peer is fetching, because a slow peer would otherwise start over
+   * again and again. An erasure removes that one all the same.
    */
-  #prune(keep = snapshotsKept): Promise<void> {
+  async #prune(keep = snapshotsKept): Promise<void> {
     const { snapshots } = this.#options.stores
     const reached = snapshots.list().findIndex(({ manifest }) => manifest.index <= this.#persistedIndex)
-    return snapshots.prune(Math.max(keep, reached + 1))
+    const kept = Math.max(keep, reached + 1)
+    const older = snapshots.list().slice(kept)
+    const fetched = keep < snapshotsKept ? undefined : older.find(({ digest }) => this.fetches.isNeeded(digest))
+    if (fetched === undefined) return snapshots.prune(kept)
+    await Promise.all(older.filter((each) => each !== fetched).map(({ digest }) => snapshots.remove(digest)))
   }
 
   /** Last entry that the newest snapshot and the durable state contain. */

@@ -81,6 +81,8 @@ interface Fetch {
   readonly claimRoom: ClaimRoom
   /** Peers that sent faulty data, or do not have the snapshot. */
   readonly useless: Set<string>
+  /** Those of them that were only too slow to send the manifest. */
+  readonly late: Set<string>
   /** Requested chunks, with the peer and the number of ticks since the request. */
   readonly requests: Map<number, { readonly to: string; ticks: number }>
   /** The requested manifest, with the peer and the number of ticks since the request. */
@@ -131,6 +133,7 @@ export class SnapshotFetcher {
       download: undefined,
       claimRoom: this.#options.reserve.beginFile(),
       useless: new Set(),
+      late: new Set(),
       requests: new Map(),
       manifest: undefined,
       idleTicks: 0,
@@ -168,6 +171,7 @@ export class SnapshotFetcher {
       (fetch.manifest.ticks += tickOfWaiting(fetch.manifest.from, isReceiving)) > retryTicks
     ) {
       fetch.useless.add(fetch.manifest.from)
+      fetch.late.add(fetch.manifest.from)
       fetch.manifest = undefined
     }
     for (const [chunk, request] of fetch.requests)
@@ -319,6 +323,8 @@ export class SnapshotFetcher {
     this.#work(fetch, async () => {
       fetch.download = await snapshots.download(fetch.chosen!, bytes)
       fetch.idleTicks = 0
+      // A leader judges the progress of a move by the requests that it gets, so one delay must not exclude it.
+      for (const peer of fetch.late) fetch.useless.delete(peer)
       if (fetch.download.missing().length === 0) await this.#finish(fetch)
     })
   }

@@ -71,6 +71,28 @@ export interface PeerStatus {
   readonly rulesVersionMax: number
 }
 
+/** The claims of the nodes about a group's open or last move. Nodes are named by their peer ids. */
+export interface MoveReports {
+  /** As `GetMoveResponse`. Undefined if the group has no leader that answers. */
+  readonly leader:
+    | {
+        readonly order: number
+        readonly stage: string
+        readonly comes: string | undefined
+        readonly goes: string | undefined
+        readonly reason: string
+        readonly copiedBytes: number
+        readonly totalBytes: number
+        readonly lackingEntries: number
+      }
+    | undefined
+  readonly answered: readonly string[]
+  /** The nodes that have a replica of the group, or a part of one. */
+  readonly holders: readonly string[]
+  /** The nodes whose version does not know the call. */
+  readonly outdated: readonly string[]
+}
+
 type AdminKeys = Pick<NodeKeys, 'peerId' | 'tls'>
 
 export interface ClusterAdminOptions {
@@ -123,16 +145,33 @@ export class ClusterAdmin {
 
   /** Connections to all replicas that answer, the leader last: it has the most to do. They are closed with this object. */
   async replicas(): Promise<ClusterClient[]> {
+    return (await this.#allAnswers())
+      .toSorted((a, b) => Number(a.status.role === 'leader') - Number(b.status.role === 'leader'))
+      .map(({ client }) => client)
+  }
+
+  async #allAnswers(): Promise<Answer[]> {
     const first = await this.#answers(this.#options.addresses)
     const known = new Set(this.#options.addresses)
     const others = first.flatMap(({ status }) => status.peers.map(({ peersAddress }) => peersAddress))
-    const all = [
-      ...first,
-      ...(await this.#answers([...new Set(others)].filter((each) => each !== '' && !known.has(each)))),
-    ]
-    return all
-      .toSorted((a, b) => Number(a.status.role === 'leader') - Number(b.status.role === 'leader'))
-      .map(({ client }) => client)
+    return [...first, ...(await this.#answers([...new Set(others)].filter((each) => each !== '' && !known.has(each))))]
+  }
+
+  /** Calls every node that runs. @returns the results by peer id, and the nodes whose version lacks the call. */
+  async #onAll<T>(call: (client: ClusterClient) => Promise<T>) {
+    const results = new Map<string, T>()
+    const outdated: string[] = []
+    const ask = async ({ client, status: { peerId } }: Answer): Promise<void> => {
+      try {
+        results.set(peerId, await call(client))
+      } catch (error) {
+        if (errorCode(error) === 'ERR_UNIMPLEMENTED') outdated.push(peerId)
+        // Any other code means that this node has just gone down or is faulty, and the others can still answer.
+        else if (errorCode(error) === undefined) throw error
+      }
+    }
+    await Promise.all((await this.#allAnswers()).map(ask))
+    return { results, outdated }
   }
 
   /** A replica's own status; undefined if it does not answer. */
@@ -193,6 +232,38 @@ export class ClusterAdmin {
    */
   moveGroup(group: Uint8Array, change: Parameters<ClusterClient['moveGroup']>[1]): Promise<number> {
     return this.#onLeader((client) => client.moveGroup(group, change))
+  }
+
+  async moveReports(group: Uint8Array): Promise<MoveReports> {
+    const { results, outdated } = await this.#onAll((client) => client.getMove(group))
+    // A leader with an older term does not know yet that it was deposed.
+    const [leader] = [...results.values()].filter(({ stage }) => stage !== '').sort((a, b) => Number(b.term - a.term))
+    return {
+      leader: leader && {
+        order: Number(leader.order),
+        stage: leader.stage,
+        comes: leader.comes || undefined,
+        goes: leader.goes || undefined,
+        reason: leader.reason,
+        copiedBytes: Number(leader.copiedBytes),
+        totalBytes: Number(leader.totalBytes),
+        lackingEntries: Number(leader.lackingEntries),
+      },
+      answered: [...results.keys()],
+      holders: [...results].flatMap(([peerId, { holdsCopy }]) => (holdsCopy ? [peerId] : [])),
+      outdated,
+    }
+  }
+
+  /** Tells all members of a group to refuse a move, because any of them may lead next. {@link moveReports} shows the effect. */
+  async cancelMove(group: Uint8Array, order: number): Promise<void> {
+    await this.#onAll((client) => client.cancelMove(group, order))
+  }
+
+  /** The choice of each node that answers, by peer id. Versions without the setting use rendezvous hashing. */
+  async placementChoices(): Promise<Record<string, string>> {
+    const { results, outdated } = await this.#onAll((client) => client.placementChoice())
+    return Object.fromEntries([...results, ...outdated.map((peerId) => [peerId, 'rendezvous'] as const)].sort())
   }
 
   /** What the placement driver sees and plans. @throws CipherlogError `ERR_UNAVAILABLE` */

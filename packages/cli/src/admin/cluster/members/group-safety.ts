@@ -19,11 +19,13 @@ import {
   type SurveyedGroup,
 } from './group-survey.ts'
 
-/** Time without progress after which a command gives up, by what it waits for. A group declines a move after 10 minutes. */
+/** Time without progress after which a command gives up, by what it waits for. A group declines a move that stalls for 10 minutes. */
 const stallMsMax = { node: 15_000, damage: 35_000, history: 120_000, order: 660_000 } as const
 /** Each move copies a group, so only a few run at a time. */
 const ordersMax = 4
 const pollMs = 250
+/** Time between two questions for the progress of moves, each of which goes to all nodes. */
+const movesMs = 10_000
 
 export const forcedWarning =
   'The groups were not checked. Run `cipherlog status` before you stop or replace another node.'
@@ -211,6 +213,16 @@ async function order(admin: Pick<ClusterAdmin, 'moveGroup'>, moves: readonly Mov
 
 const busy = (group: string): Obstacle => ({ kind: 'order', says: `group ${group} is still moving or splitting` })
 
+/** The values change only while a new member gets closer. */
+async function progressOfMoves(admin: ClusterAdmin, { groups }: Survey): Promise<unknown[]> {
+  const progress = []
+  for (const { group } of groups.filter(({ comes }) => comes !== undefined)) {
+    const { leader } = await admin.moveReports(fromHex(group))
+    if (leader !== undefined && leader.totalBytes > 0) progress.push([group, leader.copiedBytes, leader.lackingEntries])
+  }
+  return progress
+}
+
 /** Surveys the cluster until there is no obstacle, or until nothing has improved for too long. */
 async function waitFor(
   { log, admin, progress }: GroupSession,
@@ -220,12 +232,15 @@ async function waitFor(
   const seen = new Set<string>()
   let changedAt = performance.now()
   let most = 0
+  let moves = { at: changedAt, progress: [] as unknown[] }
   for (;;) {
     const survey = await surveyGroups(log, admin)
     const obstacles = await obstaclesOf(survey)
     if (obstacles.length === 0) return { survey }
     const fetching = [...survey.nodes.values()].map(({ held, trailFrom }) => [held?.leavesLacking, trailFrom])
-    const picture = JSON.stringify([obstacles, fetching])
+    if (performance.now() > moves.at + movesMs)
+      moves = { progress: await progressOfMoves(admin, survey), at: performance.now() }
+    const picture = JSON.stringify([obstacles, fetching, moves.progress])
     if (!seen.has(picture)) changedAt = performance.now()
     seen.add(picture)
     const obstacle = obstacles.reduce((a, b) => (stallMsMax[b.kind] > stallMsMax[a.kind] ? b : a))
