@@ -266,12 +266,14 @@ async function slowMove() {
 }
 
 describe('a move behind a slow line', () => {
-  it('finishes although it takes much longer than ten minutes', async () => {
+  it('finishes although it takes longer than ten minutes', async () => {
     const { fourth, line, pass, entry } = await slowMove()
-    for (line.delivers = 1; line.delivers <= 3; line.delivers++) {
-      await until(() => line.sentByLeader >= line.delivers || entry().order === undefined, 'a chunk arrives')
+    for (let step = 0; step < 2; step++) {
+      const sent = line.sentByLeader
+      line.delivers = sent + 1
+      await until(() => line.sentByLeader > sent, 'the fourth asks for a further chunk')
+      pass(9)
       await sleep(systemClock, 600)
-      pass(6)
     }
     line.delivers = Infinity
     await until(() => entry().order === undefined, 'the group has answered')
@@ -300,11 +302,14 @@ describe('a move behind a slow line', () => {
     expect(many!.faults).toEqual([])
   })
 
-  it('is given up if the node only repeats its requests', async () => {
+  it('is given up if no chunk arrives', async () => {
     const { fourth, pass, entry } = await slowMove()
     const leader = await many!.group()
-    await until(() => leader.move!.state?.totalBytes !== undefined, 'the leader has seen the first request')
-    pass(11)
+    // The requests for its first few chunks still count as progress.
+    while (leader.move!.state?.stage === 'copying') {
+      pass(11)
+      await sleep(systemClock, 600)
+    }
     await until(() => entry().order === undefined, 'the group has answered')
     expect(membersOf(entry())).not.toContain(fourth.id)
     await until(() => leader.move!.state?.stage === 'declined', 'the learner is removed')
