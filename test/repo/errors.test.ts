@@ -30,7 +30,7 @@ const makers: Readonly<Record<string, string>> = {
 }
 
 /** Codes of Node.js that we compare with. */
-const foreign = new Set(['ERR_MODULE_NOT_FOUND', 'ERR_ACCESS_DENIED'])
+const foreign = new Set(['ERR_SCRIPT_EXECUTION_TIMEOUT', 'ERR_MODULE_NOT_FOUND', 'ERR_ACCESS_DENIED'])
 
 /** `ERR_REJECTED_` and a verdict's name; those of an application's own machine are open. */
 const rejections = Object.values(verdicts)

@@ -16,6 +16,7 @@ import {
   StateDamagedError,
   StorageFailedError,
   type SnapshotStore,
+  type WalGroupContents,
 } from '@cipherlog/storage'
 import { group0 } from '@cipherlog/format'
 import { valueKeys } from '@cipherlog/machine'
@@ -83,12 +84,8 @@ export function fileGroupStores(
     return (await newestGood(snapshots, (index) => index >= baseIndex)) !== undefined
   }
 
-  async function removeOwnFiles(group: Uint8Array): Promise<void> {
-    for (const name of ownFiles) await rm(join(folderOf(group), name), { recursive: true, force: true })
-  }
-
   async function clear(group: Uint8Array): Promise<void> {
-    await removeOwnFiles(group)
+    await removeOwnFiles(folderOf(group))
     await emptyLog(wal, group, logOf(group))
   }
 
@@ -192,12 +189,18 @@ export function fileGroupStores(
     },
     leave: (group, order) => replaceFile(leftMarkerOf(group), utf8(`${order}\n`)),
     clear,
-    async discardJoin(group) {
-      const { baseIndex, refs, recovery } = logOf(group)
-      if (baseIndex === 0 && refs.length === 0 && recovery === undefined) await removeOwnFiles(group)
-    },
+    discardJoin: (group) => discardJoin(folderOf(group), logOf(group)),
   }
   return namingDamage(stores, folderOf)
+}
+
+async function removeOwnFiles(folder: string): Promise<void> {
+  for (const name of ownFiles) await rm(join(folder, name), { recursive: true, force: true })
+}
+
+/** A replica whose log has not begun has acknowledged nothing, so no other replica counts on its files. */
+async function discardJoin(folder: string, { baseIndex, refs, recovery }: WalGroupContents): Promise<void> {
+  if (baseIndex === 0 && refs.length === 0 && recovery === undefined) await removeOwnFiles(folder)
 }
 
 function namingDamage(stores: GroupStores, folderOf: (group: Uint8Array) => string): GroupStores {
