@@ -50,7 +50,7 @@ function run(program: string, args: readonly string[], cwd = app): string {
 
 const node = (...args: string[]): string => run(process.execPath, args)
 const npm = (args: readonly string[], cwd = app): string => run(...npmCommand(args), cwd)
-/** Without npx, which is slow in an emulator. The step `install` shows that npx finds the command. */
+/** Without npx, which is slow in an emulator. The step `npx` shows that npx finds the command. */
 const cipherlog = (...args: string[]): string => node(join('node_modules', 'cipherlog/dist/bin/cipherlog.js'), ...args)
 
 /** Runs the lines of a block of the README. @param up - further arguments of `cipherlog up`. */
@@ -94,13 +94,13 @@ const steps: Readonly<Record<string, () => void>> = {
     writeFileSync(join(app, 'package.json'), '{}')
     const install = (name: string) => npm(['install', '--no-audit', '--no-fund', `../${name}-${version}.tgz`])
     install('cipherlog')
-    assert.equal(npm(['exec', '--no', '--', 'cipherlog', '--version']).includes(version), true)
     const files = readdirSync(installed, { recursive: true, encoding: 'utf8' })
     const underGpl = files.filter((file) => /packages[\\/]prover|\.(?:zkey|r1cs|circom)$/.test(file))
     assert.deepEqual(underGpl, [])
     install('cipherlog-prover')
     node('--input-type=module', '--eval', "import '@cipherlog/prover'")
   },
+  npx: () => assert.equal(npm(['exec', '--no', '--', 'cipherlog', '--version']).trim(), version),
   'one-node': () => example(1),
   'three-nodes': () => example(3),
   testing() {

@@ -16,7 +16,7 @@ export function pidIn(text: string): number | undefined {
 
 /** Processes with the same scope have one user, and know each other by the same ids. */
 export function pidScope(): string {
-  const namespace = unlessHidden(() => readlinkSync('/proc/self/ns/pid'))
+  const namespace = process.platform === 'linux' ? unlessHidden(() => readlinkSync('/proc/self/ns/pid')) : undefined
   return [process.getuid?.(), encodeURIComponent(hostname()), namespace].join(',')
 }
 
