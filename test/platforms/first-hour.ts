@@ -92,12 +92,10 @@ const steps: Readonly<Record<string, () => void>> = {
   pack: () => void npm(['pack', '--pack-destination', folder], root),
   install() {
     writeFileSync(join(app, 'package.json'), '{}')
-    const install = (name: string) => npm(['install', '--no-audit', '--no-fund', `../${name}-${version}.tgz`])
-    install('cipherlog')
+    npm(['install', '--no-audit', '--no-fund', `../cipherlog-${version}.tgz`, `../cipherlog-prover-${version}.tgz`])
     const files = readdirSync(installed, { recursive: true, encoding: 'utf8' })
     const underGpl = files.filter((file) => /packages[\\/]prover|\.(?:zkey|r1cs|circom)$/.test(file))
     assert.deepEqual(underGpl, [])
-    install('cipherlog-prover')
     node('--input-type=module', '--eval', "import '@cipherlog/prover'")
   },
   npx: () => assert.equal(npm(['exec', '--no', '--', 'cipherlog', '--version']).trim(), version),

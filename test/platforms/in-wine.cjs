@@ -23,10 +23,13 @@ childProcess.execFile[promisify.custom] = (program, args, options) => {
 syncBuiltinESMExports()
 
 // Wine has no junctions, so the links of the workspace are those of Linux. Only the native `realpath` sees through them.
+const realUrls = new Map()
 registerHooks({
   resolve(specifier, context, next) {
     const found = next(specifier, context)
     if (!/\/node_modules\/@cipherlog\/.*\/(?:src\/.*\.ts|bin\/.*\.js)$/.test(found.url)) return found
-    return { ...found, url: pathToFileURL(realpathSync.native(fileURLToPath(found.url))).href }
+    if (!realUrls.has(found.url))
+      realUrls.set(found.url, pathToFileURL(realpathSync.native(fileURLToPath(found.url))).href)
+    return { ...found, url: realUrls.get(found.url) }
   },
 })
