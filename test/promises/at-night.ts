@@ -22,6 +22,7 @@ export const atNight: readonly string[] = [
   'test/promises/packages/explore.test.ts',
   'test/promises/packages/prover/ceremony.test.ts',
   'test/promises/page.test.ts',
+  'test/promises/placement.test.ts',
   'test/promises/polls.test.ts',
   'test/promises/proxies.test.ts',
   'test/promises/released-groups.test.ts',
