@@ -59,8 +59,8 @@ test('exactly the data that was erased after the backup stays erased after a res
 
   const left = [undefined, undefined, 'stays', 'written after her erasure']
   // The old node is here, and knows it.
-  const restored = await cipherlog('restore', backup, '--nodes', '1')
-  expect([restored.code, restored.err]).toEqual([0, expect.stringContaining('2 names and subjects')])
+  const restored = await cipherlog('--json', 'restore', backup, '--nodes', '1')
+  expect([restored.code, JSON.parse(restored.out).erased]).toEqual([0, 2])
   const trail = join(cluster.directory, 'nodes', '1', 'data', 'trail')
   const bodies = (): Promise<Buffer> => readFile(join(`${trail}-0`, 'tile', 'body', '000'))
   const before = await bodies()
