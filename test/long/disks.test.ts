@@ -10,7 +10,7 @@ import { seed } from '@cipherlog/testkit/seed'
 import { afterEach, describe, expect } from 'vitest'
 import { canMount } from '../support/mounts.ts'
 import { Load } from '../support/load.ts'
-import { caughtUp, expectCleanAudits, waitForLeader } from '../support/observe.ts'
+import { caughtUp, expectCleanAudits, transferLeadership, waitForLeader } from '../support/observe.ts'
 import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 
 const everyone = [1, 2, 3]
@@ -49,6 +49,8 @@ describe('a full disk', () => {
       })
       load = await Load.start(cluster, { seed, name: 'full' })
       await load.progress()
+      // A leader refuses writes before its disk is full, as the next test shows.
+      if ((await waitForLeader(cluster, everyone)) === victim) await transferLeadership(cluster, 1)
       const filler = join(dataOf(cluster.nodes[victim - 1]!), 'filler')
       await fill(filler)
       expect(await cluster.exited(victim)).toBe(70)
