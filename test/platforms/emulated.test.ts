@@ -4,6 +4,7 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { globSync } from 'node:fs'
 import { mkdir, mkdtemp, open, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -62,6 +63,7 @@ describe('the Windows build of Node under Wine', () => {
       NODE_OPTIONS: `--require "Z:${checkout()}/test/platforms/in-wine.cjs"`,
       NODE_COMPILE_CACHE: inWine(at('compiled')),
       npm_execpath: inWine(tool('npm/bin/npm-cli.js')),
+      npm_config_offline: 'true',
       npm_config_registry: await setting('registry'),
       npm_config_cache: inWine(await setting('cache')),
     }
@@ -82,10 +84,18 @@ describe('the Windows build of Node under Wine', () => {
     return async () => void (await run('wineserver', ['--kill'], folder, env))
   })
 
+  test('passes the step pack', () => expectPassed('pack'))
+
+  test('passes the step install', async () => {
+    // Downloads often fail under Wine, so the same npm fills its cache on Linux first.
+    const tarballs = globSync(at('wine/drive_c/first-hour/*.tgz'))
+    const install = ['install', '--ignore-scripts', '--no-audit', '--prefer-offline', '--prefix', 'downloads']
+    await run(process.execPath, [tool('npm/bin/npm-cli.js'), ...install, ...tarballs])
+    await expectPassed('install')
+  })
+
   // The step `npx` is left out, because the `cmd` of Wine 8 cannot run the batch file that npm writes for a command.
-  test.for(['pack', 'install', 'one-node', 'three-nodes', 'testing'])('passes the step %s', (step) =>
-    expectPassed(step),
-  )
+  test.for(['one-node', 'three-nodes', 'testing'])('passes the step %s', (step) => expectPassed(step))
 
   test('passes the step quickstart', async () => {
     // Wine opens files slowly, so the nodes start from bundles of their sources, as in the integration tests.
