@@ -1,12 +1,12 @@
 // Loaded into every Node under Wine, whose PowerShell does nothing. Each process records its command line in the form that
 // Windows reports, and a question to PowerShell is answered from those records.
-const childProcess = require('node:child_process')
-const { realpathSync, writeFileSync } = require('node:fs')
-const { registerHooks, syncBuiltinESMExports } = require('node:module')
-const { join } = require('node:path')
-const { fileURLToPath, pathToFileURL } = require('node:url')
-const { promisify } = require('node:util')
-const { isMainThread } = require('node:worker_threads')
+const childProcess = process.getBuiltinModule('node:child_process')
+const { realpathSync, writeFileSync } = process.getBuiltinModule('node:fs')
+const { registerHooks, syncBuiltinESMExports } = process.getBuiltinModule('node:module')
+const { join } = process.getBuiltinModule('node:path')
+const { fileURLToPath, pathToFileURL } = process.getBuiltinModule('node:url')
+const { promisify } = process.getBuiltinModule('node:util')
+const { isMainThread } = process.getBuiltinModule('node:worker_threads')
 
 const recordOf = (pid) => join(process.env.COMMAND_LINES, String(pid))
 const words = [process.execPath, ...process.execArgv, ...process.argv.slice(1)]
