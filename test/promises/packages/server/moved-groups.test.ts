@@ -297,8 +297,7 @@ describe('a move behind a slow line', () => {
     await until(() => leader.replicator.status().compactedIndex > before, 'the log is compacted after the pruning')
     expect(Math.floor(ownSnapshots.oldestTreeSize / 100)).toBe(1)
     pass(6)
-    await writeUpTo(502)
-    await until(() => ownSnapshots.oldestTreeSize >= 200, 'the snapshot is removed')
+    await until(() => ownSnapshots.oldestTreeSize >= 200, 'the snapshot is removed, although the group is idle')
     expect(many!.faults).toEqual([])
   })
 

@@ -133,6 +133,8 @@ export class OwnSnapshots {
   #failed: { readonly until: number; readonly waitMs: number } | undefined
   /** The questions for digests since the last download, and the first leaf of the edge at that time. */
   #queries = { count: 0, edgeFrom: 0 }
+  /** The digest of an old snapshot that is kept only because a peer is fetching it. */
+  #keptForPeer: Uint8Array | undefined
   #stopped = false
   /** Callers that wait for the end of the current write. */
   #waiting = 0
@@ -166,8 +168,11 @@ export class OwnSnapshots {
     this.#server.receive(from, request)
   }
 
-  /** Asks again for a snapshot that did not fit, has failed, or must be renewed. */
+  /** Asks again for a snapshot that did not fit, has failed, or must be renewed. Removes one that a peer no longer fetches. */
   tick(): void {
+    // An idle log takes no further snapshot, so nothing else would remove it.
+    const isAbandoned = this.#keptForPeer !== undefined && !this.fetches.isInUse(this.#keptForPeer)
+    if (isAbandoned && !this.#stopped && !this.#queue.isBusy) this.#prune().catch(this.#options.onFatal)
     const isFailedDue = this.#failed !== undefined && this.#options.clock.monotonic() >= this.#failed.until
     if (this.#postponed !== undefined || this.#isOutdated || isFailedDue)
       this.request(true).catch(this.#options.onFatal)
@@ -405,6 +410,7 @@ export class OwnSnapshots {
     const kept = Math.max(keep, reached + 1)
     const older = snapshots.list().slice(kept)
     const fetched = keep < snapshotsKept ? undefined : older.find(({ digest }) => this.fetches.isNeeded(digest))
+    this.#keptForPeer = fetched?.digest
     if (fetched === undefined) return snapshots.prune(kept)
     await Promise.all(older.filter((each) => each !== fetched).map(({ digest }) => snapshots.remove(digest)))
   }

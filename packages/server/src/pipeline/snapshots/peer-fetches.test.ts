@@ -39,5 +39,7 @@ test('a snapshot is needed while a peer advances in it, and repeated requests do
   advances(2, 6)
   expect(needed()).toEqual([2])
   advances(2, 99)
-  expect(needed()).toEqual([])
+  expect([needed(), fetches.isInUse(Uint8Array.of(2))]).toEqual([[], true])
+  clock.ms += 5 * 60_000
+  expect(fetches.isInUse(Uint8Array.of(2))).toBe(false)
 })

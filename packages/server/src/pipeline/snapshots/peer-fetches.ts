@@ -68,9 +68,16 @@ export class PeerFetches {
 
   /** Whether a peer is in the middle of this snapshot, and would have to start over without it. */
   isNeeded(digest: Uint8Array): boolean {
+    return this.#active(digest).some(({ isNearEnd }) => !isNearEnd)
+  }
+
+  /** Whether a peer may still be fetching this snapshot, even if only its last chunks. */
+  isInUse(digest: Uint8Array): boolean {
+    return this.#active(digest).length > 0
+  }
+
+  #active(digest: Uint8Array): PeerFetch[] {
     const since = this.#clock.monotonic() - activeMs
-    return [...this.#fetches.values()].some(
-      (each) => !each.isNearEnd && each.at > since && equalBytes(each.digest, digest),
-    )
+    return [...this.#fetches.values()].filter((each) => each.at > since && equalBytes(each.digest, digest))
   }
 }
