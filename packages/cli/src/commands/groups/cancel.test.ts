@@ -42,7 +42,7 @@ function cancel(...moments: readonly Moment[]) {
   const log = { view: { logs: { renew } } } as unknown as Cipherlog
   const output = { progress() {} } as unknown as Output
   const after: typeof clock.after = (_ms, run) => systemClock.after(0, run)
-  const result = cancelMove({ output }, admin, log, { group, leaderId: ada }, { ...clock, after })
+  const result = cancelMove({ output }, admin, log, { group }, { ...clock, after })
   return { result, cancelled, polls: () => polls }
 }
 
@@ -77,14 +77,15 @@ test('does not cancel a later move to the same node, and does not call that a ro
 test.each<[string, Moment, RegExp]>([
   ['has never moved', { stage: 'none', order: 0 }, /never moved/],
   ['is splitting', { open: { number: 7, change: { type: 'split' } }, stage: 'none' }, /only a move/],
-  ['has a leader of an older version', { open, outdated: [ada] }, /Upgrade that node/],
+  ['has a leader of an older version', { open, outdated: [ada] }, /Upgrade 0a/],
+  ['has a follower of an older version', { ...copying, outdated: [ben] }, /Upgrade 0b/],
 ])('changes nothing if the group %s', async (_, moment, message) => {
   const { result, cancelled } = cancel(moment)
   await expect(result).rejects.toThrow(message)
   expect(cancelled).toEqual([])
 })
 
-test('fails, and names the older members, if no leader takes the cancellation', async () => {
-  const timeout = { code: 'ERR_TIMEOUT', message: expect.stringContaining(`upgrade ${ben}`) as string }
-  await expect(cancel({ open, outdated: [ben] }).result).rejects.toMatchObject(timeout)
+test('fails if no leader takes the cancellation', async () => {
+  const timeout = { code: 'ERR_TIMEOUT', message: expect.stringContaining('no leader') as string }
+  await expect(cancel({ open }).result).rejects.toMatchObject(timeout)
 })

@@ -17,6 +17,7 @@ import { isCarriedOut, type Exchange } from './move.ts'
 /** Time for an election, for the root log to record the answer, and for the new node to delete its copy. */
 const cancelMsMax = 120_000
 const pollMs = 250
+const noLeader = 'the group has no leader that answers'
 
 const aboutCancel = `
 The group keeps its members, and the new node deletes its copy. Once that node
@@ -69,7 +70,7 @@ export async function cancelMove(
   { output }: Pick<Context, 'output'>,
   admin: Pick<ClusterAdmin, 'moveReports' | 'cancelMove'>,
   { view }: Pick<Cipherlog, 'view'>,
-  { group, leaderId }: Pick<GroupInfo, 'group' | 'leaderId'>,
+  { group }: Pick<GroupInfo, 'group'>,
   clock: TimedClock = systemClock,
 ): Promise<Cancelled> {
   let move: Move | undefined
@@ -79,10 +80,10 @@ export async function cancelMove(
   const cancelled = await pollUntil(clock, { msMax: cancelMsMax, pollMs }, async () => {
     const entry = (await view.logs.renew()).entries.find((each) => toHex(each.group) === group)!
     const members = entry.members.members.map(({ peerId }) => toHex(peerId))
-    const { leader, holders, answered, outdated } = await admin.moveReports(fromHex(group))
-    if (move === undefined && leader === undefined && outdated.includes(leaderId ?? '')) throw oldLeader(leaderId!)
+    const { leader, holders, answered, outdated } = await admin.moveReports(fromHex(group), entry.members.members)
+    if (!wasMoving && outdated.length > 0) throw oldMembers(outdated)
     move ??= moveToCancel(entry, leader)
-    if (move === undefined) return waitFor(noLeader(members, outdated))
+    if (move === undefined) return waitFor(noLeader)
     const { order, comes, goes } = move
     const stage = leader?.order === order ? leader.stage : undefined
     const isDone = (comes ?? goes) !== undefined && isCarriedOut(move, members)
@@ -90,9 +91,9 @@ export async function cancelMove(
     if (entry.order?.number === order || stage === 'copying') {
       wasMoving = true
       await admin.cancelMove(fromHex(group), order)
-      return waitFor(leader === undefined ? noLeader(members, outdated) : 'the directory still has the order')
+      return waitFor(leader === undefined ? noLeader : 'the directory still has the order')
     }
-    if (leader === undefined) return waitFor(noLeader(members, outdated))
+    if (leader === undefined) return waitFor(noLeader)
     if (stage === 'declining' || leader.order < order) return waitFor('the group has not removed the new node')
     const next = openMoveOf(entry)
     if (comes !== undefined && next?.comes === comes) throw orderedAgain(next)
@@ -134,16 +135,11 @@ function moveToCancel(entry: GroupEntry, leader: MoveReports['leader']): Move | 
   throw new RefusedError('ERR_GROUP_ORDER', message)
 }
 
-function noLeader(members: readonly string[], outdated: readonly string[]): string {
-  const old = members.filter((peerId) => outdated.includes(peerId))
-  const hint = old.length === 0 ? '' : `, or its leader is too old to cancel a move (upgrade ${old.join(', ')})`
-  return `the group has no leader that answers${hint}`
-}
-
-function oldLeader(leaderId: string): CipherlogError {
+/** As the next leader, a member of 0.3.0 could make the new node a voter before it has applied the refusal. */
+function oldMembers(peerIds: readonly string[]): CipherlogError {
   return new CipherlogError(
     'ERR_UNIMPLEMENTED',
-    `Node ${leaderId} leads the group, and its version cannot cancel a move. Nothing was changed. Upgrade that node, or stop the joining node for a minute: the group then declines the move.`,
+    `The group has a member whose version cannot cancel a move. Nothing was changed. Upgrade ${peerIds.join(', ')}, or stop the joining node for a minute: the group then declines the move.`,
   )
 }
 

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cipherlog } from '@cipherlog/client'
 import { CipherlogError, fromHex, RefusedError, toHex } from '@cipherlog/core'
+import type { GroupEntry } from '@cipherlog/format'
 import type { ClusterAdmin, MoveReports } from '../../admin/cluster/members/admin.ts'
 import type { CliCommand, Context } from '../../context.ts'
 import { formatDuration, formatSize } from '../../arguments/units.ts'
@@ -89,8 +90,8 @@ export async function move(
         ...(goes === undefined ? {} : { goes: fromHex(goes) }),
       })
   const start = performance.now()
-  const report = async () => {
-    const { leader } = await admin.moveReports(fromHex(group))
+  const report = async (entry: GroupEntry | undefined) => {
+    const { leader } = await admin.moveReports(fromHex(group), entry?.members.members ?? [])
     return leader?.order === order ? leader : undefined
   }
   let isKnown = isGiven
@@ -102,10 +103,10 @@ export async function move(
     if (isCarriedOut({ group, comes, goes }, members)) return { group, members }
     // The directory may be older than the order.
     const isOpen = entry?.order?.number === order
-    if (isKnown && !isOpen) throw refused({ comes, goes }, (await report())?.reason)
+    if (isKnown && !isOpen) throw refused({ comes, goes }, (await report(entry))?.reason)
     isKnown = isOpen
     if (performance.now() > askedAt + reportMs) {
-      state = await report()
+      state = await report(entry)
       askedAt = performance.now()
       if (state?.stage === 'copying') copyingAt = askedAt
       // The order was cancelled before this command saw it in the directory.

@@ -7,8 +7,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse, StatusResponse } from '@cipherlog/api'
-import { CipherlogError, errorCode, pollUntil, systemClock } from '@cipherlog/core'
-import type { NodeKeys } from '@cipherlog/format'
+import { CipherlogError, equalBytes, errorCode, pollUntil, systemClock, toHex } from '@cipherlog/core'
+import type { CosignerMember, NodeKeys } from '@cipherlog/format'
 import {
   connectCluster,
   parseAddress,
@@ -89,7 +89,7 @@ export interface MoveReports {
   readonly answered: readonly string[]
   /** The nodes that have a replica of the group, or a part of one. */
   readonly holders: readonly string[]
-  /** The nodes whose version does not know the call. */
+  /** The members whose version does not know the call. */
   readonly outdated: readonly string[]
 }
 
@@ -153,19 +153,21 @@ export class ClusterAdmin {
   async #allAnswers(): Promise<Answer[]> {
     const first = await this.#answers(this.#options.addresses)
     const known = new Set(this.#options.addresses)
-    const others = first.flatMap(({ status }) => status.peers.map(({ peersAddress }) => peersAddress))
-    return [...first, ...(await this.#answers([...new Set(others)].filter((each) => each !== '' && !known.has(each))))]
+    const others = first.flatMap(({ status }) =>
+      status.peers.filter(hasAddress).map(({ peersAddress }) => peersAddress),
+    )
+    return [...first, ...(await this.#answers([...new Set(others)].filter((each) => !known.has(each))))]
   }
 
-  /** Calls every node that runs. @returns the results by peer id, and the nodes whose version lacks the call. */
+  /** Calls every node that runs. @returns the results with the peer id that each node claims, and the nodes whose version lacks the call. */
   async #onAll<T>(call: (client: ClusterClient) => Promise<T>) {
-    const results = new Map<string, T>()
-    const outdated: string[] = []
+    const results: (readonly [peerId: string, result: T, tlsKey: Uint8Array])[] = []
+    const outdated: (readonly [peerId: string, tlsKey: Uint8Array])[] = []
     const ask = async ({ client, status: { peerId } }: Answer): Promise<void> => {
       try {
-        results.set(peerId, await call(client))
+        results.push([peerId, await call(client), client.tlsKey])
       } catch (error) {
-        if (errorCode(error) === 'ERR_UNIMPLEMENTED') outdated.push(peerId)
+        if (errorCode(error) === 'ERR_UNIMPLEMENTED') outdated.push([peerId, client.tlsKey])
         // Any other code means that this node has just gone down or is faulty, and the others can still answer.
         else if (errorCode(error) === undefined) throw error
       }
@@ -234,10 +236,15 @@ export class ClusterAdmin {
     return this.#onLeader((client) => client.moveGroup(group, change))
   }
 
-  async moveReports(group: Uint8Array): Promise<MoveReports> {
+  /** @param members - as the directory has them. Any other node, such as the joining one, is not believed to lead. */
+  async moveReports(group: Uint8Array, members: readonly CosignerMember[]): Promise<MoveReports> {
     const { results, outdated } = await this.#onAll((client) => client.getMove(group))
+    const ofMembers = results.filter(([, , key]) => members.some(({ tlsKey }) => equalBytes(tlsKey, key)))
     // A leader with an older term does not know yet that it was deposed.
-    const [leader] = [...results.values()].filter(({ stage }) => stage !== '').sort((a, b) => Number(b.term - a.term))
+    const [leader] = ofMembers
+      .map(([, move]) => move)
+      .filter(({ stage }) => stage !== '')
+      .sort((a, b) => Number(b.term - a.term))
     return {
       leader: leader && {
         order: Number(leader.order),
@@ -249,9 +256,11 @@ export class ClusterAdmin {
         totalBytes: Number(leader.totalBytes),
         lackingEntries: Number(leader.lackingEntries),
       },
-      answered: [...results.keys()],
-      holders: [...results].flatMap(([peerId, { holdsCopy }]) => (holdsCopy ? [peerId] : [])),
-      outdated,
+      answered: results.map(([peerId]) => peerId),
+      holders: results.flatMap(([peerId, { holdsCopy }]) => (holdsCopy ? [peerId] : [])),
+      outdated: members
+        .filter(({ tlsKey }) => outdated.some(([, key]) => equalBytes(tlsKey, key)))
+        .map(({ peerId }) => toHex(peerId)),
     }
   }
 
@@ -263,7 +272,12 @@ export class ClusterAdmin {
   /** The choice of each node that answers, by peer id. Versions without the setting use rendezvous hashing. */
   async placementChoices(): Promise<Record<string, string>> {
     const { results, outdated } = await this.#onAll((client) => client.placementChoice())
-    return Object.fromEntries([...results, ...outdated.map((peerId) => [peerId, 'rendezvous'] as const)].sort())
+    return Object.fromEntries(
+      [
+        ...results.map(([peerId, name]) => [peerId, name] as const),
+        ...outdated.map(([peerId]) => [peerId, 'rendezvous'] as const),
+      ].sort(),
+    )
   }
 
   /** What the placement driver sees and plans. @throws CipherlogError `ERR_UNAVAILABLE` */
@@ -301,7 +315,7 @@ export class ClusterAdmin {
     return pollUntil(systemClock, { msMax: deadline - performance.now(), pollMs }, async () => {
       const answers = await this.#answers(this.#options.addresses)
       const named = answers.flatMap(({ status }) =>
-        status.peers.filter(({ peerId, peersAddress }) => peerId === status.leaderId && peersAddress !== ''),
+        status.peers.filter((peer) => peer.peerId === status.leaderId && hasAddress(peer)),
       )
       const others = named
         .map(({ peersAddress }) => peersAddress)
@@ -343,6 +357,10 @@ export class ClusterAdmin {
     return client
   }
 }
+
+/** A status is a claim, and one malformed address in it must not end a command. */
+const hasAddress = ({ peersAddress }: { readonly peersAddress: string }): boolean =>
+  parseAddress(peersAddress) !== undefined
 
 function silent(addresses: readonly string[]): CipherlogError {
   const message = `None of ${addresses.join(', ')} answers this administrator; check that the replicas are running, that these addresses are reachable from here, and that the log lists the key in use. Administration needs the peer port of each node, which a proxy or load balancer does not provide.`

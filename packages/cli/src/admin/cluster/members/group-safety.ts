@@ -214,11 +214,13 @@ async function order(admin: Pick<ClusterAdmin, 'moveGroup'>, moves: readonly Mov
 const busy = (group: string): Obstacle => ({ kind: 'order', says: `group ${group} is still moving or splitting` })
 
 /** The values change only while a new member gets closer. */
-async function progressOfMoves(admin: ClusterAdmin, { groups }: Survey): Promise<unknown[]> {
+async function progressOfMoves(admin: ClusterAdmin, { view }: Cipherlog): Promise<unknown[]> {
   const progress = []
-  for (const { group } of groups.filter(({ comes }) => comes !== undefined)) {
-    const { leader } = await admin.moveReports(fromHex(group))
-    if (leader !== undefined && leader.totalBytes > 0) progress.push([group, leader.copiedBytes, leader.lackingEntries])
+  for (const { group, members, order } of await view.logs.servingGroups()) {
+    if (order?.member === undefined) continue
+    const { leader } = await admin.moveReports(group, members.members)
+    if (leader !== undefined && leader.totalBytes > 0)
+      progress.push([order.number, leader.copiedBytes, leader.lackingEntries])
   }
   return progress
 }
@@ -239,7 +241,7 @@ async function waitFor(
     if (obstacles.length === 0) return { survey }
     const fetching = [...survey.nodes.values()].map(({ held, trailFrom }) => [held?.leavesLacking, trailFrom])
     if (performance.now() > moves.at + movesMs)
-      moves = { progress: await progressOfMoves(admin, survey), at: performance.now() }
+      moves = { progress: await progressOfMoves(admin, log), at: performance.now() }
     const picture = JSON.stringify([obstacles, fetching, moves.progress])
     if (!seen.has(picture)) changedAt = performance.now()
     seen.add(picture)
