@@ -61,7 +61,8 @@ describe('the Windows build of Node under Wine', () => {
       LC_ALL: 'C.UTF-8',
       COMMAND_LINES: inWine(at('command-lines')),
       NODE_OPTIONS: `--require "Z:${checkout()}/test/platforms/in-wine.cjs"`,
-      NODE_COMPILE_CACHE: inWine(at('compiled')),
+      // The cache would double the files that a node opens, which is slow under Wine.
+      NODE_COMPILE_CACHE: undefined,
       npm_execpath: inWine(tool('npm/bin/npm-cli.js')),
       npm_config_offline: 'true',
       npm_config_registry: await setting('registry'),
