@@ -97,6 +97,39 @@ describe('a node joins a group', () => {
     expect(found).toBeGreaterThan(0)
     expect(many.faults).toEqual([])
   })
+
+  it('once, also if its state arrives while the node begins to fetch another group', async () => {
+    many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
+    const fourth = many.nodes[3]!
+    const { group } = (await many.group()).ledger
+    await move(group, { goes: 'r4' })
+    const halves = await split(group, 0x80)
+    const before = fourth.arrivals
+    fourth.misses = ({ type }) => type === 'chunk'
+    fourth.beforeJoin = async () => {
+      if (fourth.arrivals !== before + 2) return
+      fourth.misses = undefined
+      await until(() => !halves.some((half) => fourth.groups.isJoining(toHex(half.group))), 'the first half is here')
+    }
+    for (const half of halves) await ordered(({ groups }) => groups.move(half.group, { comes: idOf('r4') }))
+    await until(() => halves.every((half) => replicaOf(fourth, half)) || fourth.faults.length > 0, 'it has both halves')
+    expect([many.faults, fourth.arrivals - before]).toEqual([[], 2])
+  })
+
+  it('whose log it had begun before a crash', async () => {
+    many = await ManyLogs.start(['r1', 'r2', 'r3'], [2])
+    const third = many.nodes[2]!
+    await many.write(await many.writer(), 'a')
+    third.crashesInBegin = true
+    await third.start()
+    await until(() => third.faults.length > 0, 'it has begun the log of the group')
+    await third.stop()
+    third.faults.length = 0
+    third.lacksData = true
+    await third.start()
+    await until(() => has(third, 'a') || third.faults.length > 0, 'it has the data of the group')
+    expect(many.faults).toEqual([])
+  })
 })
 
 it('a node joins a group although most members from its last snapshot are gone', async () => {

@@ -17,6 +17,8 @@ import { toRaftMessage } from '../consensus/peer-messages.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import { readRaftState } from '../consensus/raft-state.ts'
 import { createInstaller, createReplicator, type GroupMemberOptions } from '../member-options.ts'
+import { isUnused } from './begin-log.ts'
+import { emptyLog } from './left-log.ts'
 import type { GroupToJoin } from './group-stores.ts'
 import type { GroupEndpoint, GroupHeader } from './group-router.ts'
 import { Members } from '../membership/members.ts'
@@ -29,7 +31,7 @@ const handledTypes: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snaps
 const askTicks = 10
 
 /** The contents of an empty log. */
-const emptyLog = { hardState: undefined, baseIndex: 0, baseTerm: 0, baseTime: 0, refs: [], holes: [] }
+const noEntries = { hardState: undefined, baseIndex: 0, baseTerm: 0, baseTime: 0, refs: [], holes: [] }
 
 interface Parts extends Pick<GroupMemberOptions, 'send' | 'onFatal'> {
   readonly selfId: string
@@ -69,7 +71,10 @@ export class JoiningMember implements GroupEndpoint {
     const isRecovering = contents.recovery !== undefined || stores.readOnly === true
     const selfId = toHex(keys.peerId)
     const confState = confStateOf(members.map(({ peerId }) => toHex(peerId)))
-    const log = isRecovering ? emptyLog : contents
+    // A crash may have interrupted the beginning of the group here, after its log had begun.
+    const isBegun = !isRecovering && contents.baseIndex > 0 && isUnused(contents)
+    if (isBegun) await emptyLog(wal, group, contents)
+    const log = isRecovering || isBegun ? noEntries : contents
     const state = await readRaftState({ group, wal, contents: log, applied: 0, confState, confIndex: 0 })
     const replicator = createReplicator(options, root.registry, { group, state, onFatal })
     // The files of an earlier trail are kept, and the new trail reuses those that fit.

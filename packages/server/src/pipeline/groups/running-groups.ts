@@ -64,7 +64,7 @@ export class RunningGroups {
   #members: ReadonlyMap<string, GroupMember> = new Map()
   readonly #joining = new Map<string, JoiningMember>()
   /** The groups whose state has been fetched, so that they can be opened. */
-  readonly #joined = new Set<Uint8Array>()
+  readonly #joined = new Set<string>()
   readonly #left = new Map<string, number>()
   readonly #lacking = new Set<string>()
   /** The groups that this node was joining when it last stopped, or whose state it had lost. */
@@ -147,7 +147,8 @@ export class RunningGroups {
       selfId,
       entries: root.ledger.directory?.entries ?? [],
       running: this.#members,
-      joining: this.#joining,
+      // A group that waits to be opened must not be fetched a second time.
+      joining: { has: (group) => this.#joining.has(group) || this.#joined.has(group) },
       left: this.#left,
       lacking: this.#lacking,
     }
@@ -175,8 +176,8 @@ export class RunningGroups {
 
   /** Whether this node has a replica of a group, or files of one that it has yet to open or delete. */
   holds(group: string): boolean {
-    const isJoined = [...this.#joined].some((each) => toHex(each) === group)
-    const isBetween = isJoined || this.#leaving === group || this.#interrupted.has(group) || !this.#isKnown
+    const isBetween =
+      this.#joined.has(group) || this.#leaving === group || this.#interrupted.has(group) || !this.#isKnown
     return isBetween || this.#members.has(group) || this.#joining.has(group)
   }
 
@@ -254,7 +255,7 @@ export class RunningGroups {
     if (!this.#isKnown) await this.#openKnown()
     for (const [name, damage] of this.#halted) await this.#closeHalted(name, damage)
     if (this.#options.stores.readOnly === true) return
-    for (const group of this.#joined) await this.#open(group)
+    for (const name of this.#joined) await this.#open(fromHex(name))
     // Its directory is older than one on which this node has acted.
     if (this.#options.root.isRebuilding) return
     await this.#leaveMoved()
@@ -276,8 +277,8 @@ export class RunningGroups {
   #beginAll(): Promise<void>[] {
     const beginning = new Map<string, Promise<void>>()
     while (beginning.size < opensAtOnceMax) {
-      const joining = { has: (group: string) => this.#joining.has(group) || beginning.has(group) }
-      const step = nextStep({ ...this.#view, joining })
+      const view = this.#view
+      const step = nextStep({ ...view, joining: { has: (group) => view.joining.has(group) || beginning.has(group) } })
       if (step?.type !== 'begin') break
       beginning.set(toHex(step.successor.group), this.#begin(step.successor, step.before))
     }
@@ -303,7 +304,7 @@ export class RunningGroups {
     } catch (error) {
       return await this.#doWithout(group, error)
     } finally {
-      this.#joined.delete(group)
+      this.#joined.delete(toHex(group))
     }
     this.#lacking.delete(toHex(group))
     this.#add(member)
@@ -371,8 +372,10 @@ export class RunningGroups {
       leave()
       if (this.#stopped || this.#joining.get(name) !== joining) return
       await joining.stop()
+      // The node may have left the group meanwhile.
+      if (this.#joining.get(name) !== joining) return
       this.#joining.delete(name)
-      this.#joined.add(group)
+      this.#joined.add(name)
     }
     goOn().catch(onFatal)
   }
@@ -456,7 +459,7 @@ export class RunningGroups {
     this.#routes.get(name)?.()
     await this.#trails.leftEntries.during(async () => {
       this.#members = new Map([...this.#members].filter(([other]) => other !== name))
-      for (const known of [this.#routes, this.#joining, this.#lacking]) known.delete(name)
+      for (const known of [this.#routes, this.#joining, this.#joined, this.#lacking]) known.delete(name)
       await member.stop()
       // This comes first, because the trail cannot be read until then.
       await this.#trails.keep(group)
