@@ -39,7 +39,7 @@ function asText({ settings, problems, warnings, isRunning }: ConfigCheck): strin
   return [
     ...rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  ')),
     '',
-    ...warnings.map((warning) => `Warning: ${warning}.`),
+    ...warnings.map((warning) => `Warning: ${warning}${warning.endsWith('?') ? '' : '.'}`),
     ...problems.map(({ code, message }) => `${code}: ${message}`),
     end,
   ].join('\n')

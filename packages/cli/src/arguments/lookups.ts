@@ -71,6 +71,8 @@ export async function peerIdNamed(context: Context, name: string): Promise<strin
 
 /** The serving group whose id begins with `name`. */
 export function groupNamed(name: string, groups: readonly GroupInfo[]): GroupInfo {
+  // An unset variable of a script would otherwise name the only group.
+  if (name === '') throw new UsageError('The id of the group is empty; `cipherlog cluster groups` lists the ids.')
   const named = groups.filter(
     ({ group, successors }) => group.startsWith(name.toLowerCase()) && successors.length === 0,
   )

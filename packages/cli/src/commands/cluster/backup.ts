@@ -379,7 +379,10 @@ function showBackup(
     { folder, ...contents },
     `Backed up ${treeSize} leaves and the wraps of ${envelopes} envelopes to ${shown(folder)}.${fetched}`,
   )
-  if (groups !== undefined) output.note(`It has ${counted(groups.copied.length, 'group')}.`)
+  if (groups !== undefined)
+    output.note(
+      `Those leaves are the root log's. The backup also has the leaves of ${counted(groups.copied.length, 'group')}.`,
+    )
   if (contents.hasCaughtUp === false) {
     output.note(
       'No quorum confirmed that this replica is up to date, so the backup may lack the newest writes. Check `cipherlog cluster status`, and back up again.',

@@ -14,8 +14,8 @@ const features: readonly (readonly [rules: string, adds: string])[] = [
   ['1', 'namespaces of built-in state machines'],
   ['2', "namespaces of an application's own state machine"],
   ['3', 'idempotency keys; conditions and expiry of values; refunds; ordered namespaces; adding and removing readers'],
-  ['4', 'erasures of subjects at their own position; counters without a ceremony; polls; your own circuits'],
-  ['5', 'idempotency keys that hold across groups; namespaces without deletion'],
+  ['4', 'transactions; files; polls; your own circuits; counters without a ceremony'],
+  ['5', 'indexes; replicated machines; idempotency keys that hold across groups; namespaces without deletion'],
 ]
 
 const aboutRules = `

@@ -21,7 +21,8 @@ const noLeader = 'the group has no leader that answers'
 
 const aboutCancel = `
 The group keeps its members, and the new node deletes its copy. Once that node
-votes it is too late, and the command says how to move back.
+votes it is too late, although it may still be fetching older values. The
+command then says how to move back.
 `
 
 const placementNote =

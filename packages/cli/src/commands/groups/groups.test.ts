@@ -28,5 +28,6 @@ test('a group can be named by a prefix of its id, if the prefix is unique and th
   const groups = [group('00', ['ab12']), group('ab12'), group('ab34')]
   expect(groupNamed('AB1', groups)).toBe(groups[1])
   expect(() => groupNamed('ab', groups)).toThrow('Several groups')
+  expect(() => groupNamed('', groups.slice(1, 2))).toThrow('is empty')
   expect(() => groupNamed('00', groups)).toThrow('No group')
 })
