@@ -55,7 +55,7 @@ export const systemMutants: readonly Mutant[] = [
     caughtBy: 'system',
     seeds: 10,
     // Or its tree stops growing, because it refuses bundles of sessions that it does not know.
-    says: /different trees of one log|different states of one tree|no one leader and equal replicas/,
+    says: /different trees of one log|different states of one tree|no one leader and equal replicas|signed another state than a replay/,
   },
   {
     name: 'torn-tail-cut-of-acknowledged-record',
