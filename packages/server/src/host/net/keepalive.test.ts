@@ -8,7 +8,7 @@ import {
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { eventually } from '@cipherlog/testkit/eventually'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import { closeAll, start } from '../api/http.fixture.ts'
 import { endWhenGone } from './keepalive.ts'
 
@@ -110,6 +110,9 @@ describe('endWhenGone()', () => {
   })
 
   it('closes the socket of a client whose network vanishes in the middle of a download', async () => {
+    // No check runs before the network vanishes, because a pause of this process would look the same.
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
+    closers.push(() => vi.useRealTimers())
     const { port, sockets } = await serve((stream) => {
       stream.respond()
       const more = (): void => {
@@ -128,7 +131,10 @@ describe('endWhenGone()', () => {
       .on('data', (chunk: Buffer) => (read += chunk.length))
     await eventually(() => expect(read).toBeGreaterThan(8_000_000))
     network.vanish()
-    await eventually(() => expect(sockets.size).toBe(0))
+    await eventually(() => {
+      vi.advanceTimersByTime(intervalMs)
+      expect(sockets.size).toBe(0)
+    })
   })
 
   it('keeps a responsive client connected, also after it has announced that it makes no more calls', async () => {
