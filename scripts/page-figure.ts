@@ -13,7 +13,7 @@ import { startBrowser } from '../test/support/browser.ts'
 import { linkPackage } from '../test/support/manual.ts'
 import { dist, root } from './pack/entries.ts'
 
-/** Time for the page to measure a rate, and for the disks of a busy machine to become fast again. */
+/** The page needs several samples to show a rate, and on a busy machine it warns of slow disks for some minutes. */
 const waitMsMax = 600_000
 
 const readme = await readFile(join(root, 'README.md'), 'utf8')
