@@ -28,6 +28,8 @@ const repairable = [
   '**/snapshots/*/manifest',
   '**/snapshots/*/stream',
   '{lock,index}/{MANIFEST-*,CURRENT,*.log,*.ldb}',
+  'index/CLOSED',
+  '**/base-statements',
   'wal/!(*.wal)',
 ]
 const others = [
