@@ -40,6 +40,7 @@ class Leader {
     generation: 0,
     members: { members: [1, 2, 3].map(memberOf), quorum: 2 },
     order: undefined as { number: number } | undefined,
+    recorded: undefined as { treeSize: number } | undefined,
   }
   readonly group: { answeredOrder?: { order: number; leaf: number } } = {}
   readonly recorded: GroupCheckpoint[] = []
@@ -146,7 +147,8 @@ test('an answer is not recorded before the root log knows the order', async () =
 test('members of a remote group are polled in turn, each once a minute, and continuously while it has an order', async () => {
   const leader = new Leader()
   leader.hasReplica = false
-  const question = { type: 'checkpointQuestion', group, treeSize: 0 }
+  leader.entry.recorded = { treeSize: 2 }
+  const question = { type: 'checkpointQuestion', group, treeSize: 2 }
   await leader.tick()
   await leader.tick(499)
   expect(leader.takeQuestions()).toEqual([{ to: 2, ...question }])
@@ -161,6 +163,15 @@ test('members of a remote group are polled in turn, each once a minute, and cont
   leader.entry.order = undefined
   for (let n = 0; n < 20; n++) await leader.tick(1000)
   expect(leader.takeQuestions()).toEqual([2, 3].map((to) => ({ to, ...question })))
+})
+
+test('a group that starts after the root log gets its first record at once', async () => {
+  const leader = new Leader()
+  leader.hasReplica = false
+  for (let n = 0; n < 5; n++) await leader.tick(500)
+  leader.hasReplica = true
+  await leader.tick()
+  expect(leader.recorded).toMatchObject([{ group, checkpoint: note }])
 })
 
 test('another member is asked if the trail of this node does not reach back far enough', async () => {

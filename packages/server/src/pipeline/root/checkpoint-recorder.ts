@@ -191,7 +191,7 @@ export class CheckpointRecorder {
    * Asks the next member, once the last one has had time to answer. A member without a newer checkpoint does not
    * answer.
    */
-  #ask({ number, group, members: { members } }: GroupEntry, questions: readonly CheckpointQuestion[]): void {
+  #ask({ number, group, members: { members }, recorded }: GroupEntry, questions: readonly CheckpointQuestion[]): void {
     const { selfId, connected, send, clock } = this.#options
     const now = clock.monotonic()
     const asked = this.#asked.get(number)
@@ -200,7 +200,8 @@ export class CheckpointRecorder {
     const [peer, ...next] = asked?.next ?? others
     if (peer === undefined) {
       // No member has a newer checkpoint, so the group has not grown. If it has an order, the next tick asks again.
-      this.#due.delete(number)
+      // A group without a record may still be starting, and a restored root log needs that leaf for its first snapshot.
+      if (recorded !== undefined) this.#due.delete(number)
       this.#asked.delete(number)
       return
     }
