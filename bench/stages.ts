@@ -70,7 +70,7 @@ export const stagesBench: Bench = {
         namespaces[caller % identities]!.put(`name-${n}`, value),
       )
       // Waits until the last put is published, so that it has passed every stage on every node.
-      await load.answers.at(-1)!.receipt()
+      await load.answers.at(-1)!.receipt({ published: true })
       return load
     }
     say(`warming up with ${callers} concurrent puts under ${identities} signing keys`)

@@ -1,6 +1,8 @@
 /** SHA-256 without the addon. */
 import { hash } from 'node:crypto'
 
+export * from '../../../packages/crypto/src/hash/sha256-node.ts'
+
 export function sha256(bytes: Uint8Array): Uint8Array {
   const out = new Uint8Array(32)
   sha256Into(bytes, out, 0)
