@@ -129,7 +129,10 @@ export class MixedCluster {
     await caughtUp(this.#cluster, node, 90_000)
     expect(await installed()).toBeGreaterThan(before)
     // Release ac55792 hangs if it installs a snapshot while it still fetches the trail from before the last one.
-    await expect.poll(async () => (await statusOf(this.#cluster, node))?.trailFrom, { timeout: 90_000 }).toBe(0)
+    const message = `the trail of node ${node}, which runs ${this.#upgraded.has(node) ? 'this version' : 'the release'}`
+    await expect
+      .poll(async () => (await statusOf(this.#cluster, node))?.trailFrom, { timeout: 90_000, message })
+      .toBe(0)
     await this.#lead(node)
     await this.#load.progress(5)
   }
