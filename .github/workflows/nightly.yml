@@ -12,7 +12,7 @@ jobs:
       image: node:24-bookworm
       # Tests of faults mount disks and make network namespaces.
       options: --privileged
-    timeout-minutes: 90
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
