@@ -23,9 +23,8 @@ import {
 } from '@cipherlog/format'
 import type { SettleLeaf } from '@cipherlog/format/rescue'
 import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
-import { checkOperation, claimOperation } from '@cipherlog/registry'
+import { checkOperation, claimOperation, RetentionPeriods } from '@cipherlog/registry'
 import type { Remarks } from './report.ts'
-import { RetentionPeriods } from './retention-periods.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
 
 interface Position {

@@ -40,7 +40,6 @@ import {
 } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { remarksMax, type AuditReport } from '../report.ts'
-import { RetentionPeriods } from '../retention-periods.ts'
 import { TableList, TableMap, type Tables } from './tables.ts'
 import type { TrailLeaf } from '../trail-leaves.ts'
 import type { AuditEnd, AuditObserver } from '../watch.ts'

@@ -3,7 +3,8 @@
  * the body may be gone if its time was over under any period while that was active.
  */
 import type { BatchRecord, KeyOperation } from '@cipherlog/format'
-import { companionOf, retentionFromEndSince } from '@cipherlog/registry'
+import { companionOf } from '../events/indexes.ts'
+import { retentionFromEndSince } from '../model/rules.ts'
 
 /** A group keeps to a former retention until it has synced the root log. An audit allows this long for that. */
 const syncMsMax = 3_600_000
