@@ -38,6 +38,7 @@ import {
   routingKeyOf,
   type Registry,
 } from '@cipherlog/registry'
+import { RetentionPeriods } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
 import { remarksMax, type AuditReport } from '../report.ts'
 import { TableList, TableMap, type Tables } from './tables.ts'
