@@ -54,8 +54,7 @@ test('an erasure leaves the proofs that verdicts depend on, and the audit checks
 
   const body = new Uint8Array(erased.body.length)
   expect((await audit({ ...erased, body })).problems[0]).toMatchObject({ code: 'ERR_AUDIT_BODY' })
-  const fromPeer = (bytes: Uint8Array) =>
-    leafProblem({ entry: erased.record, signed: erased.signed, body: bytes }, () => [0, 1, 2, 3])
+  const fromPeer = (bytes: Uint8Array) => leafProblem({ entry: erased.record, signed: erased.signed, body: bytes })
   expect([fromPeer(erased.body), fromPeer(body)]).toEqual([undefined, 'a body does not have the digest in its head'])
 })
 

@@ -14,7 +14,7 @@ import {
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
 import type { Disk } from '../disk/disk.ts'
-import { leafProblem, zeroedInLeaf } from '../trail/check-leaf.ts'
+import { leafProblem } from '../trail/check-leaf.ts'
 import { PackTable, packTableBytes, readSlot } from '../trail/pack.ts'
 import { listEnd, parseTile, tileOf } from '../trail/recover-trail.ts'
 import { entriesRow, firstTile, hashBytes, hashRow, rootOfTile, type TileRowFormat } from '../trail/tile-row.ts'
@@ -115,7 +115,7 @@ async function checkPacks(
     const leaf = { entry, signed: slotOf(bundle, at), body: slotOf(body, at) }
     // Erasure and retention leave whole bodies of zeros. Only an audit can tell whether the log accounts for each of
     // them.
-    const problem = leafProblem(leaf, (heads) => zeroedInLeaf(heads, leaf.body))
+    const problem = leafProblem(leaf)
     if (problem === undefined) continue
     const isInBody = problem !== leafProblem({ ...leaf, body: new Uint8Array(0) })
     report((isInBody ? bodyPath : bundlePath)(index), `does not fit leaf ${index * tileWidthMax + at}: ${problem}`)

@@ -2,10 +2,11 @@
  * Reads leaves whose files have moved to an archive. An archive is somebody else's server, so each part is verified against the
  * leaf records, whose hashes stay on this disk.
  */
+import { verifyLeaf } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import type { ArchivedDisk } from '../archive/archived-disk.ts'
 import { TrailDamagedError } from '../errors.ts'
-import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from './check-leaf.ts'
+import { bundleOfLeaf, findUnjudged } from './check-leaf.ts'
 import { packSlots, packTableBytes, readSlot, type Packs } from './pack.ts'
 import type { Tiles } from './tiles.ts'
 
@@ -30,18 +31,17 @@ export class ArchivedLeaves {
   }
 
   async signed(leaf: number): Promise<Uint8Array> {
-    return (await this.#bundleOf(leaf)).signed
+    const entry = await this.#files.tiles.entry(leaf)
+    return verifyLeaf({ entry, signed: await this.#files.bundle.read(leaf) }, 'proven').signed
   }
 
-  /** Erased bodies are zeros. */
+  /** Bodies may be zeros, for a reason that is unknown here. The caller must ask the judge. */
   async body(leaf: number): Promise<Uint8Array> {
     const body = await this.#files.body.read(leaf)
     const path = bodyPath(Math.floor(leaf / packSlots))
     // A pack that was fetched back may be in the middle of an erasure.
     if (!(await this.#disk.isArchived(path))) return body
-    const { bundle } = await this.#bundleOf(leaf)
-    if (bundle !== undefined) bodiesOfLeaf(bundle, body, undefined, zeroedInLeaf(bundle, body))
-    else if (body.length > 0) throw new TrailDamagedError(path, `has bodies for leaf ${leaf}, which is not a bundle`)
+    findUnjudged({ entry: await this.#files.tiles.entry(leaf), signed: await this.#files.bundle.read(leaf), body })
     return body
   }
 
@@ -72,11 +72,5 @@ export class ArchivedLeaves {
     }
     this.#searched = { pack, parts }
     return parts
-  }
-
-  async #bundleOf(leaf: number) {
-    const entry = await this.#files.tiles.entry(leaf)
-    const signed = await this.#files.bundle.read(leaf)
-    return { signed, bundle: bundleOfLeaf({ entry, signed }) }
   }
 }

@@ -1,19 +1,13 @@
-/**
- * Checks the parts of a leaf against each other: the leaf record names the signed bytes, and their heads name the
- * bodies. The check runs on leaves from other replicas, and before a leaf is sent to a client, because the disk may
- * have changed it.
- */
-import { hash } from 'node:crypto'
-import { decode, DecodeError, equalBytes, plainBytes } from '@cipherlog/core'
+/** Single steps of `verifyLeaf`, for callers that have a record from the tree and need only a part of its leaf. */
+import { decode, DecodeError } from '@cipherlog/core'
 import {
-  batchRecord,
-  commandBundle,
+  commandsWith,
   findWrongBody,
   keepsProof,
-  leafKinds,
+  LeafMismatch,
   leafRecord,
-  signedCommandBundle,
   splitBodies,
+  verifyLeaf,
   zeroedCommands,
   type CommandBodies,
   type CommandBundle,
@@ -23,23 +17,11 @@ import {
 /** Bodies that a trail keeps. */
 const parts = ['ciphertext', 'proof'] as const
 
-/** @returns the kind of the leaf. @throws DecodeError if its record names other signed bytes. */
-export function checkSigned({ entry, signed }: Pick<SnapshotLeaf, 'entry' | 'signed'>): number {
-  // Both formats of records begin with a small map whose first value is the kind.
-  if (entry[2] === leafKinds.batchRecord) {
-    decode(batchRecord, entry)
-    if (signed.length > 0) throw wrong('a batch record has bytes beside it')
-    return leafKinds.batchRecord
-  }
-  const { kind, digest } = decode(leafRecord, entry)
-  if (!equalBytes(sha256(signed), digest)) throw wrong('its signed bytes do not have the digest in its record')
-  return kind
-}
+export { checkSigned } from '@cipherlog/format'
 
-/** The bundle of a leaf; undefined for other kinds. @throws as {@link checkSigned} */
-export function bundleOfLeaf(leaf: Pick<SnapshotLeaf, 'entry' | 'signed'>): CommandBundle | undefined {
-  if (checkSigned(leaf) !== leafKinds.commandBundle) return undefined
-  return decode(commandBundle, decode(signedCommandBundle, leaf.signed)[0])
+/** The bundle of a leaf; undefined for other kinds. @throws DecodeError if its record names other signed bytes. */
+export function bundleOfLeaf({ entry, signed }: Pick<SnapshotLeaf, 'entry' | 'signed'>): CommandBundle | undefined {
+  return verifyLeaf({ entry, signed }, 'proven').bundle
 }
 
 /** The verdicts in the leaf record of a bundle. */
@@ -65,30 +47,30 @@ export function bodiesOfLeaf(
   for (const command of erased) {
     bodies[command] = keepsProof(heads[command]!, decided[command]) ? { proof: bodies[command]!.proof } : {}
   }
-  if (findWrongBody(heads, bodies, wanted) !== undefined) throw wrong('a body does not have the digest in its head')
+  if (findWrongBody(heads, bodies, wanted) !== undefined) throw wrongBody()
   return bodies
 }
 
-/**
- * The commands whose bodies are zeros instead of what was signed. A caller that does not know the erasures may treat
- * these commands as erased, because nothing else leaves zeros: bodies of a leaf are verified before they are written.
- */
+/** The commands whose ciphertexts are zeros instead of what was signed. They may be erased, expired or lost. */
 export function zeroedInLeaf({ heads }: CommandBundle, body: Uint8Array): number[] {
   return zeroedCommands(heads, splitBodies(heads, body, parts))
 }
 
 /**
- * A sentence that says what is wrong with a leaf from elsewhere, or undefined. The tree verifies the leaf record.
- * @param erasedOf - commands whose bodies are not checked.
+ * Verifies a leaf for a caller that has no facts for the judge.
+ * @returns the commands whose bodies are zeros, for a reason that is unknown here.
+ * @throws DecodeError if any part is damaged.
  */
-export function leafProblem(
-  leaf: SnapshotLeaf,
-  erasedOf: (bundle: CommandBundle) => readonly number[] = () => [],
-): string | undefined {
+export function findUnjudged(leaf: SnapshotLeaf): number[] {
+  const { bodies } = verifyLeaf(leaf, 'proven')
+  if (bodies.includes('damaged')) throw wrongBody()
+  return commandsWith(bodies, 'zeros')
+}
+
+/** A sentence that says what {@link findUnjudged} finds damaged, or undefined. A leaf without damage may still lack bodies. */
+export function leafProblem(leaf: SnapshotLeaf): string | undefined {
   try {
-    const bundle = bundleOfLeaf(leaf)
-    if (bundle !== undefined) bodiesOfLeaf(bundle, leaf.body, undefined, erasedOf(bundle), verdictsOfLeaf(leaf.entry))
-    else if (leaf.body.length > 0) return 'only bundles have bodies'
+    findUnjudged(leaf)
     return undefined
   } catch (error) {
     if (error instanceof DecodeError) return error.message
@@ -96,10 +78,4 @@ export function leafProblem(
   }
 }
 
-function wrong(what: string): DecodeError {
-  return new DecodeError('ERR_DECODE_BODY', what)
-}
-
-function sha256(bytes: Uint8Array): Uint8Array {
-  return plainBytes(hash('sha256', bytes, 'buffer'))
-}
+const wrongBody = (): LeafMismatch => new LeafMismatch('body', 'a body does not have the digest in its head')

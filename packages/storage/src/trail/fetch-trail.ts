@@ -20,7 +20,7 @@ import {
 import { createDirectory } from '../disk/file-disk.ts'
 import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
-import { leafProblem, zeroedInLeaf } from './check-leaf.ts'
+import { leafProblem } from './check-leaf.ts'
 import { openTrail } from './file-trail.ts'
 import { Copy, diskSource, noIntactCopy, PackCopy } from './fill/copies.ts'
 import { archivedDisk } from './open-trail.ts'
@@ -202,7 +202,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
       const [entry, signed, body] = [entries[slot]!, await bundles.part(slot), await bodies.part(slot)]
       if (signed === undefined || body === undefined) continue
       const leaf = { entry, signed, body }
-      if (leafProblem(leaf, (bundle) => zeroedInLeaf(bundle, body)) === undefined) return leaf
+      if (leafProblem(leaf) === undefined) return leaf
       damaged ??= leaf
     }
     if (damaged === undefined) throw noIntactCopy(bundlePath(tile), [copy])

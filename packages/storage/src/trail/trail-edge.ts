@@ -15,7 +15,7 @@ import {
 } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { bodyPath, bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
-import { leafProblem, zeroedInLeaf } from './check-leaf.ts'
+import { leafProblem } from './check-leaf.ts'
 import { entriesRow, hashBytes, hashRow, rootOfTile } from './tile-row.ts'
 import type { TrailStore } from './trail-store.ts'
 import type { Disk } from '../disk/disk.ts'
@@ -98,8 +98,8 @@ export async function readTrailEdge(
     const number = from + entries.length
     if (number >= treeSize || !equalBytes(key, snapshotEdgeKeys.leaf(number))) throw bad('has an unexpected key')
     const leaf = decodeLeaf(value)
-    // A majority has confirmed the bytes of a snapshot, and the log says what is erased in it.
-    const problem = leafProblem(leaf, (bundle) => zeroedInLeaf(bundle, leaf.body))
+    // The reason for zeros is unknown here. The node judges them when it scrubs the installed edge.
+    const problem = leafProblem(leaf)
     if (problem !== undefined) throw bad(`has a bad leaf ${number}: ${problem}`)
     entries.push(leaf.entry.slice())
     await onLeaf(leaf)
