@@ -3,10 +3,12 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   commandArguments,
   keyEnvelope,
+  leafKinds,
   suites,
   verdicts,
   type CommandBundle,
   type CommandHead,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
 import { expect, test } from 'vitest'
 import { ErasedBodies } from './erased-bodies.ts'
@@ -25,11 +27,24 @@ const put = (key: number | undefined): CommandHead => ({
 const bundleOf = (...heads: CommandHead[]): CommandBundle => ({ generation: 0, heads }) as CommandBundle
 const { applied, rejected } = { applied: verdicts.applied, rejected: 1 }
 
+function see(
+  bodies: ErasedBodies,
+  index: number,
+  bundle: CommandBundle,
+  decided: number[],
+  zeroed: number[],
+  logTime: number,
+): void {
+  const states = bundle.heads.map((_, command) => (zeroed.includes(command) ? 'zeros' : 'intact'))
+  const leaf: Partial<VerifiedLeaf> = { kind: leafKinds.commandBundle, bundle, decided, bodies: states, logTime }
+  bodies.see(index, leaf as VerifiedLeaf)
+}
+
 /** What an audit says of missing bodies: of key 1 in leaf 3, and of another command. */
 function audited(hasRetention: boolean, other: CommandHead, verdict: number, last: CommandHead): string[] {
   const bodies = new ErasedBodies()
-  bodies.see(3, bundleOf(put(1), other), [applied, verdict], [0, 1], 0)
-  bodies.see(5, bundleOf(put(1), last), [applied, applied], [], 0)
+  see(bodies, 3, bundleOf(put(1), other), [applied, verdict], [0, 1], 0)
+  see(bodies, 5, bundleOf(put(1), last), [applied, applied], [], 0)
   if (hasRetention)
     bodies.retention.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }, 0)
   const remarks = new Remarks()
@@ -54,8 +69,8 @@ test('an erasure explains missing bodies in earlier logs, but not in later ones'
   const erase = { ...put(1), op: 'erase' }
   const problemsWith = (generation: number): string[] => {
     const bodies = new ErasedBodies()
-    bodies.see(30, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
-    bodies.see(4, { ...bundleOf(erase), generation }, [applied], [], 0)
+    see(bodies, 30, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
+    see(bodies, 4, { ...bundleOf(erase), generation }, [applied], [], 0)
     const remarks = new Remarks()
     expect(bodies.finish(remarks, false)).toBe(generation > 2 ? 1 : 0)
     return remarks.problems.map(({ code }) => code)
@@ -66,9 +81,9 @@ test('an erasure explains missing bodies in earlier logs, but not in later ones'
 test('an erasure listed by a restore explains missing bodies in earlier logs, but not in later ones', () => {
   const envelope = new Uint8Array(32).fill(7)
   const bodies = new ErasedBodies()
-  bodies.see(1, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
-  bodies.see(1, { ...bundleOf(put(1)), generation: 3 }, [applied], [0], 0)
-  bodies.see(2, { ...bundleOf({ ...put(undefined), envelope }), generation: 2 }, [applied], [0], 0)
+  see(bodies, 1, { ...bundleOf(put(1)), generation: 2 }, [applied], [0], 0)
+  see(bodies, 1, { ...bundleOf(put(1)), generation: 3 }, [applied], [0], 0)
+  see(bodies, 2, { ...bundleOf({ ...put(undefined), envelope }), generation: 2 }, [applied], [0], 0)
   bodies.seeListed(3, { names: [['orders', Uint8Array.of(1)]], subjects: [Uint8Array.of(5)] })
   const remarks = new Remarks()
   expect(bodies.finish(remarks, false)).toBe(1)
@@ -105,7 +120,7 @@ test.each([
         if (step === 'end') bodies.seeBatchEnd(leaf)
         else {
           const bundle = { ...bundleOf(steps[step as keyof typeof steps]), generation }
-          bodies.see(leaf, bundle, [applied], step === 'missing' ? [0] : [], 0)
+          see(bodies, leaf, bundle, [applied], step === 'missing' ? [0] : [], 0)
         }
       }
     }
@@ -117,10 +132,10 @@ test.each([
 test('a value that was replaced after a restore may be missing, although the newer trail is read first', () => {
   const bodies = new ErasedBodies()
   bodies.isBeforeOlderTrails = true
-  bodies.see(2, { ...bundleOf(put(1)), generation: 1 }, [applied], [], 0)
+  see(bodies, 2, { ...bundleOf(put(1)), generation: 1 }, [applied], [], 0)
   bodies.isBeforeOlderTrails = false
   bodies.retention.seeEvent({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } }, 0)
-  bodies.see(8, bundleOf(put(1), put(2)), [applied, applied], [0, 1], 0)
+  see(bodies, 8, bundleOf(put(1), put(2)), [applied, applied], [0, 1], 0)
   const remarks = new Remarks()
   bodies.finish(remarks, false)
   expect(remarks.problems.map(({ message }) => /command \d/.exec(message)?.[0])).toEqual(['command 1'])
@@ -143,7 +158,7 @@ function accepts(...steps: Step[]): boolean {
       const retention = what.keepDays === undefined ? {} : { keepMs: what.keepDays * dayMs }
       bodies.retention.seeEvent({ type: 'setRetention', namespace: 'orders', retention }, logTime)
     } else {
-      bodies.see(leaf, bundleOf(what), [applied], zeroed, logTime)
+      see(bodies, leaf, bundleOf(what), [applied], zeroed, logTime)
       zeroed = []
     }
   }
@@ -242,7 +257,7 @@ test.each([undefined, id])('a new append must not be missing from a namespace wi
 
 test('a restore that lists a partition id as an erased name explains no missing append', () => {
   const bodies = new ErasedBodies()
-  bodies.see(3, bundleOf(inPartition), [applied], [0], 0)
+  see(bodies, 3, bundleOf(inPartition), [applied], [0], 0)
   bodies.seeListed(1, { names: [['orders', id]], subjects: [] })
   const remarks = new Remarks()
   bodies.finish(remarks, false)
@@ -261,10 +276,10 @@ test.each(['a command', 'a restore'])(
         { ...steps.envelope, args },
         { ...put(generation), envelope: labelledHash(labels.envelopeId, args) },
       ]
-      bodies.see(1, { ...bundleOf(...heads), generation }, [applied, applied], [1], 0)
+      see(bodies, 1, { ...bundleOf(...heads), generation }, [applied, applied], [1], 0)
     }
     if (by === 'a restore') bodies.seeListed(5, { names: [], subjects: [subject] })
-    else bodies.see(1, { ...bundleOf(steps.erase), generation: 5 }, [applied], [], 0)
+    else see(bodies, 1, { ...bundleOf(steps.erase), generation: 5 }, [applied], [], 0)
     const remarks = new Remarks()
     expect(bodies.finish(remarks, false)).toBe(3)
     expect(remarks.problems.map(({ where }) => where)).toEqual(['generation 2, leaf 1', 'generation 4, leaf 1'])

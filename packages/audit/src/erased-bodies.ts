@@ -1,6 +1,6 @@
 /**
- * Bodies that a trail lacks because they were erased. An erased body is zeros. It is accepted if a later command on the log
- * erased its key, or the subject of its envelope, or if its retention is over. Otherwise it is missing, and that is a problem.
+ * Collects the facts about the bodies that are zeros in a trail: the erasures of their keys and subjects, and their lifetimes.
+ * A body that `judgeBody` then requires is missing, and that is a problem.
  *
  * Erasing an envelope covers all bodies under it, including those after the erasure: bodies of rejected commands, of the
  * rest of the batch (rules 3), and of a group that got the envelope later and was merged with the one that erased it.
@@ -8,22 +8,30 @@
  * The erasure may be in the trail of a successor group or of a later generation. So all trails of an audit share one
  * instance, and missing bodies are judged at the end.
  */
-import { decode, DecodeError, toHex } from '@cipherlog/core'
+import { decode, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
-  commandArguments,
+  argumentsIn,
+  batchRecord,
+  commandsWith,
+  erasuresOf,
   expiryTime,
+  isBodyGone,
   keyEnvelope,
+  leafKinds,
+  lostBodyRemedy,
   suites,
+  unsignedLeaf,
   verdicts,
-  type CommandArguments,
+  type BodyVerdict,
   type CommandBundle,
   type ListedErasures,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
-import type { SettleLeaf } from '@cipherlog/format/rescue'
-import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
-import { checkOperation, claimOperation, RetentionPeriods } from '@cipherlog/registry'
+import { settleLeaf } from '@cipherlog/format/rescue'
+import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
+import { checkOperation, claimOperation, decodeKeyEvent, judgeBody, RetentionPeriods } from '@cipherlog/registry'
 import type { Remarks } from './report.ts'
 import { memoryTables, TableList, TableMap } from './store/tables.ts'
 
@@ -93,11 +101,24 @@ export class ErasedBodies {
     })
   }
 
-  /** Records the erasures that a rescue has added to a log. */
-  seeSettled(leaf: number, { generation, names = [], subjects = [] }: SettleLeaf): void {
-    this.#generation = generation
-    for (const [namespace, key] of names) this.#seeErasure(keyName(namespace, key), leaf, 0)
-    for (const [keyset, subject] of subjects) this.#erasedInBatch.add(subjectName(keyset, subject))
+  /** Takes every leaf of a trail, in order. @throws if a key event is malformed, which could hide a change of cosigners. */
+  see(index: number, leaf: VerifiedLeaf): void {
+    const { kind, entry, signed, bundle, logTime } = leaf
+    if (kind === leafKinds.batchRecord) {
+      this.retention.seeBatch(decode(batchRecord, entry))
+      return this.seeBatchEnd(index)
+    }
+    if (kind === leafKinds.keyEvent) return this.retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
+    if (bundle !== undefined) this.#seeBundle(index, bundle, leaf)
+    else if (kind === leafKinds.settle)
+      this.#generation = decode(settleLeaf, decode(unsignedLeaf, signed)[0]).generation
+    else return
+    const { names, subjects } = erasuresOf(leaf)
+    for (const { namespace, key, command = 0 } of names) this.#seeErasure(keyName(namespace, key), index, command)
+    for (const { keyset, subject, command = 0 } of subjects) {
+      this.#seeErasure(subjectName(keyset!, subject), index, command)
+      this.#erasedInBatch.add(subjectName(keyset!, subject))
+    }
   }
 
   /** Records the end of a batch. The erasure of a subject covers all envelopes before the end of its batch. */
@@ -106,17 +127,10 @@ export class ErasedBodies {
     this.#erasedInBatch.clear()
   }
 
-  /** @param zeroed - the result of `zeroedCommands`. */
-  see(
-    leaf: number,
-    { generation, heads }: CommandBundle,
-    decided: readonly number[],
-    zeroed: readonly number[],
-    logTime: number,
-  ): void {
+  #seeBundle(leaf: number, { generation, heads }: CommandBundle, { decided, bodies, logTime }: VerifiedLeaf): void {
     this.#generation = generation
     this.retention.seeTime(logTime)
-    for (const command of zeroed) {
+    for (const command of commandsWith(bodies, 'zeros')) {
       const { namespace, op, envelope, args } = heads[command]!
       // The stored key of an append is its partition. Neither a later append nor the erasure of a key removes it.
       const key = op === appendOperation ? undefined : heads[command]!.key
@@ -150,12 +164,6 @@ export class ErasedBodies {
         const before = this.#envelopes.get(id)
         const position = { generation, leaf, command, subject: subjectName(keyset, subject) }
         if (before === undefined || isBefore(position, before)) this.#envelopes.set(id, position)
-      } else if (op === eraseOperation) {
-        const subject = args && argumentsIn(args)?.subject
-        const name = key === undefined ? subject && subjectName(keyset, subject) : keyName(namespace, key)
-        if (name === undefined) continue
-        this.#seeErasure(name, leaf, command)
-        if (key === undefined) this.#erasedInBatch.add(name)
       }
     }
   }
@@ -190,17 +198,17 @@ export class ErasedBodies {
     let [erased, expired] = [0, 0]
     for (const missing of this.#missing) {
       const { generation, leaf, command, namespace } = missing
-      const reason = this.#reasonFor(missing, hasGroups)
+      const verdict = this.#judge(missing, hasGroups)
       // No two logs of a cluster have the same generation.
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
-      if (reason === 'erased') erased++
-      else if (reason === 'expired') expired++
+      if (verdict === 'erased') erased++
+      else if (verdict === 'expired') expired++
       else if (lacksTrails) {
         const message = `The ciphertext of command ${command} is gone. The trail of another group may hold its erasure.`
         remarks.finding('erased', where, message)
       } else {
         const early = this.retention.hasLimit(namespace) ? `, and ${namespace} should still keep it` : ''
-        const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log${early}).`
+        const message = `The ciphertext of command ${command} does not have the digest that its writer signed (it is all zeros, but no erasure is on the log${early}). ${lostBodyRemedy}`
         remarks.problem('ERR_AUDIT_BODY', where, message)
       }
     }
@@ -217,10 +225,10 @@ export class ErasedBodies {
 
   /** The bodies that {@link finish} would report as problems now. */
   *unexplained(hasGroups: boolean): Generator<Pick<MissingBody, keyof Position | 'namespace' | 'key'>> {
-    for (const missing of this.#missing) if (this.#reasonFor(missing, hasGroups) === undefined) yield missing
+    for (const missing of this.#missing) if (!isBodyGone(this.#judge(missing, hasGroups))) yield missing
   }
 
-  #reasonFor(missing: MissingBody, hasGroups: boolean): 'erased' | 'expired' | undefined {
+  #judge(missing: MissingBody, hasGroups: boolean): BodyVerdict {
     const added = missing.envelope === undefined ? undefined : this.#envelopes.get(missing.envelope)
     const isErased =
       this.#isListed(missing, missing.key, undefined) ||
@@ -229,11 +237,19 @@ export class ErasedBodies {
         [added, missing].some(
           (since) => this.#isListed(since, undefined, added.subject) || this.#isErasedAfter(since, added.subject),
         ))
-    if (isErased) return 'erased'
-    const { namespace, writtenAt } = missing
     const write = missing.key === undefined ? undefined : this.#firstWrites.get(missing.key)
     const endedAt = Math.min(missing.endedAt, write && isBefore(missing, write) ? write.logTime : Infinity)
-    return this.retention.allowsDrop(namespace, { writtenAt, endedAt }, hasGroups) ? 'expired' : undefined
+    const lifetime = endedAt === never ? undefined : { writtenAt: missing.writtenAt, endedAt }
+    // Only sealed values are read as zeros, and the replay refuses those of an application's own machine. A trail that was not
+    // read can only add reasons, and `finish` allows for that.
+    return judgeBody(missing, {
+      canErase: true,
+      isErased,
+      isComplete: true,
+      lifetime,
+      retention: this.retention,
+      hasGroups,
+    })
   }
 
   #isErasedAfter(position: Position, name: string | undefined): boolean {
@@ -258,16 +274,6 @@ export class ErasedBodies {
         ((key !== undefined && listed.names.has(key)) ||
           (subject !== undefined && listed.subjects.has(subject.slice(subject.indexOf('/') + 1)))),
     )
-  }
-}
-
-/** Undefined for arguments of an application's own machine, which may have operations of the same names. */
-export function argumentsIn(args: Uint8Array): CommandArguments | undefined {
-  try {
-    return decode(commandArguments, args)
-  } catch (error) {
-    if (error instanceof DecodeError) return undefined
-    throw error
   }
 }
 

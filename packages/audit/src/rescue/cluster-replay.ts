@@ -12,10 +12,12 @@ import {
   successorStart,
   unsignedLeaf,
   verdicts,
+  verifyLeaf,
   type CommandBundle,
   type GroupStart,
   type Seen,
   type SuccessorStart,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
 import { groupCheckpoints } from '@cipherlog/format/group-leaves'
 import { restoredSuccessor, type Leaf, type Successor } from '@cipherlog/machine'
@@ -24,7 +26,7 @@ import { inheritance } from '../groups/group-trails.ts'
 import { kindOf } from '../leaf-check.ts'
 import { attestationIn, type Attestation, type OlderGeneration } from '../replay-leaf.ts'
 import { TableList, TableMap } from '../store/tables.ts'
-import { erasedByList, erasedInBundle, RescuedErasures } from './erasures.ts'
+import { erasedByList, erasedInLeaf, RescuedErasures } from './erasures.ts'
 import type { BaseChoice, ChosenBase } from './bases/base-choice.ts'
 import { ProvenLeaves } from './bases/proven-leaves.ts'
 import { beginSkipped, chooseLogs, type BegunLog } from './bases/skipped-logs.ts'
@@ -38,8 +40,8 @@ import {
   type TrailSink,
 } from './rebuilt-log.ts'
 import { unusable } from './sources.ts'
-import { bundleIn, checkpointIn } from './trail-copy.ts'
-import { RescuedTransactions, type NotedLeaf } from './transactions.ts'
+import { checkpointIn } from './trail-copy.ts'
+import { RescuedTransactions } from './transactions.ts'
 
 export interface ReplayOptions extends Omit<LogContext, 'onLeaf'> {
   /** The most leaves of each log, by origin. */
@@ -279,14 +281,15 @@ export class ClusterReplay {
 
   async #see(log: RebuiltLog, leaf: Leaf): Promise<void> {
     const { kind, signed, verdicts: decided } = leaf
-    const bundle = kind === leafKinds.commandBundle ? bundleIn(signed) : undefined
-    this.values.see(log, leaf, bundle)
+    const verified = verifyLeaf({ entry: leaf.record, signed, body: leaf.trailBody }, 'proven')
+    const { bundle } = verified
+    this.values.see(log, leaf.leafIndex, verified)
     if (leaf.leafIndex >= log.held) return
     this.options.onLeaf(log, leaf)
     if (kind === leafKinds.keyEvent && decided.length === 0) this.options.sources.events.add(signed, true)
     if (bundle !== undefined) this.noteWraps(bundle, decided)
     if (log.name.isOlder) return
-    this.note(log, leaf, log.ledger.logTime, bundle)
+    this.note(log, leaf.leafIndex, verified)
     if (kind === leafKinds.registry) await this.#catchUp(log, leaf)
   }
 
@@ -298,18 +301,18 @@ export class ClusterReplay {
   }
 
   /** Records what a leaf says about other logs. */
-  note(log: Lineage, leaf: NotedLeaf, logTime: number, bundle?: CommandBundle): void {
-    const { kind, signed, verdicts: decided } = leaf
+  note(log: Lineage, leafIndex: number, leaf: VerifiedLeaf): void {
+    const { kind, signed, decided, logTime, bundle } = leaf
     if (kind === leafKinds.checkpoints) {
       for (const { group, checkpoint } of decode(groupCheckpoints, decode(unsignedLeaf, signed)[0]).checkpoints) {
         this.#recorded.add({ group: toHex(group), size: checkpointIn(checkpoint)!.size, logTime })
       }
     }
-    this.transactions.see(log.name.group, leaf, logTime, bundle)
+    this.transactions.see(log.name.group, { kind, leafIndex, signed, verdicts: decided }, logTime, bundle)
     if (bundle === undefined) return
     // The root log lacks the newest key events of a group until it has caught up.
     const { registry } = (log instanceof RebuiltLog ? log : this.root).ledger
-    this.erasures.see(log, erasedInBundle(bundle, decided, registry), logTime)
+    this.erasures.see(log, erasedInLeaf(leaf, registry), logTime)
   }
 
   /** The log time at which the root log first recorded more leaves of a group than the sources hold. */

@@ -1,22 +1,20 @@
 /** Keeps erased data erased in a rescue: in groups that lag, and before the leaves that the rescue leaves out. */
 import { compareBytes, decode, fromHex, toHex } from '@cipherlog/core'
 import {
+  erasuresOf,
   leafKinds,
   leafRecord,
   successorStart,
   suites,
   unsignedLeaf,
-  verdicts,
   type CommandBundle,
   type ListedErasures,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
-import { settledItemsMax, settleLeaf, type SettleLeaf } from '@cipherlog/format/rescue'
-import { eraseOperation } from '@cipherlog/machine'
+import { settledItemsMax, type SettleLeaf } from '@cipherlog/format/rescue'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { decodeKeyEvent, rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
-import { argumentsIn } from '../erased-bodies.ts'
+import { rangeContains, routingKeyOf, type KeyRange, type Registry } from '@cipherlog/registry'
 import { kindOf } from '../leaf-check.ts'
-import type { TrailLeaf } from '../trail-leaves.ts'
 import { descendantsOf, type Lineage, type RebuiltLog, type TrailSink } from './rebuilt-log.ts'
 import { bundleIn, unlessInvalid, type TrailCopy } from './trail-copy.ts'
 
@@ -49,7 +47,7 @@ export class RescuedErasures {
     const start = await copy.leaf(0)
     const range = start && unlessInvalid(() => decode(successorStart, decode(unsignedLeaf, start.signed)[0]))
     for await (const leaf of copy.leavesFrom(log?.held ?? 0)) {
-      const erased = unlessInvalid(() => erasedInLeaf(leaf, registry))
+      const erased = unlessInvalid(() => erasedInLeaf(leaf.verified, registry))
       if (erased?.names?.length || erased?.subjects?.length) this.#later.push({ ...erased, range })
       if (log && erased?.subjects?.length && kindOf(leaf.record) === leafKinds.commandBundle) {
         this.see(log, erased, decode(leafRecord, leaf.record).logTime)
@@ -100,19 +98,14 @@ const precedes = (log: Lineage, other: Lineage): boolean => descendantsOf(log).h
 const overlap = (a: KeyRange, b: KeyRange): boolean =>
   (a.to === undefined || compareBytes(b.from, a.to) < 0) && (b.to === undefined || compareBytes(a.from, b.to) < 0)
 
-export function erasedInBundle({ heads }: CommandBundle, decided: readonly number[], registry: Registry): Erased {
-  const erasures = heads.filter(
-    ({ op, namespace }, i) =>
-      op === eraseOperation &&
-      decided[i] === verdicts.applied &&
-      registry.namespace(namespace)?.application === undefined,
-  )
+export function erasedInLeaf(leaf: VerifiedLeaf, registry: Registry): Erased {
+  // The list in a group start concerns the logs before it.
+  if (leaf.kind === leafKinds.groupStart) return {}
+  const { names, subjects, listed } = erasuresOf(leaf, (name) => registry.namespace(name)?.application !== undefined)
+  if (listed !== undefined) return erasedByList(listed, registry)
   return {
-    names: erasures.flatMap(({ namespace, key }) => (key === undefined ? [] : [[namespace, key.slice()]])),
-    subjects: erasures.flatMap(({ keyset, key, args }) => {
-      const subject = key === undefined && args !== undefined ? argumentsIn(args)?.subject : undefined
-      return subject === undefined ? [] : [[keyset.slice(), subject.slice()]]
-    }),
+    names: names.map(({ namespace, key }) => [namespace, key.slice()]),
+    subjects: subjects.map(({ keyset, subject }) => [keyset!.slice(), subject.slice()]),
   }
 }
 
@@ -124,17 +117,6 @@ export function erasedByList({ names, subjects }: ListedErasures, registry: Regi
     names,
     subjects: keysets.flatMap((keyset) => subjects.map((subject): [Uint8Array, Uint8Array] => [keyset, subject])),
   }
-}
-
-function erasedInLeaf({ record, signed }: TrailLeaf, registry: Registry): Erased | undefined {
-  const kind = kindOf(record)
-  if (kind === leafKinds.settle) return decode(settleLeaf, decode(unsignedLeaf, signed)[0])
-  if (kind === leafKinds.commandBundle)
-    return erasedInBundle(bundleIn(signed), decode(leafRecord, record).verdicts ?? [], registry)
-  if (kind !== leafKinds.keyEvent) return undefined
-  const { operation } = decodeKeyEvent(signed).event
-  const listed = operation.type === 'restoreGroup' || operation.type === 'listErasures' ? operation.erasures : undefined
-  return listed && erasedByList(listed, registry)
 }
 
 /** Overwrites the bodies in the new trail of a log that the serving logs have erased. No node would do it for a `settle` leaf. */

@@ -2,19 +2,10 @@
  * The values whose ciphertext no source has, although no erasure or retention explains that. An audit accepts a missing ciphertext
  * only for such a reason, so the rescue erases the name of each. The rules offer no way to remove less.
  */
-import { CipherlogError, decode, fromHex } from '@cipherlog/core'
-import {
-  batchRecord,
-  leafKinds,
-  splitBodies,
-  unsignedLeaf,
-  zeroedCommands,
-  type CommandBundle,
-  type ListedErasures,
-} from '@cipherlog/format'
-import { settledItemsMax, settleLeaf } from '@cipherlog/format/rescue'
-import type { Leaf } from '@cipherlog/machine'
-import { decodeKeyEvent, rangeContains, routingKeyOf } from '@cipherlog/registry'
+import { CipherlogError, fromHex } from '@cipherlog/core'
+import type { ListedErasures, VerifiedLeaf } from '@cipherlog/format'
+import { settledItemsMax } from '@cipherlog/format/rescue'
+import { rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { ErasedBodies } from '../erased-bodies.ts'
 import type { Tables } from '../store/tables.ts'
 import type { BaseChoice } from './bases/base-choice.ts'
@@ -49,20 +40,9 @@ export class LostValues {
   }
 
   /** Takes every leaf, as the first pass of an audit does. */
-  see(log: RebuiltLog, { kind, leafIndex, record, signed, trailBody, verdicts }: Leaf, bundle?: CommandBundle): void {
-    const { bodies } = this
-    if (bundle !== undefined) {
-      const zeroed = zeroedCommands(bundle.heads, splitBodies(bundle.heads, trailBody, ['ciphertext', 'proof']))
-      this.#logs.set(bundle.generation, log)
-      bodies.see(leafIndex, bundle, verdicts, zeroed, log.ledger.logTime)
-    } else if (kind === leafKinds.batchRecord) {
-      bodies.retention.seeBatch(decode(batchRecord, record))
-      bodies.seeBatchEnd(leafIndex)
-    } else if (kind === leafKinds.settle) {
-      bodies.seeSettled(leafIndex, decode(settleLeaf, decode(unsignedLeaf, signed)[0]))
-    } else if (kind === leafKinds.keyEvent) {
-      bodies.retention.seeEvent(decodeKeyEvent(signed).event.operation, log.ledger.logTime)
-    }
+  see(log: RebuiltLog, index: number, leaf: VerifiedLeaf): void {
+    if (leaf.bundle !== undefined) this.#logs.set(leaf.bundle.generation, log)
+    this.bodies.see(index, leaf)
   }
 
   /**

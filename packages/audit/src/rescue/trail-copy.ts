@@ -1,21 +1,19 @@
 /** Reads the leaves of one copy of a log, and leaves out those whose files are damaged, so that another copy can supply them. */
 import { CipherlogError, decode, equalBytes, InvariantViolation } from '@cipherlog/core'
-import { sha256 } from '@cipherlog/crypto/hash'
 import {
-  batchRecord,
   commandBundle,
-  findWrongBody,
-  keepsProof,
+  commandsWith,
   leafKinds,
   leafRecord,
   signedCommandBundle,
-  splitBodies,
-  zeroedCommands,
+  verifyLeaf,
+  withBestBodies,
   type CommandBundle,
   type CommandHead,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
 import { leafHash, parseCheckpoint, parseNote, tileWidthMax, type Checkpoint } from '@cipherlog/merkle/verify'
-import { announcedBodyBytes, kindOf } from '../leaf-check.ts'
+import { kindOf } from '../leaf-check.ts'
 import type { FoundQuarantine } from '../replay-leaf.ts'
 import { openPack, readRun } from '../packs.ts'
 import { hashRow, readTile, recordRow } from '../tile-files.ts'
@@ -40,6 +38,7 @@ interface CopyOf {
 }
 
 export interface IntactLeaf extends TrailLeaf {
+  readonly verified: VerifiedLeaf
   /** The number of commands whose bodies are zeros. */
   readonly zeroed: number
   /** The leaves that were read with it, for checking their proofs together. */
@@ -92,8 +91,9 @@ export class TrailCopy {
       open.next += run.length
     }
     const leaf = open.run.at(index - open.next)!
-    const zeroed = unlessInvalid(() => countZeroed(leaf))
-    return zeroed === undefined ? undefined : { ...leaf, zeroed, run: open.run }
+    const verified = verifiedIn(leaf)
+    const lacksBodies = leaf.body === undefined && verified?.kind !== leafKinds.batchRecord
+    return verified === undefined || lacksBodies ? undefined : unlessDamaged(index, verified, open.run)
   }
 
   /** A leaf whose record and signed bytes are intact, with zeros in the place of each damaged ciphertext. */
@@ -109,11 +109,8 @@ export class TrailCopy {
       }),
     )
     if (record === undefined || signed === undefined) return undefined
-    return unlessInvalid(() => {
-      const leaf = { index, record, signed, body: withoutDamage(record, signed, stored) }
-      const zeroed = countZeroed(leaf)
-      return zeroed === undefined ? undefined : { ...leaf, zeroed, run: [leaf] }
-    })
+    const verified = verifiedIn({ record, signed, body: undefined })
+    return verified && unlessDamaged(index, withBestBodies(verified, [stored]))
   }
 
   /** Undefined if the tile is missing or malformed. Nothing is verified. */
@@ -127,11 +124,12 @@ export class TrailCopy {
     this.release()
   }
 
-  /** All intact leaves from an index on, also after a gap and above the limit. */
+  /** All usable leaves from an index on, also after a gap and above the limit. A damaged body hides no erasure beside it. */
   async *leavesFrom(first: number): AsyncGenerator<IntactLeaf> {
     for (const tile of this.#tilesFrom(Math.floor(first / tileWidthMax))) {
-      for (let index = Math.max(first, tile * tileWidthMax); index < (tile + 1) * tileWidthMax; index++) {
-        const leaf = await this.leaf(index)
+      const end = tile * tileWidthMax + (await this.#records(tile)).length
+      for (let index = Math.max(first, tile * tileWidthMax); index < end; index++) {
+        const leaf = (await this.leaf(index)) ?? (await this.salvaged(index))
         if (leaf !== undefined) yield leaf
       }
     }
@@ -185,50 +183,27 @@ function isHashOf(record: Uint8Array, stored: Uint8Array): boolean {
   return hash.filter((byte, i) => stored[i] === byte || stored[i] === 0).length >= hash.length / 2
 }
 
-/** The bodies of a leaf, with zeros for those of the commands that are damaged. @throws DecodeError */
-function withoutDamage(record: Uint8Array, signed: Uint8Array, stored: Uint8Array | undefined): Uint8Array {
-  if (kindOf(record) !== leafKinds.commandBundle) return new Uint8Array(0)
-  const { digest, verdicts = [] } = decode(leafRecord, record)
-  if (!equalBytes(digest, sha256(signed))) return new Uint8Array(0)
-  const { heads } = bundleIn(signed)
-  const body = new Uint8Array(announcedBodyBytes(signed))
-  if (stored?.length === body.length) body.set(stored)
-  const bodies = splitBodies(heads, body, ['ciphertext', 'proof'])
-  for (const [command, head] of heads.entries()) {
-    if (findWrongBody(heads, bodies, command) === undefined) continue
-    bodies[command]!.ciphertext?.fill(0)
-    if (!keepsProof(head, verdicts[command])) bodies[command]!.proof?.fill(0)
-  }
-  return body
+/** The copy has compared the record with its own hashes, and the replay compares the root with a signed one. */
+const verifiedIn = ({ record, signed, body }: Omit<TrailLeaf, 'index'>): VerifiedLeaf | undefined =>
+  unlessInvalid(() => verifyLeaf({ entry: record, signed, body }, 'proven'))
+
+function unlessDamaged(index: number, verified: VerifiedLeaf, run?: readonly TrailLeaf[]): IntactLeaf | undefined {
+  const { entry: record, signed, body, bodies } = verified
+  if (bodies.includes('damaged')) return undefined
+  const leaf = { index, record, signed, body }
+  return { ...leaf, verified, zeroed: commandsWith(bodies, 'zeros').length, run: run ?? [leaf] }
 }
 
-/** Undefined unless all parts of the leaf have their digests. @throws DecodeError */
-function countZeroed({ record, signed, body }: TrailLeaf): number | undefined {
-  if (kindOf(record) === leafKinds.batchRecord)
-    return (decode(batchRecord, record), signed.length === 0 ? 0 : undefined)
-  const { kind, digest, verdicts = [] } = decode(leafRecord, record)
-  if (body === undefined || !equalBytes(digest, sha256(signed))) return undefined
-  if (kind !== leafKinds.commandBundle) return body.length === 0 ? 0 : undefined
-  const { heads } = bundleIn(signed)
-  const bodies = splitBodies(heads, body, ['ciphertext', 'proof'])
-  const zeroed = zeroedCommands(heads, bodies)
-  for (const at of zeroed) bodies[at] = keepsProof(heads[at]!, verdicts[at]) ? { proof: bodies[at]!.proof } : {}
-  return findWrongBody(heads, bodies) === undefined ? zeroed.length : undefined
-}
-
-/** Fills the ciphertexts that one copy of a leaf lacks from another. Each has a ciphertext either intact or as zeros. */
-export function joined(leaf: IntactLeaf, { record, body: other }: IntactLeaf): IntactLeaf {
-  const { body } = leaf
-  if (!body || !other || !equalBytes(record, leaf.record) || equalBytes(body, other)) return leaf
-  const both = { ...leaf, body: body.map((byte, i) => byte | other[i]!) }
-  const zeroed = countZeroed(both) ?? Infinity
-  return zeroed < leaf.zeroed ? { ...both, zeroed, run: [both] } : leaf
+/** Fills the ciphertexts that one copy of a leaf lacks from another, command by command. */
+export function joined(leaf: IntactLeaf, { body }: Pick<TrailLeaf, 'body'>): IntactLeaf {
+  if (!leaf.body || !body || equalBytes(leaf.body, body)) return leaf
+  const both = unlessDamaged(leaf.index, withBestBodies(leaf.verified, [leaf.body, body]))
+  return both !== undefined && both.zeroed < leaf.zeroed ? both : leaf
 }
 
 /** The commands of a bundle whose bodies are zeros. */
-export function zeroedHeads({ signed, body }: IntactLeaf): CommandHead[] {
-  const { heads } = bundleIn(signed)
-  return zeroedCommands(heads, splitBodies(heads, body!, ['ciphertext', 'proof'])).map((command) => heads[command]!)
+export function zeroedHeads({ verified: { bundle, bodies } }: IntactLeaf): CommandHead[] {
+  return commandsWith(bodies, 'zeros').map((command) => bundle!.heads[command]!)
 }
 
 export const checkpointIn = (note = ''): Checkpoint | undefined =>

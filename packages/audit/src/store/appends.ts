@@ -10,29 +10,27 @@ import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
   batchRecord,
-  commandArguments,
   commandBundle,
   commandHead,
+  erasuresOf,
   keyEnvelope,
   leafKinds,
-  leafRecord,
   signedCommandBundle,
   successorStart,
   suites,
-  unsignedLeaf,
   verdictName,
   verdicts,
+  verifyLeaf,
   type CommandHead,
   type GroupEntry,
-  type LeafRecord,
   type ListedErasures,
   type NamespaceDefinition,
 } from '@cipherlog/format'
-import { settleLeaf } from '@cipherlog/format/rescue'
-import { envelopeOperation, eraseOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
+import { envelopeOperation, restoredSuccessor, rewrapIn } from '@cipherlog/machine'
 import {
   decodeKeyEvent,
   hasSigned,
+  judgeBody,
   originOfGroup,
   rangeContains,
   routingKeyOf,
@@ -141,23 +139,19 @@ export class OwedAppends implements AuditObserver {
         erasedInBatch.clear()
         return
       }
-      const record = decode(leafRecord, bytes)
-      if (record.kind === leafKinds.keyEvent && (record.verdicts ?? []).every((each) => each === verdicts.applied)) {
-        this.#retention.seeEvent(decodeKeyEvent(signed).event.operation, record.logTime)
+      const leaf = verifyLeaf({ entry: bytes, signed }, 'proven')
+      const { kind, decided, logTime, bundle } = leaf
+      if (kind === leafKinds.keyEvent && decided.every((each) => each === verdicts.applied)) {
+        this.#retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
       }
-      if (record.kind === leafKinds.settle) {
-        const { subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
-        for (const [keyset, subject] of subjects)
-          erasedInBatch.add(`${ofRescue.name} ${toHex(keyset)}/${toHex(subject)}`)
-      }
-      if (record.kind !== leafKinds.commandBundle) return
-      const { heads, client } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
-      const { logTime } = record
+      // The lists of restores name no keyset, and are taken at the end.
+      for (const { namespace = ofRescue.name, keyset, subject } of erasuresOf(leaf).subjects)
+        if (keyset !== undefined) erasedInBatch.add(`${namespace} ${toHex(keyset)}/${toHex(subject)}`)
+      if (bundle === undefined) return
+      const { heads, client } = bundle
       const commands = heads.map((head, command) => {
-        if (record.verdicts?.[command] === verdicts.applied) {
-          this.#seeSubject(head, [logTime, generation, index], erasedInBatch)
-        }
-        const reason = this.#whyNotOwed(head, record, command)
+        if (decided[command] === verdicts.applied) this.#seeEnvelope(head, [logTime, generation, index])
+        const reason = this.#whyNotOwed(head, decided[command], logTime)
         if (reason !== undefined) return reason
         const [position, order] = [`${origin}#${index}.${command}`, [generation, index, command]]
         const stored = { client: toHex(client), head: toBase64(encode(commandHead, head)) }
@@ -174,8 +168,7 @@ export class OwedAppends implements AuditObserver {
     }
   }
 
-  #whyNotOwed({ op, namespace, key }: CommandHead, record: LeafRecord, command: number): string | undefined {
-    const verdict = record.verdicts?.[command]
+  #whyNotOwed({ op, namespace, key }: CommandHead, verdict: number | undefined, logTime: number): string | undefined {
     this.#hasLimited ||= verdict === verdicts.limit && op === appendOperation && namespace === this.#range.namespace
     if (verdict !== verdicts.applied) return verdict === undefined ? 'operation' : verdictName(verdict)
     if (op !== appendOperation) return 'operation'
@@ -185,24 +178,19 @@ export class OwedAppends implements AuditObserver {
     }
     const { since, until } = this.#range
     if (namespace !== this.#range.namespace) return 'other'
-    return record.logTime >= since && record.logTime < until ? undefined : 'time'
+    return logTime >= since && logTime < until ? undefined : 'time'
   }
 
-  #seeSubject({ op, suite, namespace, keyset, key, args }: CommandHead, at: Order, erasedInBatch: Set<string>): void {
-    if (suite !== suites.hpkeXwing || args === undefined) return
+  #seeEnvelope({ op, suite, keyset, args }: CommandHead, at: Order): void {
+    if (op !== envelopeOperation || suite !== suites.hpkeXwing || args === undefined) return
     try {
-      if (op === eraseOperation && key === undefined) {
-        const { subject } = decode(commandArguments, args)
-        if (subject !== undefined) erasedInBatch.add(`${namespace} ${toHex(keyset)}/${toHex(subject)}`)
-      } else if (op === envelopeOperation && rewrapIn({ args }) === undefined) {
-        const { subject } = decode(keyEnvelope, args)
-        if (subject === undefined) return
-        const id = toHex(labelledHash(labels.envelopeId, args))
-        if (!isBefore(at, this.#envelopes.get(id)?.at ?? [Infinity])) return
-        this.#envelopes.set(id, { subject: toHex(subject), keyset: toHex(keyset), at })
-      }
+      const subject = rewrapIn({ args }) === undefined ? decode(keyEnvelope, args).subject : undefined
+      if (subject === undefined) return
+      const id = toHex(labelledHash(labels.envelopeId, args))
+      if (!isBefore(at, this.#envelopes.get(id)?.at ?? [Infinity])) return
+      this.#envelopes.set(id, { subject: toHex(subject), keyset: toHex(keyset), at })
     } catch (error) {
-      // An application's own machine may have an operation of the same name, which erases nothing.
+      // An application's own machine may have an operation of the same name, with other arguments.
       if (!(error instanceof DecodeError)) throw error
     }
   }
@@ -330,21 +318,29 @@ export class OwedAppends implements AuditObserver {
 
   /** Why an export may lack an append. Only log times count, and never the auditor's clock. */
   excuseOf({ head, logTime }: OwedAppend): 'erased' | 'expired' | undefined {
+    // `requireCoverage` has checked that the namespace is a built-in log, and that its trails were read.
+    const verdict = judgeBody(head, {
+      canErase: true,
+      isErased: this.#isErased(head),
+      isComplete: true,
+      lifetime: { writtenAt: logTime, endedAt: logTime },
+      retention: this.#retention,
+      hasGroups: this.#end!.ledger.directory !== undefined,
+    })
+    return verdict === 'erased' || verdict === 'expired' ? verdict : undefined
+  }
+
+  #isErased(head: CommandHead): boolean {
     const envelope = head.envelope && this.#envelopes.get(toHex(head.envelope))
-    if (envelope !== undefined) {
-      const { subject, keyset, at } = envelope
-      const routingKey = routingKeyOf(head.namespace, head.key)
-      const covers = (listed: Listed): boolean =>
-        listed.subjects.has(subject) && at[0]! <= listed.startedAt && rangeContains(listed, routingKey)
-      // In an application's own machine, an operation of the same name erases nothing.
-      const erases = ({ name, application }: Pick<NamespaceDefinition, 'name' | 'application'>): boolean =>
-        application === undefined && isBefore(at, this.#erasures.get(`${name} ${keyset}/${subject}`) ?? [-1])
-      if ([ofRescue, ...this.#end!.ledger.registry.namespaces()].some(erases) || this.#listed.some(covers))
-        return 'erased'
-    }
-    const hasGroups = this.#end!.ledger.directory !== undefined
-    const lifetime = { writtenAt: logTime, endedAt: logTime }
-    return this.#retention.allowsDrop(head.namespace, lifetime, hasGroups) ? 'expired' : undefined
+    if (envelope === undefined) return false
+    const { subject, keyset, at } = envelope
+    const routingKey = routingKeyOf(head.namespace, head.key)
+    const covers = (listed: Listed): boolean =>
+      listed.subjects.has(subject) && at[0]! <= listed.startedAt && rangeContains(listed, routingKey)
+    // In an application's own machine, an operation of the same name erases nothing.
+    const erases = ({ name, application }: Pick<NamespaceDefinition, 'name' | 'application'>): boolean =>
+      application === undefined && isBefore(at, this.#erasures.get(`${name} ${keyset}/${subject}`) ?? [-1])
+    return [ofRescue, ...this.#end!.ledger.registry.namespaces()].some(erases) || this.#listed.some(covers)
   }
 }
 

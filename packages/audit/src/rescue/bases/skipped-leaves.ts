@@ -44,16 +44,10 @@ export async function lookBack(cluster: ClusterReplay, until = Infinity): Promis
     // Logs from before the last restore were finished by it.
     const from = await firstSince(log.before, end, Math.max(start, since - lookBackMs))
     for (let index = from; index < end; index++) {
-      const { record, signed, body } = await log.before.leaf(index)
-      const kind = kindOf(record)
+      const { verified } = await log.before.leaf(index)
+      const { kind, signed, body, decided } = verified
       if (kind === leafKinds.batchRecord) continue
-      const { verdicts: decided = [], logTime } = decode(leafRecord, record)
-      cluster.note(
-        log,
-        { kind, leafIndex: index, signed, verdicts: decided },
-        logTime,
-        kind === leafKinds.commandBundle ? bundleIn(signed) : undefined,
-      )
+      cluster.note(log, index, verified)
       if (decided[0] === verdicts.prepared && log instanceof RebuiltLog && log.ledger.locks.of(sha256(signed)))
         putPrepared(log.state, sha256(signed), { signed, body: body! })
       await cluster.options.tables.settle()
