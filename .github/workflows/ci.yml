@@ -13,6 +13,11 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The packages of releases are built from their commits.
+          fetch-depth: 0
+      # The checkout belongs to a user outside the container.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The script installs MinIO with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run

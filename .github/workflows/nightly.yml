@@ -37,6 +37,9 @@ jobs:
           - platforms
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The packages of releases are built from their commits.
+          fetch-depth: 0
       # Tests list the files of the checkout, which belongs to a user outside the container.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The script installs MinIO and Kubernetes with it.

@@ -1,6 +1,5 @@
 /** The checkout and the package of a release behind one interface, so that a bench can run both in paired rounds. */
 import { execFile } from 'node:child_process'
-import { rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import * as cluster from '@cipherlog/cli/cluster'
@@ -9,7 +8,7 @@ import * as operator from '@cipherlog/client/operator'
 import { suites } from '@cipherlog/format'
 import { nodeVersion } from '@cipherlog/server'
 import { releases } from '../../test/released/releases.ts'
-import { unpackSoftware } from '../../test/released/software.ts'
+import { unpackPackage, unpackSoftware } from '../../test/released/software.ts'
 import type { BenchContext } from '../bench.ts'
 
 export const passphrase = 'only for a bench'
@@ -40,8 +39,8 @@ export async function loadSoftware({ choices, folder, quick }: BenchContext): Pr
 /** A package is bundled, and its speed can differ from that of its sources. So a release is compared with a package. */
 async function packCheckout(folder: string): Promise<Software> {
   await promisify(execFile)('npm', ['pack', '--pack-destination', folder], { cwd: join(import.meta.dirname, '../..') })
-  await rename(join(folder, `cipherlog-${nodeVersion}.tgz`), join(folder, 'software.tgz'))
-  return { name: 'checkout', ...(await unpackSoftware({ directory: folder }, join(folder, 'packed'))) }
+  const tarball = join(folder, `cipherlog-${nodeVersion}.tgz`)
+  return { name: 'checkout', ...(await unpackPackage(tarball, join(folder, 'packed'))) }
 }
 
 /** Nodes and clients of one version, with default settings. */

@@ -1,5 +1,5 @@
 /**
- * What is kept of each release, in a folder beside this file: data that it wrote, what must read back, its program, the
+ * What is kept of each release, in a folder beside this file: data that it wrote, what must read back, the
  * names it promised and programs that use them. README.md says how a release gets its folder.
  */
 import { execFileSync } from 'node:child_process'
@@ -12,13 +12,20 @@ export interface Release {
   /** Of its folder: a commit or a version. */
   readonly name: string
   readonly directory: string
+  readonly version: string
+  /** The whole hash of the commit from which its package is built. Without one, its folder has the package. */
+  readonly commit?: string
 }
 
 /** The oldest first. */
-export const releases: readonly Release[] = ['ac55792', '62ad0f7', '46edb00b', 'e01aaf8d', 'a354453f'].map((name) => ({
-  name,
-  directory: join(import.meta.dirname, name),
-}))
+export const releases: readonly Release[] = [
+  { name: 'ac55792', version: '0.1.0' },
+  { name: '62ad0f7', version: '0.1.0' },
+  { name: '46edb00b', version: '0.1.0' },
+  { name: 'e01aaf8d', version: '0.2.0' },
+  { name: 'a354453f', version: '0.3.0' },
+  { name: '153edda4', version: '0.4.0', commit: '153edda4a073f16a963623c31742dde6ea2dd808' },
+].map((release) => ({ ...release, directory: join(import.meta.dirname, release.name) }))
 
 /** It has rules 2 and one log. What follows describes its data; later releases read theirs with programs of their own. */
 export const firstRelease: Release = releases[0]!

@@ -12,6 +12,7 @@ import { pathToFileURL } from 'node:url'
 import type * as cluster from '@cipherlog/cli/cluster'
 import type * as client from '@cipherlog/client'
 import type * as operator from '@cipherlog/client/operator'
+import { obtainPackage } from './packages.ts'
 import type { Release } from './releases.ts'
 
 const libraries = join(import.meta.dirname, '../../node_modules')
@@ -28,8 +29,12 @@ export interface ReleasedSoftware {
 }
 
 /** Unpacks the program of a release into a folder. */
-export async function unpackSoftware({ directory }: Pick<Release, 'directory'>, to: string): Promise<ReleasedSoftware> {
-  const tarball = join(directory, 'software.tgz')
+export async function unpackSoftware(release: Release, to: string): Promise<ReleasedSoftware> {
+  return unpackPackage(await obtainPackage(release), to)
+}
+
+/** Unpacks a tarball of the package `cipherlog` into a folder. */
+export async function unpackPackage(tarball: string, to: string): Promise<ReleasedSoftware> {
   const root = join(to, 'node_modules/cipherlog')
   await mkdir(root, { recursive: true })
   execFileSync('tar', ['-xzf', tarball, '--strip-components=1', '-C', root])

@@ -1,0 +1,58 @@
+/**
+ * The package of each release. The first five are stored in their folders. A later one is built from its commit, with the
+ * lockfile of that commit, and is then cached. `node test/released/packages.ts` builds all that the cache lacks.
+ */
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
+import { homedir } from 'node:os'
+import { delimiter, dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import { npmCommand } from '../../scripts/pack/npm.ts'
+import { releases, type Release } from './releases.ts'
+
+const execute = promisify(execFile)
+
+/** It is outside the checkout, so that it outlasts `npm ci` and a build cannot find the checkout's libraries. */
+const cache = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'cipherlog-releases')
+
+/** Returns the path of a release's tarball. A build needs the git history and npm's registry, and takes a minute or two. */
+export async function obtainPackage({ directory, version, commit }: Release): Promise<string> {
+  if (commit === undefined) return join(directory, 'software.tgz')
+  const tarball = join(cache, `${commit}.tgz`)
+  if (existsSync(tarball)) return tarball
+  await mkdir(cache, { recursive: true })
+  const folder = await mkdtemp(join(cache, 'build-'))
+  try {
+    await extractCommit(commit, folder)
+    await pack(folder)
+    // Concurrent builds do not disturb each other, and an interrupted one leaves no tarball.
+    await rename(join(folder, `cipherlog-${version}.tgz`), tarball)
+    return tarball
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+async function extractCommit(commit: string, folder: string): Promise<void> {
+  const archive = join(folder, 'sources.tar')
+  try {
+    await execute('git', ['archive', '--output', archive, commit], { cwd: join(import.meta.dirname, '../..') })
+  } catch (cause) {
+    throw new Error(
+      `A release is built from the commit ${commit}, which git cannot read. Use a clone with the whole history: git fetch --unshallow`,
+      { cause },
+    )
+  }
+  await execute('tar', ['-xf', archive, '-C', folder])
+}
+
+async function pack(cwd: string): Promise<void> {
+  // The build runs under this Node, without the modules that the test runner preloads.
+  const env = { ...process.env, NODE_OPTIONS: '', PATH: dirname(process.execPath) + delimiter + process.env['PATH'] }
+  const npm = (...words: string[]) => execute(...npmCommand([...words, '--loglevel=error']), { cwd, env })
+  await npm('ci', '--include=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund')
+  await npm('pack', '--pack-destination', cwd)
+}
+
+if (import.meta.main) for (const release of releases) await obtainPackage(release)
