@@ -50,7 +50,13 @@ export type { MirroredLog, MirroredLogs } from './archive/trail-mirror.ts'
 export { archivedDisk, openEndedTrail, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'
 export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
-export { loggedChanges, loggedErasures, type LoggedErasures } from './trail/logged-erasures.ts'
+export {
+  loggedChanges,
+  loggedErasures,
+  unreadInAll,
+  type LeafRange,
+  type LoggedErasures,
+} from './trail/logged-erasures.ts'
 export { installFileTrail, installMemoryTrail } from './trail/trail-edge.ts'
 export { beginFileTrail, beginTrail, fetchFileTrail, openMendedTrail, type KnownTree } from './trail/fetch-trail.ts'
 export { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, zeroedInLeaf } from './trail/check-leaf.ts'

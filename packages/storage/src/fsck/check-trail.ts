@@ -2,7 +2,8 @@
  * Checks a trail's files against each other and changes none: leaf records against hashes, each tile against the level
  * above it, packs against the leaf records that name their content, and tiles against the published root.
  */
-import { equalBytes, errorCode, utf8ToString } from '@cipherlog/core'
+import { DecodeError, equalBytes, errorCode, utf8ToString } from '@cipherlog/core'
+import { LeafMismatch } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
   bodyPath,
@@ -14,7 +15,7 @@ import {
   tileWidthMax,
 } from '@cipherlog/merkle/verify'
 import type { Disk } from '../disk/disk.ts'
-import { leafProblem } from '../trail/check-leaf.ts'
+import { findUnjudged } from '../trail/check-leaf.ts'
 import { PackTable, packTableBytes, readSlot } from '../trail/pack.ts'
 import { listEnd, parseTile, tileOf } from '../trail/recover-trail.ts'
 import { entriesRow, firstTile, hashBytes, hashRow, rootOfTile, type TileRowFormat } from '../trail/tile-row.ts'
@@ -24,6 +25,8 @@ export interface CheckedTrail {
   readonly trailFrom: number
   readonly treeSize: number
   readonly publishedSize: number | undefined
+  /** The number of bodies that are zeros, if there are any. The files cannot tell whether they are erased, expired or lost. */
+  readonly unjudgedBodies?: number
 }
 
 /** @param report - called for each problem, with its file. */
@@ -51,6 +54,7 @@ export async function checkTrail(
     return []
   }
 
+  let unjudgedBodies = 0
   const first = firstTile(entriesRow, trailFrom)
   for (let index = first; index * tileWidthMax < treeSize; index++) {
     onProgress(index - first, lastTile + 1 - first)
@@ -58,7 +62,7 @@ export async function checkTrail(
     const hashes = await tile(hashRow(0), 'hashes/0', index)
     const fits = entries.every((entry, at) => hashes[at] !== undefined && equalBytes(leafHash(entry), hashes[at]))
     if (!fits && hashes.length > 0) report(tilePath(0, index), 'does not fit the leaf records')
-    await checkPacks(disk, index, entries, report)
+    unjudgedBodies += await checkPacks(disk, index, entries, report)
   }
   for (let level = 1; tileWidthMax ** level <= treeSize; level++) {
     const row = hashRow(level)
@@ -77,7 +81,7 @@ export async function checkTrail(
   }
   const publishedSize = await checkPublished(disk, treeSize, widths, report)
   onProgress(lastTile + 1 - first, lastTile + 1 - first)
-  return { trailFrom, treeSize, publishedSize }
+  return { trailFrom, treeSize, publishedSize, ...(unjudgedBodies > 0 && { unjudgedBodies }) }
 }
 
 /** Whether the tiles of a trail have another root than its checkpoint, which states `size`. It reads one tile of each level. */
@@ -93,13 +97,16 @@ export async function contradictsCheckpoint(disk: Pick<Disk, 'list' | 'readFile'
   return isWrong
 }
 
-/** Checks the packs of 256 leaves: the data must be contiguous and have the digests in the leaf records. */
+/**
+ * Checks the packs of 256 leaves: the data must be contiguous and have the digests in the leaf records.
+ * @returns the number of bodies that are zeros.
+ */
 async function checkPacks(
   disk: Pick<Disk, 'readFile'>,
   index: number,
   entries: readonly Uint8Array[],
   report: (path: string, problem: string) => void,
-): Promise<void> {
+): Promise<number> {
   const packs: Uint8Array[] = []
   for (const path of [bundlePath(index), bodyPath(index)]) {
     const bytes = await disk.readFile(path)
@@ -110,16 +117,19 @@ async function checkPacks(
     else packs.push(bytes)
   }
   const [bundle, body] = packs
-  if (bundle === undefined || body === undefined) return
+  if (bundle === undefined || body === undefined) return 0
+  let zeroed = 0
   for (const [at, entry] of entries.entries()) {
     const leaf = { entry, signed: slotOf(bundle, at), body: slotOf(body, at) }
-    // Erasure and retention leave whole bodies of zeros. Only an audit can tell whether the log accounts for each of
-    // them.
-    const problem = leafProblem(leaf)
-    if (problem === undefined) continue
-    const isInBody = problem !== leafProblem({ ...leaf, body: new Uint8Array(0) })
-    report((isInBody ? bodyPath : bundlePath)(index), `does not fit leaf ${index * tileWidthMax + at}: ${problem}`)
+    try {
+      zeroed += findUnjudged(leaf).length
+    } catch (error) {
+      if (!(error instanceof DecodeError)) throw error
+      const path = error instanceof LeafMismatch && error.part === 'body' ? bodyPath : bundlePath
+      report(path(index), `does not fit leaf ${index * tileWidthMax + at}: ${error.message}`)
+    }
   }
+  return zeroed
 }
 
 function slotOf(pack: Uint8Array, number: number): Uint8Array {
@@ -164,7 +174,7 @@ async function checkPublished(
 }
 
 /** The widest file of each tile, by row. */
-async function findTiles(disk: Pick<Disk, 'list'>): Promise<Map<string, Map<number, number>>> {
+export async function findTiles(disk: Pick<Disk, 'list'>): Promise<Map<string, Map<number, number>>> {
   const found = new Map<string, Map<number, number>>()
   async function walk(directory: string): Promise<void> {
     for (const { name, isDirectory } of await disk.list(directory)) {

@@ -1,5 +1,6 @@
 /** The report of an offline check of a data directory. */
 import type { WalRecovery, WalIdentity } from '../wal/wal.ts'
+import type { CheckedTrail } from './check-trail.ts'
 
 export type FsckStore = 'wal' | 'state' | 'trail' | 'snapshots' | 'signed-head'
 
@@ -36,9 +37,7 @@ export interface FsckGroup {
 export interface FsckFolder {
   /** Number of readable pairs in the newest persisted state. */
   readonly state: { readonly pairs: number } | undefined
-  readonly trail:
-    | { readonly trailFrom: number; readonly treeSize: number; readonly publishedSize: number | undefined }
-    | undefined
+  readonly trail: CheckedTrail | undefined
 }
 
 /** `state` and `trail` are those of the root log. */

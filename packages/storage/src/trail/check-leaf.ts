@@ -78,4 +78,14 @@ export function leafProblem(leaf: SnapshotLeaf): string | undefined {
   }
 }
 
+/** Undefined if a step of the reader finds bytes that are not those which were signed. */
+export function unlessDamaged<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch (error) {
+    if (error instanceof DecodeError) return undefined
+    throw error
+  }
+}
+
 const wrongBody = (): LeafMismatch => new LeafMismatch('body', 'a body does not have the digest in its head')

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { concatBytes } from '@cipherlog/core'
-import { bundlePath, entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
+import { bodyPath, bundlePath, entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
+import { checkTrail } from '../fsck/check-trail.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
 import { diskSource } from './fill/copies.ts'
 import { beginTrail, fetchTrail } from './fetch-trail.ts'
@@ -114,6 +115,23 @@ describe('beginTrail()', () => {
     expect(await codeOf(beginTrail(createMemoryDisk(), treeOf(700), diskSource(source)))).toBe('ERR_SNAPSHOT_TRAIL')
     const trail = await beginTrail(disk, treeOf(700), diskSource(source))
     for (const leaf of [515, 695]) expect(await trail.readSigned(leaf)).toEqual(leaves[leaf]!.signed)
+  })
+
+  it('neither gives up a last body for the zeros of the source, nor fills its own zeros', async () => {
+    const [source, disk] = [await publishedTrail(700), await publishedTrail(700)]
+    for (const [each, leaf] of [
+      [source, 515],
+      [disk, 520],
+    ] as const) {
+      each.damage(bodyPath(2), (bytes) => {
+        const { offset, length } = readSlot(bytes, leaf - 512)
+        return bytes.slice().fill(0, offset, offset + length)
+      })
+    }
+    const trail = await beginTrail(disk, treeOf(700), diskSource(source))
+    expect(await trail.readBody(515)).toEqual(leaves[515]!.body)
+    expect(await trail.readBody(520)).toEqual(new Uint8Array(leaves[520]!.body.length))
+    expect(await checkTrail(disk, expect.fail, () => {})).toMatchObject({ unjudgedBodies: 1 })
   })
 
   it('reuses the files of a shorter trail of the same log', async () => {

@@ -2,10 +2,21 @@
  * Fetches a whole trail of known size and root from a replica, such as that of a generation before a restore.
  * Everything is verified: the last leaves and tiles against the root, and all earlier files against those.
  *
- * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint is whole.
+ * Invariant: `checkpoint` is written after all leaves, so a trail with a checkpoint has them all. Bodies among the last leaves may be
+ * zeros for an unknown reason, so the caller scrubs those with a judge.
  */
-import { DecodeError, equalBytes, errorCode, utf8ToString, VerificationError } from '@cipherlog/core'
-import { bodiesBytesMax, signedLeafBytesMax, trailFromOf, type SnapshotLeaf } from '@cipherlog/format'
+import { DecodeError, emptyBytes, equalBytes, errorCode, utf8ToString, VerificationError } from '@cipherlog/core'
+import {
+  bodiesBytesMax,
+  bodyStates,
+  commandsWith,
+  signedLeafBytesMax,
+  trailFromOf,
+  verifyLeaf,
+  withBestBodies,
+  type SnapshotLeaf,
+  type VerifiedLeaf,
+} from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
   bodyPath,
@@ -20,7 +31,8 @@ import {
 import { createDirectory } from '../disk/file-disk.ts'
 import type { Disk } from '../disk/disk.ts'
 import { opening, TrailDamagedError, TrailShortError } from '../errors.ts'
-import { leafProblem } from './check-leaf.ts'
+import { unlessDamaged } from './check-leaf.ts'
+import { withoutBodies } from './erase-bodies.ts'
 import { openTrail } from './file-trail.ts'
 import { Copy, diskSource, noIntactCopy, PackCopy } from './fill/copies.ts'
 import { archivedDisk } from './open-trail.ts'
@@ -107,7 +119,7 @@ export async function openMendedTrail(
   let trail = await openIntact(disk, tree)
   for (const source of trail === undefined ? sources() : []) {
     try {
-      await installTrail(disk, ...(await edgeOf(source, disk, tree, { prefersOwn: true })))
+      await installTrail(disk, ...(await edgeOf(source, disk, tree)))
     } catch (error) {
       if (!(error instanceof VerificationError)) throw error
       continue
@@ -176,9 +188,8 @@ async function isUnderWay(disk: Disk, { treeSize, rootHash }: KnownTree): Promis
 /**
  * The last leaves of the source and their tiles, in the form of a snapshot's trail edge. A leaf that the source has lost comes
  * from `disk`, whose files may be intact although they cannot be opened as a trail.
- * @param options.prefersOwn - the source may have bodies that are erased on this disk, or lack some that it keeps.
  */
-async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree, { prefersOwn = false } = {}) {
+async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree) {
   const from = trailFromOf(treeSize)
   const tile = from / tileWidthMax
   const count = treeSize - from
@@ -191,19 +202,23 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
   if (entries.length !== count || batchRecord === undefined)
     throw noIntactCopy(path, [], 'has other leaf records than the tree')
   const own = new Copy(diskSource(disk))
-  const packs = (prefersOwn ? [own, copy] : [copy, own]).map((each) => ({
+  const packs = [own, copy].map((each) => ({
     bundles: new PackCopy(each, bundlePath(tile), signedLeafBytesMax),
     bodies: new PackCopy(each, bodyPath(tile), bodiesBytesMax),
   }))
   /** If no copy is intact, the check of the edge refuses the leaf. */
   async function bestLeaf(slot: number): Promise<SnapshotLeaf> {
+    const entry = entries[slot]!
+    const found: (Uint8Array | undefined)[] = []
     let damaged: SnapshotLeaf | undefined
+    let leaf: VerifiedLeaf | undefined
     for (const { bundles, bodies } of packs) {
-      const [entry, signed, body] = [entries[slot]!, await bundles.part(slot), await bodies.part(slot)]
-      if (signed === undefined || body === undefined) continue
-      const leaf = { entry, signed, body }
-      if (leafProblem(leaf) === undefined) return leaf
-      damaged ??= leaf
+      const [signed, body] = [await bundles.part(slot), await bodies.part(slot)]
+      found.push(body)
+      leaf ??= signed && unlessDamaged(() => verifyLeaf({ entry, signed }, 'proven'))
+      const joined = leaf && joinUnjudged(leaf, found)
+      if (joined !== undefined) return { entry, signed: leaf!.signed, body: joined }
+      damaged ??= signed && body && { entry, signed, body }
     }
     if (damaged === undefined) throw noIntactCopy(bundlePath(tile), [copy])
     return damaged
@@ -235,4 +250,19 @@ function parse<T>(path: string, read: () => T): T {
   } catch (error) {
     throw error instanceof DecodeError ? noIntactCopy(path, [], error.message) : error
   }
+}
+
+/**
+ * Takes each command from the first copy in which it is not damaged. Without a verdict, the zeros of a later copy must not replace
+ * a body, nor its body zeros. Undefined if a command is damaged in all.
+ */
+function joinUnjudged(leaf: VerifiedLeaf, copies: readonly (Uint8Array | undefined)[]): Uint8Array | undefined {
+  const { bundle, decided } = leaf
+  if (bundle === undefined) return emptyBytes
+  const states = copies.map((body) => bodyStates(bundle.heads, body ?? emptyBytes, decided))
+  const chosen = bundle.heads.map(
+    (_, command) => states.find((each) => each[command] !== 'damaged')?.[command] ?? 'damaged',
+  )
+  if (chosen.includes('damaged')) return undefined
+  return withoutBodies({ bundle, decided }, withBestBodies(leaf, copies).body, commandsWith(chosen, 'zeros'))
 }

@@ -1,30 +1,28 @@
 /**
- * Reads the erasures and key events in a trail, for a restore from an older backup. It only reads, so the replica may run. Nothing is
- * verified: the caller trusts the trail that it names to say what must be erased.
+ * Reads the erasures and key events in a trail, for a restore from an older backup. It only reads, so the replica may run. The caller
+ * trusts the trail that it names, but not its disk.
+ *
+ * Invariant: each leaf is either verified against the trail's hashes, or reported as unread.
  */
-import { CborWriter, decode, DecodeError } from '@cipherlog/core'
+import { emptyBytes, equalBytes, toHex } from '@cipherlog/core'
 import {
-  batchRecord,
-  commandArguments,
-  commandBundle,
-  groupStart,
-  keyEvent,
+  checkSigned,
+  erasuresOf,
   leafKinds,
-  leafRecord,
-  signedCommandBundle,
-  signedGroupStart,
-  signedKeyEvent,
-  unsignedLeaf,
+  signedLeafBytesMax,
   verdicts,
-  type CommandHead,
+  verifyLeaf,
   type ListedErasures,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
-import { settleLeaf } from '@cipherlog/format/rescue'
-import { bundlePath, entriesPath, tileWidthMax } from '@cipherlog/merkle/verify'
-import type { Disk, DiskFile } from '../disk/disk.ts'
-import { packTableBytes, readSlot, searchPack } from './pack.ts'
-import { parseTile, tileOf } from './recover-trail.ts'
-import { entriesRow } from './tile-row.ts'
+import { bundlePath, entryBytesMax, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
+import type { Disk } from '../disk/disk.ts'
+import { findTiles } from '../fsck/check-trail.ts'
+import { unlessDamaged } from './check-leaf.ts'
+import { Copy, diskSource, PackCopy } from './fill/copies.ts'
+import { readPublished } from './published-notes.ts'
+import { parseTile } from './recover-trail.ts'
+import { entriesRow, hashRow, type TileRowFormat } from './tile-row.ts'
 import { archivedDisk } from './open-trail.ts'
 
 /** The erasures in one leaf. */
@@ -49,150 +47,128 @@ export interface LoggedChanges {
   readonly erasures: (LoggedErasures & ScopedErasures & { readonly logTime: number })[]
   /** Those that were applied. */
   readonly keyEvents: { readonly leaf: number; readonly signed: Uint8Array }[]
-  /** The number of leaves in the trail, and the time of the last one. */
+  /** The number of leaves that the trail has or has published, and the latter alone. */
   readonly size: number
+  readonly publishedSize: number
+  /** The time of the last leaf before the first unread one; 0 if it is unknown. */
   readonly logTime: number
+  /** The leaves that are missing or damaged, in order. Any of them may be an erasure or a key event. */
+  readonly unread: readonly LeafRange[]
+  /** The end of the log's origin, `GROUP/GENERATION`, if a bundle was read. */
+  readonly log: string | undefined
 }
 
-/** The operation of a command head, as its encoding shows it. */
-const eraseField = (() => {
-  const writer = new CborWriter()
-  writer.uint(2)
-  writer.text('erase')
-  return writer.finish()
-})()
+/** `to` is the first leaf after the range. */
+export interface LeafRange {
+  readonly from: number
+  readonly to: number
+}
+
+/** A running replica replaces its partial tiles, also between a listing and a read. */
+const listingsMax = 8
 
 /**
- * @param directory - the folder of a trail; its old files may be in an archive.
+ * @param trail - the folder of a trail, whose old files may be in an archive, or its disk.
  * @param from - first leaf to read.
- * @param options.erasures - false: bundles are not searched, which takes most of the time.
- * @returns undefined if the trail lacks a leaf from there on. @throws DecodeError; errors of the file system.
+ * @param options.erasures - false: only key events are read, which is much faster.
+ * @throws errors of the file system, if a folder cannot be listed.
  */
 export async function loggedChanges(
-  directory: string,
+  trail: string | Disk,
   from: number,
   { erasures = true } = {},
-): Promise<LoggedChanges | undefined> {
-  const disk = await archivedDisk(directory)
-  const newest = await newestEntries(disk, 'tile/entries')
-  const found: Found = { erasures: [], keyEvents: [] }
-  const end = Math.floor(Math.max(0, newest.size - 1) / tileWidthMax)
-  let last = { size: 0, logTime: 0 }
-  for (let tile = Math.min(end, Math.floor(from / tileWidthMax)); tile <= end; tile++) {
-    const path = tile === end ? newest.path : entriesPath(tile)
-    const bytes = path === undefined ? undefined : await disk.readFile(path)
-    const entries = bytes && parseTile(entriesRow, bytes)
-    if (entries === undefined || entries.length === 0) return undefined
-    last = { size: tile * tileWidthMax + entries.length, logTime: timeOf(entries.at(-1)!) }
-    const file = await disk.open(bundlePath(tile), { readOnly: true })
-    try {
-      await searchTile(entries, file, { first: tile * tileWidthMax, from, erasures }, found)
-    } finally {
-      await file.close()
+): Promise<LoggedChanges> {
+  const disk = typeof trail === 'string' ? await archivedDisk(trail) : trail
+  const publishedSize = (await readPublished(disk))?.size ?? 0
+  const rows = await findTiles(disk)
+  let size = publishedSize
+  for (const [tile, width] of rows.get('entries') ?? []) size = Math.max(size, tile * tileWidthMax + width)
+  const found: Pick<LoggedChanges, 'erasures' | 'keyEvents'> = { erasures: [], keyEvents: [] }
+  const unread: LeafRange[] = []
+  let [next, logTime] = [from, 0]
+  let log: string | undefined
+  // The leaf before the first one gives the time, if no later one does.
+  const first = Math.max(0, Math.min(from, size) - 1)
+  const tiles = new Set(['entries', 'hashes/0'].flatMap((row) => [...(rows.get(row)?.keys() ?? [])]))
+  for (const tile of [...tiles].filter((each) => (each + 1) * tileWidthMax > first).sort((a, b) => a - b)) {
+    const [entries, hashes] = [await readItems(disk, entriesRow, tile), await readItems(disk, hashRow(0), tile)]
+    const pack = new PackCopy(new Copy(diskSource(disk)), bundlePath(tile), signedLeafBytesMax)
+    for (const [slot, entry] of entries.entries()) {
+      const index = tile * tileWidthMax + slot
+      if (index < first || index >= size) continue
+      const hash = hashes[slot] ?? emptyBytes
+      // Both formats of records begin with a small map whose first value is the kind.
+      const isEvent = entry[2] === leafKinds.keyEvent
+      const isSkipped = !erasures && !isEvent && index < size - 1
+      const stored = { entry, signed: (isSkipped ? undefined : await pack.part(slot)) ?? emptyBytes }
+      const leaf = isSkipped ? undefined : unlessDamaged(() => verifyLeaf(stored, hash))
+      if (leaf !== undefined && index <= next && unread.length === 0) logTime = leaf.logTime
+      if (index < from) continue
+      // Callers verify the signatures of a key event, so it is still of use if only its hash is lost.
+      const event = isEvent ? (leaf ?? unlessDamaged(() => checkSigned(stored))) : undefined
+      if (event !== undefined && event.decided[0] !== verdicts.quarantined)
+        found.keyEvents.push({ leaf: index, signed: stored.signed.slice() })
+      if (isSkipped ? !equalBytes(leafHash(entry), hash) : leaf === undefined) continue
+      if (index > next) unread.push({ from: next, to: index })
+      next = index + 1
+      if (leaf === undefined) continue
+      log ??= leaf.bundle && `${toHex(leaf.bundle.group)}/${leaf.bundle.generation}`
+      const erased = scopedErasuresOf(leaf)
+      if (erased !== undefined) found.erasures.push({ leaf: index, logTime: leaf.logTime, ...erased })
     }
   }
-  return { ...found, ...last }
+  if (next < size) unread.push({ from: next, to: size })
+  return { ...found, size, publishedSize, logTime, unread, log }
 }
 
-/** The erasures of {@link loggedChanges}. */
-export async function loggedErasures(directory: string, from: number): Promise<LoggedErasures[] | undefined> {
-  return (await loggedChanges(directory, from))?.erasures.map(({ leaf, names, subjects }) => ({
-    leaf,
-    names,
-    subjects,
-  }))
+/** The erasures of {@link loggedChanges}. Undefined if the trail is empty, or if a leaf from there on is unread. */
+export async function loggedErasures(trail: string | Disk, from: number): Promise<LoggedErasures[] | undefined> {
+  const { erasures, unread, size } = await loggedChanges(trail, from)
+  if (size === 0 || unread.length > 0) return undefined
+  return erasures.map(({ leaf, names, subjects }) => ({ leaf, names, subjects }))
 }
 
-type Found = Pick<LoggedChanges, 'erasures' | 'keyEvents'>
-
-const timeOf = (record: Uint8Array): number =>
-  (record[2] === leafKinds.batchRecord ? decode(batchRecord, record) : decode(leafRecord, record)).logTime
-
-/** The file with the last leaf record, and the number of leaves up to that one. */
-async function newestEntries(
-  disk: Disk,
-  directory: string,
-): Promise<{ readonly path?: string; readonly size: number }> {
-  let newest: { readonly path?: string; readonly size: number } = { size: 0 }
-  for (const { name, isDirectory } of await disk.list(directory)) {
-    const path = `${directory}/${name}`
-    const tile = isDirectory ? undefined : tileOf(path)
-    const size = tile === undefined ? 0 : tile.index * tileWidthMax + ('width' in tile ? tile.width : tileWidthMax)
-    const found = isDirectory ? await newestEntries(disk, path) : { path, size }
-    if (found.size > newest.size) newest = found
+/** The leaves that some copy of a log should have, and that none has verified. All must have been read from the same leaf on. */
+export function unreadInAll(copies: readonly Pick<LoggedChanges, 'size' | 'unread'>[]): LeafRange[] {
+  let left: LeafRange[] = [{ from: 0, to: Infinity }]
+  for (const { size, unread } of copies) {
+    const isLongest = copies.every((other) => other.size <= size)
+    const lacking = isLongest ? unread : [...unread, { from: size, to: Infinity }]
+    left = left.flatMap((a) =>
+      lacking
+        .filter((b) => a.from < b.to && b.from < a.to)
+        .map((b) => ({ from: Math.max(a.from, b.from), to: Math.min(a.to, b.to) })),
+    )
   }
-  return newest
+  return left
 }
 
-async function searchTile(
-  records: readonly Uint8Array[],
-  pack: DiskFile,
-  { first, from, erasures }: { readonly first: number; readonly from: number; readonly erasures: boolean },
-  found: Found,
-): Promise<void> {
-  const table = await pack.read(0, packTableBytes)
-  const signedOf = async (slot: number): Promise<Uint8Array> => {
-    const { offset, length } = readSlot(table, slot)
-    return pack.read(offset, length)
-  }
-  const size = await pack.size()
-  const erasing = new Set(
-    erasures ? await searchPack({ size, read: (start, length) => pack.read(start, length) }, eraseField) : [],
-  )
-  for (const [slot, record] of records.entries()) {
-    const leaf = first + slot
-    // Both formats of records begin with a small map whose first value is the kind.
-    const kind = record[2]
-    if (leaf < from) continue
-    if (kind === leafKinds.keyEvent && decode(leafRecord, record).verdicts?.[0] !== verdicts.quarantined) {
-      found.keyEvents.push({ leaf, signed: await signedOf(slot) })
+/** The items in the widest file of a tile that is well-formed. */
+async function readItems(disk: Disk, row: TileRowFormat, tile: number): Promise<readonly Uint8Array[]> {
+  for (let listing = 0; listing < listingsMax; listing++) {
+    const partial = (await disk.list(`${row.path(tile)}.p`)).map(({ name }) => Number(name))
+    const widths = partial.filter((width) => Number.isInteger(width) && width > 0 && width < tileWidthMax)
+    for (const width of [undefined, ...widths.sort((a, b) => b - a)]) {
+      const bytes = await new Copy(diskSource(disk)).whole(row.path(tile, width), tileWidthMax * (2 + entryBytesMax))
+      const items = bytes && parseTile(row, bytes)
+      if (items?.length) return items.slice(0, tileWidthMax)
     }
-    const listed =
-      kind === leafKinds.commandBundle && erasing.has(slot)
-        ? erasedBy(await signedOf(slot), decode(leafRecord, record).verdicts ?? [])
-        : kind === leafKinds.groupStart || kind === leafKinds.keyEvent || kind === leafKinds.settle
-          ? listedIn(kind, await signedOf(slot))
-          : undefined
-    if (listed !== undefined) found.erasures.push({ leaf, logTime: timeOf(record), ...listed })
+    if (widths.length === 0) break
   }
+  return []
 }
 
-function erasedBy(signed: Uint8Array, decided: readonly number[]): ScopedErasures | undefined {
-  const { heads, client } = decode(commandBundle, decode(signedCommandBundle, signed)[0])
-  const erasures = heads.filter(({ op }, command) => op === 'erase' && decided[command] === verdicts.applied)
-  if (erasures.length === 0) return undefined
+/** The bytes are copied, because a view would keep a whole piece of the pack. */
+function scopedErasuresOf(leaf: VerifiedLeaf): ScopedErasures | undefined {
+  const { names, subjects, listed } = erasuresOf(leaf)
+  if (names.length + subjects.length === 0) return undefined
+  // The leaf of a rescue keeps only the keyset of each command. No namespace and no client have these names.
+  const client = leaf.bundle?.client.slice() ?? new Uint8Array(16)
   return {
-    names: erasures.flatMap(({ namespace, key }) => (key === undefined ? [] : [[namespace, key]])),
-    subjects: erasures.flatMap((head) => subjectOf(head) ?? []),
-    scopes: erasures
-      .filter((head) => subjectOf(head) !== undefined)
-      .map(({ namespace, keyset }) => ({ namespace, keyset, client })),
+    names: names.map(({ namespace, key }) => [namespace, key.slice()]),
+    subjects: subjects.map(({ subject }) => subject.slice()),
+    ...(listed === undefined && {
+      scopes: subjects.map(({ namespace = '*', keyset }) => ({ namespace, keyset: keyset!.slice(), client })),
+    }),
   }
-}
-
-function subjectOf({ key, args }: CommandHead): Uint8Array | undefined {
-  if (key !== undefined || args === undefined) return undefined
-  try {
-    return decode(commandArguments, args).subject
-  } catch (error) {
-    // An application's own machine may have an operation of this name.
-    if (error instanceof DecodeError) return undefined
-    throw error
-  }
-}
-
-/** The erasures that an earlier restore has listed, and whose data it left out. */
-function listedIn(kind: number, signed: Uint8Array): ScopedErasures | undefined {
-  if (kind === leafKinds.settle) {
-    const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
-    // The leaf keeps only the keyset of each command. No namespace and no client have these names.
-    const scopes = subjects.map(([keyset]) => ({ namespace: '*', keyset, client: new Uint8Array(16) }))
-    return { names, subjects: subjects.map(([, subject]) => subject), scopes }
-  }
-  if (kind === leafKinds.groupStart) {
-    // Nobody signs the start of a group, so it has one part only.
-    return signed[0] === 0x81 ? undefined : decode(groupStart, decode(signedGroupStart, signed)[0]).erasures
-  }
-  const { operation } = decode(keyEvent, decode(signedKeyEvent, signed)[0])
-  return operation.type === 'restoreGroup' || operation.type === 'listErasures' ? operation.erasures : undefined
 }

@@ -44,7 +44,7 @@ type Trails = Pick<Backup, 'signedGenesis' | 'trail' | 'olderTrails'> & {
 async function* eventsOf({ events, olderTrails, trail }: Trails): AsyncGenerator<Uint8Array> {
   if (events !== undefined) return yield* events
   for (const each of [...olderTrails.map(({ path }) => path), trail])
-    for (const { signed } of (await loggedChanges(each, 0, { erasures: false }))?.keyEvents ?? []) yield signed
+    for (const { signed } of (await loggedChanges(each, 0, { erasures: false })).keyEvents) yield signed
 }
 
 /** @param cluster - the id that the caller trusts. @returns nothing for a backup of another cluster. */

@@ -11,7 +11,7 @@ import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
 import { majorityOf, originOfGroup, type Registry } from '@cipherlog/registry'
 import { trailsIn } from '@cipherlog/server/backup-folder'
-import { copyFolderWithHoles, createLevelStateStore, loggedChanges } from '@cipherlog/storage'
+import { copyFolderWithHoles, createLevelStateStore, loggedChanges, unreadInAll } from '@cipherlog/storage'
 import { readText, unlessMissing } from '../../files.ts'
 import { generationOf, joinChanges, parseChanges, type Changes, type Erasure } from './erasure-list.ts'
 import { hasGroups } from '../backup/backup-barrier.ts'
@@ -49,11 +49,13 @@ export async function changesOnNodes(
   )
   const found: Changes[] = []
   const wanted = new Set<string>()
-  const folders: { generation: number; total: number; missing: number }[] = []
+  const folders: { generation: number; total: number; missing: number; partial: number }[] = []
   for (const folder of [...aside, 'nodes']) {
     const nodes = await dataDirectoriesIn(join(clusterDirectory, folder))
     const generations: number[] = []
     let isOlder = false
+    /** The number of nodes that have the root log, and another trail that cannot be read. */
+    let partial = 0
     for (const dataDirectory of nodes.filter((each) => existsSync(each))) {
       const root = await changesIn(join(dataDirectory, 'trail'), endOf)
       const [end] = root?.ends ?? []
@@ -62,13 +64,16 @@ export async function changesOnNodes(
         continue
       }
       for (const origin of await groupsOf(dataDirectory, log)) if (endOf(origin) < Infinity) wanted.add(origin)
-      found.push(...(root === undefined ? [] : [root]), ...(await changesBeside(dataDirectory, endOf)))
-      if (end !== undefined && end.size >= endOf(end.origin)) generations.push(generationOf(end.origin))
+      const beside = await changesBeside(dataDirectory, endOf)
+      found.push(...(root === undefined ? [] : [root]), ...beside)
+      if (end === undefined || end.size < endOf(end.origin)) continue
+      generations.push(generationOf(end.origin))
+      if (1 + beside.length < (await trailsIn(dataDirectory)).length) partial++
     }
     if (isOlder && folder !== 'nodes') continue
     const generation = generations[0] ?? -1
     const total = Math.max(nodes.length, generation === log.generation ? cosigners : 1)
-    folders.push({ generation, total, missing: total - generations.length })
+    folders.push({ generation, total, missing: total - generations.length, partial })
   }
   const changes = joinChanges(found)
   const unknown = [...wanted].filter((origin) => !changes.ends.some((end) => end.origin === origin))
@@ -76,7 +81,8 @@ export async function changesOnNodes(
     folders.some(({ generation }) => generation === log.generation) &&
     folders.every(({ total, missing }) => missing < majorityOf(Math.min(total, cosigners)))
   // Two missing nodes may have been the majority of a group.
-  const hasAllGroups = wanted.size === 0 || (unknown.length === 0 && folders.every(({ missing }) => missing < 2))
+  const hasAllGroups =
+    wanted.size === 0 || (unknown.length === 0 && folders.every(({ missing, partial }) => missing + partial < 2))
   const isKnown = folders.some(({ generation }) => generation >= 0)
   return { ...changes, isKnown, unknown, hasAllEvents, hasAllErasures: hasAllEvents && hasAllGroups }
 }
@@ -105,9 +111,23 @@ export async function changesInSource(source: string, endOf: EndOf): Promise<Cha
     const { erasures, ...others } = parseChanges(await readText(source))
     return { ...others, erasures: erasures.filter((each) => isAfterBackup(each, endOf)) }
   }
-  const folder = existsSync(join(source, 'trail')) ? source : join(source, 'data')
+  const folder = dataIn(source)
   const root = await changesIn(join(folder, 'trail'), endOf)
   return root && joinChanges([root, ...(await changesBeside(folder, endOf))])
+}
+
+const dataIn = (source: string): string => (existsSync(join(source, 'trail')) ? source : join(source, 'data'))
+
+/** The names of the published trails that a search skips in all of these folders, because their checkpoints are damaged. */
+export async function findUnreadTrails(sources: readonly string[]): Promise<string[]> {
+  const isRead = new Map<string, boolean>()
+  for (const folder of sources.map(dataIn).filter((each) => existsSync(each))) {
+    for (const { name } of await trailsIn(folder)) {
+      if (isRead.get(name) || !existsSync(join(folder, name, 'checkpoint'))) continue
+      isRead.set(name, (await changesIn(join(folder, name), () => Infinity)) !== undefined)
+    }
+  }
+  return [...isRead.keys()].filter((name) => !isRead.get(name))
 }
 
 /** Searches the older generations and the groups beside a trail, skipping unreadable ones. */
@@ -123,20 +143,33 @@ export async function checkpointOfTrail(trail: string): Promise<Checkpoint> {
   return parseCheckpoint(parseNote(await readFile(join(trail, 'checkpoint'), 'utf8')).text)
 }
 
-/** Undefined if the trail is damaged or incomplete, like that of a node that has just joined. */
+/** The first leaf of each log that no searched trail has intact. It may be an erasure or a revocation. */
+export function findUnverified({
+  ends,
+}: Pick<Changes, 'ends'>): { origin: string; leaf: number; isPublished: boolean }[] {
+  const trails = ends.flatMap(({ origin, size, trail }) => (trail ? { origin, size, ...trail } : []))
+  return [...Map.groupBy(trails, ({ origin }) => origin)].flatMap(([origin, copies]) => {
+    const leaf = unreadInAll(copies)[0]?.from
+    return leaf === undefined ? [] : { origin, leaf, isPublished: copies.some((each) => leaf < each.publishedSize) }
+  })
+}
+
+/** Undefined if the trail does not say which log it has. {@link findUnverified} finds what else it lacks. */
 export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | undefined> {
   try {
     const origin = await originOfTrail(trail)
     const end = endOf(origin)
     if (end === Infinity) return { erasures: [], events: [], ends: [{ origin, size: 0, logTime: 0 }] }
     const logged = await loggedChanges(trail, end)
-    if (logged === undefined) return undefined
+    const { size, unread, publishedSize, log = '' } = logged
+    // Under a damaged origin, erasures from before the backup would look new, and remove later values.
+    if (!origin.endsWith(log)) return undefined
     const erasures = logged.erasures.flatMap(({ leaf, logTime, names, subjects, scopes }): Erasure[] => [
       ...names.map(([namespace, key]) => ({ name: { namespace, key }, position: { origin, leaf }, logTime })),
       ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
     ])
     const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
-    return { erasures, events, ends: [{ origin, size: logged.size, logTime: logged.logTime }] }
+    return { erasures, events, ends: [{ origin, size, logTime: logged.logTime, trail: { unread, publishedSize } }] }
   } catch (error) {
     // The disk may be damaged, which is why there is a restore.
     if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error

@@ -10,6 +10,7 @@ import { encode, errorCode, fromBase64, fromHex, toBase64, toHex } from '@cipher
 import { listedErasures, listedErasuresBytesMax, type ListedErasures } from '@cipherlog/format'
 import { policyChainBytesMax } from '@cipherlog/format/policy-chain'
 import { decodeKeyEvent } from '@cipherlog/registry'
+import type { LeafRange } from '@cipherlog/storage'
 import { UsageError } from '../../exit-codes.ts'
 
 /** One name or one subject. */
@@ -34,7 +35,15 @@ export interface Changes {
   readonly erasures: readonly Erasure[]
   readonly events: readonly ListedEvent[]
   /** The logs that were searched. */
-  readonly ends: readonly { readonly origin: string; readonly size: number; readonly logTime: number }[]
+  readonly ends: readonly SearchedLog[]
+}
+
+interface SearchedLog {
+  readonly origin: string
+  readonly size: number
+  readonly logTime: number
+  /** Only for a trail: its leaves that could not be verified, and the size of its checkpoint. */
+  readonly trail?: { readonly unread: readonly LeafRange[]; readonly publishedSize: number }
 }
 
 export const joinChanges = (all: readonly Changes[]): Changes => ({
@@ -62,7 +71,7 @@ export function formatChanges({ erasures, events, ends }: Changes): string {
         : `scope ${toHex(subject!)} ${scope.namespace} ${toHex(scope.keyset)} ${toHex(scope.client)} ${at!.origin}#${at!.leaf}\n`,
     ),
     ...events.map(({ signed, position: at }) => `event ${toBase64(signed)} ${at.origin}#${at.leaf}\n`),
-    ...ends.map(({ origin, size, logTime }) => `end ${origin}#${size} ${logTime}\n`),
+    ...ends.map(({ origin, size, logTime, trail }) => `end ${origin}#${trail?.unread[0]?.from ?? size} ${logTime}\n`),
   ]
   return formatErasures(erasures) + [...new Set(lines)].join('')
 }

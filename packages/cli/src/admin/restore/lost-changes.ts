@@ -2,7 +2,7 @@
 import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../../exit-codes.ts'
-import { changesInSource, changesOnNodes, type EndOf } from './changes-since.ts'
+import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
 import { formatErasures, generationOf, joinChanges, type Changes } from './erasure-list.ts'
 import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { withoutApplied } from './repeated-erasures.ts'
@@ -24,6 +24,8 @@ export interface LostChanges extends Pick<Changes, 'erasures' | 'events'>, Pick<
   readonly generation: number
   /** The kinds of changes that may be undone if they came after `searchedUntil`. */
   readonly mayHaveReturned: readonly ('revocations' | 'erasures')[]
+  /** The position of the first later leaf of each log that no copy has intact. */
+  readonly unverified: readonly string[]
   /** The log time at which the backup ends, or the newest source. */
   readonly searchedUntil: number
   /** The number of leaves that the nodes of the cluster directory have beyond the restored logs. */
@@ -65,16 +67,24 @@ export async function lostChanges(
   rescued?: string,
 ): Promise<LostChanges> {
   const found = await changesInNamed(named, endOf, origin)
+  // A damaged checkpoint can name another cluster, and its trail is then not searched.
+  const endOfOwn: EndOf = (log) => (clusterOf(log) === clusterOf(origin) ? endOf(log) : Infinity)
   for (const backup of newerBackups) {
-    const changes = await changesInSource(backup, endOf)
+    const changes = await changesInSource(backup, endOfOwn)
     if (changes !== undefined) found.push(changes)
   }
-  const local = await changesOnNodes(directory, endOf, registry)
-  const { isKnown, unknown, hasAllEvents, hasAllErasures } = local
-  if (found.length === 0 && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
+  const local = await changesOnNodes(directory, endOfOwn, registry)
   const { erasures, events, ends } = joinChanges([...found, local])
   const rootPrefix = origin.slice(0, origin.lastIndexOf('/') + 1)
-  const roots = ends.filter((end) => end.origin.startsWith(rootPrefix))
+  const unverified = findUnverified({ ends })
+  const isRoot = (log: string): boolean => log.startsWith(rootPrefix)
+  const hasAllEvents = local.hasAllEvents && !unverified.some((each) => isRoot(each.origin))
+  const hasAllErasures = local.hasAllErasures && unverified.length === 0
+  // A crash can tear the leaves after the checkpoint, which is worth a warning and no question.
+  const unknown = [...local.unknown, ...unverified.flatMap((each) => (each.isPublished ? each.origin : []))]
+  const isKnown = local.isKnown && !unknown.some(isRoot)
+  if (found.length === 0 && (!isKnown || unknown.length > 0)) await onUnknownErasures(isKnown ? unknown : [])
+  const roots = ends.filter((end) => isRoot(end.origin))
   // A later generation says nothing about the end of the backup's own.
   const times = roots.filter((end) => end.origin === origin).map((end) => end.logTime)
   const canErase = registry.rulesVersion >= erasuresSince
@@ -99,6 +109,7 @@ export async function lostChanges(
       ...(hasAllEvents ? [] : (['revocations'] as const)),
       ...(hasAllErasures && (canErase || erasures.length === 0) ? [] : (['erasures'] as const)),
     ],
-    searchedUntil: hasAllEvents ? logTime : Math.max(logTime, ...times),
+    unverified: unverified.map((each) => `${each.origin}#${each.leaf}`),
+    searchedUntil: hasAllEvents || unverified.length > 0 ? logTime : Math.max(logTime, ...times),
   }
 }

@@ -68,6 +68,10 @@ export async function prepareRestore(
     options,
     rescue && rebuilt.rescued!.folder,
   )
+  for (const position of found.unverified)
+    options.warn(
+      `No copy has the later leaf ${position} intact, so what it has erased or revoked may return. Name another node, a newer backup or a list with --erasures.`,
+    )
   const lost = { ...found, mayHaveReturned: await unknownTo(options, rebuilt, old, found) }
   const room = roomBeside(rebuilt.policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0)
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })
@@ -95,7 +99,7 @@ async function unknownTo(
   const { members, quorum } = registry.cosignerSets.at(-1)!.set
   const nodes = await Promise.all(sources.filter(({ isNode }) => isNode).map(({ folder }) => readIdentity(folder)))
   const read = members.filter(({ peerId }) => nodes.some((node) => equalBytes(node.peerId, peerId)))
-  if (read.length < quorum || rescued?.plan.gaps.length !== 0) return lost.mayHaveReturned
+  if (read.length < quorum || rescued?.plan.gaps.length !== 0 || lost.unverified.length > 0) return lost.mayHaveReturned
   return lost.mayHaveReturned.filter((kind) => kind === 'erasures' && directory !== undefined)
 }
 

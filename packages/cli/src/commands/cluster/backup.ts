@@ -437,7 +437,7 @@ async function copyStopped(
   requireAllGroups(made, howToComplete(folder))
   if (made.groups === undefined) return showBackup(context, folder, made)
   const { loggedChanges } = await import('@cipherlog/storage')
-  const { logTime: asOf } = (await loggedChanges(join(folder, 'trail'), made.treeSize, { erasures: false }))!
+  const { logTime: asOf } = await loggedChanges(join(folder, 'trail'), made.treeSize, { erasures: false })
   context.output.warn(
     `This backup lacks everything that was written after ${new Date(asOf).toISOString()}. A stopped node with many logs is copied as of the last backup of the running cluster. If you can start a quorum, back up the running cluster instead. Otherwise stop all nodes, and leave out --published.`,
   )

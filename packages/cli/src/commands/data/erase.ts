@@ -1,7 +1,7 @@
 /** `cipherlog erase`: erases a name or a subject, and waits until every replica has signed that its disk is clear. */
 import { resolve } from 'node:path'
 import type { Cipherlog, ErasureStatus, LogStatus } from '@cipherlog/client'
-import { errorCode } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { Option } from 'commander'
 import { confirm } from '../../terminal/confirm.ts'
 import { listNodes } from '../../admin/cluster/layout.ts'
@@ -138,7 +138,7 @@ function withoutReading(error: unknown): true | undefined {
 
 /** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
-  const { changesInSource } = await import('../../admin/restore/changes-since.ts')
+  const { changesInSource, findUnreadTrails, findUnverified } = await import('../../admin/restore/changes-since.ts')
   const { formatChanges, formatErasures, joinChanges, parseChanges } =
     await import('../../admin/restore/erasure-list.ts')
   const { mattersToRestore } = await import('../../admin/restore/revocations/lost-events.ts')
@@ -153,6 +153,13 @@ async function exportErasures({ directory, output }: Context, file: string, from
   const changes = joinChanges([...known, ...earlier])
   await replaceContent(file, formatChanges({ ...changes, events: changes.events.filter(mattersToRestore) }))
   const count = formatErasures(changes.erasures).split('\n').length - 1
+  // A running node may be writing the leaves after its checkpoint.
+  const gap = findUnverified(changes).find(({ isPublished }) => isPublished)
+  const [unread] = gap === undefined ? await findUnreadTrails(folders) : [`${gap.origin}#${gap.leaf}`]
+  if (unread !== undefined) {
+    const message = `${file} has ${count} erasures, and may lack others, because no copy of ${unread} is intact. Export to the same file again, with --from and another node or a backup.`
+    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
+  }
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
   output.note('The list also has the revocations until now, which a restore repeats.')
 }
