@@ -38,7 +38,7 @@ export async function checkTrail(
   const trailFrom = await readTrailFrom(disk)
   const widths = await findTiles(disk)
   const entriesTiles = widths.get('entries') ?? new Map<number, number>()
-  const lastTile = Math.max(-1, ...entriesTiles.keys())
+  const lastTile = [...entriesTiles.keys()].reduce((last, index) => Math.max(last, index), -1)
   const treeSize = lastTile < 0 ? 0 : lastTile * tileWidthMax + entriesTiles.get(lastTile)!
   /** Items of the widest file of a tile. Undefined if the file is missing or malformed. */
   async function tile(format: TileRowFormat, row: string, index: number): Promise<readonly Uint8Array[]> {
