@@ -15,13 +15,14 @@ import {
   type ClusterClient,
 } from '@cipherlog/server'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { backupsIn } from '@cipherlog/server/backup-folder'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { readManifest } from '@cipherlog/server/backup-folder'
 import { checkBackup, checkedBackup, requireAllGroups } from '../../packages/cli/src/admin/backup/checked-backup.ts'
 import { rebuildCompleted } from '../../packages/cli/src/admin/backup/completed-backup.ts'
 import { withDecrypted } from '../../packages/cli/src/admin/backup/decrypted-backup.ts'
 import { fetchBackup } from '../../packages/cli/src/admin/backup/fetch-backup.ts'
-import { addBackupTo, backupsIn } from '../../packages/cli/src/admin/backup/kept-backups.ts'
+import { addBackupTo } from '../../packages/cli/src/admin/backup/kept-backups.ts'
 import { createWorld, type World } from '../support/world.ts'
 
 let folder: string

@@ -44,8 +44,8 @@ export {
   type StateReplacement,
   type StateStore,
 } from './state-store/state-store.ts'
-export { archiveMarkerPath } from './archive/archived-disk.ts'
-export { openMirror } from './archive/open-archive.ts'
+export { archiveMarkerPath, isMissingInArchive } from './archive/archived-disk.ts'
+export { openArchive, openMirror } from './archive/open-archive.ts'
 export type { MirroredLog, MirroredLogs } from './archive/trail-mirror.ts'
 export { archivedDisk, openEndedTrail, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
 export { openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'

@@ -8,13 +8,14 @@ import { trailDirectory } from '@cipherlog/audit/node'
 import { connectCluster, cosignerMemberOf, openBackup, readNodeKeys, type ClusterClient } from '@cipherlog/server'
 import { bodyPath } from '@cipherlog/merkle/verify'
 import { packTableBytes } from '@cipherlog/storage'
+import { backupsIn } from '@cipherlog/server/backup-folder'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import {
   fetchBackup,
   type FetchedBackup,
   type FetchOptions,
 } from '../../../packages/cli/src/admin/backup/fetch-backup.ts'
-import { addBackupTo, backupAt, backupsIn, newerThan } from '../../../packages/cli/src/admin/backup/kept-backups.ts'
+import { addBackupTo, backupAt, newerThan } from '../../../packages/cli/src/admin/backup/kept-backups.ts'
 import { createWorld, type World } from '../../support/world.ts'
 
 let world: World

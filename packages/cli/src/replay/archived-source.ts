@@ -5,21 +5,31 @@ import { join } from 'node:path'
 import type { TrailSource } from '@cipherlog/audit'
 import { TileRuns } from '@cipherlog/audit/tile-runs'
 import { BoundedCache } from '@cipherlog/core'
-import { archivedDisk, archiveMarkerPath, type Disk } from '@cipherlog/storage'
+import { diskOfTrail } from '@cipherlog/server/backup-folder'
+import { archivedDisk, archiveMarkerPath, isMissingInArchive, type Disk } from '@cipherlog/storage'
 import { unlessMissing } from '../files.ts'
 
 /** A file is read soon after it was found, and only a few tiles are open at a time. */
 const movedMax = 1024
 
-/** The node may run, and move more files meanwhile. @param here - the files in `directory`. */
-export async function withArchive(here: TrailSource, directory: string): Promise<TrailSource> {
-  let disk = await archivedDisk(directory)
+/**
+ * The node may run, and move more files meanwhile.
+ * @param here - the files in `directory`.
+ * @param onDamage - if set, it gets the error of a damaged marker or of a file that the archive lacks, and the rest is read.
+ */
+export async function withArchive(
+  here: TrailSource,
+  directory: string,
+  onDamage?: (error: Error) => void,
+): Promise<TrailSource> {
+  const openDisk = (): Promise<Disk> => (onDamage ? diskOfTrail(directory, onDamage) : archivedDisk(directory))
+  let disk = await openDisk()
   const moved = new BoundedCache<string, true>(movedMax)
   async function isMoved(path: string): Promise<boolean> {
     if (moved.get(path)) return true
     if (!path.startsWith('tile/') || existsSync(join(directory, path))) return false
     if (!(await hasFile(disk, path))) {
-      disk = await archivedDisk(directory)
+      disk = await openDisk()
       if (!(await hasFile(disk, path))) return false
     }
     moved.set(path, true)
@@ -28,7 +38,11 @@ export async function withArchive(here: TrailSource, directory: string): Promise
   async function sizeAnywhere(path: string): Promise<number | undefined> {
     const stats = await unlessMissing(lstat(join(directory, path)))
     if (stats !== undefined) return stats.isFile() ? stats.size : undefined
-    return (await isMoved(path)) ? sizeOf(disk, path) : undefined
+    if (!(await isMoved(path))) return undefined
+    return sizeOf(disk, path).catch((error: unknown) => {
+      if (onDamage === undefined || !isMissingInArchive(error)) throw error
+      return void onDamage(error as Error)
+    })
   }
   return {
     async list(options) {
@@ -40,7 +54,7 @@ export async function withArchive(here: TrailSource, directory: string): Promise
       )
       const known = new Set(files.map(({ path }) => path))
       // A file is added to the archive before it is removed here, so one of the two lists has it.
-      disk = await archivedDisk(directory)
+      disk = await openDisk()
       for await (const path of filesBelow(disk, 'tile')) if (!known.has(path)) full.add(path, 1, sizeAnywhere)
       return [...files, ...(await full.listing(options?.runs === true ? 0 : Infinity))]
     },

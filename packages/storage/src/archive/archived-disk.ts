@@ -422,6 +422,10 @@ export class ArchivedDisk implements Disk {
   }
 }
 
+/** Whether a read has failed because an archive that answers lacks the file. */
+export const isMissingInArchive = (error: unknown): boolean =>
+  errorCode(error) === 'ERR_UNAVAILABLE' && (error as Error).cause instanceof TrailDamagedError
+
 function parseMarker(bytes: Uint8Array): ArchiveMarker {
   try {
     const marker = JSON.parse(utf8ToString(bytes)) as Partial<ArchiveMarker> | null

@@ -4,9 +4,10 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode } from '@cipherlog/core'
+import { backupsIn } from '@cipherlog/server/backup-folder'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
-import { addBackupTo, backupAt, backupsAround, backupsIn, makeBackup, newerThan } from './kept-backups.ts'
+import { addBackupTo, backupAt, backupsAround, makeBackup, newerThan } from './kept-backups.ts'
 
 let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-kept '))))
@@ -107,4 +108,11 @@ test('a followed folder, and what it has set aside later, are newer than what it
   const aside = [1, 2, 3].map((time) => join(followed, `before-restore-${time}`))
   for (const each of [followed, ...aside]) await mkdir(join(each, 'trail'), { recursive: true })
   expect(await newerThan(aside[1]!)).toEqual([followed, aside[2]])
+})
+
+test('a folder in the place of the link `latest` is named before a backup is made, and is not removed', async () => {
+  await mkdir(join(folder, 'latest'))
+  await make(join(folder, 'latest'))
+  await expect(addBackupTo(folder, 2, make)).rejects.toThrow(`${join(folder, 'latest')} is a folder`)
+  expect([await readdir(folder), await readdir(join(folder, 'latest'))]).toEqual([['latest'], ['genesis.cbor']])
 })

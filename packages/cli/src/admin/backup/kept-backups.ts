@@ -5,24 +5,26 @@
  * Invariant: a folder with such a name is complete. Backups are written, and removed, under other names.
  */
 import { existsSync } from 'node:fs'
-import { mkdtemp, readdir, rm, symlink } from 'node:fs/promises'
+import { lstat, mkdtemp, readdir, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { withLock } from '@cipherlog/client/lock'
 import { errorCode } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
-import { asidePattern, isBackup, readManifest, rootTrailName, type Manifest } from '@cipherlog/server/backup-folder'
+import {
+  asidePattern,
+  asidesIn,
+  backupsIn,
+  isBackup,
+  readManifest,
+  rootTrailName,
+  seriesPattern,
+  type Manifest,
+} from '@cipherlog/server/backup-folder'
 import { UsageError } from '../../exit-codes.ts'
-import { createFolder, renameDurably, requireAbsent, syncDirectory } from '../../files.ts'
+import { createFolder, renameDurably, requireAbsent, syncDirectory, unlessMissing } from '../../files.ts'
 
-const namePattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
 const unfinished = '.unfinished-'
 const removed = '.removed-'
-
-/** Paths of the complete backups in a folder, the newest first. */
-export async function backupsIn(folder: string): Promise<string[]> {
-  const names = (await readdir(folder)).filter((name) => namePattern.test(name)).sort()
-  return names.reverse().map((name) => join(folder, name))
-}
 
 /** Resolves a path to a backup: the path itself, or the newest backup in it. */
 export async function backupAt(path: string): Promise<string> {
@@ -62,16 +64,10 @@ export async function backupsAround(path: string, time: number): Promise<string[
 export async function newerThan(backup: string): Promise<string[]> {
   const [parent, name] = [dirname(backup), basename(backup)]
   if (asidePattern.test(name)) {
-    const later = (await readdir(parent)).filter((other) => asidePattern.test(other) && other > name)
-    return [
-      parent,
-      ...later
-        .sort()
-        .reverse()
-        .map((other) => join(parent, other)),
-    ].filter((each) => existsSync(join(each, rootTrailName)))
+    const later = (await asidesIn(parent)).filter((other) => basename(other) > name)
+    return [parent, ...later].filter((each) => existsSync(join(each, rootTrailName)))
   }
-  const beside = namePattern.test(basename(backup)) ? await backupsIn(dirname(backup)) : []
+  const beside = seriesPattern.test(basename(backup)) ? await backupsIn(dirname(backup)) : []
   return beside.filter((other) => other > backup)
 }
 
@@ -111,6 +107,7 @@ export async function addBackupTo<T>(
     throw new UsageError(`${folder} holds a single backup, and --keep needs a folder for several; name another folder.`)
   await createFolder(folder, 0o700)
   return withLock(join(folder, '.lock'), async (requireHeld) => {
+    await requireNoFolderAtLink(folder)
     const leftovers = (await readdir(folder)).filter((name) => name.startsWith(unfinished))
     const complete = await backupsIn(folder)
     const earlier = [...leftovers.map((name) => join(folder, name)), ...complete]
@@ -166,9 +163,18 @@ async function stillNeeded(backups: readonly string[]): Promise<Spared[]> {
 const nameOf = (time: number): string => new Date(time).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
 const timeOf = (path: string): number => Date.parse(basename(path).replace(/-(\d\d)-(\d\dZ)$/, ':$1:$2')) || 0
 
+/** A program that follows links copies `latest` as a folder. It may be the only copy of a backup, so the operator must remove it. */
+async function requireNoFolderAtLink(folder: string): Promise<void> {
+  const link = join(folder, 'latest')
+  if ((await unlessMissing(lstat(link)))?.isDirectory() !== true) return
+  throw new UsageError(
+    `${link} is a folder, but must be a link to the newest backup, so no backup was made. Remove it or move it away, and run the command again.`,
+  )
+}
+
 async function replaceLink(folder: string, name: string): Promise<void> {
   const next = join(folder, '.latest')
-  await rm(next, { force: true })
+  await rm(next, { recursive: true, force: true })
   try {
     await symlink(name, next)
   } catch (error) {

@@ -1,9 +1,9 @@
 /** Finds out what the paths are that an operator has named as sources. */
 import { existsSync } from 'node:fs'
 import { readdir, realpath } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { loadConfig } from '@cipherlog/server'
-import { isBackup } from '@cipherlog/server/backup-folder'
+import { dataDirectoryIn, isBackup, nodesIn } from '@cipherlog/server/backup-folder'
 import { UsageError } from '../../exit-codes.ts'
 import { shown } from '../../terminal/shown-path.ts'
 import { backupAt, backupsAround } from '../backup/kept-backups.ts'
@@ -27,9 +27,8 @@ export async function nodeSource({
     ? (await loadConfig({ file: configFile, env: {}, flags: {} })).config
     : undefined
   // The paths in the settings of a disk that is mounted elsewhere may lead to another node of this machine.
-  const own = [join(place, 'data'), place]
-  const candidates = files === undefined ? [...own, config?.dataDir] : [config?.dataDir, ...own]
-  const folder = candidates.find((each) => each !== undefined && existsSync(join(each, 'identity.json')))
+  const [own, configured] = [await dataDirectoryIn(place), config && (await dataDirectoryIn(config.dataDir))]
+  const folder = files === undefined ? (own ?? configured) : (configured ?? own)
   if (folder === undefined)
     throw new UsageError(
       `${shown(place)} holds no data of a node; name the folder with its node.toml, or its data directory.`,
@@ -44,8 +43,6 @@ export async function nodeSource({
   }
 }
 
-const hasData = (folder: string): boolean =>
-  ['identity.json', 'data/identity.json'].some((name) => existsSync(join(folder, name)))
 const nodeAt = (folder: string): NamedNode => ({ configFile: join(folder, 'node.toml'), files: undefined })
 
 /**
@@ -72,7 +69,9 @@ export async function sourcesAt(
 async function requireNotSetAside(directory: string, number: string): Promise<void> {
   if (existsSync(join(directory, 'nodes', number, 'node.toml'))) return
   const names = (await readdir(directory)).filter((name) => /^nodes\.\d+$/.test(name))
-  const aside = names.map((name) => join(directory, name, number)).filter(hasData)
+  const aside = (await Promise.all(names.map((name) => nodesIn(join(directory, name)))))
+    .flat()
+    .filter((node) => basename(node) === number)
   if (aside.length === 0) return
   throw new UsageError(
     `There is no node ${number}, but a restore has set one aside: ${aside.map((folder) => shown(folder)).join(', ')}. If that restore was interrupted, name the folder instead of the number.`,
@@ -87,10 +86,9 @@ async function sourcesOf(directory: string, named: string, until: number | undef
     return [await nodeSource({ configFile: files.configFile, files })]
   }
   // The folder of a node on a host of its own has a genesis, like a backup.
-  if (hasData(path) || existsSync(join(path, 'node.toml'))) return [await nodeSource(nodeAt(path))]
-  const inner =
-    isBackup(path) || !existsSync(path) ? [] : (await readdir(path)).filter((name) => /^[1-9]\d?$/.test(name))
-  const nodes = inner.map((name) => join(path, name)).filter(hasData)
+  if ((await dataDirectoryIn(path)) !== undefined || existsSync(join(path, 'node.toml')))
+    return [await nodeSource(nodeAt(path))]
+  const nodes = isBackup(path) || !existsSync(path) ? [] : await nodesIn(path)
   if (nodes.length > 0) return Promise.all(nodes.map((folder) => nodeSource(nodeAt(folder))))
   const backups = until === undefined ? [await backupAt(path)] : await backupsAround(path, until)
   return backups.map((folder) => ({ name: shown(folder), folder, isNode: false }))

@@ -46,10 +46,15 @@ export function openSource(source: SourceFolder, options: OpenOptions): Promise<
   return source.isNode ? openNode(source, options) : openBackedUp(source, options)
 }
 
-async function filesOf(trail: string): Promise<TrailSource> {
+async function filesOf(trail: string, warn: OpenOptions['warn']): Promise<TrailSource> {
   const files = trailDirectory(trail)
   if (!existsSync(trail)) return { ...files, list: () => Promise.resolve([]) }
-  return existsSync(join(trail, archiveMarkerPath)) ? withArchive(files, trail) : files
+  if (!existsSync(join(trail, archiveMarkerPath))) return files
+  const said = new Set<string>()
+  return withArchive(files, trail, ({ message }) => {
+    if (!said.has(message)) warn(`Archived files of ${trail} cannot be read, so the rescue looks elsewhere: ${message}`)
+    said.add(message)
+  })
 }
 
 /** A follower commits the checkpoints of all logs together, in its manifest. */
@@ -79,7 +84,7 @@ async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: Ope
     .map((trail) => ({ ...trail, log: logs.find((log) => log.folder === trail.name) }))
     .filter(({ log }) => followed === undefined || log !== undefined)
     .map(async ({ group, name: path, log }) => {
-      const files = await filesOf(join(folder, path))
+      const files = await filesOf(join(folder, path), warn)
       return {
         group,
         files: followed ? asCommitted(files, log!.checkpoint, followed.policyChain) : files,
@@ -138,7 +143,7 @@ async function openNode(
   return {
     name,
     trails: await Promise.all(
-      found.map(async ({ group, name: path }) => ({ group, files: await filesOf(join(folder, path)) })),
+      found.map(async ({ group, name: path }) => ({ group, files: await filesOf(join(folder, path), warn) })),
     ),
     entries: entries ?? new Map(),
     async *wraps() {

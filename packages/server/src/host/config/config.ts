@@ -18,6 +18,7 @@ import { logLevels, type LoggerOptions } from '../telemetry/logging.ts'
 import { enoughWitnesses, witnessList } from './witness-settings.ts'
 
 export { ConfigError } from './config-error.ts'
+import { splitPaths } from './path-list.ts'
 
 /** The default of `tuning.signature_table_bytes_max`. */
 export const signatureTableBytesMax = 67_108_864
@@ -476,9 +477,13 @@ function resolvePaths(values: Record<string, unknown>, folder: string): void {
     const last = names.pop()!
     const table = names.reduce<unknown>((at, name) => (isTable(at) ? at[name] : undefined), values)
     if (isTable(table) && typeof table[last] === 'string' && table[last] !== '') {
-      table[last] = resolve(folder, table[last])
+      table[last] = resolveSetting(path, table[last], folder)
     }
   }
+}
+
+function resolveSetting(name: string, value: string, folder = '.'): string {
+  return (name === 'storage.seed' ? splitPaths(value) : [value]).map((path) => resolve(folder, path)).join(':')
 }
 
 function parseText(entry: ConfigKey, text: string, source: string): unknown {
@@ -486,7 +491,7 @@ function parseText(entry: ConfigKey, text: string, source: string): unknown {
     case 'text':
       return text
     case 'path':
-      return text === '' ? '' : resolve(text)
+      return text === '' ? '' : resolveSetting(entry.path, text)
     case 'integer':
       return /^\d{1,15}$/.test(text) ? Number(text) : text
     case 'boolean':

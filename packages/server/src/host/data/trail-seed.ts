@@ -1,26 +1,59 @@
-/** The backup that `storage.seed` names, as a source of leaves that no replica has intact. Its bytes are verified like a peer's. */
-import { readdir } from 'node:fs/promises'
+/**
+ * The backups and former nodes that `storage.seed` names, as sources of leaves that no replica has intact. Their bytes are verified
+ * like a peer's, so a trail is found by the name of its folder alone, and no damaged file can hide it.
+ */
 import { join } from 'node:path'
-import { createFileDisk, diskSource, type TrailSource } from '@cipherlog/storage'
-import { asidePattern, groupTrailName, olderTrailName, rootTrailName } from '../backup/folder/layout.ts'
+import { toHex } from '@cipherlog/core'
+import { group0 } from '@cipherlog/format'
+import { diskSource, isMissingInArchive, type Disk, type TrailSource } from '@cipherlog/storage'
+import { groupTrailName, olderTrailName, rootTrailName } from '../backup/folder/layout.ts'
+import { diskOfTrail, foldersWithTrails, isThere } from '../backup/folder/source-folders.ts'
 
-/** @returns a function that gives the trail with an origin. The folder is read at each use, so it may be mounted later. */
-export function trailSeed(backup: string): (origin: string) => TrailSource {
-  return (origin) => {
-    const [group, generation] = origin.split('/').slice(-2)
-    const names = [rootTrailName, olderTrailName(Number(generation)), groupTrailName(group!)]
-    let found: Promise<TrailSource | undefined> | undefined
-    async function find(): Promise<TrailSource | undefined> {
-      // A follower that is started again after a restore moves its files there.
-      const aside = (await readdir(backup)).filter((name) => asidePattern.test(name))
-      for (const folder of ['', ...aside.sort().reverse()]) {
-        for (const disk of names.map((name) => createFileDisk(join(backup, folder, name)))) {
-          const note = await disk.readFile('checkpoint')
-          if (note !== undefined && Buffer.from(note).toString().startsWith(`${origin}\n`)) return diskSource(disk)
-        }
-      }
-      return undefined
-    }
-    return { file: async (path) => (await (found ??= find()))?.file(path) }
+export class TrailSeed {
+  readonly path: string
+  /** The number of folders at the last listing. */
+  #count = 0
+
+  constructor(path: string) {
+    this.path = path
   }
+
+  /** The path is listed at each use, because it may be mounted later, and a follower moves its files after a restore. */
+  async folders(): Promise<string[]> {
+    const folders = await foldersWithTrails(this.path)
+    this.#count = folders.length
+    return folders
+  }
+
+  /** One source for each folder, and one for a folder that has appeared since the last listing. */
+  sourcesOf(origin: string): TrailSource[] {
+    let folders: Promise<string[]> | undefined
+    return Array.from({ length: this.#count + 1 }, (_, at) => {
+      let opened: Promise<Disk | undefined> | undefined
+      const open = async (): Promise<Disk | undefined> => {
+        const folder = (await (folders ??= this.folders()))[at]
+        return folder === undefined ? undefined : diskOfTrail(await trailIn(folder, origin))
+      }
+      return { file: (path) => (opened ??= open()).then((disk) => disk && fileOn(disk, path)) }
+    })
+  }
+}
+
+async function trailIn(folder: string, origin: string): Promise<string> {
+  const [group, generation] = origin.split('/').slice(-2)
+  if (group !== toHex(group0)) return join(folder, groupTrailName(group!))
+  const older = join(folder, olderTrailName(Number(generation)))
+  return (await isThere(older)) ? older : join(folder, rootTrailName)
+}
+
+/** A trail that ends within a tile still has its first records, as it has the first parts of its packs. */
+async function fileOn(disk: Disk, path: string): ReturnType<TrailSource['file']> {
+  const source = diskSource(disk)
+  const file = await source.file(path).catch((error: unknown) => {
+    if (!isMissingInArchive(error)) throw error
+    return undefined
+  })
+  if (file !== undefined || !path.startsWith('tile/entries/')) return file
+  const width = (await disk.list(`${path}.p`)).reduce((widest, { name }) => Math.max(widest, Number(name) || 0), 0)
+  return width === 0 ? undefined : source.file(`${path}.p/${width}`)
 }

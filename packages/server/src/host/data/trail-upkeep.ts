@@ -1,13 +1,13 @@
 /** Connects the scrubbing and repair of trails to the settings, the files and the metrics of a node. */
-import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Counter, Gauge } from 'prom-client'
 import type { TrailHealth } from '../../node-api.ts'
 import type { NodePipelineOptions } from '../../pipeline/node.ts'
+import { splitPaths } from '../config/path-list.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import { openScrubMarker } from './marker-files.ts'
-import { trailSeed } from './trail-seed.ts'
+import { TrailSeed } from './trail-seed.ts'
 
 export async function trailUpkeepOf({
   config,
@@ -15,20 +15,19 @@ export async function trailUpkeepOf({
   diskDamage,
 }: NodeContext): Promise<NodePipelineOptions['trails']> {
   const { scrubBytesPerSecond: bytesPerSecond, seed } = config.storage
-  // Only a colon before an absolute path separates, because the name of a backup may contain a time.
-  const folders = seed?.split(/:(?=\/)/)
-  for (const folder of folders ?? []) {
-    if ((await readdir(folder).catch((): string[] => [])).includes('trail')) continue
-    logger.warn(
-      { seed: folder },
-      'storage.seed has no folder `trail`: name one backup that is not encrypted, and mount it',
-    )
+  const seeds = seed === undefined ? undefined : splitPaths(seed).map((path) => new TrailSeed(path))
+  for (const each of seeds ?? []) {
+    const warn = (err?: unknown): void =>
+      logger.warn(
+        { seed: each.path, err },
+        'storage.seed has no folder `trail`: name a backup that is not encrypted or a stopped node, and mount it',
+      )
+    await each.folders().then(({ length }) => (length === 0 ? warn() : undefined), warn)
   }
-  const seeds = folders?.map(trailSeed)
   return {
     bytesPerSecond,
     marker: await openScrubMarker(join(config.dataDir, 'scrub-note'), logger),
-    seed: seeds && ((origin) => seeds.map((trailOf) => trailOf(origin))),
+    seed: seeds && ((origin) => seeds.flatMap((each) => each.sourcesOf(origin))),
     oldestFirst: config.archive !== undefined,
     onRepaired: (files) => diskDamage.found(files),
   }

@@ -13,7 +13,9 @@ export {
   olderTrailName,
   parseTrailName,
   rootTrailName,
+  seriesPattern,
   trailsIn,
 } from './layout.ts'
 export { readManifest, type Manifest, type ManifestLog } from './manifest.ts'
+export { asidesIn, backupsIn, dataDirectoryIn, diskOfTrail, nodesIn } from './source-folders.ts'
 export { BackupFolder, EnvelopeFiles } from './writer.ts'

@@ -19,6 +19,8 @@ export const dataPattern = /^(?:genesis\.cbor|trail(?:-\d+)?|groups|envelopes|ba
 /** The subfolder with the content that a followed folder held before a restore. */
 export const asidePattern = /^before-restore-(\d{1,15})$/
 export const asideName = (time: number): string => `before-restore-${time}`
+/** A complete backup in a folder of backups. */
+export const seriesPattern = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
 
 export const rootTrailName = 'trail'
 export const olderTrailName = (generation: number): string => `trail-${generation}`
