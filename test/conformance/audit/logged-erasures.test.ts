@@ -8,9 +8,10 @@ import { loggedChanges, loggedErasures } from '@cipherlog/storage'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { lostChanges } from '../../../packages/cli/src/admin/restore/lost-changes.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { endOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
-import { plainLeaf, storeTrail } from './rich-trail.ts'
+import { firstReplicas, noteOf, plainLeaf, storeTrail } from './rich-trail.ts'
 
 let folder: string
 beforeEach(async () => void (folder = await mkdtemp(join(tmpdir(), 'cipherlog-erasures-'))))
@@ -67,4 +68,82 @@ test('the trail of a restored log also names what the restore did not bring back
   expect(found.map(({ leaf, names }) => [leaf, names.map(([namespace, key]) => `${namespace} ${toHex(key)}`)])).toEqual(
     [[0, [`orders ${toHex(keyOf('a'))}`]]],
   )
+})
+
+/** A published trail in which a name is erased, a client is revoked, and another name is erased. */
+async function publishedErasures() {
+  const cluster = await FixtureCluster.build({ rulesVersion: 3 })
+  const driver = await LedgerDriver.start(cluster)
+  await driver.apply(keyEvent(cluster.event(cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }]))))
+  const dpo = new Writer(cluster, 'dpo')
+  await driver.apply(dpo.open())
+  const head = { namespace: 'orders', op: 'erase', keyset: idOf('records'), suite: suites.hpkeXwing }
+  const from = driver.ledger.treeSize
+  await driver.apply(dpo.bundle([dpo.command({ ...head, key: keyOf('a') }, {})]))
+  await driver.apply(keyEvent(cluster.event({ type: 'revokeClient', client: idOf('alice'), reason: 'left' })))
+  const last = driver.ledger.treeSize
+  await driver.apply(dpo.bundle([dpo.command({ ...head, key: keyOf('b') }, {})]))
+  const { size, rootHash } = (await driver.mark())!
+  const { origin } = driver.ledger
+  const checkpoint = noteOf(origin, { treeSize: size, rootHash }, { cosigners: firstReplicas })
+  const files = await storeTrail(driver.leaves.map(plainLeaf), [{ size, checkpoint, policyChain: Uint8Array.of(1) }])
+  const store = async (node: number, edit: Edit): Promise<void> => {
+    for (const [path, bytes] of files) {
+      const [file, edited] = [join(folder, `nodes/${node}/data/trail`, path), edit(path, Buffer.from(bytes))]
+      await mkdir(dirname(file), { recursive: true })
+      if (edited !== undefined) await writeFile(file, edited)
+    }
+  }
+  /** Searches three nodes, as the restore of a backup from before the erasures does. */
+  const search = async (...edits: Edit[]) => {
+    for (const node of [1, 2, 3]) await store(node, edits[node % edits.length]!)
+    const endOf = (log: string): number => (log === origin ? from : 0)
+    const lost = await lostChanges(folder, endOf, driver.ledger, { onUnknownErasures: () => Promise.resolve() })
+    return { ...lost, erased: [...new Set(lost.erasures.map(({ position }) => position!.leaf))].sort((a, b) => a - b) }
+  }
+  return { from, last, origin, leaves: driver.leaves, search }
+}
+
+/** Returns the bytes of a file, or undefined to leave it out. */
+type Edit = (path: string, bytes: Buffer) => Uint8Array | undefined
+const flipEndOf =
+  (part: Uint8Array): Edit =>
+  (_, bytes) => {
+    const at = bytes.indexOf(part)
+    if (at >= 0) bytes[at + part.length - 1]! ^= 1
+    return bytes
+  }
+
+test.each([
+  ['the verdict of an erasure', 0, 'record'],
+  ['the signed bytes of an erasure', 0, 'signed'],
+  ['a revocation', 1, 'signed'],
+] as const)('a restore warns if %s is damaged on every node, and repeats the other erasures', async (_, at, part) => {
+  const { from, last, origin, leaves, search } = await publishedErasures()
+  expect(await search(flipEndOf(leaves[from + at]![part]))).toMatchObject({
+    erased: at === 0 ? [last] : [from, last],
+    unverified: [`${origin}#${from + at}`],
+    mayHaveReturned: ['revocations', 'erasures'],
+  })
+})
+
+test.each<[string, Edit]>([
+  ['lost their records', (path, bytes) => (path.includes('entries') ? undefined : bytes)],
+  ['zeros for a pack', (path, bytes) => (path.includes('bundle') ? bytes.fill(0) : bytes)],
+  ['a short pack', (path, bytes) => (path.includes('bundle') ? bytes.subarray(0, -5) : bytes)],
+])('a restore warns if all nodes have %s', async (_, edit) => {
+  expect((await (await publishedErasures()).search(edit)).mayHaveReturned).toContain('erasures')
+})
+
+test('nodes with damage in different leaves supply all erasures together', async () => {
+  const { from, last, leaves, search } = await publishedErasures()
+  const found = await search(flipEndOf(leaves[from]!.signed), flipEndOf(leaves[last]!.record))
+  expect(found).toMatchObject({ erased: [from, last], unverified: [], mayHaveReturned: [] })
+})
+
+test.each([3, Infinity])('a trail with a damaged origin supplies no erasure under that name (%d)', async (length) => {
+  const { origin, search } = await publishedErasures()
+  const edit: Edit = (path, bytes) =>
+    path === 'checkpoint' ? flipEndOf(utf8(origin.slice(0, length)))(path, bytes) : bytes
+  expect(await search(edit)).toMatchObject({ erased: [], mayHaveReturned: ['revocations', 'erasures'] })
 })

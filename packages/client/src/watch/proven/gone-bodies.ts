@@ -1,15 +1,24 @@
 /**
  * Checks a replica's claim that a body is gone. The reason lies later on the log, so the entry waits while the signed heads are
- * read up to the present. The reasons are those that an audit accepts: an erasure of the key or subject, or retention.
+ * read up to the present. They give `judgeBody` its facts: the erasures of the key or subject, and the end of the value.
  *
  * Replicas do not serve an erased envelope, so its subject is unknown. The log must then have the erasure of a subject in its
  * keyset, and a quorum must call that envelope erased.
  */
-import { BoundedCache, decode, Semaphore, sleep, toHex, VerificationError } from '@cipherlog/core'
-import { commandArguments, expiryTime, leafKinds, readPolicies, unsignedLeaf, verdicts } from '@cipherlog/format'
+import { BoundedCache, Semaphore, sleep, toHex, VerificationError } from '@cipherlog/core'
+import {
+  argumentsIn,
+  erasuresOf,
+  expiryTime,
+  isBodyGone,
+  leafKinds,
+  readPolicies,
+  suites,
+  verdicts,
+  verifyLeaf,
+} from '@cipherlog/format'
 import type { CommandHead } from '@cipherlog/format'
-import { settleLeaf } from '@cipherlog/format/rescue'
-import { routingKeyOf } from '@cipherlog/registry'
+import { judgeBody, RetentionPeriods, routingKeyOf } from '@cipherlog/registry'
 import { EnvelopeFetcher } from '../../keys/envelope-fetcher.ts'
 import { isErasure } from '../../model/value-problems.ts'
 import { parsePosition } from '../../verify/positions.ts'
@@ -126,23 +135,34 @@ export class GoneBodies {
     const name = head.op === 'append' || head.key === undefined ? undefined : keyName(head.namespace, head.key)
     const isLater = (what: 'erased' | 'written'): boolean =>
       name !== undefined && [...this.#searches.values()].some((search) => isBefore(claim, search[what].get(name)))
-    if (isLater('erased') || (name !== undefined && rules.listsKey(name, logTime))) return true
-    if (await rules.isPast(head.namespace, logTime, this.#now, signal)) {
-      if (head.op !== 'put' || isLater('written')) return true
-      const expiry = head.args && decode(commandArguments, head.args).expiry
-      if (expiry !== undefined && expiryTime(expiry, logTime) <= this.#now) return true
-    }
+    const { view } = this.#whole
+    const canErase = head.suite === suites.hpkeXwing && !isOwn(view, head.namespace)
+    const isErased = isLater('erased') || (name !== undefined && rules.listsKey(name, logTime))
+    const expiry = head.args && argumentsIn(head.args)?.expiry
+    const hasEnded =
+      head.op !== 'put' || isLater('written') || (expiry !== undefined && expiryTime(expiry, logTime) <= this.#now)
+    // A search notes only the newest write of a key, so the earliest possible end counts.
+    const lifetime = hasEnded ? { writtenAt: logTime, endedAt: logTime } : undefined
+    const retention =
+      lifetime && !isErased
+        ? await rules.retentionFor(head.namespace, lifetime, this.#now, signal)
+        : new RetentionPeriods()
+    // Further facts can only add reasons, and the caller searches up to the present before it fails.
+    const facts = { canErase, isErased, isComplete: true, lifetime, retention, hasGroups: view.logs.areMany }
+    if (isBodyGone(judgeBody(head, facts))) return true
+    // This fact comes last, because it takes a request to a quorum.
     const hasErasure = this.#keysetsWithErasure.has(toHex(head.keyset)) || rules.listsSubjects(logTime)
-    return hasErasure && this.#isEnvelopeErased(head)
+    return hasErasure && isBodyGone(judgeBody(head, { ...facts, isErased: await this.#isEnvelopeErased(head) }))
   }
 
   async #isEnvelopeErased({ envelope, namespace, key }: CommandHead): Promise<boolean> {
-    const id = toHex(envelope!)
+    if (envelope === undefined) return false
+    const id = toHex(envelope)
     if (this.#erasedEnvelopes.get(id)) return true
     try {
       return await this.#whole.view.logs.reading(
         () => routingKeyOf(namespace, key),
-        (log) => new EnvelopeFetcher(log).fetchFor(envelope!, undefined, () => false),
+        (log) => new EnvelopeFetcher(log).fetchFor(envelope, undefined, () => false),
       )
     } catch (error) {
       if (!isErasure(error)) throw error
@@ -195,22 +215,26 @@ export class GoneBodies {
     const { generation, leaf } = read
     this.#whole.onSearch?.()
     this.#logTime = Math.max(this.#logTime, logTimeOf(read.record))
-    if (kindOf(read) === leafKinds.settle) {
-      const { names = [], subjects = [] } = decode(settleLeaf, decode(unsignedLeaf, read.signed)[0])
-      for (const name of names) search.erased.set(keyName(...name), { generation, leaf, command: 0 })
-      for (const [keyset] of subjects) this.#keysetsWithErasure.add(toHex(keyset))
-    }
     const stored = await openBundle(view, read, view.logAt(view.lineage.originOf(generation))!)
+    let mayErase = kindOf(read) === leafKinds.settle
     for (const [command, head] of stored?.bundle.heads.entries() ?? []) {
       if (stored!.record.verdicts![command] !== verdicts.applied || !this.#isNoted(head)) continue
-      // An application's own machine may have operations of the same names.
-      if (view.current.registry.namespace(head.namespace)?.application !== undefined) continue
-      const places = head.op === 'erase' ? search.erased : search.written
-      if (head.key === undefined) this.#keysetsWithErasure.add(toHex(head.keyset))
-      else places.set(keyName(head.namespace, head.key), { generation, leaf, command })
+      if (head.op === 'erase') mayErase = true
+      else if (head.key !== undefined)
+        search.written.set(keyName(head.namespace, head.key), { generation, leaf, command })
     }
+    if (!mayErase) return
+    const verified = verifyLeaf({ entry: read.record, signed: read.signed }, 'proven')
+    const { names, subjects } = erasuresOf(verified, (namespace) => isOwn(view, namespace))
+    for (const { namespace, key, command = 0 } of names)
+      search.erased.set(keyName(namespace, key), { generation, leaf, command })
+    for (const { keyset } of subjects) this.#keysetsWithErasure.add(toHex(keyset!))
   }
 }
+
+/** Whether a namespace has an application's own machine, which keeps all bodies. */
+const isOwn = (view: LogContext['view'], namespace: string): boolean =>
+  view.current.registry.namespace(namespace)?.application !== undefined
 
 const newSearch = (cursor: string | undefined): Search => ({ cursor, erased: new Map(), written: new Map() })
 

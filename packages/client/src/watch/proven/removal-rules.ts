@@ -1,12 +1,9 @@
 /** The operators' signed decisions on the removal of bodies: retention times, and the erasures that restores have listed. */
 import { decode, toHex } from '@cipherlog/core'
 import { successorStart, type ListedErasures } from '@cipherlog/format'
-import { decodeKeyEvent } from '@cipherlog/registry'
+import { decodeKeyEvent, RetentionPeriods, type Lifetime } from '@cipherlog/registry'
 import type { RegistryView } from '../../verify/registry-view.ts'
 import { timeOfEvent } from './batch-records.ts'
-
-/** A group keeps to a former retention until it has synced the root log. */
-const syncMsMax = 3_600_000
 
 interface Period {
   readonly keepMs: number
@@ -55,22 +52,25 @@ export class RemovalRules {
     return this.#periods.size > known
   }
 
-  /** Whether a retention time has passed since `writtenAt`, while it applied. */
-  async isPast(namespace: string, writtenAt: number, now: number, signal: AbortSignal): Promise<boolean> {
+  /** The period under which a body may have been dropped, with its exact end. It is empty if no period comes into question. */
+  async retentionFor(
+    namespace: string,
+    lifetime: Lifetime,
+    now: number,
+    signal: AbortSignal,
+  ): Promise<RetentionPeriods> {
     const { logs } = this.#view
     // The present period comes first, because it needs no search.
-    for (const { keepMs, end } of this.#periodsOf(namespace).toReversed()) {
-      const dueAt = writtenAt + keepMs
-      if (dueAt > now) continue
-      if (end === undefined) return true
-      const hasApplied = (): boolean => dueAt <= end.time + (logs.areMany ? syncMsMax : 0)
-      if (hasApplied() && !end.isExact) {
+    for (const period of this.#periodsOf(namespace).toReversed()) {
+      const { end } = period
+      const applies = (): boolean => retentionOf(namespace, period, now).allowsDrop(namespace, lifetime, logs.areMany)
+      if (end !== undefined && !end.isExact && applies()) {
         end.time = Math.min(end.time, await timeOfEvent(logs.root, end.number, signal))
         end.isExact = true
       }
-      if (hasApplied()) return true
+      if (applies()) return retentionOf(namespace, period, now)
     }
-    return false
+    return new RetentionPeriods()
   }
 
   hasRetention(namespace: string): boolean {
@@ -97,4 +97,12 @@ export class RemovalRules {
       this.#listedKeys.set(name, Math.max(startedAt, this.#listedKeys.get(name) ?? 0))
     }
   }
+}
+
+function retentionOf(namespace: string, { keepMs, end }: Period, now: number): RetentionPeriods {
+  const retention = new RetentionPeriods()
+  retention.seeTime(now)
+  retention.seePresent(namespace, keepMs)
+  if (end !== undefined) retention.seeEvent({ type: 'setRetention', namespace, retention: {} }, end.time)
+  return retention
 }
