@@ -11,10 +11,12 @@ import { join } from 'node:path'
 import type { AuditProgress } from '@cipherlog/audit'
 import { CipherlogError, errorCode, plainBytes } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
+import { lostBodyRemedy } from '@cipherlog/format'
 import { openPolicyChain } from '@cipherlog/registry'
 import { openBackup, readNamedFile, type BackupContents, type ClusterClient } from '@cipherlog/server'
 import { BackupFolder, readManifest, rootTrailName } from '@cipherlog/server/backup-folder'
 import { withReplayStore, type StoreOptions } from '../../replay/kept-store.ts'
+import { shown } from '../../terminal/shown-path.ts'
 import { SingleBases, type SingleBasesOptions } from './bases/single-bases.ts'
 import { unlessRejected } from '../follow/nodes.ts'
 import { addNamedFiles, folderSource, type FileSource } from './named-files.ts'
@@ -32,14 +34,16 @@ const retries = ['last attempt', 'nothing', 'last attempt'] as const
 /**
  * `restore`: a restore can use the backup. `files`: its files are intact, and it lacks the module of an application's state machine,
  * without which the verdicts cannot be computed. `nothing`: it lacks groups.
- * `incremental`: as `restore`, but an earlier run has replayed some of its leaves.
+ * `incremental`: as `restore`, but an earlier run has replayed some of its leaves. `gaps`: it lacks bodies that the log requires.
  */
-export type Checked = 'restore' | 'incremental' | 'files' | 'nothing'
+export type Checked = 'restore' | 'incremental' | 'files' | 'gaps' | 'nothing'
 
 export interface Completed {
   readonly checked: Checked
   /** For `incremental`: the number of leaves, in all logs, that were not replayed again. */
   readonly leavesReplayedBefore?: number
+  /** For `gaps`: the first leaves that lack a body. */
+  readonly lostBodies?: readonly string[]
   /** The circuits and state machines whose files no source has. */
   readonly filesLacking: readonly string[]
 }
@@ -62,6 +66,8 @@ export interface CheckedOptions {
   /** Where the files are that the log names. */
   readonly files?: readonly FileSource[]
   readonly store?: StoreOptions | undefined
+  /** A copy that lacks bodies is returned too: see {@link requireAllBodies}. */
+  readonly keepsGaps?: boolean | undefined
   /** Writes a backup that is not encrypted. */
   readonly fetch: (to: string, earlier: readonly string[]) => Promise<FetchedBackup>
   readonly onProgress: (progress: AuditProgress) => void
@@ -81,6 +87,7 @@ export async function checkedBackup(options: CheckedOptions): Promise<FetchedBac
     const made = await fetchUntilUsable({
       to: plain,
       earlier: [],
+      keepsGaps: options.keepsGaps,
       previous,
       bases,
       fetch,
@@ -95,28 +102,41 @@ export async function checkedBackup(options: CheckedOptions): Promise<FetchedBac
   }
 }
 
-/** Tries one replica after the other, so that a damaged trail on one of them does not end all backups. */
+/**
+ * Tries one replica after the other, so that a damaged trail on one of them does not end all backups. Nor may a value that all have
+ * lost: the replica that lacks the fewest bodies is then copied with its gaps.
+ */
 export async function fromIntactReplica<Replica extends Pick<ClusterClient, 'status'>, T>(
-  [first, ...others]: readonly Replica[],
+  replicas: readonly Replica[],
   to: string,
-  make: (replica: Replica) => Promise<T>,
+  make: (replica: Replica, keepsGaps: boolean) => Promise<T>,
   warn: (sentence: string) => void,
 ): Promise<T> {
-  try {
-    return await make(first!)
-  } catch (error) {
-    const isDamage = /^ERR_(?:AUDIT_INVALID$|BACKUP_(?:TRAIL|WRAPS)$|DECODE|TRAIL)/.test(errorCode(error) ?? '')
-    const lags = error instanceof CipherlogError && error.details['kind'] === 'lag'
-    if (others.length === 0 || !(isDamage || lags)) throw error
-    const { peerId } = await first!.status()
-    warn(
-      `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog node fsck\`. ${(error as Error).message}`,
-    )
-    await rm(to, { recursive: true, force: true })
-    await mkdir(to, { mode: 0o700 })
-    return fromIntactReplica(others, to, make, warn)
+  let best: { readonly replica: Replica; readonly count: number } | undefined
+  for (const [i, replica] of replicas.entries()) {
+    try {
+      return await make(replica, false)
+    } catch (error) {
+      const isDamage = /^ERR_(?:AUDIT_INVALID$|BACKUP_(?:TRAIL|WRAPS)$|DECODE|TRAIL)/.test(errorCode(error) ?? '')
+      const lags = error instanceof CipherlogError && error.details['kind'] === 'lag'
+      const count = lostBodiesOf(error)?.length ?? Infinity
+      if (count < (best?.count ?? Infinity)) best = { replica, count }
+      const isLast = i === replicas.length - 1
+      if ((isLast && best === undefined) || !(isDamage || lags)) throw error
+      if (!isLast) {
+        const { peerId } = await replica.status()
+        warn(
+          `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog node fsck\`. ${(error as Error).message}`,
+        )
+      }
+      await rm(to, { recursive: true, force: true })
+      await mkdir(to, { mode: 0o700 })
+    }
   }
+  return make(best!.replica, true)
 }
+
+const lostBodiesOf = (error: unknown) => (error instanceof UnusableBackupError ? error.lostBodies : undefined)
 
 /** A new folder that only this user can read. It removes the plain copies that killed runs for the same target have left. */
 async function scratchFor(target: string): Promise<string> {
@@ -144,6 +164,7 @@ async function fetchUntilUsable(options: Omit<CheckedOptions, 'target' | 'recipi
           store,
           onProgress,
           onBatch: bases?.onBatch,
+          keepsGaps: options.keepsGaps,
         })
         await requireExtends(to, previous, made.hasCaughtUp)
         await bases?.end(earlier.filter((each) => previous.slice(0, 1).includes(each)))
@@ -189,11 +210,18 @@ export async function completeBackup(
     store,
     onProgress,
     onBatch,
-  }: Pick<CheckedOptions, 'store' | 'cluster' | 'files' | 'onProgress'> & Pick<RebuildOptions, 'onBatch'>,
+    keepsGaps = false,
+  }: Pick<CheckedOptions, 'keepsGaps' | 'store' | 'cluster' | 'files' | 'onProgress'> & Pick<RebuildOptions, 'onBatch'>,
 ): Promise<Completed> {
   const ofHost: FileSource = (path) => readNamedFile({ machinesDir: process.env['CIPHERLOG_MACHINES_DIR'] }, path)
   const filesLacking = await addNamedFiles(await openBackup(folder), cluster, [...files, ofHost])
-  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store, onBatch)
+  const { checked, ...counts } = await checkBackup(folder, contents, onProgress, cluster, store, onBatch).catch(
+    (error: unknown) => {
+      const lostBodies = keepsGaps ? lostBodiesOf(error) : undefined
+      if (lostBodies === undefined) throw error
+      return { checked: 'gaps' as const, lostBodies }
+    },
+  )
   const manifest = await readManifest(folder)
   if (manifest !== undefined) await new BackupFolder(folder).writeManifest({ ...manifest, checked })
   return { checked, ...counts, filesLacking }
@@ -236,5 +264,16 @@ export function requireAllGroups({ groups }: Pick<BackupContents, 'groups'>, adv
     'ERR_BACKUP_TRAIL',
     `The backup lacks group ${missing.join(', ')}, so it cannot be restored. ${advice}`,
     { details: { groups: missing } },
+  )
+}
+
+/** @throws CipherlogError `ERR_BACKUP_GAPS` if the backup, which stays in its folder, lacks bodies that the log requires. */
+export function requireAllBodies(folder: string, { lostBodies }: Completed): void {
+  if (lostBodies === undefined) return
+  const others = lostBodies.length > 1 ? ' and in further leaves' : ''
+  throw new CipherlogError(
+    'ERR_BACKUP_GAPS',
+    `The backup in ${shown(folder)} was written, but it is not whole: a value in ${lostBodies[0]}${others} is missing, and no erasure or retention explains that. No older backup was removed; keep them, and name them in a restore. ${lostBodyRemedy}`,
+    { details: { folder, leaves: lostBodies } },
   )
 }

@@ -154,6 +154,8 @@ export interface Spared {
 async function stillNeeded(backups: readonly string[]): Promise<Spared[]> {
   const all = await Promise.all(backups.map(async (path) => ({ path, manifest: await readableManifest(path) })))
   const newest = all[0]!.manifest
+  // Any older backup may have the last copy of a body that the newest one lacks.
+  if (newest?.checked === 'gaps') return backups.map((path) => ({ path, reason: 'checked' }))
   const checked = all.find(({ manifest }) => manifest?.checked === 'restore')
   // Any backup of an earlier version may be the last good one.
   const unknown = newest?.checked === undefined ? [] : all.filter(({ manifest }) => manifest?.checked === undefined)

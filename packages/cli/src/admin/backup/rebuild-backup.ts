@@ -42,6 +42,8 @@ export class UnusableBackupError extends CipherlogError {
   readonly needsMachine: boolean
   /** Some of its files are not those that were signed. */
   readonly isDamaged: boolean
+  /** Set if only bodies are damaged or missing: the leaves that the report names. */
+  readonly lostBodies: readonly string[] | undefined
 
   constructor(name: string, { problems, findings }: AuditReport) {
     const missingGroups = findings.flatMap(({ code, where }) =>
@@ -57,6 +59,9 @@ export class UnusableBackupError extends CipherlogError {
     super('ERR_AUDIT_INVALID', `The backup in ${name} cannot be restored: ${why}`)
     this.missingGroups = missingGroups
     this.needsMachine = problems.length > 0 && problems.every(({ code }) => code === 'ERR_MACHINE_UNKNOWN')
+    const damage = problems.filter(({ code }) => code !== 'ERR_MACHINE_UNKNOWN' && code !== 'more remarks')
+    const isInBodies = damage.length > 0 && damage.every(({ code }) => code === 'ERR_AUDIT_BODY')
+    this.lostBodies = isInBodies ? [...new Set(damage.map(({ where }) => where))] : undefined
     this.isDamaged = problems.length > 0 && !this.needsMachine && missingGroups.length === 0
   }
 

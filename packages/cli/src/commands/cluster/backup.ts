@@ -163,7 +163,8 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   }
   const { fetchBackup, replicaSource } = await import('../../admin/backup/fetch-backup.ts')
   const { addBackupTo, isFullCheckDue, makeBackup } = await import('../../admin/backup/kept-backups.ts')
-  const { checkedBackup, fromIntactReplica, requireAllGroups } = await import('../../admin/backup/checked-backup.ts')
+  const { checkedBackup, fromIntactReplica, requireAllBodies, requireAllGroups } =
+    await import('../../admin/backup/checked-backup.ts')
   const fetchFrom =
     (first: ClusterClient) =>
     (to: string, earlier: readonly string[]): Promise<FetchedBackup> => {
@@ -179,8 +180,15 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
   const files = [replicaSource(() => Promise.resolve([replicas.first])), replicaSource(() => replicas.others())]
   const onProgress = showSteps(context.output)
   const warn = (text: string): void => context.output.warn(text)
-  const makeFrom = async (first: ClusterClient, to: string, earlier: readonly string[], previous: readonly string[]) =>
+  const makeFrom = async (
+    first: ClusterClient,
+    to: string,
+    earlier: readonly string[],
+    previous: readonly string[],
+    keepsGaps: boolean,
+  ) =>
     checkedBackup({
+      keepsGaps,
       target: folder,
       to,
       earlier,
@@ -195,11 +203,12 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
     })
   const sources = [replicas.first, ...(node === undefined ? await replicas.others() : [])]
   const make = (to: string, earlier: readonly string[], previous: readonly string[] = []) =>
-    fromIntactReplica(sources, to, (first) => makeFrom(first, to, earlier, previous), warn)
+    fromIntactReplica(sources, to, (first, keepsGaps) => makeFrom(first, to, earlier, previous, keepsGaps), warn)
   try {
     if (keep === undefined) {
       const made = await makeBackup(folder, make)
       requireAllGroups(made, howToComplete(folder))
+      requireAllBodies(folder, made)
       showBackup(context, folder, made)
       return
     }
@@ -208,6 +217,7 @@ async function backUp(context: Context, folder: string, options: BackupOptions):
       requireAllGroups(contents, 'No older backup was removed. Start a node that has the group, and try again.')
       return contents
     })
+    requireAllBodies(path, made)
     await replicas.tell(made.time)
     showBackup(context, path, { ...made, removed, spared })
   } finally {
