@@ -26,8 +26,6 @@ import { deleteParts, eraseFile, releaseParts, sweep } from './removal.ts'
 import { checkSource } from './source.ts'
 import { readManifest, Uploader, type StartedSource } from './upload.ts'
 
-export { chunksOf } from './source.ts'
-
 /** Lists download the `meta` of every file. The limit leaves room for the name and the partition. */
 const metaBytesMax = (64 + 4) * 1024
 const sweepIntervalMs = 600_000

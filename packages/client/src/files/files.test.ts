@@ -1,7 +1,8 @@
 /** Files on a log in memory. The model test adds groups, key changes, retention and restores. */
 import { hash, randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { once } from 'node:events'
+import { EventEmitter, on, once } from 'node:events'
+import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { CipherlogError, ProposalOutcomeUnknownError } from '@cipherlog/core'
@@ -246,6 +247,47 @@ test('put takes the types of browsers, and a stream of Node.js that has got its 
   const endless = new ReadableStream({ pull: (to) => to.enqueue('text'), cancel: () => void (isCancelled = true) })
   await expect(files.put('0', endless)).rejects.toThrow('must be a Uint8Array')
   await expect.poll(() => isCancelled).toBe(true)
+})
+
+test('put takes hold of each kind of source before it returns, so that nothing is lost during an import', async () => {
+  const { files } = await started()
+  const input = new Readable({ read: () => undefined })
+  const lines = createInterface({ input })
+  const emitter = new EventEmitter()
+  async function* bytesOf(open: () => AsyncIterable<unknown>) {
+    for await (const each of open()) yield Buffer.from(String(each))
+  }
+  const web = new Blob(['body']).stream()
+  const sources = {
+    lines: bytesOf(() => lines),
+    events: bytesOf(() => on(emitter, 'row', { close: ['end'] })),
+    web,
+  }
+  const uploads = Object.entries(sources).map(([name, source]) => files.put(name, source))
+  const wasLocked = web.locked
+  input.emit('data', 'early\n')
+  emitter.emit('row', 'early')
+  await expect.poll(() => emitter.listenerCount('row') + lines.listenerCount('line')).toBe(2)
+  input.push('late\n')
+  input.push(null)
+  emitter.emit('row', 'late')
+  emitter.emit('end')
+  await Promise.all(uploads)
+  const stored = await Promise.all(Object.keys(sources).map((name) => textOf(files, name)))
+  expect(stored).toEqual(['earlylate', 'earlylate', 'body'])
+  expect(wasLocked).toBe(true)
+})
+
+test('put reports the error of a stream behind a generator, even if it comes at once', async () => {
+  const { files } = await started()
+  const stream = new Readable({ read: () => undefined })
+  async function* wrapped() {
+    yield* stream
+  }
+  const upload = files.put('scan', wrapped())
+  // Without a listener, this throws.
+  stream.emit('error', new Error('unplugged'))
+  await expect(upload).rejects.toThrow('unplugged')
 })
 
 test('a sweep deletes only the blocks that have parts, however many parts their record names', async () => {

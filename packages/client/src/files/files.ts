@@ -11,6 +11,7 @@ import type { ValueOptions } from '../values/condition.ts'
 import type { ExpiryOptions } from '../values/expiry.ts'
 import type { GetOptions, Kv } from '../values/kv.ts'
 import type { Done } from '../write/done.ts'
+import { chunksOf } from './chunks.ts'
 import type { FileStore } from './file-store.ts'
 import type { FileHost } from './layout.ts'
 
@@ -91,13 +92,12 @@ export class Files {
   async put(name: string, source: FileSource, options: FilePutOptions = {}): Promise<FileDone> {
     requireUnread(source)
     const rest = (async function* () {
-      // A stream of Node.js cannot wait for the import: a child process that exits discards its unread output.
-      yield* 'pipe' in Object(source)
-        ? (source as AsyncIterable<Uint8Array>)
-        : (await import('./file-store.ts')).chunksOf(source)
+      yield* chunksOf(source)
     })()
-    // A stream of Node.js that fails before anybody reads it ends the process. The upload reports the error.
+    // No source can wait for an import. Meanwhile a child process discards its unread output, `readline` emits lines to nobody,
+    // `fetch` cancels an unlocked body, and a stream that fails ends the process.
     const first = rest.next()
+    // The upload reports the error.
     first.catch(() => undefined)
     try {
       return await (await this.#store()).put(name, { source, first, rest }, options)

@@ -1,10 +1,8 @@
-/** Reads the kinds of source that `files.put` takes. */
+/** Checks the kind and the size of a source of `files.put`. */
 import { kindOf } from '../model/realm.ts'
-import type { FileSource } from './files.ts'
+import { isBlob, isWebStream } from './chunks.ts'
 import { fileBytesMax } from './layout.ts'
 
-const isBlob = (source: unknown): source is Blob => ['Blob', 'File'].includes(kindOf(source))
-const isWebStream = (source: unknown): source is ReadableStream<Uint8Array> => 'getReader' in Object(source)
 const isIterable = (source: unknown): source is Iterable<Uint8Array> | AsyncIterable<Uint8Array> =>
   Symbol.iterator in Object(source) || Symbol.asyncIterator in Object(source)
 
@@ -18,23 +16,5 @@ export function checkSource(source: unknown): void {
     throw new TypeError(
       `the source of put() must be a Uint8Array, an ArrayBuffer, a Blob, or a stream or iterable of Uint8Array, not ${kindOf(source)}`,
     )
-  }
-}
-
-export function chunksOf(source: FileSource): Iterable<Uint8Array> | AsyncIterable<Uint8Array> {
-  if (isBlob(source)) return readAll(source.stream())
-  if (isWebStream(source)) return readAll(source)
-  if (ArrayBuffer.isView(source) || typeof source === 'string') return [source]
-  return kindOf(source) === 'ArrayBuffer' ? [new Uint8Array(source as ArrayBuffer)] : (source as Iterable<Uint8Array>)
-}
-
-/** Up to Safari 26, a web stream has no async iterator. */
-async function* readAll(stream: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const reader = stream.getReader()
-  try {
-    for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value
-  } finally {
-    // This tells the source of a failed upload to stop. After its end or its own error, it has no effect.
-    await reader.cancel()
   }
 }
