@@ -144,6 +144,11 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
         .setInputFiles(files.map((bytes, i) => ({ name: `file-${i}`, mimeType: 'a/b', buffer: Buffer.from(bytes) })))
     const heading = (name: string) => page.getByRole('heading', { name }).waitFor()
     const shown = page.locator('.disclosed')
+    const dropInTurn = async (policy: Uint8Array, disclosure: Uint8Array) => {
+      await drop(policy)
+      await page.getByRole('main').getByText('The trust policy is loaded').waitFor()
+      await drop(disclosure)
+    }
 
     const [policy, disclosure] = await disclose(5)
     await drop(policy, disclosure)
@@ -156,16 +161,22 @@ describeUnless(needs('Chromium', hasBrowser))('the page', () => {
 
     expect(await shown.textContent()).toMatch(/Its key\s+[0-9a-f]{64}[^]*the signature of that key for the content/)
 
-    await drop(...(await disclose(5, 1)))
+    await dropInTurn(...(await disclose(5, 1)))
     await page.locator('.summary.warning').getByText('former replicas could have forged it').waitFor()
 
     // The file ends with an empty list of key changes, after an operator's signature.
-    await drop(policy, disclosure.with(-3, disclosure.at(-3)! ^ 1))
+    await dropInTurn(policy, disclosure.with(-3, disclosure.at(-3)! ^ 1))
     await heading('This disclosure is not valid')
     await page.getByRole('main').getByText('ERR_VERIFY_WRITER').waitFor()
     expect(await shown.count()).toBe(0)
 
-    await drop(...(await disclose(4)))
+    // A policy that comes with the evidence does not replace the one that is loaded.
+    const ofOtherCluster = await disclose(4)
+    await drop(...ofOtherCluster)
+    await page.getByRole('main').getByText('Not trusted: file-0.').waitFor()
+    await heading('This disclosure is not valid')
+
+    await dropInTurn(...ofOtherCluster)
     await heading('This disclosure needs trust in its writer')
     expect(await shown.count()).toBe(0)
     await page.getByRole('button', { name: 'Trust the writer and show it' }).click()

@@ -142,6 +142,48 @@ test('saved state of another log proves nothing about this log, and the user is 
   expect(conclude(end, context).notChecked.join()).toContain('belongs to a different log')
 })
 
+describe('evidence does not supply its own trust', () => {
+  const foreign = encodeTrustPolicy({ ...rich.trustPolicy, cluster: new Uint8Array(32).fill(7) })
+  const exported = utf8('{"cipherlogExport":1}')
+  const note = rich.files.get('checkpoint')!
+  const trailIn = (folder: string) => Object.fromEntries([...rich.files].map(([path, bytes]) => [folder + path, bytes]))
+  const look = (files: Record<string, Uint8Array>, loaded?: Uint8Array) => {
+    const one = auditor()
+    one.addFiles(Object.entries(files).map(([path, bytes]) => [path, new Blob([bytes.slice()])]))
+    return one.look(loaded)
+  }
+
+  test.each([
+    ['in the folder of a backup', 'backup/trust-policy.cbor', trailIn('backup/trail/')],
+    ['alone in a folder', 'gift/deep/trust-policy.cbor', {}],
+    ['among the loose files of a trail', 'trust-policy.cbor', trailIn('')],
+    ['beside a different one', 'a.cbor', { 'b.cbor': policy }],
+  ])('a policy %s is named and not trusted, whether or not the user has one', async (_, path, others) => {
+    for (const loaded of [policy, undefined]) {
+      const found = await look({ [path]: foreign, ...others }, loaded)
+      expect(found.policy).toBeUndefined()
+      expect(found.ignoredPolicies).toContain(path)
+    }
+  })
+
+  test('only a policy that is dropped by itself replaces that of the user', async () => {
+    const beside = await look({ exported, foreign }, policy)
+    expect([beside.policy, beside.ignoredPolicies]).toEqual([undefined, ['foreign']])
+    expect(await look({ foreign }, policy)).toMatchObject({ policy: foreign, ignoredPolicies: [] })
+  })
+
+  test('the first policy may be picked with other files, and a copy of it needs no remark', async () => {
+    const files = { 'a/trust-policy.cbor': foreign, 'b/trust-policy.cbor': policy, exported, policy }
+    expect(await look(files)).toMatchObject({ policy, ignoredPolicies: ['a/trust-policy.cbor'] })
+  })
+
+  test('a trail brings neither an earlier checkpoint nor an export', async () => {
+    const disguised = { 'a/trust-policy.cbor': note, 'b/trust-policy.cbor': exported }
+    expect(await look({ ...trailIn(''), ...disguised })).toMatchObject({ earlier: [], exports: [] })
+    expect((await look({ ...trailIn(''), kept: note })).earlier).toHaveLength(1)
+  })
+})
+
 describe('a trail on a web server', () => {
   const comparable = ({ problems, valid, complete, rootHash, verdicts, leavesReplayed }: AuditReport) => {
     return { problems, valid, complete, rootHash, verdicts, leavesReplayed }

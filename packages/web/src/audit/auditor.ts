@@ -7,12 +7,13 @@
 import { auditTrail, trailFiles, type AuditRemark, type TrailSource } from '@cipherlog/audit'
 import { mirroredTrails } from '@cipherlog/audit/mirror'
 import { trailsBeside, type TrailsBeside } from '@cipherlog/audit/trails-beside'
-import { CipherlogError, equalBytes, InvariantViolation } from '@cipherlog/core'
+import { CipherlogError, InvariantViolation } from '@cipherlog/core'
 import type { VerifyBeside } from '@cipherlog/crypto/signature'
 import type { ProofVerifier } from '@cipherlog/proof'
 import { decodeTrustPolicy, encodeTrustPolicy } from '@cipherlog/registry'
 import { BrowsedLogs } from './browsed-logs.ts'
 import { findTrails, isOfTrail, identifyFile, seenIn, trustPolicyName, type FoundTrails } from './dropped-files.ts'
+import { choosePolicy, type DroppedPolicy } from './dropped-policies.ts'
 import { httpTrail } from '@cipherlog/audit/http-trail'
 import { checkDisclosure, type CheckedDisclosure } from './disclosure/check.ts'
 import { checkExport, failedExport, type CheckedExport, type ExportRequest } from './export/check.ts'
@@ -76,7 +77,7 @@ export class Auditor implements AuditThread {
     }
   }
 
-  async look(): Promise<Found> {
+  async look(loaded?: Uint8Array): Promise<Found> {
     const found = {
       receipts: [] as Found['receipts'][number][],
       disclosures: [] as Found['disclosures'][number][],
@@ -87,22 +88,23 @@ export class Auditor implements AuditThread {
       // A dropped folder may hold unrelated files, which are not reported.
       unreadable: this.#unopened.filter((path) => !path.includes('/') || isOfTrail(path)),
     }
-    let policy: Uint8Array | undefined
+    const policies: DroppedPolicy[] = []
+    // The user has dropped the contents of a trail's folder.
+    const isTrailLoose = [...this.#dropped.keys()].some((path) => path.startsWith('tile/'))
     this.#found = await findTrails(this.#dropped)
     /** Whether each dropped folder has a trail or a trust policy. */
     const folders = new Map<string, boolean>()
-    for (const [path, file] of singleFilesFirst(this.#dropped)) {
+    for (const [path, file] of this.#dropped) {
       const folder = path.slice(0, path.indexOf('/') + 1)
       if (folder !== '' && !folders.get(folder))
         folders.set(folder, isOfTrail(path) || path.endsWith(`/${trustPolicyName}`))
-      // A folder may hold keys. Only a trust policy is looked for in it.
-      if (path.includes('/') && !path.endsWith(`/${trustPolicyName}`)) continue
+      const isEnclosed = folder !== '' || (isTrailLoose && (isOfTrail(path) || path === trustPolicyName))
+      // A folder may hold keys, and a trail's own checkpoint is no earlier one. Only a trust policy is looked for there.
+      if (isEnclosed && !`/${path}`.endsWith(`/${trustPolicyName}`)) continue
       const known = await identifyFile(file)
-      if (known === undefined) found.unused.push(path)
-      else if (known.is === 'policy') {
-        policy ??= known.bytes
-        if (!equalBytes(policy, known.bytes)) found.unused.push(path)
-      } else if (known.is === 'export') found.exports.push({ name: path, file })
+      if (known?.is === 'policy') policies.push({ path, bytes: known.bytes, isEnclosed })
+      else if (known === undefined || isEnclosed) found.unused.push(path)
+      else if (known.is === 'export') found.exports.push({ name: path, file })
       else if (known.is === 'receipt') found.receipts.push({ name: path, bytes: known.bytes })
       else if (known.is === 'disclosure') found.disclosures.push({ name: path, bytes: known.bytes })
       else if (known.is === 'checkpoint') found.earlier.push(known.seen)
@@ -113,7 +115,7 @@ export class Auditor implements AuditThread {
     const { trail, olderGenerations = [], groups = [], copies = [] } = this.#found ?? {}
     return {
       ...found,
-      ...(policy && { policy }),
+      ...choosePolicy(policies, loaded, this.#dropped.size + this.#unopened.length),
       ...(trail && {
         trail: {
           folder: trail.folder,
@@ -313,11 +315,6 @@ export function errorParts(error: unknown): { readonly code: string; readonly me
   const known =
     error instanceof CipherlogError ? error : new InvariantViolation(`Internal error in the auditor: ${String(error)}`)
   return { code: known.code, message: known.message }
-}
-
-/** A trust policy that the user has picked must win over one that came inside the host's folder. */
-function singleFilesFirst(files: ReadonlyMap<string, Blob>): [string, Blob][] {
-  return [...files].sort(([a], [b]) => Number(a.includes('/')) - Number(b.includes('/')))
 }
 
 interface Sources extends TrailsBeside {

@@ -219,7 +219,8 @@ class AuditTab {
     await this.#call('stop')
     await this.#call('forgetFiles')
     for await (const some of files) await this.#call('addFiles', some)
-    const found = await this.#call('look')
+    const { policy, by } = this.#trust()
+    const found = await this.#call('look', by === 'user' ? policy : undefined)
     if (found.policy !== undefined) this.#policy = found.policy
     this.#earlier = [...this.#earlier, ...found.earlier]
     const { receipts, disclosures, exports, others, unreadable } = found
@@ -405,7 +406,7 @@ class AuditTab {
 
 /** Names every dropped file that gets no verdict. */
 function noticeOf(
-  { policy, earlier, unreadable, trail }: Found,
+  { policy, ignoredPolicies, earlier, unreadable, trail }: Found,
   { unknown, postponed, hasSubject }: { unknown: string[]; postponed: string[]; hasSubject: boolean },
 ): string {
   const parts = [
@@ -413,6 +414,8 @@ function noticeOf(
       `This browser cannot read ${listOf(unreadable)}. Check that it still exists. For a folder, use “Choose a folder”.`,
     unknown.length > 0 &&
       `Not used: ${listOf(unknown)}. The page takes trails, receipts, disclosures, exports with proofs, reports and one trust policy.`,
+    ignoredPolicies.length > 0 &&
+      `Not trusted: ${listOf(ignoredPolicies)}. Anyone can put a trust policy beside other files. If it is yours, drop it by itself.`,
     postponed.length > 0 && `Not checked: ${listOf(postponed)}. Drop each such file by itself.`,
     policy !== undefined &&
       !hasSubject &&

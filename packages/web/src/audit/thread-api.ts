@@ -21,11 +21,14 @@ export interface Found {
     /** Folders with a second copy, which are ignored. */
     readonly copies: readonly string[]
   }
+  /** The user's trust policy from now on. */
   readonly policy?: Uint8Array
+  /** Paths of the trust policies that differ from the user's, and do not replace it. */
+  readonly ignoredPolicies: readonly string[]
   readonly receipts: readonly { readonly name: string; readonly bytes: Uint8Array }[]
   readonly disclosures: readonly { readonly name: string; readonly bytes: Uint8Array }[]
   readonly exports: readonly { readonly name: string; readonly file: Blob }[]
-  /** Files that are too large for their kind, further trust policies, and folders without a trail or a trust policy. */
+  /** Files that are too large for their kind, and folders without a trail or a trust policy. */
   readonly unused: readonly string[]
   /** Perhaps a bundle that a receipt is about. */
   readonly others: readonly { readonly name: string; readonly bytes: Uint8Array }[]
@@ -110,7 +113,8 @@ export interface AuditThread {
   forgetFiles(): void
   /** @param files - undefined: the browser does not open it. */
   addFiles(files: readonly (readonly [path: string, file: Blob | undefined])[]): void
-  look(): Promise<Found>
+  /** @param loaded - the trust policy that the user has given before. */
+  look(loaded?: Uint8Array): Promise<Found>
   audit(request: AuditRequest): Promise<AuditEnd>
   /** Undefined if the check was stopped. */
   export(request: ExportRequest): Promise<CheckedExport | undefined>
