@@ -324,6 +324,11 @@ export class Registry {
     return { signed, digest, generation, leafIndex, logTime }
   }
 
+  /** The log time at which an event took effect in this log. Undefined if it was folded without one. */
+  eventTime(number: number): number | undefined {
+    return this.#events[number]?.logTime
+  }
+
   /** The bytes of the leaf of an event that was applied. */
   signedEvent(number: number): Uint8Array {
     return this.#events[number]!.signed

@@ -65,7 +65,9 @@ export { withoutBodies } from './trail/erase-bodies.ts'
 export { readTrailEdge, trailEdge, type TrailEdge } from './trail/trail-edge.ts'
 export type {
   ErasedBodies,
-  ErasedCommands,
+  AskedBodies,
+  BodyJudge,
+  TrailScrubbing,
   TileHash,
   NoteCheck,
   TrailCopies,
@@ -108,3 +110,4 @@ export {
   WalReadOnlyError,
   WalRepairMismatchError,
 } from './errors.ts'
+export { openTilesPath } from './trail/fill/open-tiles.ts'

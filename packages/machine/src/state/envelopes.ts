@@ -104,6 +104,11 @@ export class EnvelopeOwners {
     )
   }
 
+  /** The subject of a committed envelope. */
+  subjectOf(id: Uint8Array): Uint8Array | undefined {
+    return this.#ownerOf(this.#state, id)?.subject
+  }
+
   /** Whether an envelope has a subject. */
   hasSubject(transaction: Pick<Transaction, 'get'>, id: Uint8Array): boolean {
     return this.#ownerOf(transaction, id)?.subject !== undefined

@@ -241,13 +241,20 @@ export class Erasures {
     { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>,
     among: readonly number[] = [...heads.keys()],
   ): number[] {
-    return among.filter((command) => {
-      const head = heads[command]!
-      if (!this.canErase(head)) return false
-      const bytes = head.key && this.#state.get(stateKeys.erasure(head.namespace, head.key))
-      const isErased = bytes !== undefined && isAfter(decodeStored(storedErasure, bytes), { generation, leaf, command })
-      return isErased || (head.envelope !== undefined && this.#envelopes.erasedAt(head.envelope) !== undefined)
-    })
+    return among.filter((command) => this.covers(heads[command]!, { generation, leaf, command }))
+  }
+
+  /** Whether the body of a command is erased. */
+  covers(head: CommandHead, position: StoredErasure): boolean {
+    if (!this.canErase(head)) return false
+    const bytes = head.key && this.#state.get(stateKeys.erasure(head.namespace, head.key))
+    const isErased = bytes !== undefined && isAfter(decodeStored(storedErasure, bytes), position)
+    return isErased || (head.envelope !== undefined && this.#envelopes.erasedAt(head.envelope) !== undefined)
+  }
+
+  /** The blinded subject of a command's envelope. */
+  subjectOf({ envelope }: CommandHead): Uint8Array | undefined {
+    return envelope && this.#envelopes.subjectOf(envelope)
   }
 
   /**

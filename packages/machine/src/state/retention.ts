@@ -58,7 +58,7 @@ export class Retention {
     return times.length === 0 ? undefined : Math.min(...times)
   }
 
-  /** Whether {@link Retention.mayLack} can hold for any body. */
+  /** Whether any namespace has, or once had, a retention. */
   get wasEverLimited(): boolean {
     return this.#context.registry.namespaces().some(({ retention }) => retention !== undefined)
   }
@@ -92,7 +92,7 @@ export class Retention {
     { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>,
     command: number,
   ): boolean {
-    return this.#isReplaced(heads[command]!, { generation, leaf, command })
+    return this.hasEnded(heads[command]!, { generation, leaf, command })
   }
 
   /**
@@ -104,7 +104,7 @@ export class Retention {
       const head = heads[command]!
       const keepMs = this.keepMs(head)
       if (keepMs === undefined || ageMs < keepMs) return false
-      return this.#knows(head, generation) && this.#isReplaced(head, { generation, leaf, command })
+      return this.#knows(head, generation) && this.hasEnded(head, { generation, leaf, command })
     })
   }
 
@@ -129,11 +129,9 @@ export class Retention {
     return this.#definition(head)?.retention?.keepMs
   }
 
-  /** Whether a replica may lack the body of a command, because it was outdated at some time. */
-  mayLack(leaf: number, { generation, heads }: Pick<CommandBundle, 'generation' | 'heads'>, command: number): boolean {
-    const head = heads[command]!
-    if (this.#definition(head)?.retention === undefined) return false
-    return generation !== this.#context.generation || this.#isReplaced(head, { generation, leaf, command })
+  /** Whether the namespace of a body that can be dropped has, or once had, a retention. */
+  wasLimited(head: CommandHead): boolean {
+    return this.#definition(head)?.retention !== undefined
   }
 
   /** Undefined if the bodies of such a command are always kept. */
@@ -142,10 +140,15 @@ export class Retention {
     return erasures.canErase(head) ? registry.namespace(head.namespace) : undefined
   }
 
-  /** Also true for a command that was rejected. */
-  #isReplaced(head: CommandHead, at: CommandPosition): boolean {
+  /** The record that this state has for a command's name. */
+  newestWrite(head: CommandHead): StoredValue | undefined {
     const key = keyOfValue(head)
-    const value = key && readStored(this.#context.state, stateKeys.value(head.namespace, key), storedValue)
+    return key && readStored(this.#context.state, stateKeys.value(head.namespace, key), storedValue)
+  }
+
+  /** Whether a command is not the live value of its name in this state. That includes one that was rejected. */
+  hasEnded(head: CommandHead, at: CommandPosition): boolean {
+    const value = this.newestWrite(head)
     if (value === undefined) return true
     // Where an older value of the name would come back, the record stays.
     if (isGone(value, this.#context.logTime, undefined)) return true

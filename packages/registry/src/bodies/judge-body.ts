@@ -28,3 +28,18 @@ export function judgeBody({ namespace }: { readonly namespace: string }, facts: 
   const { lifetime, retention, hasGroups } = facts
   return lifetime !== undefined && retention.allowsDrop(namespace, lifetime, hasGroups) ? 'expired' : 'required'
 }
+
+/**
+ * Joins the verdicts of a body's successors, each of which has called {@link judgeBody} with its own facts. One reason is enough.
+ * @param needed - the verdicts of all successors that could have a reason.
+ */
+export function joinVerdicts(
+  canErase: boolean,
+  heard: readonly BodyVerdict[],
+  needed: readonly BodyVerdict[],
+): BodyVerdict {
+  if (!canErase) return 'required'
+  if (heard.includes('erased')) return 'erased'
+  if (heard.includes('expired')) return 'expired'
+  return needed.includes('unknown') ? 'unknown' : 'required'
+}

@@ -65,11 +65,11 @@ export class RetentionPeriods {
     return this.#periodsOf(namespace).some(({ keepMs }) => keepMs !== undefined)
   }
 
-  allowsDrop(namespace: string, { writtenAt, endedAt }: Lifetime, hasGroups: boolean): boolean {
+  allowsDrop(namespace: string, { writtenAt, endedAt }: Lifetime, hasGroups: boolean, now = this.#now): boolean {
     const periods = this.#periodsOf(namespace)
     return periods.some(({ from, keepMs }, at) => {
       if (keepMs === undefined) return false
-      const until = Math.min(this.#now, (periods[at + 1]?.from ?? Infinity) + (hasGroups ? syncMsMax : 0))
+      const until = Math.min(now, (periods[at + 1]?.from ?? Infinity) + (hasGroups ? syncMsMax : 0))
       if (endedAt + keepMs <= until) return true
       return Math.max(from, writtenAt + keepMs, endedAt) <= Math.min(until, this.#fromWriteUntil)
     })

@@ -1,6 +1,6 @@
 /** The inputs of a member, and the two parts that both a full and a joining member build from them. */
 import { toHex, type Logger, type TimedClock } from '@cipherlog/core'
-import type { GroupEntry, NodeKeys } from '@cipherlog/format'
+import type { NodeKeys } from '@cipherlog/format'
 import type { LedgerOptions } from '@cipherlog/machine'
 import type { RaftConfig } from '@cipherlog/raft'
 import type { Registry } from '@cipherlog/registry'
@@ -83,7 +83,7 @@ export interface GroupMemberOptions extends ReplicaSettings {
 }
 
 /** The links between a member and the other logs of its node. */
-export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catchUpLogs'> {
+export interface NodeLinks extends Pick<ReplicaOptions, 'judge' | 'catchUpLogs'> {
   readonly role: MemberRole
   /** Default: snapshots run at full speed. */
   readonly snapshotPacer?: SnapshotPacer
@@ -93,10 +93,10 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'ledgersOfNode' | 'catch
   readonly canRewriteLog?: () => boolean
   /** Default: no sweep of retention runs. */
   readonly sweepProgress?: Pick<SweepProgress, 'invalidate'>
-  /** The trail with this origin in each backup that the operator has named, if a backfill may use them now. */
+  /** The trail with this origin in each backup that the operator has named. */
   readonly seed?: (origin: string) => readonly TrailSource[] | undefined
-  /** The groups that can erase in the trail of a log, and do not run here. */
-  readonly erasersElsewhere?: (log: Uint8Array) => readonly GroupEntry[]
+  /** Whether these peers are a quorum of each successor of a trail. */
+  readonly isQuorum?: (generation: number, peers: readonly string[]) => boolean
   readonly oldestFirst?: BackfillOptions['oldestFirst']
 }
 

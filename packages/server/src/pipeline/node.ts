@@ -77,6 +77,7 @@ export class NodePipeline {
       sweepProgress,
       pauseRetention: options.pauseRetention,
       trails: options.trails,
+      index: options.root.trailIndex,
       router: this.router,
       send: transport.send,
       connected: transport.connected,
@@ -103,8 +104,7 @@ export class NodePipeline {
     const sweepProgress = new SweepProgress({ marker, clock: options.clock, logger })
     const spaceAdmission = new SpaceAdmission(diskReserve ?? new DiskReserve())
     const canRewriteLog = (): boolean => groups?.canRewriteLog() ?? true
-    // A backup has bodies that were erased since, and only the ledger of their group knows which.
-    const seed = (origin: string) => (groups?.runsEveryGroup === true ? options.trails?.seed?.(origin) : undefined)
+    const seed = (origin: string) => options.trails?.seed?.(origin)
     const oldestFirst = options.trails?.oldestFirst
     const openAs =
       (role: MemberRole): OpenMember =>
@@ -115,10 +115,10 @@ export class NodePipeline {
           spaceAdmission,
           canRewriteLog,
           sweepProgress,
-          ledgersOfNode,
+          judge: () => groups!.successors.judge,
           catchUpLogs,
           seed,
-          erasersElsewhere: (log) => groups?.erasersElsewhere(log) ?? [],
+          isQuorum: (generation, peers) => groups!.successors.isQuorum(generation, peers),
           oldestFirst,
         })
     const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs, sweepProgress)

@@ -2,6 +2,8 @@
 import { CipherlogError, toHex } from '@cipherlog/core'
 import type { PausedEntry } from './apply/apply-loop.ts'
 
+export const unavailable = (message: string): CipherlogError => new CipherlogError('ERR_UNAVAILABLE', message)
+
 export function stopping(): CipherlogError {
   return new CipherlogError('ERR_UNAVAILABLE', 'The replica is stopping; ask another one.')
 }

@@ -7,7 +7,7 @@ import { replaceFile } from '../disk/disk.ts'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { seededRandom } from '../random.fixture.ts'
 import { openTrail } from '../trail/file-trail.ts'
-import { makeLeaves } from '../trail/leaves.fixture.ts'
+import { judging, makeLeaves } from '../trail/leaves.fixture.ts'
 import { writeTrailFrom, writeTrailHeld } from '../trail/trail-from.ts'
 import type { TrailLeaf, TrailCopies, TrailStore } from '../trail/trail-store.ts'
 import { type Archive, folderArchive } from './archive.ts'
@@ -140,7 +140,7 @@ describe('old files of a trail in an archive', () => {
     await before.trail.close()
     await writeTrailFrom(disk, 5 * 256)
     const { trail } = await opened(disk, archive)
-    const noPeer: TrailCopies = { sources: [], erased: (leaf) => (leaf === 300 ? [0] : []) }
+    const noPeer: TrailCopies = { sources: [], judge: judging((leaf) => (leaf === 300 ? [0] : [])) }
     while (trail.trailFrom > 0) await trail.backfill(noPeer)
     const tilesOn = (each: MemoryDisk): number[] =>
       [0, 1, 2, 3, 4].filter((tile) => each.paths().includes(bodyPath(tile)))

@@ -11,7 +11,7 @@ import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { codeOf } from '../wal/compliance.fixture.ts'
 import { diskSource } from './fill/copies.ts'
 import { beginTrail } from './fetch-trail.ts'
-import { makeLeaves } from './leaves.fixture.ts'
+import { judging, makeLeaves } from './leaves.fixture.ts'
 import { openFileTrail, openMemoryTrail } from './open-trail.ts'
 import type { TrailLeaf, TrailStore } from './trail-store.ts'
 
@@ -89,7 +89,7 @@ describe('TrailStore.erase()', () => {
     const erased = (leaf: number) => (leaf === 5 || leaf === 265 ? [0] : [])
     const target = createMemoryDisk()
     const trail = await beginTrail(target, tree, source)
-    while (trail.trailFrom > 0) await trail.backfill({ sources: [source], erased })
+    while (trail.trailFrom > 0) await trail.backfill({ sources: [source], judge: judging(erased) })
     await expectErased(trail, [5, 265])
     expect(await holds(target, leaves[265]!.body)).toBe(false)
     await trail.close()
@@ -207,7 +207,8 @@ describe('on a real disk', () => {
     for (const each of [fetched, archive]) await mkdir(each)
     const source = diskSource(createFileDisk(folder))
     const other = await beginTrail(createFileDisk(fetched), tree, source)
-    while (other.trailFrom > 0) await other.backfill({ sources: [source], erased: (leaf) => (leaf < 256 ? [0] : []) })
+    while (other.trailFrom > 0)
+      await other.backfill({ sources: [source], judge: judging((leaf) => (leaf < 256 ? [0] : [])) })
     const pack = (await source.file(bodyPath(0)))!
     await folderArchive(createFileDisk(archive), archive).write(bodyPath(0), pack.size, pack.read)
     await copyFolderWithHoles(folder, copy)

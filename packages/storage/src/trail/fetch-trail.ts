@@ -119,7 +119,7 @@ export async function openMendedTrail(
   let trail = await openIntact(disk, tree)
   for (const source of trail === undefined ? sources() : []) {
     try {
-      await installTrail(disk, ...(await edgeOf(source, disk, tree)))
+      await installTrail(disk, ...(await edgeOf(source, disk, tree)), false)
     } catch (error) {
       if (!(error instanceof VerificationError)) throw error
       continue

@@ -5,6 +5,8 @@ import { batchRecord, commandBundle, leafKinds, leafRecord, signedCommandBundle 
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
 import type { TileHash, TrailLeaf } from './trail-store.ts'
+import type { BodyVerdict } from '@cipherlog/format'
+import type { BodyJudge } from './trail-store.ts'
 
 const sha256 = (bytes: Uint8Array): Uint8Array => new Uint8Array(createHash('sha256').update(bytes).digest())
 const group = new Uint8Array(16)
@@ -70,3 +72,11 @@ export function makeLeaves(
   }
   return { leaves, rootAt: (size) => roots.get(size)! }
 }
+
+/** A judge that gives `verdict` to the listed commands of each leaf, and requires all others. */
+export const judging =
+  (commandsOf: (leaf: number) => readonly number[], verdict: BodyVerdict = 'erased'): BodyJudge =>
+  async (asked) =>
+    asked.map(({ leaf, commands }) =>
+      commands.map((command) => (commandsOf(leaf).includes(command) ? verdict : 'required')),
+    )

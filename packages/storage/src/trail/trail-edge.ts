@@ -12,6 +12,9 @@ import {
   type SnapshotLeaf,
   type SnapshotManifest,
   type SnapshotPair,
+  bodiesBytesMax,
+  verifyLeaf,
+  withBestBodies,
 } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { bodyPath, bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
@@ -24,7 +27,10 @@ import type { MemoryDisk } from '../disk/memory-disk.ts'
 import { opening, StorageFailedError } from '../errors.ts'
 import { PackWriter } from './pack-writer.ts'
 import { TrailFiles } from './trail-files.ts'
-import { holdPublished, writeTrailFrom } from './trail-from.ts'
+import { holdPublished, readTrailHeld, writeTrailFrom } from './trail-from.ts'
+import { Copy, diskSource, PackCopy } from './fill/copies.ts'
+import { OpenTiles } from './fill/open-tiles.ts'
+import { packTableBytes } from './pack.ts'
 
 type TreeEnd = Pick<SnapshotManifest, 'treeSize' | 'rootHash' | 'batchRecord'>
 
@@ -173,18 +179,46 @@ export function installMemoryTrail(
   return installTrail(disk, manifest, pairs)
 }
 
-/** @param manifest - holds the size of the tree and its last leaf. */
-export async function installTrail(disk: Disk, manifest: TreeEnd, pairs: AsyncIterable<SnapshotPair>): Promise<void> {
+/**
+ * @param manifest - holds the size of the tree and its last leaf.
+ * @param marksTiles - false for the trail of a backup, which has no marker file.
+ */
+export async function installTrail(
+  disk: Disk,
+  manifest: TreeEnd,
+  pairs: AsyncIterable<SnapshotPair>,
+  marksTiles = true,
+): Promise<void> {
   try {
     await holdPublished(disk)
     const files = new TrailFiles(disk)
     const tile = Math.floor((manifest.treeSize - 1) / tileWidthMax)
     const bundle = new PackWriter(files, bundlePath(tile))
     const body = new PackWriter(files, bodyPath(tile))
+    const own = new PackCopy(new Copy(diskSource(disk)), bodyPath(tile), bodiesBytesMax)
+    let [slot, offset, hasZeros] = [0, packTableBytes, false]
     const edge = await readTrailEdge(manifest, pairs, async (leaf) => {
+      const verified = verifyLeaf(leaf, 'proven')
+      const lacksBodies = verified.bodies.includes('zeros')
+      // A majority may have lost a body that this disk has. If it is erased instead, the check of the edge overwrites it.
+      const best = lacksBodies
+        ? withBestBodies(verified, [leaf.body, await own.part(slot, offset, leaf.body.length)])
+        : leaf
+      hasZeros ||= lacksBodies
+      ;[slot, offset] = [slot + 1, offset + leaf.body.length]
       await bundle.append(leaf.signed.slice())
-      await body.append(leaf.body.slice())
+      await body.append(best.body.slice())
     })
+    if (marksTiles) {
+      const marks = await OpenTiles.open(disk, {
+        treeSize: manifest.treeSize,
+        from: edge.from,
+        held: await readTrailHeld(disk),
+      })
+      marks.mark(tile, hasZeros ? 'open' : 'intact')
+      marks.passed(tile)
+      await marks.store(disk)
+    }
     await bundle.seal()
     await body.seal()
     await bundle.finish()

@@ -10,7 +10,7 @@
  */
 
 import type { CipherlogError } from '@cipherlog/core'
-import type { CommandBundle } from '@cipherlog/format'
+import type { BodyVerdict, CommandBundle } from '@cipherlog/format'
 
 /** The hash of a perfect subtree: number `index`, from 0, among the hashes of tile level `level`. */
 export interface TileHash {
@@ -42,18 +42,18 @@ export interface TrailPublication {
   readonly policyChain?: Uint8Array | undefined
 }
 
-/**
- * Numbers of the commands of a bundle whose bodies are erased. A backfill stores no bodies for them, whether the
- * source still has them or not.
- * @param body - the bodies of the leaf, as the source has them.
- * @param writtenAt - the log time of the leaf. If it is given, zeros count only where today's retention explains them.
- */
-export type ErasedCommands = (
-  leaf: number,
-  bundle: CommandBundle,
-  body: Uint8Array,
-  writtenAt?: number,
-) => readonly number[]
+/** Commands of a verified leaf, whose bodies need a verdict. */
+export interface AskedBodies {
+  readonly leaf: number
+  readonly entry: Uint8Array
+  readonly bundle: CommandBundle
+  readonly commands: readonly number[]
+  /** For these commands only an erasure matters, so an expired body may be called required. That saves a search. */
+  readonly present?: readonly number[]
+}
+
+/** Returns for each leaf one verdict for each of its `commands`. It must not wait for a write to the trail that asks. */
+export type BodyJudge = (asked: readonly AskedBodies[]) => Promise<BodyVerdict[][]>
 
 /** Bodies of some commands of a leaf. */
 export interface ErasedBodies {
@@ -83,21 +83,37 @@ export interface TrailSource {
 /** The copies from which missing or damaged files are fetched. Each leaf comes from this disk, or from the first that has it intact. */
 export interface TrailCopies {
   readonly sources: readonly TrailSource[]
-  /** Default: none. */
-  readonly erased?: ErasedCommands | undefined
-  /**
-   * Set it if other logs may have erased bodies, which `erased` does not know. The zeros of any source that is asked then win. A
-   * repair asks all, and fails unless this holds for those that answered. A backfill asks until it holds. It takes the body
-   * also if it never does, because the nodes that it would wait for may be waiting for this one.
-   */
-  readonly isEnough?: ((answered: readonly TrailSource[]) => boolean) | undefined
+  /** Default: every body is required. */
+  readonly judge?: BodyJudge | undefined
+  /** Whether these sources are a quorum of each log that can erase in this trail. Default: none are. */
+  readonly isQuorum?: ((sources: readonly TrailSource[]) => boolean) | undefined
+  /** Keeps the {@link TileMarks} of a node's trail. A backfill then passes missing bodies, instead of failing. */
+  readonly marksTiles?: boolean | undefined
   /** Set it for an ended log. A repair of the last tile then also fetches its checkpoint and policy chain, if they are damaged. */
   readonly isIntactNote?: NoteCheck | undefined
   /** Claims space for a part of a pack. If it returns false, the fetch fails with `ERR_UNAVAILABLE`. */
   readonly claimRoom?: ((bytes: number) => boolean) | undefined
 }
 
-export interface TrailScrubbing extends Pick<TrailCopies, 'erased'> {
+/** The tiles whose bodies are not known to be right (fill/open-tiles.ts). */
+export interface TileMarks {
+  /** The tiles before this one have never been judged. */
+  readonly unchecked: number
+  readonly marked: ReadonlyMap<number, 'open' | 'unjudged' | 'intact'>
+  /** The leaves of the open tiles, and of those that are unchecked or unjudged. Each tile counts as full. */
+  readonly openLeaves: number
+  readonly uncheckedLeaves: number
+  /** By open tile, the required bodies that no source had at the last attempt. A restart forgets them. */
+  readonly lost: ReadonlyMap<number, readonly ErasedBodies[]>
+  /** By leaf, the commands whose loss an operator has accepted. */
+  readonly accepted: ReadonlyMap<number, readonly number[]>
+  /** Whether the marker file is up to date. */
+  readonly isStored: boolean
+}
+
+export interface TrailScrubbing extends Pick<TrailCopies, 'judge' | 'marksTiles'> {
+  /** Also reads the archive, and counts an intact body as damage if it is erased. Only such a scrub removes a mark. */
+  readonly isThorough?: boolean | undefined
   /** Sets the pace: the read of this many bytes waits for it. */
   readonly beforeRead: (bytes: number) => void | Promise<void>
 }
@@ -152,6 +168,9 @@ export type NoteCheck = (path: 'checkpoint' | 'policy-chain', bytes: Uint8Array)
 export interface TrailRepair {
   /** The leaves before this one are here although `trailFrom` is not 0: the trail had them before its snapshot. */
   readonly held: number
+  readonly marks: TileMarks
+  /** Writes the marker file. @param accepted - bodies whose loss an operator accepts. The next repair closes their tiles. */
+  storeMarks(accepted?: readonly ErasedBodies[]): Promise<void>
   /** By tile, a file in which a read or {@link scrub} has met damage since the last call. */
   takeDamage(): ReadonlyMap<number, string>
   /** Verifies a tile, up to the one that the next leaf would be in. It skips tiles that are missing or in the archive. */
@@ -207,7 +226,7 @@ export interface TrailWriter {
   /**
    * Overwrites bodies with zeros, and frees their space if enough of a pack is erased. Durable when it resolves.
    * Everything else in the trail stays as it is. It can be repeated. Calls run one after the other, pack by pack, so
-   * many bodies of 256 leaves should come in one call.
+   * many bodies of 256 leaves should come in one call. A call without bodies waits for the repairs that have begun.
    * @throws RangeError if a leaf is not a bundle; `ERR_TRAIL_NOT_HERE`, `ERR_UNAVAILABLE`, `ERR_STORAGE_FAILED`.
    */
   erase(bodies: readonly ErasedBodies[]): Promise<void>

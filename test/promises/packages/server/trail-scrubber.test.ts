@@ -19,7 +19,7 @@ async function trailNamed(origin: string) {
   for (const leaf of leaves) store.append(leaf)
   await store.flush({ sync: true })
   const sources: TrailSource[] = []
-  const trail: LocalTrail = { origin, store, erased: () => [], copies: () => ({ sources }) }
+  const trail: LocalTrail = { origin, store, judge: undefined, copies: () => ({ sources }) }
   const rot = (leaf: number): void =>
     disk.damage(bodyPath(leaf >> 8), (bytes) => bytes.with(readSlot(bytes, leaf % 256).offset, 0))
   return { trail, sources, rot, asSource: { file: (path: string) => store.storedFile(path) } }

@@ -58,19 +58,26 @@ const readinessSchema = z.object({
   ok: z.boolean(),
   reasons: z.array(z.string().max(10_000)).max(10_000),
   whole: z.boolean().optional(),
+  lost: z.boolean().optional(),
   missingLeaves: z.number().optional(),
 })
 
 /** Asks whether a replica is ready and lacks nothing. @returns why it is not, as a part of a sentence, and its missing leaves. */
-export async function probeWhole(api: string): Promise<{ readonly obstacle?: string; readonly missing: number }> {
+export async function probeWhole(
+  api: string,
+): Promise<{ readonly obstacle?: string; readonly missing: number; readonly isLost?: boolean | undefined }> {
   try {
-    const { ok, reasons, whole, missingLeaves } = readinessSchema.parse(
+    const { ok, reasons, whole, missingLeaves, lost } = readinessSchema.parse(
       JSON.parse((await ask(`${api}/readyz?whole`)).text),
     )
     // Releases up to 0.3.0 say only in words what they lack.
     if (whole ?? (ok && !reasons.some((reason) => /lacks|damaged/.test(reason)))) return { missing: 0 }
     const [, from = 0] = /the trail begins at leaf (\d+)/.exec(reasons.join()) ?? []
-    return { obstacle: `reports that ${reasons.slice(0, 3).join(', and ')}`, missing: missingLeaves ?? Number(from) }
+    return {
+      obstacle: `reports that ${reasons.slice(0, 3).join(', and ')}`,
+      missing: missingLeaves ?? Number(from),
+      isLost: lost,
+    }
   } catch (error) {
     return { obstacle: reasonOf(error), missing: 0 }
   }

@@ -9,6 +9,8 @@ const pollMs = 250
 const noteMs = 20_000
 /** The wait ends when no replica has reported any change for this long. */
 const stallMsMax = 120_000
+/** A node that has lost values asks every copy again within this time. */
+const lostMsMax = 35_000
 
 /**
  * @param apis - the base URLs of all replicas.
@@ -26,7 +28,7 @@ export async function untilWhole(apis: readonly string[], output: Pick<Output, '
     if (!seen.has(picture)) changedAt = performance.now()
     seen.add(picture)
     const { api, obstacle, missing } = waiting[0]!
-    if (performance.now() > changedAt + stallMsMax) {
+    if (performance.now() > changedAt + (waiting.every(({ isLost }) => isLost) ? lostMsMax : stallMsMax)) {
       const message = `It is not safe to stop a node: ${api} ${obstacle}. Run \`cipherlog doctor\`, and then wait again.`
       throw new CipherlogError('ERR_TIMEOUT', message)
     }

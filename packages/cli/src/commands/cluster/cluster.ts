@@ -19,6 +19,7 @@ import { addClusterRules } from './rules.ts'
 import { movingSteps } from './init.ts'
 import { shown } from '../../terminal/shown-path.ts'
 import { nodeHere, peerIdNamed } from '../../arguments/lookups.ts'
+import { addClusterLosses } from './losses.ts'
 
 /** A replica on another machine: its host, or the output of `cipherlog-node member` there and its addresses. */
 interface RemoteOptions {
@@ -122,6 +123,7 @@ export function addCluster(program: CliCommand): void {
     })
 
   addClusterGroups(cluster)
+  addClusterLosses(cluster)
   addClusterNodes(cluster)
   addClusterRules(cluster)
 }

@@ -7,6 +7,8 @@
  * | `GET /backup` | {@link BackupPlan} as JSON |
  * | `GET /backup/barrier` | a JSON number: the index in the root log that covers every acknowledged entry |
  * | `GET /backup/held` | {@link HeldGroups} as JSON |
+ * | `GET /backup/losses` | the `LossReport` of this node as JSON |
+ * | `POST /backup/losses/NAME` | accepts a loss; 409 if this node has none of that name |
  * | `GET /backup/FOLDER/PATH` | a file of a trail. The `etag` of bodies changes when some of them are erased |
  * | `GET /backup/ceremonies/HASH`, `/backup/machines/HASH.mts`, `.mjs` | a file that the log names by its hash |
  * | `GET /backup/envelopes/GROUP/LEAF` | the wrapped keys of a log, of envelopes from that leaf on: lengths and `backed-up-envelopes` |
@@ -70,13 +72,18 @@ interface HeldGroups {
   readonly voting: readonly string[]
   /** Leaves that this node has yet to fetch, over all groups. It shows progress. */
   readonly leavesLacking: number
+  /** Leaves of all trails, also of the root log, that have zeros without a reason or await their check. */
+  readonly leavesOpen: number
 }
 
 export interface BackupSourceOptions {
   readonly dataDir: string
   readonly machinesDir?: string | undefined
   readonly replica: string
-  readonly groups: Pick<NodeGroups, 'root' | 'members' | 'find' | 'trailOf' | 'mendTile'>
+  readonly groups: Pick<
+    NodeGroups,
+    'root' | 'members' | 'find' | 'trailOf' | 'mendTile' | 'lackingLeaves' | 'losses' | 'acceptLoss' | 'localTrails'
+  >
   /** @param time - when a complete backup was made, in milliseconds. */
   readonly onDone: (time: number) => Promise<void>
   readonly onLag: (lagMs: number) => Promise<void>
@@ -114,7 +121,14 @@ export class BackupSource {
     }
     const [, ofBases] = /^bases\/([0-9a-f]{32})$/.exec(path ?? '') ?? []
     if (ofBases !== undefined) return this.#bases(method, ofBases)
+    const [, loss] = /^losses\/([0-9a-f]{12})$/.exec(path ?? '') ?? []
+    if (method === 'POST' && loss !== undefined)
+      return { status: (await this.#options.groups.acceptLoss(loss)) ? 204 : 409 }
     if (method !== 'GET') return notFound
+    if (path === 'losses') {
+      const { losses } = this.#options.groups
+      return losses === undefined ? { status: 409 } : asJson(Promise.resolve(losses))
+    }
     if (path?.startsWith('follow/')) return this.#follow(path.slice('follow/'.length))
     if (path === undefined) return asJson(this.#plan())
     if (path === 'held') return asJson(Promise.resolve(this.#held()))
@@ -139,9 +153,10 @@ export class BackupSource {
   }
 
   #held(): HeldGroups {
-    const serving = this.#options.groups.members.slice(1).filter(({ ledger }) => ledger.range)
+    const { groups } = this.#options
+    const serving = groups.members.slice(1).filter(({ ledger }) => ledger.range)
     const whole = serving.filter(
-      ({ trail, olderTrails }) => trail.trailFrom === 0 && olderTrails.areWhole?.() !== false,
+      (member) => groups.lackingLeaves(member) === 0 && member.olderTrails.areWhole?.() !== false,
     )
     const idOf = ({ ledger }: GroupMember): string => toHex(ledger.group)
     const voting = serving.filter(
@@ -150,12 +165,12 @@ export class BackupSource {
         !replicator.isRecovering &&
         replicator.status().configuration.votersOutgoing.length === 0,
     )
-    const trails = serving.flatMap(({ trail, olderTrails }) => [
-      trail,
-      ...[...olderTrails.keys()].map((generation) => olderTrails.get(generation)),
-    ])
-    const leavesLacking = trails.reduce((sum, trail) => sum + (trail?.trailFrom ?? 0), 0)
-    return { serving: serving.map(idOf), whole: whole.map(idOf), voting: voting.map(idOf), leavesLacking }
+    const leavesLacking = serving.reduce((sum, member) => sum + groups.lackingLeaves(member), 0)
+    const leavesOpen = groups.localTrails.reduce(
+      (sum, { store: { marks } }) => sum + marks.openLeaves + marks.uncheckedLeaves,
+      0,
+    )
+    return { serving: serving.map(idOf), whole: whole.map(idOf), voting: voting.map(idOf), leavesLacking, leavesOpen }
   }
 
   async #plan(): Promise<BackupPlan> {

@@ -28,6 +28,7 @@ export class RolloutGate {
     const now = this.#clock.monotonic()
     if (!ok || this.#progress?.missingLeaves !== missingLeaves) this.#progress = { missingLeaves, at: now }
     this.#isOpen ||= whole || now - this.#progress.at >= stallMsMax
-    return { ok: ok && this.#isOpen, reasons, whole, missingLeaves }
+    const lost = problems.some(({ code }) => code === 'values-lost')
+    return { ok: ok && this.#isOpen, reasons, whole, missingLeaves, ...(lost && { lost }) }
   }
 }

@@ -57,6 +57,8 @@ export interface EarlierLogsOptions {
    * called again.
    */
   readonly purgeLeft: () => Promise<boolean>
+  /** Called with bodies that a group has had overwritten on this node. */
+  readonly onErased: (by: Uint8Array, pack: ErasedPack) => Promise<void>
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: ErasureFrame) => boolean
   readonly onFatal: (error: unknown) => void
@@ -75,6 +77,7 @@ export class EarlierLogs {
   readonly #gone = new Map<string, Set<string>>()
   /** Generations of the logs whose replicas here have erased bodies. */
   readonly #awaited = new Set<number>()
+  readonly #reported = new WeakSet<EarlierErasures>()
 
   constructor(options: EarlierLogsOptions) {
     this.#options = options
@@ -85,6 +88,9 @@ export class EarlierLogs {
    * @returns whether the bodies are gone from every node. If not, call it again.
    */
   async forget(erasures: EarlierErasures): Promise<boolean> {
+    if (!this.#reported.has(erasures))
+      for (const pack of erasures.packs) await this.#options.onErased(erasures.by, pack)
+    this.#reported.add(erasures)
     const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, lastLeafOf(bodies)]))
     let isDone = this.#areGoneElsewhere(erasures)
     for (const [generation, leaf] of last) if (!(await this.#isForgotten(erasures.by, generation, leaf))) isDone = false
@@ -172,9 +178,14 @@ export class EarlierLogs {
       if (order.isBusy) return
       order.isBusy = true
       try {
+        // A repair that has its verdicts from before the erasure could refill zeros after they were confirmed.
+        await trail.erase([])
         const left = await notZeroed(trail, bodies)
         const agreed = left.flatMap((each) => agreedOf(each, [...order.named.values()], members.quorum))
-        if (agreed.length > 0) await trail.erase(agreed)
+        if (agreed.length > 0) {
+          await trail.erase(agreed)
+          await this.#options.onErased(by, { generation, bodies: agreed })
+        }
         // A pack in the gap of a trail may be fetched again.
         if (countOf(agreed) < countOf(left) || trail.trailFrom > 0) return
         if (!(await this.#isForgotten(by, generation, lastLeafOf(bodies)))) return

@@ -49,8 +49,11 @@ export function edgeAsOf(
   }
 }
 
+/** Snapshots must equal those of earlier releases, so this rule stays. It excuses nothing: an installed edge is judged. */
 function dropped({ retention }: Pick<Ledger, 'retention'>, { leaf, bundle }: BundleOfLeaf, body: Uint8Array): number[] {
-  const commands = [...bundle.heads.keys()].filter((command) => retention.mayLack(leaf, bundle, command))
+  const commands = [...bundle.heads.keys()].filter(
+    (command) => retention.wasLimited(bundle.heads[command]!) && retention.isReplaced(leaf, bundle, command),
+  )
   const bodies = commands.length === 0 ? [] : splitBodies(bundle.heads, body, ['ciphertext', 'proof'])
   // A wrong body without a run of zeros is damaged. The check of the snapshot finds it.
   const hasZeros = (bytes: Uint8Array = new Uint8Array(0)) =>

@@ -9,15 +9,7 @@
  * drop, and never hastens one.
  */
 import { decode, toHex } from '@cipherlog/core'
-import {
-  batchRecord,
-  commandArguments,
-  expiryTime,
-  leafKinds,
-  leafRecord,
-  verdicts,
-  type CommandHead,
-} from '@cipherlog/format'
+import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
 import { zeroedInLeaf } from '@cipherlog/storage'
 import {
   changeablePacks,
@@ -30,6 +22,7 @@ import {
 import type { ErasableTrail } from './erasable-trail.ts'
 import { packLeaves } from './sweep-progress.ts'
 import { isClosed, isUnreadable, readEach, SweptPack, type BundleLeaf } from './swept-pack.ts'
+import { logTimeAt } from '../read/trail-leaves.ts'
 
 /** The number of bodies whose positions a round holds in memory, beyond those of one pack. */
 const bodiesMax = 250_000
@@ -243,12 +236,6 @@ async function unlessUnreadable(pack: Pack, work: () => Promise<void>): Promise<
 async function bundlesIn({ trail, number, size }: Pack): Promise<BundleLeaf[]> {
   const pack = new SweptPack(trail, number)
   return (await readEach(pack.leaves(size), (leaf) => pack.bundle(leaf))).filter((found) => found !== undefined)
-}
-
-async function logTimeAt(trail: ErasableTrail, leaf: number): Promise<number> {
-  const record = await trail.readEntry(leaf)
-  // Both formats begin with a small map whose first value is the kind.
-  return record[2] === leafKinds.batchRecord ? decode(batchRecord, record).logTime : decode(leafRecord, record).logTime
 }
 
 /** The log time at which the value of an applied put expires. */

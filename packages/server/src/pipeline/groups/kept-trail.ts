@@ -3,7 +3,7 @@
  * node has left. It fetches missing files from other nodes, and serves its own files to them.
  */
 import { errorCode, toHex, type Logger } from '@cipherlog/core'
-import type { ErasedCommands, KnownTree, TrailStore } from '@cipherlog/storage'
+import type { KnownTree, TrailStore } from '@cipherlog/storage'
 import { erasable, type ErasableTrail } from '../erase/erasable-trail.ts'
 import type { KeptTrailFiles } from './group-stores.ts'
 import type { GroupAnswer } from './group-questions.ts'
@@ -16,12 +16,11 @@ import { Backfill } from '../repair/backfill.ts'
 /** The errors after which another peer is asked. */
 const faultsOfSource = ['ERR_TRAIL_BACKFILL', 'ERR_SNAPSHOT_TRAIL', 'ERR_UNAVAILABLE']
 
-export interface KeptTrailOptions extends Pick<TrailHolders, 'erasersElsewhere' | 'seed' | 'claimRoom'> {
+export interface KeptTrailOptions extends Pick<TrailHolders, 'judge' | 'isQuorum' | 'seed' | 'claimRoom'> {
   readonly group: Uint8Array
   readonly files: KeptTrailFiles
   /** The answers of other nodes about this log, by peer id. */
   readonly answers: () => ReadonlyMap<string, GroupAnswer>
-  readonly erased: ErasedCommands
   readonly oldestFirst?: boolean | undefined
   readonly send: TrailExchangeOptions['send']
   readonly isReceiving?: TrailExchangeOptions['isReceiving']
@@ -46,7 +45,7 @@ export class KeptTrail implements GroupEndpoint {
 
   constructor(options: KeptTrailOptions) {
     this.#options = options
-    const { group, answers, erased, oldestFirst, send, logger, onFatal } = options
+    const { group, answers, judge, oldestFirst, send, logger, onFatal } = options
     this.#exchange = new TrailExchange({
       group,
       send,
@@ -58,9 +57,9 @@ export class KeptTrail implements GroupEndpoint {
       peers: () => [...answers().keys()],
       trailFromOf: (peer) => answers().get(peer)?.trailFrom,
       source: (peer) => this.#exchange.source(peer),
-      erased,
+      judge,
       seed: options.seed,
-      erasersElsewhere: options.erasersElsewhere,
+      isQuorum: options.isQuorum,
       claimRoom: options.claimRoom,
     })
     const store = (): TrailStore => this.#store ?? this.#closed!

@@ -3,7 +3,7 @@
  * leaders do for each other, and the orders that operators give.
  */
 import { RefusedError, equalBytes, errorCode, formatDuration, toHex } from '@cipherlog/core'
-import type { GroupEntry, OrderedChange } from '@cipherlog/format'
+import type { OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
 import type { Readiness, TrailHealth } from '../../node-api.ts'
@@ -22,6 +22,7 @@ import { clusterNow } from '../cluster-time.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
+import { generationOf, lossProblems, reportLosses, type LossReport } from '../repair/trail-losses.ts'
 
 /** Clocks that count as right differ by less. */
 const aheadMsMax = 60_000
@@ -32,7 +33,7 @@ export type NodeFrame = CheckpointFrame | GroupFrame
 /** How a node scrubs, repairs and backfills its trails. */
 export interface TrailUpkeep
   extends Pick<TrailScrubberOptions, 'bytesPerSecond' | 'marker'>, Pick<RunningGroupsOptions, 'seed' | 'oldestFirst'> {
-  /** Called with the number of damaged files that were replaced. */
+  /** Called with the number of files that this disk had damaged, once they are repaired. */
   readonly onRepaired?: (files: number) => void
 }
 
@@ -84,6 +85,7 @@ export class NodeGroups {
       wal,
       sweepProgress,
       seed,
+      index: options.index,
       oldestFirst,
       claimRoom: options.reserve.claimForTrail,
       clock,
@@ -98,8 +100,8 @@ export class NodeGroups {
       logger,
       // The repaired pack may have bodies again that retention had dropped.
       onChange: ({ origin }, tile) =>
-        sweepProgress.invalidate(Number(origin.split('/').at(-1)), tile * packLeaves, (tile + 1) * packLeaves),
-      onRepaired: (files) => onRepaired?.(files),
+        sweepProgress.invalidate(generationOf(origin), tile * packLeaves, (tile + 1) * packLeaves),
+      onRepaired: (files, wasOpen) => void (wasOpen || onRepaired?.(files)),
       onFatal,
     })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
@@ -107,9 +109,8 @@ export class NodeGroups {
     this.#reclaimer = new Reclaimer({ reserve: options.reserve, wal, members: () => this.members, clock, onFatal })
   }
 
-  /** The groups that can erase in the trail of a log, and do not run here. */
-  erasersElsewhere(log: Uint8Array): GroupEntry[] {
-    return this.#running.erasersElsewhere(toHex(log))
+  get successors(): RunningGroups['successors'] {
+    return this.#running.successors
   }
 
   get root(): GroupMember {
@@ -146,9 +147,20 @@ export class NodeGroups {
     return this.#running.trails?.all() ?? []
   }
 
-  /** Whether the ledgers on this node know every erasure. */
-  get runsEveryGroup(): boolean {
-    return this.#running.trails?.runsEveryGroup ?? false
+  /** As {@link RunningGroups.lackingLeaves}. */
+  lackingLeaves(member: GroupMember): number {
+    return this.#running.lackingLeaves(member)
+  }
+
+  /** Undefined until all groups are open. */
+  get losses(): LossReport | undefined {
+    const trails = this.#running.trails?.all()
+    return trails && reportLosses(trails)
+  }
+
+  /** As {@link TrailScrubber.acceptLoss}. */
+  acceptLoss(name: string): Promise<boolean> {
+    return this.#scrubber.acceptLoss(name)
   }
 
   /** As {@link TrailScrubber.mend}. */
@@ -158,7 +170,7 @@ export class NodeGroups {
 
   get trailHealth(): TrailHealth {
     const stores = this.#running.trails?.all().map(({ store }) => store) ?? this.members.map(({ trail }) => trail)
-    const gaps = stores.map(({ trailFrom, held }) => trailFrom - held)
+    const gaps = stores.map(({ trailFrom, held, marks }) => trailFrom - held + marks.openLeaves)
     const missing = [...gaps, ...this.root.backfill.missingTrees.map(({ treeSize }) => treeSize)]
     return { ...this.#scrubber.health, missingLeaves: missing.reduce((sum, leaves) => sum + leaves, 0) }
   }
@@ -174,6 +186,7 @@ export class NodeGroups {
     if (type === 'checkpointQuestion' || type === 'checkpointAnswer') this.#recorder.receive(from, header)
     else if (type === 'groupQuestion' || type === 'groupAnswer') this.#running.receive(from, header)
     else if (type === 'erasedBodies' || type === 'bodiesGone') this.#running.receiveErasure(from, header)
+    else if (type === 'bodyQuestion' || type === 'bodyAnswer') this.successors.questions.receive(from, header)
     else this.#options.router.receive(from, header, bodies)
   }
 
@@ -198,11 +211,14 @@ export class NodeGroups {
     })
     const isNew = ({ code, subject }: Problem): boolean =>
       !own.some((each) => each.code === code && each.subject === subject)
+    const trails = this.localTrails
     return [
       ...own,
       ...this.#withoutMajority().filter(isNew),
-      ...this.#missingCopies(),
+      ...lossProblems(trails, this.#options.selfId),
+      ...this.#missingCopies(trails.some(({ store }) => store.marks.openLeaves > 0)),
       ...this.#lostFiles(),
+      ...this.successors.judge.unfinished.problems(),
       ...this.#timeAhead(),
     ]
   }
@@ -236,7 +252,7 @@ export class NodeGroups {
   }
 
   /** The logs that have fewer copies than members, and so bear fewer failures than their size suggests. */
-  #missingCopies(): Problem[] {
+  #missingCopies(hasOpenTiles: boolean): Problem[] {
     const { root, selfId } = this.#options
     const { voters, learners, votersOutgoing } = root.replicator.status().configuration
     const nodes = new Set([...voters, ...learners, ...votersOutgoing])
@@ -256,7 +272,12 @@ export class NodeGroups {
         action: advice,
         isPrompt: hasSeed && code === 'history-missing',
       })
-    if (root.trail.trailFrom > 0 || root.backfill.missingTrees.length > 0 || root.olderTrails.areWhole?.() === false)
+    if (
+      hasOpenTiles ||
+      root.trail.trailFrom > 0 ||
+      root.backfill.missingTrees.length > 0 ||
+      root.olderTrails.areWhole?.() === false
+    )
       warn('history-missing', `replica ${selfId}`, 'this replica lacks a part of the history')
     const { damaged } = this.#running
     for (const group of damaged) {

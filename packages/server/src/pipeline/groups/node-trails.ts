@@ -1,14 +1,14 @@
 /**
  * The trails on this node: those of the logs that run here, and those of logs without a replica here.
  *
- * Invariant: a trail is deleted only after a quorum of each group that needs it has reported a complete copy.
+ * Invariant: a trail is deleted only after every member of each group that needs it has reported a copy without unexplained zeros.
  */
 import { equalBytes, errorCode, fromHex, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { originOfGroup } from '@cipherlog/registry'
-import type { NoteCheck, TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
-import { EarlierLogs, type EarlierLogsOptions } from '../erase/earlier-logs.ts'
+import { originOfGroup, rangeContains, routingKeyOf } from '@cipherlog/registry'
+import type { TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
+import { EarlierLogs, type EarlierLogsOptions, type ErasedPack } from '../erase/earlier-logs.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
 import type { GroupMember } from '../group-member.ts'
@@ -18,8 +18,9 @@ import { KeptTrail, type KeptTrailOptions } from './kept-trail.ts'
 import { endOf } from '../read/log-end.ts'
 import { trailBefore } from '../read/trails-before.ts'
 import { EndedNotes } from '../repair/ended-notes.ts'
-import { goneBodies } from '../repair/gone-bodies.ts'
-import { copiesOf, olderHolders, type TrailHolders } from '../repair/trail-holders.ts'
+import { TrailSuccessors, type TrailSuccessorsOptions } from '../bodies/trail-successors.ts'
+import { readLeaf } from '../read/trail-leaves.ts'
+import { copiesOf, lackingLeavesOf, olderHolders, type TrailHolders } from '../repair/trail-holders.ts'
 import type { LocalTrail } from '../repair/trail-repairs.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
@@ -33,7 +34,8 @@ export interface NodeTrailsOptions
   extends
     Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'isReceiving' | 'logger' | 'onFatal'>,
     Pick<EarlierLogsOptions, 'selfId' | 'entries' | 'nodes'> {
-  readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send']
+  readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send'] & TrailSuccessorsOptions['send']
+  readonly index?: TrailSuccessorsOptions['index']
   readonly questions: GroupQuestions
   readonly router: Pick<GroupRouter, 'add'>
   /** The logs that run here, the root log first. */
@@ -49,7 +51,7 @@ export interface NodeTrailsOptions
   /** The trail with this origin in each backup that the operator has named. */
   readonly seed?: ((origin: string) => readonly TrailSource[]) | undefined
   readonly wal: Pick<Wal, 'purge'>
-  readonly clock: Pick<Clock, 'monotonic'>
+  readonly clock: Pick<Clock, 'monotonic' | 'now'>
 }
 
 export class NodeTrails {
@@ -64,7 +66,7 @@ export class NodeTrails {
   readonly earlier: EarlierLogs
   readonly leftEntries: LeftEntries
   readonly #nodesSeen = new Set<string>()
-  readonly #ledgers = () => this.#options.running().map(({ ledger }) => ledger)
+  readonly successors: TrailSuccessors
   readonly #notes = new EndedNotes(() => this.#options.running()[0]!)
   #lookAt = 0
   #removing: Promise<void> | undefined
@@ -75,7 +77,20 @@ export class NodeTrails {
     this.#options = options
     const { selfId, running, entries, nodes, send, onFatal } = options
     this.leftEntries = new LeftEntries(options.wal)
+    this.successors = new TrailSuccessors({
+      selfId,
+      send,
+      isReceiving: options.isReceiving,
+      running,
+      entries,
+      lineageOf: (group) => this.#lineageOf(group),
+      storeOf: (generation) => this.#storeOf(generation),
+      index: options.index,
+      clock: options.clock,
+      onFatal,
+    })
     this.earlier = new EarlierLogs({
+      onErased: (by, pack) => this.#seeErased(by, pack),
       selfId,
       entries,
       nodes,
@@ -113,6 +128,36 @@ export class NodeTrails {
     return running()[0]!.olderTrails.get(generation)
   }
 
+  /** The files of that trail. */
+  #storeOf(generation: number): TrailStore | undefined {
+    const { running, entries } = this.#options
+    const entry = entries().find((each) => each.generation === generation && !equalBytes(each.group, group0))
+    const kept =
+      entry === undefined ? running()[0]!.olderTrails.storeOf?.(generation) : this.find(toHex(entry.group))?.store
+    return this.#replicaOf(generation)?.trail ?? kept
+  }
+
+  /** Only the erasure of a subject reaches bodies that another group owns, and that group may not know of it yet. */
+  async #seeErased(by: Uint8Array, { generation, bodies }: ErasedPack): Promise<void> {
+    const [range, trail] = [
+      this.#options.entries().find(({ group }) => equalBytes(group, by)),
+      this.#ofGeneration(generation),
+    ]
+    if (range === undefined || trail === undefined) return
+    for (const { leaf, commands } of bodies) {
+      const bundle = (await readLeaf(trail, leaf)).bundle!
+      const isForeign = (command: number): boolean =>
+        !rangeContains(range, routingKeyOf(bundle.heads[command]!.namespace, bundle.heads[command]!.key))
+      this.successors.judge.unfinished.see(leaf, bundle, commands.filter(isForeign))
+    }
+  }
+
+  /** The leaves that the trails of a log and of its predecessors may lack here. */
+  lackingLeaves({ trail, olderTrails }: GroupMember): number {
+    const stores = [trail, ...Array.from(olderTrails.keys(), (generation) => this.#storeOf(generation) ?? [])].flat()
+    return stores.reduce((sum, store) => sum + lackingLeavesOf(store), 0)
+  }
+
   /** Opens the trail of a log that has no replica here, if there is one. */
   async keep(group: Uint8Array): Promise<void> {
     await this.#keptOf(group).open()
@@ -131,19 +176,20 @@ export class NodeTrails {
     const found = this.#kept.get(toHex(group))
     if (found !== undefined) return found.trail
     const { files, oldestFirst, claimRoom, questions, router, send, logger, onFatal } = this.#options
-    const [answers, erased] = [() => questions.answers(group), goneBodies({ ledgersOfNode: this.#ledgers })]
+    const answers = () => questions.answers(group)
+    const entryOf = () => this.#options.entries().find((each) => equalBytes(each.group, group))
     const onFetched = (from: number, to: number): void => {
-      const entry = this.#options.entries().find((each) => equalBytes(each.group, group))
+      const entry = entryOf()
       if (entry !== undefined) void this.#options.sweepProgress.invalidate(entry.generation, from, to)
     }
-    const erasersElsewhere = () => this.erasersElsewhere(toHex(group))
     const trail = new KeptTrail({
       isReceiving: this.#options.isReceiving,
       group,
       files,
       answers,
-      erased,
-      erasersElsewhere,
+      judge: this.successors.judge.judge,
+      isQuorum: (peers, generation = entryOf()?.generation) =>
+        generation !== undefined && this.successors.isQuorum(generation, peers),
       seed: () => this.#seedOf(group),
       claimRoom,
       oldestFirst,
@@ -158,8 +204,6 @@ export class NodeTrails {
 
   #seedOf(group: Uint8Array): readonly TrailSource[] | undefined {
     const { entries, running, seed } = this.#options
-    // A backup has bodies that were erased since, and only the ledger of their group knows which.
-    if (!this.runsEveryGroup) return undefined
     const entry = entries().find((each) => equalBytes(each.group, group))
     return entry && seed?.(originOfGroup(running()[0]!.ledger.registry, entry))
   }
@@ -187,12 +231,17 @@ export class NodeTrails {
       // The trail of a group that this node has left earlier was signed by other members, and will be deleted or extended.
       const hasEnd = entry.successors !== undefined && trail.size === entry.recorded?.treeSize
       const isIntactNote = hasEnd ? this.#notes.ofGroup(entry) : undefined
-      const log = { group: toHex(entry.group), origin: originOfGroup(root.registry, entry), isIntactNote }
+      const log = {
+        group: toHex(entry.group),
+        origin: originOfGroup(root.registry, entry),
+        isIntactNote,
+        isLeft: entry.successors === undefined,
+      }
       return this.#local(log, trail.store, trail.holders)
     })
     const running = members.flatMap((member) => {
       const { group, origin } = member.ledger
-      return this.#local({ group: toHex(group), origin }, member.trail, member.holders, member)
+      return this.#local({ group: toHex(group), origin }, member.trail, member.holders)
     })
     return [...running, ...kept, ...older]
   }
@@ -206,36 +255,23 @@ export class NodeTrails {
 
   /** @param log.group - its id in hex; undefined for a generation before a restore. */
   #local(
-    { group, origin, isIntactNote }: { group?: string; origin: string; isIntactNote?: NoteCheck | undefined },
+    {
+      group,
+      origin,
+      isIntactNote,
+      isLeft,
+    }: Pick<LocalTrail, 'origin' | 'isIntactNote' | 'isLeft'> & { group?: string },
     store: TrailStore | undefined,
     holders: TrailHolders,
-    member?: GroupMember,
   ): LocalTrail[] {
     if (store === undefined) return []
-    const { questions, nodes, seed } = this.#options
-    const erased = goneBodies({ own: member && (() => member.ledger), ledgersOfNode: this.#ledgers, isStrict: true })
+    const { questions, nodes } = this.#options
     const copies = (tile: number): TrailCopies => {
       // Nodes that have the trail without being members are known only from their answers, which the next attempt has.
       if (group !== undefined && group !== toHex(group0)) questions.ask(fromHex(group), nodes())
-      const erasersElsewhere = () => this.erasersElsewhere(group)
-      const ofTrail = { ...holders, erased, erasersElsewhere, seed: () => seed?.(origin) }
-      return { ...copiesOf(ofTrail, tile * tileWidthMax), isIntactNote }
+      return { ...copiesOf(holders, tile * tileWidthMax), isIntactNote }
     }
-    return [{ origin, store, erased, isIntactNote, copies }]
-  }
-
-  /** The serving groups that can erase bodies in a trail, and have no ledger on this node that would say so. */
-  erasersElsewhere(log: string | undefined): GroupEntry[] {
-    const { entries, find } = this.#options
-    return entries().filter(({ group, successors }) => {
-      if (successors !== undefined || find(toHex(group)) !== undefined) return false
-      return log === undefined || log === toHex(group) || [...this.#lineageOf(group).values()].includes(log)
-    })
-  }
-
-  /** Whether the ledgers on this node know every erasure. */
-  get runsEveryGroup(): boolean {
-    return this.erasersElsewhere(undefined).length === 0
+    return [{ origin, store, judge: holders.judge, isLeft, isIntactNote, copies }]
   }
 
   /** The trails of a group's predecessors. */
@@ -326,6 +362,7 @@ export class NodeTrails {
   }
 
   tick(): void {
+    this.successors.questions.tick()
     for (const { trail } of this.#kept.values()) trail.tick()
   }
 
@@ -356,7 +393,8 @@ export class NodeTrails {
   }
 
   /**
-   * Whether a log and each of its successors, as far as they still serve, have its trail on a quorum of their members.
+   * Whether a log and each of its successors, as far as they still serve, have its trail on all their members. A quorum is not
+   * enough, because only the newest member has just verified its copy. Releases up to 0.4.0 call a trail whole whatever zeros it has.
    */
   #isElsewhere(log: GroupEntry): boolean {
     const { entries, questions } = this.#options
@@ -367,11 +405,11 @@ export class NodeTrails {
       if (entry !== log && this.#lineageOf(entry.group).get(log.generation) !== name) return true
       const members = entry.members.members.map(({ peerId }) => toHex(peerId))
       const answers = questions.ask(log.group, members)
-      const whole = members.filter((peer) => {
+      const lacking = members.filter((peer) => {
         const answer = answers.get(peer)
-        return answer?.trailFrom === 0 && answer.treeSize >= size
+        return !this.successors.questions.judges(peer) || answer?.trailFrom !== 0 || answer.treeSize < size
       })
-      return whole.length >= entry.members.quorum
+      return lacking.length === 0
     })
   }
 

@@ -31,6 +31,8 @@ import type { TrailReader, Wal } from '@cipherlog/storage'
 import type { TrailPiece, TrailRequest } from '../repair/trail-exchange.ts'
 import { RangeCleanup } from './range-cleanup.ts'
 import type { IsReceiving } from '../repair/waiting-ticks.ts'
+import type { BodyFrame } from '../bodies/body-questions.ts'
+import { lackingLeavesOf } from '../repair/trail-holders.ts'
 
 /** The time between two checks whether the node is still a member of each group. */
 const lookMs = 1_000
@@ -39,9 +41,9 @@ const opensAtOnceMax = 8
 /** The member of a sleeping group gets only one tick in this many, for its work other than Raft. */
 const ticksAsleep = 10
 
-export type GroupFrame = GroupQuestion | GroupAnswer | TrailRequest | TrailPiece | ErasureFrame
+export type GroupFrame = GroupQuestion | GroupAnswer | TrailRequest | TrailPiece | ErasureFrame | BodyFrame
 
-export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | 'oldestFirst' | 'claimRoom'> {
+export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | 'oldestFirst' | 'claimRoom' | 'index'> {
   /** Peer id of this replica, in hex. */
   readonly selfId: string
   readonly root: GroupMember
@@ -96,6 +98,7 @@ export class RunningGroups {
       selfId,
       files: stores.trails,
       seed: options.seed,
+      index: options.index,
       isReceiving: options.isReceiving,
       oldestFirst: options.oldestFirst,
       claimRoom: options.claimRoom,
@@ -131,13 +134,17 @@ export class RunningGroups {
     return this.#members.get(group)?.trail ?? this.#trails.find(group)?.trail
   }
 
-  /** As {@link NodeTrails.erasersElsewhere}. */
-  erasersElsewhere(log: string): GroupEntry[] {
-    return this.#trails.erasersElsewhere(log)
+  get successors(): NodeTrails['successors'] {
+    return this.#trails.successors
+  }
+
+  /** As {@link NodeTrails.lackingLeaves}. */
+  lackingLeaves(member: GroupMember): number {
+    return this.#trails.lackingLeaves(member)
   }
 
   /** Undefined until all groups are open, and while a ledger is older than the trail and may not know what is erased in it. */
-  get trails(): Pick<NodeTrails, 'all' | 'lacking' | 'runsEveryGroup'> | undefined {
+  get trails(): Pick<NodeTrails, 'all' | 'lacking'> | undefined {
     return this.#isKnown && !this.members.some(({ isRebuilding }) => isRebuilding) ? this.#trails : undefined
   }
 
@@ -489,18 +496,19 @@ export class RunningGroups {
     const member = this.#members.get(toHex(group))
     if (member === undefined) {
       const kept = this.#trails.find(toHex(group))
-      return kept && { trailFrom: kept.trailFrom, treeSize: kept.size }
+      return kept && { trailFrom: lackingLeavesOf(kept.store!), treeSize: kept.size }
     }
     const { configuration, commitIndex } = member.replicator.status()
     const { voters, learners, votersOutgoing } = configuration
     const hasPart = [voters, learners, votersOutgoing].some((peers) => peers.includes(from))
     const treeSize = member.replica.publishedSize
-    return { trailFrom: member.trail.trailFrom, treeSize, ...(hasPart ? {} : { removedAt: commitIndex }) }
+    return { trailFrom: lackingLeavesOf(member.trail), treeSize, ...(hasPart ? {} : { removedAt: commitIndex }) }
   }
 
   /** Stops all members at once, after a fault in one of them. */
   halt(): void {
     this.#stopped = true
+    this.successors.questions.stop()
     for (const member of this.#members.values()) member.halt()
   }
 
@@ -511,6 +519,7 @@ export class RunningGroups {
    */
   async stop(idle: () => Promise<void>): Promise<void> {
     this.#stopped = true
+    this.successors.questions.stop()
     await this.#work
     await idle()
     for (const joining of this.#joining.values()) await joining.stop()

@@ -1,6 +1,6 @@
 /**
  * Signs which command is the newest under some keys (docs/reference/protocol.md "Confirmed reads"). The keys are looked
- * up as for any linearizable read, and the trail is not read. This file also signs the hashes of leaves ("Early reads").
+ * up as for any linearizable read. This file also signs the hashes of leaves ("Early reads").
  */
 import { encode } from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
@@ -27,13 +27,16 @@ const recentLeavesMax = 4096
 export interface ConfirmOptions {
   readonly ledger: Pick<Ledger, 'origin' | 'registry'>
   readonly keys: Pick<NodeKeys, 'peerId' | 'answer'>
-  readonly reads: Pick<ValueReads, 'positionsOf' | 'pageOf'>
+  readonly reads: Pick<ValueReads, 'positionsOf' | 'pageOf' | 'findsErased'>
 }
 
 /** @returns a `signedConfirmation`. */
 export async function confirm({ ledger, keys, reads }: ConfirmOptions, request: ConfirmRequest): Promise<Uint8Array> {
   const { reader: _reader, ...query } = request
-  const { appliedLeafCount, found, more } = await lookUp(reads, request)
+  const first = await lookUp(reads, request)
+  const { appliedLeafCount, found, more } = (await reads.findsErased(first.found))
+    ? await lookUp(reads, request)
+    : first
   const statement = encode(confirmation, {
     version: formatVersion,
     origin: ledger.origin,

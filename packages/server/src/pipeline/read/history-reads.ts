@@ -5,7 +5,7 @@
  * A search ends after a short time. Its answer says where the next request continues.
  */
 import type { CommandPosition, KeyHistory, ProvenCommand, ProvenLeaf } from '@cipherlog/api'
-import { CipherlogError, decode, emptyBytes, equalBytes, isAllZero, type Clock, type Semaphore } from '@cipherlog/core'
+import { CipherlogError, decode, emptyBytes, equalBytes, type Clock, type Semaphore } from '@cipherlog/core'
 import {
   commandBundle,
   leafRecord,
@@ -24,6 +24,7 @@ import {
   excerptedLeaf,
   isExcerpted,
   knownLeaf,
+  ValueGoneError,
   type ExcerptRequest,
   type ProvingTree,
   type ValueLeaves,
@@ -120,7 +121,7 @@ export class HistoryReads {
         const erased = ledger.erasures.of(index, bundle)
         const commands = commandsOf(leaf, bundle, namespace, key).filter((command) => command < end)
         for (const command of commands) {
-          const ciphertext = erased.includes(command) ? undefined : await this.#valueOf(leaf, bundle, command)
+          const ciphertext = erased.includes(command) ? undefined : await this.#valueOf(leaf, command)
           if (ciphertext === undefined && !withErased) continue
           proven ??=
             generation === ledger.generation && known.has(index)
@@ -146,18 +147,12 @@ export class HistoryReads {
     return leaves.prove(tree, leaf)
   }
 
-  /** Undefined if retention has dropped the value. */
-  async #valueOf(leaf: ValueLeaf, bundle: CommandBundle, command: number): Promise<Uint8Array | undefined> {
-    const { ledger, leaves, cache, semaphore } = this.#options
-    const { trail, index, layout } = leaf
-    const ciphertext = await cache.readValue(leaf, command)
-    if (ciphertext !== undefined) return ciphertext
-    if (ledger.retention.mayLack(index, bundle, command)) {
-      const length = layout.lengthOf(command)
-      const stored = await semaphore.take(() => trail.readRange('body', index, layout.startOf(command), length))
-      if (stored.length === length && isAllZero(stored)) return undefined
-    }
-    return leaves.readAgain(leaf, command)
+  /** Undefined if retention has dropped the value, or another group has erased it. */
+  #valueOf(leaf: ValueLeaf, command: number): Promise<Uint8Array | undefined> {
+    return this.#options.leaves.ciphertext(leaf, command).catch((error: unknown) => {
+      if (error instanceof ValueGoneError) return undefined
+      throw error
+    })
   }
 
   /** The key has no command after its newest value, so the search begins there. */

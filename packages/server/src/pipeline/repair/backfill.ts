@@ -4,9 +4,11 @@
  */
 import { errorCode, type CipherlogError, type Logger } from '@cipherlog/core'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { bundleOfLeaf, type ErasedCommands, type TrailStore } from '@cipherlog/storage'
+import type { BodyJudge, TrailStore } from '@cipherlog/storage'
 import type { OlderTrails, OlderTree } from './older-trails.ts'
 import { copiesOf, olderHolders, type TrailHolders } from './trail-holders.ts'
+import { unavailable } from '../unavailable.ts'
+import { readLeaf } from '../read/trail-leaves.ts'
 
 /** Ticks until the next attempt, after nobody had the next leaves. The pause doubles while the peers stay the same. */
 const [retryTicksMin, retryTicksMax] = [10, 160]
@@ -14,6 +16,8 @@ const [retryTicksMin, retryTicksMax] = [10, 160]
 const newestTicks = 100
 /** Ticks before all peers are asked again for an older trail that none of them had. */
 const olderRetryTicks = 600
+/** A backfill waits this often for verdicts. */
+const waitsMax = 3
 
 export interface BackfillOptions extends TrailHolders {
   /** The current trail. It changes when a snapshot is installed. */
@@ -40,6 +44,7 @@ export class Backfill {
   /** While a tile holds up the backfill: the tiles before this leaf are still to be tried, and whether the last try failed. */
   #beyond: { end: number; isPaused: boolean } | undefined
   #newestIn = 0
+  #waits = 0
   #olderPause = 0
   /** The pause ends when there are other peers than these. */
   #olderAsked = ''
@@ -142,11 +147,17 @@ export class Backfill {
     return this.#guarded(
       async () => {
         const first = oldestFirst ? trail.held : trail.trailFrom - tileWidthMax
-        await trail.backfill(copiesOf(this.#options, first), oldestFirst)
+        const { judge, ...copies } = copiesOf(this.#options, first)
+        await trail.backfill({ ...copies, judge: judge && this.#patient(judge) }, oldestFirst)
         this.#options.onFetched(first, first + tileWidthMax)
         this.#failed = this.#beyond = undefined
         onFilled(trail.trailFrom)
-        if (trail.trailFrom === 0) logger.info({}, 'the trail is whole')
+        if (trail.trailFrom > 0) return
+        this.#waits = 0
+        logger.info(
+          {},
+          trail.marks.openLeaves === 0 ? 'the trail is whole' : 'the trail has all leaves, but may lack bodies',
+        )
       },
       (error) => {
         const count = this.#failed?.peers === asked ? this.#failed.count + 1 : 1
@@ -164,6 +175,19 @@ export class Backfill {
     )
   }
 
+  /** Waits out an election, instead of writing open tiles that must be fetched again. A log that stays silent holds up nothing. */
+  #patient(judge: BodyJudge): BodyJudge {
+    return async (asked) => {
+      const verdicts = await judge(asked)
+      const lacksVerdict = asked.some(({ commands, present }, at) =>
+        verdicts[at]!.some((verdict, number) => verdict === 'unknown' && present?.includes(commands[number]!) === true),
+      )
+      if (lacksVerdict && this.#waits++ < waitsMax)
+        throw unavailable('No log has judged the next bodies yet; try again.')
+      return verdicts
+    }
+  }
+
   /** Fetches the rest of the gap meanwhile, so that one lost leaf does not leave all older ones with a copy less. */
   #others(): Promise<void> | undefined {
     const [beyond, trail] = [this.#beyond, this.#options.trail()]
@@ -179,7 +203,7 @@ export class Backfill {
 
   /** Fetches the end of an earlier generation's trail that this disk lacks. */
   #older(): Promise<void> | undefined {
-    const { olderTrails, trail, peers, source, erased, logger } = this.#options
+    const { olderTrails, trail, peers, source, judge, logger } = this.#options
     if (olderTrails?.begin === undefined || this.#olderPause > 0) return undefined
     const missing = this.missingTrees[0]
     if (missing === undefined) return void (this.#checked = trail())
@@ -197,7 +221,7 @@ export class Backfill {
     }
     return this.#guarded(
       async () => {
-        await olderTrails.begin!(missing, source(peer, generation), (store) => eraseEnd(store, erased))
+        await olderTrails.begin!(missing, source(peer, generation), (store) => eraseEnd(store, judge))
         this.#options.onFetched(0, Infinity, generation)
         this.#onOlderFilled()
         this.#without.clear()
@@ -226,12 +250,17 @@ export class Backfill {
 }
 
 /** The peer may still have bodies that this replica has already reported as gone. */
-async function eraseEnd(store: TrailStore, erased: ErasedCommands | undefined): Promise<void> {
-  const bodies = []
-  for (let leaf = store.trailFrom; leaf < store.size && erased !== undefined; leaf++) {
-    const bundle = bundleOfLeaf({ entry: await store.readEntry(leaf), signed: await store.readSigned(leaf) })
-    const commands = bundle === undefined ? [] : erased(leaf, bundle, await store.readBody(leaf))
-    if (commands.length > 0) bodies.push({ leaf, commands })
+async function eraseEnd(store: TrailStore, judge: BodyJudge | undefined): Promise<void> {
+  const asked = []
+  for (let leaf = store.trailFrom; leaf < store.size; leaf++) {
+    const { record: entry, bundle } = await readLeaf(store, leaf)
+    const commands = [...(bundle?.heads.keys() ?? [])]
+    if (bundle !== undefined) asked.push({ leaf, entry, bundle, commands, present: commands })
   }
-  await store.erase(bodies)
+  const verdicts = await judge?.(asked)
+  const bodies = asked.map(({ leaf, commands }, at) => ({
+    leaf,
+    commands: commands.filter((command) => verdicts?.[at]![command] === 'erased'),
+  }))
+  await store.erase(bodies.filter(({ commands }) => commands.length > 0))
 }

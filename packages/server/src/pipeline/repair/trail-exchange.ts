@@ -5,7 +5,7 @@
  */
 import { CipherlogError, errorCode, type Logger } from '@cipherlog/core'
 import { pieceBytesMax, type PeerHeader } from '@cipherlog/format/peer-frame'
-import type { TrailRepair, TrailSource } from '@cipherlog/storage'
+import { openTilesPath, type TrailRepair, type TrailSource } from '@cipherlog/storage'
 import { isTrailPath } from './trail-path.ts'
 import { tickOfWaiting, type IsReceiving } from './waiting-ticks.ts'
 
@@ -116,7 +116,7 @@ export class TrailExchange {
     let piece: Uint8Array = new Uint8Array(0)
     try {
       const { generation, name } = splitGeneration(path)
-      const file = isTrailPath(name) ? await trail(generation)?.storedFile(name) : undefined
+      const file = isTrailPath(name) || name === openTilesPath ? await trail(generation)?.storedFile(name) : undefined
       if (file !== undefined && offset < file.size) {
         size = file.size
         piece = await file.read(offset, Math.min(bytes, file.size - offset))

@@ -1,7 +1,5 @@
 /** The nodes and the backup from which a trail's missing or damaged files can be fetched. */
-import { toHex } from '@cipherlog/core'
-import type { GroupEntry } from '@cipherlog/format'
-import type { ErasedCommands, TrailCopies, TrailSource } from '@cipherlog/storage'
+import type { BodyJudge, TrailCopies, TrailSource, TrailStore } from '@cipherlog/storage'
 
 export interface TrailHolders {
   /** Peer ids. */
@@ -10,20 +8,26 @@ export interface TrailHolders {
   readonly trailFromOf: (peer: string) => number | undefined
   /** @param generation - the generation of an older trail; default: the current one. */
   readonly source: (peer: string, generation?: number) => TrailSource
-  /** The bodies that a backfill leaves out. */
-  readonly erased?: ErasedCommands | undefined
-  /** The trail in each backup that the operator has named, if they may be used now. */
+  readonly judge?: BodyJudge | undefined
+  /** The trail in each backup that the operator has named. */
   readonly seed?: ((generation?: number) => readonly TrailSource[] | undefined) | undefined
-  /** The groups that can erase bodies in this trail, and have no ledger on this node that would say so. */
-  readonly erasersElsewhere?: (() => readonly GroupEntry[]) | undefined
+  /** Whether these peers are a quorum of each successor of the trail. */
+  readonly isQuorum?: ((peers: readonly string[], generation?: number) => boolean) | undefined
   readonly claimRoom?: TrailCopies['claimRoom']
 }
 
 /** The holders of the root log's trail from before a restore. Peers do not announce where theirs begins. */
 export function olderHolders(holders: TrailHolders, generation: number): TrailHolders {
-  const { peers, source, erased, seed, erasersElsewhere, claimRoom } = holders
+  const { peers, source, judge, seed, isQuorum, claimRoom } = holders
   const ofGeneration = { source: (peer: string) => source(peer, generation), seed: () => seed?.(generation) }
-  return { peers, trailFromOf: () => 0, erased, erasersElsewhere, claimRoom, ...ofGeneration }
+  return {
+    peers,
+    trailFromOf: () => 0,
+    judge,
+    isQuorum: (some) => isQuorum?.(some, generation) === true,
+    claimRoom,
+    ...ofGeneration,
+  }
 }
 
 /**
@@ -31,21 +35,22 @@ export function olderHolders(holders: TrailHolders, generation: number): TrailHo
  * come first, and take turns from tile to tile.
  */
 export function copiesOf(holders: TrailHolders, leaf: number): TrailCopies {
-  const { peers, trailFromOf, source, erased, seed, erasersElsewhere, claimRoom } = holders
+  const { peers, trailFromOf, source, judge, seed, isQuorum, claimRoom } = holders
   const all = peers()
   const turn = Math.floor(leaf / 256) % Math.max(1, all.length)
   const lacks = (peer: string): number => Number((trailFromOf(peer) ?? Infinity) > leaf)
   const sorted = [...all.slice(turn), ...all.slice(0, turn)].sort((a, b) => lacks(a) - lacks(b))
   const peerOf = new Map(sorted.map((peer) => [source(peer), peer]))
-  const erasers = erasersElsewhere?.() ?? []
-  // A node confirms an erasure only once a quorum of the group has overwritten the body, and so shows zeros.
-  const isEnough = (answered: readonly TrailSource[]): boolean => {
-    const named = answered.map((each) => peerOf.get(each))
-    return erasers.every(
-      ({ members: { members, quorum } }) =>
-        members.filter(({ peerId }) => named.includes(toHex(peerId))).length >= quorum,
-    )
+  return {
+    sources: [...peerOf.keys(), seed?.() ?? []].flat(),
+    judge,
+    // A node confirms an erasure only once a quorum of the group has overwritten the body, so no quorum shows it afterwards.
+    isQuorum: (sources) => isQuorum?.(sources.flatMap((each) => peerOf.get(each) ?? [])) === true,
+    marksTiles: true,
+    claimRoom,
   }
-  const sources = [...peerOf.keys(), seed?.() ?? []].flat()
-  return { sources, erased, claimRoom, isEnough: erasers.length > 0 ? isEnough : undefined }
 }
+
+/** 0 only if a trail is known to have every required body. Peers get this number as `trailFrom`. */
+export const lackingLeavesOf = ({ trailFrom, marks }: TrailStore): number =>
+  trailFrom + marks.openLeaves + marks.uncheckedLeaves

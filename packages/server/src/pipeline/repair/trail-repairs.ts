@@ -3,9 +3,10 @@
  * an intact copy is tried again for as long as it is damaged.
  */
 import { errorCode, type Clock, type Logger } from '@cipherlog/core'
-import type { ErasedCommands, NoteCheck, TrailCopies, TrailStore } from '@cipherlog/storage'
+import { bodyPath } from '@cipherlog/merkle/verify'
+import type { BodyJudge, NoteCheck, TrailCopies, TrailStore } from '@cipherlog/storage'
 
-/** More damaged tiles are forgotten, and found again by the next reader or pass. */
+/** More damaged tiles are forgotten, and found again by the next reader or pass. Open tiles do not count. */
 export const damagedTilesMax = 1000
 const [retryMsMin, retryMsMax] = [1_000, 30_000]
 /** The pause after a failed attempt is at least this many times its duration, because a pack can have gigabytes. */
@@ -15,8 +16,9 @@ const pausePerWork = 4
 export interface LocalTrail {
   readonly origin: string
   readonly store: TrailStore
-  /** Zeros in other bodies are damage. */
-  readonly erased: ErasedCommands
+  readonly judge: BodyJudge | undefined
+  /** Its log serves elsewhere, and tells only its members what it erases. So each scrub looks for erased bodies. */
+  readonly isLeft?: boolean | undefined
   /** Set if the log has ended and has no replica here, so that its notes are never written again. */
   readonly isIntactNote?: NoteCheck | undefined
   readonly copies: (tile: number) => TrailCopies
@@ -32,6 +34,10 @@ export interface DamagedTile {
 interface Known extends DamagedTile {
   failures: number
   dueAt: number
+  /** The files that attempts have replaced so far. They count as repaired only once the whole tile is. */
+  readonly files: Set<string>
+  /** The tile was open already, so this disk may not be at fault. */
+  readonly wasOpen: boolean
 }
 
 export interface TrailRepairsOptions {
@@ -40,7 +46,7 @@ export interface TrailRepairsOptions {
   /** Called before files of a tile may change, because a crash may follow, and again afterwards. */
   readonly onChange: (trail: LocalTrail, tile: number) => Promise<void>
   /** Called when damaged files have been replaced. */
-  readonly onRepaired: (files: number) => void
+  readonly onRepaired: (files: number, wasOpen: boolean) => void
   readonly onFatal: (error: unknown) => void
 }
 
@@ -70,10 +76,20 @@ export class TrailRepairs {
     return this.#working !== undefined
   }
 
-  #add({ origin, tile, path }: DamagedTile): void {
+  has(origin: string, tile: number): boolean {
+    return this.#known.has(`${origin} ${tile}`)
+  }
+
+  /** Searches the missing bodies of a tile again, without waiting for its turn. */
+  add(origin: string, tile: number): void {
+    this.#add({ origin, tile, path: bodyPath(tile) }, true)
+    this.#known.get(`${origin} ${tile}`)!.dueAt = -Infinity
+  }
+
+  #add({ origin, tile, path }: DamagedTile, wasOpen = false): void {
     const name = `${origin} ${tile}`
-    if (this.#known.has(name) || this.#known.size >= damagedTilesMax) return
-    this.#known.set(name, { origin, tile, path, failures: 0, dueAt: -Infinity })
+    if (this.#known.has(name) || (!wasOpen && this.#known.size >= damagedTilesMax)) return
+    this.#known.set(name, { origin, tile, path, failures: 0, dueAt: -Infinity, files: new Set(), wasOpen })
   }
 
   /** Collects new damage, and begins a repair that is due. @param trails - all trails that can be repaired now. */
@@ -93,7 +109,8 @@ export class TrailRepairs {
   }
 
   #collect({ origin, store }: LocalTrail): void {
-    for (const [tile, path] of store.takeDamage()) this.#add({ origin, tile, path })
+    for (const [tile, path] of store.takeDamage())
+      this.#add({ origin, tile, path }, store.marks.marked.get(tile) === 'open')
   }
 
   /** Makes a first attempt at a tile, if it is damaged, ahead of the others. */
@@ -112,11 +129,17 @@ export class TrailRepairs {
     const { clock, logger, onChange, onRepaired, onFatal } = this.#options
     const { origin, tile } = known
     const start = clock.monotonic()
-    const files: string[] = []
+    let hasChanged = false
     try {
       await onChange(trail, tile)
-      await trail.store.repair(tile, trail.copies(tile), (path) => files.push(path))
+      await trail.store.repair(tile, trail.copies(tile), (path) => {
+        hasChanged = true
+        known.files.add(path)
+      })
       this.#known.delete(`${origin} ${tile}`)
+      if (known.files.size === 0 || trail.store.marks.marked.get(tile) === 'unjudged') return
+      logger.warn({ origin, files: [...known.files] }, 'damaged files of a trail were repaired')
+      onRepaired(known.files.size, known.wasOpen)
     } catch (error) {
       const code = errorCode(error)
       const backoffMs = Math.min(retryMsMax, retryMsMin * 2 ** known.failures)
@@ -126,11 +149,7 @@ export class TrailRepairs {
       if (known.failures++ === 0)
         logger.warn({ err: error, origin }, 'a damaged file of a trail cannot be repaired yet')
     } finally {
-      if (files.length > 0) {
-        logger.warn({ origin, files }, 'damaged files of a trail were repaired')
-        onRepaired(files.length)
-        await onChange(trail, tile).catch(onFatal)
-      }
+      if (hasChanged) await onChange(trail, tile).catch(onFatal)
     }
   }
 

@@ -2,11 +2,22 @@
  * Rereads all trails of a node at a bounded rate, so that damage is found while other nodes still have intact copies, and has it
  * repaired. A marker keeps the position and the unrepaired damage across a restart, because one pass can take weeks.
  */
-import { errorCode, type Clock } from '@cipherlog/core'
+import { BoundedCache, errorCode, toHex, utf8, type Clock } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { isBodyGone } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
+import type { TrailScrubbing } from '@cipherlog/storage'
 import type { TrailHealth } from '../../node-api.ts'
 import type { Marker } from '../marker.ts'
-import { TrailRepairs, type DamagedTile, type LocalTrail, type TrailRepairsOptions } from './trail-repairs.ts'
+import { TrailChecker } from './trail-checker.ts'
+import { lossOf, lostIn } from './trail-losses.ts'
+import {
+  damagedTilesMax,
+  TrailRepairs,
+  type DamagedTile,
+  type LocalTrail,
+  type TrailRepairsOptions,
+} from './trail-repairs.ts'
 
 /** The time between two checks for new damage. */
 const lookMs = 250
@@ -16,6 +27,8 @@ const [startBytes, pauseBytes] = [60 * 1024 * 1024, 3600 * 1024 * 1024]
 const readBytesMin = 4096
 /** The position is stored this often. */
 const markMs = 60_000
+/** Enough for the zeros of 16 million leaves with one command each. */
+const explainedMax = 65_536
 
 export interface ScrubPosition {
   /** Trails are scrubbed in the order of their origins. Empty before the first of a pass. */
@@ -40,6 +53,9 @@ export interface TrailScrubberOptions extends TrailRepairsOptions {
 export class TrailScrubber {
   readonly #options: TrailScrubberOptions
   readonly #repairs: TrailRepairs
+  readonly #checker: TrailChecker
+  /** Digests of the questions about bodies that were all gone. That is final, so later passes need not ask. */
+  readonly #explained = new BoundedCache<string, true>(explainedMax)
   #position: Omit<ScrubPosition, 'damaged'>
   #dueAt: number
   #lookAt = -Infinity
@@ -58,11 +74,12 @@ export class TrailScrubber {
     this.#options = options
     const { marker, clock, logger, onChange, onRepaired, onFatal } = options
     const { damaged, ...position } = marker.read() ?? firstPosition
-    const counted: typeof onRepaired = (files) => {
+    const counted: typeof onRepaired = (files, wasOpen) => {
       this.#counts.repairedFiles += files
-      onRepaired(files)
+      onRepaired(files, wasOpen)
     }
     this.#repairs = new TrailRepairs({ clock, logger, onChange, onRepaired: counted, onFatal }, damaged)
+    this.#checker = new TrailChecker({ repairs: this.#repairs, clock, onFatal })
     this.#position = position
     this.#marked = { at: clock.monotonic(), damaged: namesOf(damaged) }
     this.#dueAt = clock.monotonic() + this.#msOf(startBytes)
@@ -89,8 +106,39 @@ export class TrailScrubber {
   async mend(origin: string, tile: number): Promise<void> {
     const trail = this.#options.trails()?.find((each) => each.origin === origin)
     if (trail === undefined) return
-    await trail.store.scrub(tile, { erased: trail.erased, beforeRead: () => {} })
+    await trail.store
+      .scrub(
+        tile,
+        this.#scrubbing(trail, () => {}),
+      )
+      .catch(unlessUnavailable)
     await this.#repairs.hurry(trail, tile)
+  }
+
+  #scrubbing({ origin, judge, isLeft }: LocalTrail, beforeRead: TrailScrubbing['beforeRead']): TrailScrubbing {
+    if (judge === undefined || isLeft === true) return { judge, isThorough: isLeft, marksTiles: true, beforeRead }
+    const cached: typeof judge = async (asked) => {
+      const name = toHex(
+        sha256(utf8([origin, ...asked.map(({ leaf, commands }) => `${leaf} ${commands.join()}`)].join(';'))),
+      )
+      // A scrub asks only about missing bodies, for which both reasons mean the same.
+      if (this.#explained.get(name)) return asked.map(({ commands }) => commands.map(() => 'expired'))
+      const verdicts = await judge(asked)
+      if (verdicts.flat().every(isBodyGone)) this.#explained.set(name, true)
+      return verdicts
+    }
+    return { judge: cached, marksTiles: true, beforeRead }
+  }
+
+  /** Accepts a loss durably. Its tiles close after one more search. @returns false if this node has no loss of that name. */
+  async acceptLoss(name: string): Promise<boolean> {
+    const trail = this.#options.trails()?.find((each) => lossOf(each, lostIn(each)).name === name)
+    if (trail === undefined) return false
+    const bodies = lostIn(trail)
+    await trail.store.storeMarks(bodies)
+    for (const { leaf } of bodies) this.#repairs.add(trail.origin, Math.floor(leaf / tileWidthMax))
+    this.#options.logger.warn({ name, origin: trail.origin }, 'an operator has accepted the loss of values')
+    return true
   }
 
   tick(): void {
@@ -100,6 +148,7 @@ export class TrailScrubber {
     if (now >= this.#lookAt) {
       this.#lookAt = now + lookMs
       this.#repairs.look(() => trails() ?? [])
+      this.#checker.look(trails() ?? [])
       this.#mark(now)
       this.#scrubbingNotes ??= this.#scrubNotes()
         .catch(this.#failed)
@@ -147,7 +196,12 @@ export class TrailScrubber {
         return
       }
       const next = trail.origin === origin ? tile : 0
-      await trail.store.scrub(next, { erased: trail.erased, beforeRead: (bytes) => this.#turn(bytes) })
+      await trail.store
+        .scrub(
+          next,
+          this.#scrubbing(trail, (bytes) => this.#turn(bytes)),
+        )
+        .catch(unlessUnavailable)
       this.#position = { origin: trail.origin, tile: next + 1, passedAt }
       // Tiles in an archive are skipped without a read, and must not hold up the event loop.
       await this.#turn(0)
@@ -171,7 +225,9 @@ export class TrailScrubber {
   /** Stores new unrepaired damage at once, and the position from time to time. */
   #mark(now: number, isLast = false): void {
     const { marker, logger } = this.#options
-    const damaged = this.#repairs.pending.map(({ origin, tile, path }) => ({ origin, tile, path }))
+    const damaged = this.#repairs.pending
+      .slice(0, damagedTilesMax)
+      .map(({ origin, tile, path }) => ({ origin, tile, path }))
     const stored = marker.read() ?? firstPosition
     const hasMoved = (['origin', 'tile', 'passedAt'] as const).some((field) => stored[field] !== this.#position[field])
     const isDue = namesOf(damaged) !== this.#marked.damaged || (hasMoved && (isLast || now >= this.#marked.at + markMs))
@@ -188,6 +244,7 @@ export class TrailScrubber {
   halt(): void {
     this.#stopped = true
     this.#repairs.stop()
+    this.#checker.stop()
     this.#resume?.()
   }
 
@@ -203,3 +260,8 @@ export class TrailScrubber {
 
 const namesOf = (damaged: readonly DamagedTile[]): string =>
   damaged.map(({ origin, tile }) => `${origin} ${tile}`).join()
+
+/** The archive is down, or a full disk has refused the marker file. Both have findings of their own, and the next pass returns. */
+function unlessUnavailable(error: unknown): void {
+  if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+}

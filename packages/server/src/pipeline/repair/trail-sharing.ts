@@ -4,16 +4,14 @@ import type { GroupHeader } from '../groups/group-router.ts'
 import type { MemberRole } from '../member-role.ts'
 import type { Members } from '../membership/members.ts'
 import { Backfill, type BackfillOptions } from './backfill.ts'
-import { goneBodies, type GoneBodiesOptions } from './gone-bodies.ts'
 import { TrailExchange, type TrailExchangeOptions } from './trail-exchange.ts'
-import { olderHolders, type TrailHolders } from './trail-holders.ts'
+import { lackingLeavesOf, olderHolders, type TrailHolders } from './trail-holders.ts'
 
 export interface TrailSharingOptions
   extends
     Pick<BackfillOptions, 'olderTrails' | 'oldestFirst' | 'seed' | 'onFetched' | 'onFilled' | 'logger' | 'onFatal'>,
-    Pick<TrailHolders, 'erasersElsewhere' | 'claimRoom'>,
-    Pick<TrailExchangeOptions, 'isReceiving'>,
-    Pick<GoneBodiesOptions, 'ledgersOfNode'> {
+    Pick<TrailHolders, 'judge' | 'isQuorum' | 'claimRoom'>,
+    Pick<TrailExchangeOptions, 'isReceiving'> {
   readonly applied: () => AppliedState
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
   readonly members: Members
@@ -27,6 +25,7 @@ export class TrailSharing {
   readonly backfill: Backfill
   /** The nodes that have leaves of this log. */
   readonly holders: TrailHolders
+  #announced = 0
 
   constructor(options: TrailSharingOptions) {
     this.#options = options
@@ -42,9 +41,9 @@ export class TrailSharing {
       peers: () => role.trailPeers(members),
       trailFromOf: (peer) => members.trailFromOf(peer),
       source: (peer, generation) => this.exchange.source(peer, generation),
-      erased: goneBodies({ own: () => applied().ledger, ledgersOfNode: options.ledgersOfNode }),
+      judge: options.judge,
       seed: options.seed,
-      erasersElsewhere: options.erasersElsewhere,
+      isQuorum: options.isQuorum,
       claimRoom: options.claimRoom,
     }
     olderTrails?.fetchFrom?.((generation) => olderHolders(this.holders, generation))
@@ -65,25 +64,35 @@ export class TrailSharing {
   }
 
   /**
-   * The first leaf of this trail. What the trails from before a restore lack is added, so that no change of members counts on this
-   * replica before it has them.
+   * The leaves that this trail and those from before a restore may lack. No change of members counts on this replica before it
+   * has them.
    */
   get lackingLeaves(): number {
     const { applied, olderTrails } = this.#options
-    const older = [...(olderTrails?.storeOf ? olderTrails.keys() : [])].map(
-      (each) => olderTrails!.storeOf!(each)!.trailFrom,
+    const older = [...(olderTrails?.storeOf ? olderTrails.keys() : [])].map((each) =>
+      lackingLeavesOf(olderTrails!.storeOf!(each)!),
     )
     const missing = this.backfill.missingTrees.map(({ treeSize }) => treeSize)
-    return [...older, ...missing].reduce((sum, leaves) => sum + leaves, applied().trail.trailFrom)
+    return [...older, ...missing].reduce((sum, leaves) => sum + leaves, lackingLeavesOf(applied().trail))
+  }
+
+  tick(): void {
+    this.backfill.tick()
+    // Checks and repairs open and close tiles.
+    if (this.lackingLeaves !== this.#announced) this.announceToAll()
   }
 
   /** Tells a peer where this trail begins. */
   announce(to: string): void {
     const { applied, send } = this.#options
-    send(to, { type: 'replicaStatus', group: applied().ledger.group, trailFrom: this.lackingLeaves }, [])
+    const trailFrom = this.lackingLeaves
+    // The number may be the old one again by the next tick, and this peer must learn that.
+    if (trailFrom !== this.#announced) this.#announced = -1
+    send(to, { type: 'replicaStatus', group: applied().ledger.group, trailFrom }, [])
   }
 
   announceToAll(): void {
+    this.#announced = this.lackingLeaves
     for (const peer of this.#options.members.connected()) this.announce(peer)
   }
 }

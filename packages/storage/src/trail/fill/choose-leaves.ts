@@ -1,34 +1,43 @@
 /**
- * Takes each leaf of a pack from the first copy that has it intact. A leaf record names the signed bytes, and their heads name the
- * bodies.
- *
- * Invariant: a body is zeros if it is erased, or if a copy that was read has zeros that `erased` accepts. Only a body that is
- * intact on this disk outweighs the zeros of another copy.
+ * Takes each leaf of a pack from the copies that have it intact. A leaf record names the signed bytes, and their heads name the
+ * bodies. The judge may have to ask other nodes, so it gets many leaves at once.
  */
-import { decode, DecodeError, emptyBytes, equalBytes } from '@cipherlog/core'
-import { bodiesBytesMax, leafRecord, signedLeafBytesMax, type CommandBundle } from '@cipherlog/format'
+import { DecodeError, emptyBytes } from '@cipherlog/core'
+import { bodiesBytesMax, signedLeafBytesMax, trailBodyBytes } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf } from '../check-leaf.ts'
-import { rangesOf, withZeros } from '../erase-bodies.ts'
-import { packSlots } from '../pack.ts'
-import type { TrailCopies, TrailSource } from '../trail-store.ts'
+import { bundleOfLeaf } from '../check-leaf.ts'
+import { packSlots, packTableBytes } from '../pack.ts'
+import type { TrailCopies } from '../trail-store.ts'
+import { BodyChoice } from './choose-bodies.ts'
 import { PackCopy, type Copy } from './copies.ts'
 
-/** An erased body in which no more bytes than this have rotted is still recognized as erased. */
-const strayBytesMax = 8
+/** Leaves wait in memory for their verdicts until they have this many bytes or commands. */
+const [runBytesMax, runCommandsMax] = [8 * 1024 * 1024, 2048]
 
-/**
- * `own`: this disk has these bytes. `stale`: it has an intact body that is erased by now. `mended`: it has damaged bytes or none.
- * `lost`: no copy is intact, and the bytes are whatever this disk has.
- */
-export type Outcome = 'own' | 'stale' | 'mended' | 'lost'
+/** As {@link BodyChoice.outcome}, or `lost`: no copy can be used, and the bytes are whatever this disk has. */
+export type Outcome = BodyChoice['outcome'] | 'lost'
 
-export interface ChosenPart {
+interface ChosenPart {
   readonly bytes: Uint8Array
   readonly outcome: Outcome
 }
 
-interface ChoiceRules extends Pick<TrailCopies, 'erased' | 'isEnough'> {
+export interface ChosenLeaf {
+  readonly leaf: number
+  readonly signed: ChosenPart
+  readonly body: ChosenPart | BodyChoice
+  /** Where the bodies begin in a pack; undefined after a leaf whose heads are lost. */
+  readonly offset: number | undefined
+  /** Whether the table on this disk names other bytes. */
+  readonly isMisplaced?: boolean
+  /** The first copy that has not been asked for the bodies. */
+  readonly nextCopy?: number
+}
+
+export interface ChoiceRules extends Pick<TrailCopies, 'judge' | 'isQuorum'> {
+  /** Whether the bodies that are intact on this disk are judged too. */
+  readonly isThorough: boolean
+  /** A repair writes zeros for bodies of which no copy has any bytes, so that the pack can be used again. */
   readonly isRepair?: boolean
 }
 
@@ -46,85 +55,80 @@ export class LeafChooser {
     this.bodies = copies.map((copy) => new PackCopy(copy, bodyPath(tile), bodiesBytesMax))
   }
 
-  /** Call it for the slots in ascending order. @param entry - the verified record of the leaf. */
-  async choose(slot: number, entry: Uint8Array): Promise<{ readonly signed: ChosenPart; readonly body: ChosenPart }> {
+  /** Yields runs of leaves, in order. @param entries - the verified records. */
+  async *runs(entries: readonly Uint8Array[]): AsyncGenerator<readonly ChosenLeaf[]> {
+    // The heads give the offsets, so the bodies behind a lost table are still found.
+    let offset: number | undefined = packTableBytes
+    for (let slot = 0; slot < entries.length;) {
+      const run: ChosenLeaf[] = []
+      for (
+        let [bytes, commands] = [0, 0];
+        slot < entries.length && bytes < runBytesMax && commands < runCommandsMax;
+        slot++
+      ) {
+        const chosen: ChosenLeaf = await this.#read(slot, entries[slot]!, offset)
+        const { signed, body } = chosen
+        offset = offset === undefined || body.outcome === 'lost' ? undefined : offset + body.bytes.length
+        bytes += signed.bytes.length + body.bytes.length
+        if (body instanceof BodyChoice) commands += body.asked.bundle.heads.length
+        run.push(chosen)
+      }
+      await this.#complete(run)
+      yield run
+    }
+  }
+
+  async #read(slot: number, entry: Uint8Array, offset: number | undefined): Promise<ChosenLeaf> {
+    const leaf = this.#tile * packSlots + slot
     for (const pack of this.bundles) {
       const bytes = await pack.part(slot)
       const found = bytes && ifIntact(() => ({ bundle: bundleOfLeaf({ entry, signed: bytes }) }))
       if (bytes === undefined || found === undefined) continue
+      const { bundle } = found
       const signed = { bytes, outcome: pack === this.bundles[0] ? 'own' : 'mended' } as const
-      if (found.bundle !== undefined) return { signed, body: await this.#bestBody(slot, found.bundle, entry) }
-      const isOwn = (await this.bodies[0]!.part(slot))?.length === 0
-      return { signed, body: { bytes: emptyBytes, outcome: isOwn ? 'own' : 'mended' } }
-    }
-    return { signed: await lost(this.bundles, slot), body: await lost(this.bodies, slot) }
-  }
-
-  /** A lost sector looks like a body that a shorter retention has once dropped. So another copy is preferred to such zeros. */
-  async #bestBody(slot: number, bundle: CommandBundle, entry: Uint8Array): Promise<ChosenPart> {
-    const { verdicts = [], logTime } = decode(leafRecord, entry)
-    const best = this.bodies.length > 1 ? await this.#body(slot, bundle, verdicts, logTime) : undefined
-    return best === undefined || best.outcome === 'lost' ? this.#body(slot, bundle, verdicts) : best
-  }
-
-  async #body(
-    slot: number,
-    bundle: CommandBundle,
-    decided: readonly number[],
-    writtenAt?: number,
-  ): Promise<ChosenPart> {
-    const { erased, isEnough, isRepair } = this.#rules
-    const { heads } = bundle
-    const length = heads.reduce((sum, { ciphertext, proof }) => sum + (ciphertext?.bytes ?? 0) + (proof?.bytes ?? 0), 0)
-    const zeroed = (body: Uint8Array, commands: Iterable<number>) =>
-      withZeros(body, rangesOf(heads, decided, [...commands]))
-    const isIntact = (body: Uint8Array, command?: number, gone: Iterable<number> = []): boolean =>
-      ifIntact(() => bodiesOfLeaf(bundle, body, command, [...gone], decided)) !== undefined
-    const erasedIn = (body: Uint8Array) => erased?.(this.#tile * packSlots + slot, bundle, body, writtenAt) ?? []
-
-    const stored = await this.bodies[0]!.part(slot)
-    const own = stored?.length === length ? stored : undefined
-    const gone = new Set(own && erasedIn(own))
-    if (own !== undefined && isIntact(own, undefined, gone)) {
-      const bytes = zeroed(own, gone)
-      if (bytes === own || equalBytes(bytes, own)) return { bytes, outcome: 'own' }
-      const done = zeroedInLeaf(bundle, own)
+      const length = trailBodyBytes(bundle?.heads ?? [])
+      const isMisplaced = (await this.bodies[0]!.lengthOf(slot)) !== length
+      if (length === 0) return { leaf, signed, offset, isMisplaced, body: { bytes: emptyBytes, outcome: 'own' } }
+      for (const [at, copy] of this.bodies.entries()) {
+        const first = await copy.part(slot, offset, length)
+        if (first === undefined) continue
+        const source = at === 0 ? undefined : copy.copy.source
+        const body = new BodyChoice({ leaf, entry, bundle: bundle! }, { bytes: first, source }, this.#rules.isThorough)
+        return { leaf, signed, offset, isMisplaced, body, nextCopy: at + 1 }
+      }
+      if (this.#rules.isRepair !== true) return { leaf, signed, offset, body: await lost(this.bodies, slot) }
+      const zeros = { bytes: new Uint8Array(length), source: this.bodies[0]!.copy.source }
       return {
-        bytes,
-        outcome: isIntact(own, undefined, done) && equalBytes(zeroed(own, done), own) ? 'stale' : 'mended',
+        leaf,
+        signed,
+        offset,
+        body: new BodyChoice({ leaf, entry, bundle: bundle! }, zeros, true),
+        nextCopy: Infinity,
       }
     }
-    if (own !== undefined) for (const command of erasedIn(zeroed(own, nearlyZeroed(bundle, own)))) gone.add(command)
-    const found = own === undefined ? [] : [own]
-    const intact = (): Uint8Array | undefined => found.find((body) => isIntact(body, undefined, gone))
-    const answered: TrailSource[] = []
-    let body = intact()
-    for (const pack of body === undefined ? this.bodies.slice(1) : []) {
-      const other = await pack.part(slot)
-      if (other?.length !== length) continue
-      for (const command of erasedIn(other)) if (own === undefined || !isIntact(own, command)) gone.add(command)
-      found.push(other)
-      answered.push(pack.copy.source)
-      body = isEnough?.(answered) === false ? undefined : intact()
-      if (body !== undefined && (isEnough === undefined || isRepair !== true)) break
+    return { leaf, offset, signed: await lost(this.bundles, slot), body: await lost(this.bodies, slot) }
+  }
+
+  async #complete(run: readonly ChosenLeaf[]): Promise<void> {
+    const { judge, isQuorum } = this.#rules
+    const choices = run.flatMap(({ body }) =>
+      body instanceof BodyChoice && body.asked.commands.length > 0 ? body : [],
+    )
+    const verdicts = choices.length === 0 ? [] : await judge?.(choices.map(({ asked }) => asked))
+    for (const [at, choice] of choices.entries()) choice.apply(verdicts?.[at], isQuorum)
+    for (const { leaf, body, offset, nextCopy } of run) {
+      if (!(body instanceof BodyChoice)) continue
+      for (let at = nextCopy!; at < this.bodies.length && !body.isComplete; at++) {
+        const pack = this.bodies[at]!
+        const other = await pack.part(leaf % packSlots, offset, body.bytes.length)
+        if (other !== undefined) body.offer(other, pack.copy.source, isQuorum)
+      }
     }
-    if (isRepair !== true) body ??= intact()
-    return body === undefined ? lost(this.bodies, slot) : { bytes: zeroed(body, gone), outcome: 'mended' }
   }
 }
 
 async function lost([own]: readonly PackCopy[], slot: number): Promise<ChosenPart> {
   return { bytes: (await own!.part(slot)) ?? emptyBytes, outcome: 'lost' }
-}
-
-/** The commands whose ciphertext is zeros, apart from a few bytes. */
-function nearlyZeroed({ heads }: CommandBundle, body: Uint8Array): number[] {
-  let start = 0
-  return heads.flatMap(({ ciphertext, proof }, command) => {
-    const bytes = body.subarray(start, start + (ciphertext?.bytes ?? 0))
-    start += bytes.length + (proof?.bytes ?? 0)
-    return bytes.reduce((count, byte) => count + Math.sign(byte), 0) <= strayBytesMax ? command : []
-  })
 }
 
 /** Undefined if `check` finds bytes that are not those which were signed. */

@@ -80,12 +80,19 @@ export class PackCopy {
     }))
   }
 
-  /** The bytes that the table names for a leaf. */
-  async part(slot: number): Promise<Uint8Array | undefined> {
+  /** The number of bytes that the table names for a leaf. */
+  async lengthOf(slot: number): Promise<number | undefined> {
+    const opened = await this.#open()
+    return opened && readSlot(opened.table, slot).length
+  }
+
+  /** The bytes of a leaf. The table supplies their offset and length, unless the caller knows them. */
+  async part(slot: number, knownOffset?: number, knownLength?: number): Promise<Uint8Array | undefined> {
     const opened = await this.#open()
     if (opened === undefined) return undefined
     const { file, table } = opened
-    const { offset, length } = readSlot(table, slot)
+    const named = readSlot(table, slot)
+    const [offset, length] = [knownOffset ?? named.offset, knownLength ?? named.length]
     if (length === 0) return emptyBytes
     if (length > this.#partBytesMax || offset + length > file.size) return undefined
     if (offset < this.#piece.start || offset + length > this.#piece.start + this.#piece.bytes.length) {

@@ -1,16 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import { equalBytes } from '@cipherlog/core'
-import type { SnapshotManifest } from '@cipherlog/format'
+import type { BodyVerdict, SnapshotManifest } from '@cipherlog/format'
 import { bodyPath, bundlePath, entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
 import { createMemoryDisk, type MemoryDisk } from '../../disk/memory-disk.ts'
 import { seededRandom } from '../../random.fixture.ts'
 import { codeOf } from '../../wal/compliance.fixture.ts'
-import { zeroedInLeaf } from '../check-leaf.ts'
-import { makeLeaves } from '../leaves.fixture.ts'
+import { judging, makeLeaves } from '../leaves.fixture.ts'
 import { openMemoryTrail } from '../open-trail.ts'
 import { readSlot } from '../pack.ts'
 import { installMemoryTrail, trailEdge } from '../trail-edge.ts'
-import type { ErasedCommands, TrailCopies, TrailSource, TrailStore } from '../trail-store.ts'
+import type { BodyJudge, TrailCopies, TrailSource, TrailStore } from '../trail-store.ts'
 
 // Leaves 0, 5, 10, … are bundles of one command, except each seventh from 1 on, which is a batch record.
 const history = makeLeaves(1400, [600, 700, 1300, 1400], 3)
@@ -49,8 +48,8 @@ function flip({ disk }: Node, path: string, at: (bytes: Uint8Array) => number): 
 const inLeaf = (leaf: number) => (bytes: Uint8Array) => readSlot(bytes, leaf % 256).offset + 3
 
 /** Scrubs every tile. @returns the damaged files by tile. */
-async function scrubbed({ trail }: Node, erased?: ErasedCommands): Promise<ReadonlyMap<number, string>> {
-  for (let tile = 0; tile * 256 <= trail.size; tile++) await trail.scrub(tile, { erased, beforeRead: () => {} })
+async function scrubbed({ trail }: Node, judge?: BodyJudge): Promise<ReadonlyMap<number, string>> {
+  for (let tile = 0; tile * 256 <= trail.size; tile++) await trail.scrub(tile, { judge, beforeRead: () => {} })
   return trail.takeDamage()
 }
 
@@ -69,6 +68,8 @@ async function differences({ disk }: Node, other: Node): Promise<string[]> {
   }
   return different
 }
+
+const calling = (wanted: number, verdict: BodyVerdict) => judging((leaf) => (leaf === wanted ? [0] : []), verdict)
 
 describe('a damaged trail', () => {
   it('finds any change in any of its files, and repairs it from the files of that tile alone', async () => {
@@ -203,7 +204,6 @@ describe('a damaged trail', () => {
 
 describe('a repair brings no erased body back', () => {
   const isZeros = async ({ trail }: Node): Promise<boolean> => (await trail.readBody(300)).every((byte) => byte === 0)
-  const anyZeros: ErasedCommands = (_leaf, bundle, body) => zeroedInLeaf(bundle, body)
   async function erasedNode(): Promise<Node> {
     const node = await nodeWith(700)
     await node.trail.erase([{ leaf: 300, commands: [0] }])
@@ -213,45 +213,32 @@ describe('a repair brings no erased body back', () => {
   it('if the ledger names it, although the pack is lost and the peer still has the body', async () => {
     const node = await erasedNode()
     await node.disk.remove(bodyPath(1))
-    await repaired(node, 1, { sources: [sourceOf(await nodeWith(700))], erased: (leaf) => (leaf === 300 ? [0] : []) })
+    await repaired(node, 1, { sources: [sourceOf(await nodeWith(700))], judge: calling(300, 'erased') })
     expect(await isZeros(node)).toBe(true)
   })
 
-  it('if only its own zeros show the erasure, also when a bit of them has flipped', async () => {
+  it('nor an expired one, also when a bit of its zeros has flipped', async () => {
     for (const leaf of [310, 300]) {
       const node = await erasedNode()
       flip(node, bodyPath(1), inLeaf(leaf))
-      await repaired(node, 1, { sources: [sourceOf(await nodeWith(700))], erased: anyZeros })
+      await repaired(node, 1, { sources: [sourceOf(await nodeWith(700))], judge: calling(300, 'expired') })
       expect(await differences(node, await erasedNode())).toEqual([])
     }
   })
 
-  it('if only a later source shows the erasure, and waits until enough sources have answered', async () => {
+  it('if no log answers, unless a quorum shows the body intact', async () => {
     const [node, lagging, done] = [await erasedNode(), sourceOf(await nodeWith(700)), sourceOf(await erasedNode())]
     await node.disk.remove(bodyPath(1))
-    const rules = { erased: anyZeros, isEnough: (answered: readonly TrailSource[]) => answered.length >= 2 }
-    expect(await codeOf(repaired(node, 1, { sources: [lagging], ...rules }))).toBe('ERR_TRAIL_BACKFILL')
-    await repaired(node, 1, { sources: [lagging, lagging, done], ...rules })
+    const rules = { judge: calling(300, 'unknown'), isQuorum: (shownBy: readonly TrailSource[]) => shownBy.length >= 2 }
+    expect(await codeOf(repaired(node, 1, { sources: [lagging, done, done], ...rules }))).toBe('ERR_TRAIL_BACKFILL')
     expect(await differences(node, await erasedNode())).toEqual([])
-  })
-
-  it('but prefers a copy to zeros that are too young for retention, and keeps them if there is none', async () => {
-    const erased: ErasedCommands = (leaf, bundle, body, writtenAt) =>
-      writtenAt === undefined ? anyZeros(leaf, bundle, body) : []
-    const [node, zeroed, whole] = [await erasedNode(), await erasedNode(), await nodeWith(700)]
-    for (const [sources, right] of [
-      [[zeroed], zeroed],
-      [[zeroed, whole], whole],
-    ] as const) {
-      flip(node, bodyPath(1), inLeaf(310))
-      await repaired(node, 1, { sources: sources.map((each) => sourceOf(each)), erased })
-      expect(await differences(node, right)).toEqual([])
-    }
+    await repaired(node, 1, { sources: [lagging, done, lagging], ...rules })
+    expect(await isZeros(node)).toBe(false)
   })
 
   it('and replaces zeros that nothing explains', async () => {
     const node = await erasedNode()
-    expect(await scrubbed(node, anyZeros)).toEqual(new Map())
+    expect(await scrubbed(node, calling(300, 'expired'))).toEqual(new Map())
     expect(await scrubbed(node)).toEqual(new Map([[1, bodyPath(1)]]))
     await repaired(node, 1, { sources: [sourceOf(await nodeWith(700))] })
     expect(await isZeros(node)).toBe(false)
@@ -282,7 +269,7 @@ describe('a trail that installs a snapshot', () => {
       const order = oldestFirst ? [2, 3, 4] : [4, 3, 2]
       expect(asked.filter((path) => path.includes('bundle'))).toEqual(order.map((tile) => bundlePath(tile)))
       expect(await differences(node, peer)).toEqual([bundlePath(0)])
-      expect(node.disk.paths().filter((path) => path.startsWith('trail-'))).toEqual([])
+      expect(node.disk.paths().filter((path) => path.startsWith('trail-'))).toEqual(['trail-open'])
     },
   )
 
@@ -308,21 +295,83 @@ describe('a trail that installs a snapshot', () => {
     expect(await differences(node, peer)).toEqual([])
   })
 
-  it.each([2, 3])(
-    'takes the zeros of a later source where other logs erase (%i sources are enough)',
-    async (enough) => {
-      const [lagging, done] = [await nodeWith(1300), await nodeWith(1300)]
-      await done.trail.erase([{ leaf: 1000, commands: [0] }])
-      const node = await withSnapshot(await nodeWith(600), done)
-      const copies: TrailCopies = {
-        sources: [sourceOf(lagging), sourceOf(done)],
-        erased: (_leaf, bundle, body) => zeroedInLeaf(bundle, body),
-        isEnough: (answered) => answered.length >= enough,
-      }
-      while (node.trail.trailFrom > 0) await node.trail.backfill(copies)
-      expect([await differences(node, done), await differences(node, lagging)]).toEqual([[], [bodyPath(3)]])
-    },
-  )
+  async function withZerosAt(size: number, ...lost: number[]): Promise<Node> {
+    const node = await nodeWith(size)
+    await node.trail.erase(lost.map((leaf) => ({ leaf, commands: [0] })))
+    return node
+  }
+  const reopened = async ({ disk, trail }: Node): Promise<Node> => ({
+    disk,
+    trail: await openMemoryTrail(trail.size, disk),
+  })
+
+  it('takes each required body from the one source that has it, whatever zeros the others show', async () => {
+    const peers = [
+      await withZerosAt(1300, 1000, 1005),
+      await withZerosAt(1300, 1000, 1010),
+      await withZerosAt(1300, 1005, 1010),
+    ]
+    const node = await withSnapshot(await nodeWith(600), peers[0]!)
+    while (node.trail.trailFrom > 0) await node.trail.backfill({ sources: peers.map((peer) => sourceOf(peer)) })
+    expect(await differences(node, await nodeWith(1300))).toEqual([])
+  })
+
+  it('keeps a body of its own for which the edge has zeros, and marks the edge', async () => {
+    const node = await withSnapshot(await nodeWith(600), await withZerosAt(700, 550, 650))
+    expect(await node.trail.readBody(550)).toEqual(leaves[550]!.body)
+    expect(node.trail.marks.marked).toEqual(new Map([[2, 'open']]))
+  })
+
+  it('never has unexplained zeros in a tile without a mark, wherever the power fails', async () => {
+    const peer = await withZerosAt(1300, 1105)
+    for (let [at, isDone] = [1, false]; !isDone; at++) {
+      const node = await withSnapshot(await nodeWith(600), peer)
+      let count = 0
+      node.disk.fault = () => (++count === at ? 'crash' : undefined)
+      isDone = (await codeOf(node.trail.backfill({ sources: [sourceOf(peer)], marksTiles: true }))) === undefined
+      node.disk.crash()
+      node.disk.restart(seededRandom(at))
+      node.disk.fault = () => undefined
+      if (isDone || node.disk.paths().includes(bodyPath(4)))
+        expect((await reopened(node)).trail.marks.marked.get(4)).toBe('open')
+    }
+  })
+
+  it('adopts the acceptance of a loss only from a quorum, and withdraws it when a copy appears', async () => {
+    const [peers, lost] = [
+      [await withZerosAt(1300, 1105), await withZerosAt(1300, 1105)],
+      [{ leaf: 1105, commands: [0] }],
+    ]
+    const node = await withSnapshot(await nodeWith(600), peers[0]!)
+    const copies: TrailCopies = {
+      sources: peers.map((peer) => sourceOf(peer)),
+      marksTiles: true,
+      isQuorum: ({ length }) => length >= 2,
+    }
+    await peers[0]!.trail.storeMarks(lost)
+    await node.trail.backfill(copies)
+    expect(node.trail.marks).toMatchObject({ openLeaves: 256, lost: new Map([[4, lost]]) })
+    await peers[1]!.trail.storeMarks(lost)
+    await repaired(node, 4, copies)
+    expect((await reopened(node)).trail.marks).toMatchObject({ openLeaves: 0, accepted: new Map([[1105, [0]]]) })
+    await repaired(node, 4, { ...copies, sources: [sourceOf(await nodeWith(1300))] })
+    expect([node.trail.marks.accepted.size, await node.trail.readBody(1105)]).toEqual([0, leaves[1105]!.body])
+  })
+
+  it('counts as unchecked if its marker file is damaged', async () => {
+    const node = await nodeWith(700)
+    await node.trail.storeMarks()
+    expect((await reopened(node)).trail.marks.unchecked).toBe(0)
+    flip(node, 'trail-open', ({ length }) => length - 1)
+    expect((await reopened(node)).trail.marks.unchecked).toBe(3)
+  })
+
+  it('keeps the only copy of a body when the table of its pack is lost', async () => {
+    const node = await nodeWith(700)
+    node.disk.damage(bodyPath(1), (bytes) => bytes.slice().fill(0, 0, 2048))
+    await repaired(node, 1, { sources: [sourceOf(await withZerosAt(700, 300))] })
+    expect(await differences(node, await nodeWith(700))).toEqual([])
+  })
 
   it('replaces old leaves that belong to another tree', async () => {
     const peer = await nodeWith(1300)

@@ -6,16 +6,18 @@ import { equalBytes, errorCode } from '@cipherlog/core'
 import { bodyPath, bundlePath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { ifThere } from '../../archive/archive.ts'
 import type { Disk } from '../../disk/disk.ts'
+import { TrailDamagedError } from '../../errors.ts'
 import { packSlots } from '../pack.ts'
 import type { PackWriter } from '../pack-writer.ts'
 import { firstTile, hashRow, rootOfTile, tileBytes, type TileRowFormat } from '../tile-row.ts'
 import type { Tiles } from '../tiles.ts'
 import { TrailFiles } from '../trail-files.ts'
 import { writeTrailFrom, writeTrailHeld } from '../trail-from.ts'
-import type { TrailCopies, TrailScrubbing } from '../trail-store.ts'
+import type { ErasedBodies, TrailCopies, TrailScrubbing } from '../trail-store.ts'
 import { hashOfTile } from './choose-tiles.ts'
 import { Copy, diskSource } from './copies.ts'
-import { checkTile, fillTile } from './fill-tile.ts'
+import { checkTile, fillTile, lostLeaf, type TileReport } from './fill-tile.ts'
+import { OpenTiles, type TileMark } from './open-tiles.ts'
 
 export interface NewPacks {
   readonly bundle: PackWriter
@@ -37,6 +39,7 @@ export class Mender {
   readonly #disk: Disk
   readonly #tiles: Tiles
   readonly #end: TrailEnd
+  readonly marks: OpenTiles
   /** The gap reaches from `#held` to `#from`. Both are 0 if there is none. */
   #from: number
   #held: number
@@ -44,7 +47,14 @@ export class Mender {
   /** Full tiles of hashes in the gap that are here, by path, and those with all of their leaves. */
   readonly #brought = new Set<string>()
 
-  constructor(disk: Disk, tiles: Tiles, end: TrailEnd, gap: { readonly from: number; readonly held: number }) {
+  constructor(
+    disk: Disk,
+    tiles: Tiles,
+    end: TrailEnd,
+    gap: { readonly from: number; readonly held: number },
+    marks: OpenTiles,
+  ) {
+    this.marks = marks
     this.#disk = disk
     this.#tiles = tiles
     this.#end = end
@@ -129,15 +139,41 @@ export class Mender {
     await this.#fill(tile, copies, true, onMended)
   }
 
-  /**
-   * Only reads, so it may run beside an erasure. A body that it finds half overwritten costs a repair that finds nothing.
-   * @returns a damaged file.
-   */
-  async scrub(tile: number, { erased, beforeRead }: TrailScrubbing): Promise<string | undefined> {
+  /** Only reads, so it may run beside an erasure. A body that it finds half overwritten costs a repair that finds nothing. */
+  async scrub(tile: number, { judge, beforeRead, isThorough = false }: TrailScrubbing): Promise<TileReport> {
     const leaves = this.#leavesOf(tile)
-    const copies = [new Copy(diskSource(this.#disk), (bytes) => (this.#end.checkOpen(), beforeRead(bytes)))]
-    const wrong = await checkTile({ tiles: this.#tiles, tile, leaves, copies, erased })
-    return wrong ?? (leaves < packSlots ? (await this.#end.wrongFiles(false))[0] : undefined)
+    const own = new Copy(diskSource(this.#disk), (bytes) => (this.#end.checkOpen(), beforeRead(bytes)))
+    const report = await checkTile({ tiles: this.#tiles, tile, leaves, copies: [own], judge, isThorough })
+    // An archive that does not answer says nothing about its files.
+    const isSilent =
+      errorCode(own.fault) === 'ERR_UNAVAILABLE' && !((own.fault as Error).cause instanceof TrailDamagedError)
+    if (isThorough && isSilent) throw own.fault
+    if (leaves < packSlots) report.wrong ??= (await this.#end.wrongFiles(false))[0]
+    return report
+  }
+
+  /** The mark that a tile deserves. Only a verdict or an operator closes an open tile. */
+  markOf(tile: number, { wrong, lost, unjudged }: TileReport): TileMark | undefined {
+    const { marks } = this
+    if (wrong !== undefined || marks.unaccepted([...lost, ...unjudged.damaged]).length > 0) return 'open'
+    if (marks.unaccepted(unjudged.zeros).length > 0) return marks.marked.get(tile) === 'open' ? 'open' : 'unjudged'
+    return unjudged.intact.length > 0 ? 'intact' : undefined
+  }
+
+  /** A new node would otherwise report again what the operator has accepted on the others. */
+  async #adoptAccepted(
+    lost: readonly ErasedBodies[],
+    copies: readonly Copy[],
+    { isQuorum }: TrailCopies,
+  ): Promise<void> {
+    const unaccepted = this.marks.unaccepted(lost)
+    if (unaccepted.length === 0 || isQuorum === undefined) return
+    const theirs = await Promise.all(copies.map((copy) => OpenTiles.read(copy)))
+    const isAgreed = (leaf: number, command: number): boolean =>
+      isQuorum(copies.filter((_, at) => theirs[at]?.isAccepted(leaf, command)).map(({ source }) => source))
+    this.marks.accept(
+      unaccepted.map(({ leaf, commands }) => ({ leaf, commands: commands.filter((each) => isAgreed(leaf, each)) })),
+    )
   }
 
   /** Removes what a crash has left of a rewrite of these packs. It takes space, and has bodies that no erasure would reach. */
@@ -155,8 +191,16 @@ export class Mender {
     // A separate object, so that a sync for the newest leaves does not wait for these files.
     const files = new TrailFiles(this.#disk)
     const leaves = this.#leavesOf(tile)
-    const { erased, isEnough, claimRoom } = copies
-    const finish = async (packs: NewPacks): Promise<void> => {
+    const { judge, isQuorum, claimRoom, marksTiles = false } = copies
+    const [all, { marks }] = [this.#copiesOf(copies), this]
+    const requireNone = ([missing]: readonly ErasedBodies[]): void => {
+      if (missing !== undefined) throw lostLeaf(bodyPath(tile), missing.leaf, all)
+    }
+    const finish = async (packs: NewPacks, report: TileReport): Promise<void> => {
+      if (marksTiles) {
+        marks.mark(tile, this.markOf(tile, report) ?? marks.marked.get(tile))
+        await marks.store(this.#disk)
+      } else if (!isRepair) requireNone(report.missing)
       const rename = async (): Promise<void> => {
         await packs.bundle.finish()
         await packs.body.finish()
@@ -167,8 +211,19 @@ export class Mender {
       await packs.body.seal()
       await rename()
     }
-    const work = { tiles: this.#tiles, tile, leaves, copies: this.#copiesOf(copies), erased, isEnough, claimRoom }
-    await fillTile({ ...work, files, isRepair, finish, onMended }).finally(() => this.#tiles.forget(tile))
+    // In an ordinary repair, the eraser still has to come to a stale body, and does so only once a checkpoint covers the erasure.
+    const isThorough = !isRepair || (marksTiles && marks.marked.has(tile))
+    const work = { tiles: this.#tiles, tile, leaves, copies: all, judge, isQuorum, isThorough, claimRoom }
+    const report = await fillTile({ ...work, files, isRepair, finish, onMended }).finally(() =>
+      this.#tiles.forget(tile),
+    )
+    if (!marksTiles) return requireNone(report.missing)
+    await this.#adoptAccepted(report.lost, all.slice(1), copies)
+    marks.keepAccepted(tile, report.missing)
+    marks.lost.set(tile, marks.unaccepted(report.lost))
+    marks.mark(tile, this.markOf(tile, report))
+    await marks.store(this.#disk)
+    if (isRepair && marks.marked.get(tile) === 'open') requireNone(marks.unaccepted(report.missing))
   }
 
   /** This disk may have files from before a snapshot, or from an interrupted backfill. */

@@ -54,7 +54,8 @@ export function obstaclesToLoss(survey: Survey, peerId: string): Obstacle[] {
   if (damaged !== undefined) {
     return [{ kind: 'damage', says: `it may have the only intact copy of files that are damaged on node ${damaged}` }]
   }
-  return survey.groups.flatMap(({ group, members, hasOrder }): Obstacle[] => {
+  const open = [...survey.nodes.keys()].flatMap((other) => (other === peerId ? [] : openOn(survey, other)))
+  const ofGroups = survey.groups.flatMap(({ group, members, hasOrder }): Obstacle[] => {
     const others = members.filter((member) => member !== peerId && answers(survey, member))
     if (!isMajority(others, members)) {
       // The node may hold the trail of a group that it has left, but one that is down holds nothing that helps.
@@ -73,6 +74,16 @@ export function obstaclesToLoss(survey: Survey, peerId: string): Obstacle[] {
     const lacks = others.flatMap((member) => lackOf(survey, group, member) ?? [])
     return isMajority(others.slice(lacks.length), members) ? [] : [{ kind: 'history', says: lacks[0]! }]
   })
+  // A group without a majority gives no verdicts, so it is the cause to name.
+  return ofGroups.length > 0 ? ofGroups : open
+}
+
+/** Until its zeros are explained, a node may depend on the copy of any other. */
+function openOn({ nodes }: Survey, peerId: string): Obstacle[] {
+  if (!nodes.get(peerId)?.held?.leavesOpen) return []
+  return [
+    { kind: 'damage', says: `node ${peerId} may lack values; keep all disks, and run \`cipherlog cluster losses\`` },
+  ]
 }
 
 /**
@@ -167,6 +178,7 @@ export async function settleStep(
   if (joined !== undefined && survey.nodes.get(joined)!.trailFrom > 0) {
     obstacles.push({ kind: 'history', says: `node ${joined} lacks the history of the root log` })
   }
+  if (joined !== undefined) obstacles.push(...openOn(survey, joined))
   let orders = 0
   for (const entry of survey.groups.filter(({ group }) => only === undefined || group === only)) {
     const { group, members, hasOrder } = entry
@@ -239,7 +251,11 @@ async function waitFor(
     const survey = await surveyGroups(log, admin)
     const obstacles = await obstaclesOf(survey)
     if (obstacles.length === 0) return { survey }
-    const fetching = [...survey.nodes.values()].map(({ held, trailFrom }) => [held?.leavesLacking, trailFrom])
+    const fetching = [...survey.nodes.values()].map(({ held, trailFrom }) => [
+      held?.leavesLacking,
+      held?.leavesOpen,
+      trailFrom,
+    ])
     if (performance.now() > moves.at + movesMs)
       moves = { progress: await progressOfMoves(admin, log), at: performance.now() }
     const picture = JSON.stringify([obstacles, fetching, moves.progress])

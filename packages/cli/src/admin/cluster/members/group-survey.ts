@@ -12,6 +12,7 @@ const heldSchema = z.object({
   whole: z.array(z.string()),
   voting: z.array(z.string()).optional(),
   leavesLacking: z.number().optional(),
+  leavesOpen: z.number().optional(),
 })
 
 /** The groups on a node, by their ids in hex. Earlier software omits the optional fields. */

@@ -308,7 +308,7 @@ export async function removeReplica(
   const address = peers.find((peer) => peer.peerId === peerId)?.api
   if (!force) await requireWithoutGroups(log, peerId)
   const waitsForGroups = !force && log.view.logs.areMany
-  if (waitsForGroups) await requireGroupsWithout({ log, admin, progress }, peerId)
+  if (!force) await requireGroupsWithout({ log, admin, progress }, peerId)
   if (!force) await letProgramsLearnMembers(log, peerId)
   // In this order. Otherwise a checkpoint could for a while need the signature of a removed replica.
   progress('unlist')

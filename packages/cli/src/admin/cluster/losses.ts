@@ -1,0 +1,124 @@
+/** Collects the values that the nodes have lost, and accepts such a loss on each of them. */
+import { buffer, json } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { CipherlogError, errorCode } from '@cipherlog/core'
+import { z } from 'zod'
+import type { ClusterAdmin } from './members/admin.ts'
+
+const pollMs = 250
+/** The wait ends when no node has checked a leaf for this long. A failed repair is tried again after half a minute. */
+const stallMsMax = 45_000
+
+const reportSchema = z.object({
+  uncheckedLeaves: z.number().nonnegative(),
+  losses: z.array(
+    z.object({
+      name: z.string().regex(/^[0-9a-f]{12}$/),
+      origin: z.string().regex(/^[!-~]{1,1024}$/),
+      positions: z.array(z.string().regex(/^\d+\.\d+$/)),
+      isAccepted: z.boolean(),
+    }),
+  ),
+})
+
+type Loss = z.infer<typeof reportSchema>['losses'][number] & { readonly nodes: readonly string[] }
+
+export interface ClusterLosses {
+  readonly losses: readonly Loss[]
+  /** Why further losses may be unknown, in one clause for each node. */
+  readonly unchecked: readonly string[]
+}
+
+type Admin = Pick<ClusterAdmin, 'status' | 'replicaAt'>
+
+interface Waiting {
+  /** Called with the leaves that the nodes have yet to check. */
+  readonly onProgress: (leaves: number) => void
+  /** The wait also lasts while a node reports one of these losses as not accepted. */
+  readonly accepted?: readonly string[]
+}
+
+/** Waits while the nodes make progress with their checks. */
+export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Waiting): Promise<ClusterLosses> {
+  const { peers } = await admin.status()
+  let least = { leaves: Infinity, at: performance.now() }
+  for (; ; await sleep(pollMs)) {
+    const nodes = await Promise.all(
+      peers.map(async ({ peerId, peers: address }) => ({ peerId, ...(await reportOf(admin, address)) })),
+    )
+    const all = nodes.flatMap(({ peerId, report }) => report?.losses.map((loss) => ({ peerId, loss })) ?? [])
+    const leaves = nodes.reduce((sum, { report }) => sum + (report?.uncheckedLeaves ?? 0), 0)
+    if (leaves !== least.leaves) least = { leaves, at: performance.now() }
+    const isBusy =
+      leaves > 0 ||
+      nodes.some(({ isStarting }) => isStarting) ||
+      all.some(({ loss }) => !loss.isAccepted && accepted.includes(loss.name))
+    if (isBusy && performance.now() < least.at + stallMsMax) {
+      onProgress(leaves)
+      continue
+    }
+    const byName = Map.groupBy(all, ({ loss }) => `${loss.name} ${loss.isAccepted}`)
+    return {
+      losses: Array.from(byName.values(), (same) => ({ ...same[0]!.loss, nodes: same.map(({ peerId }) => peerId) })),
+      unchecked: nodes.flatMap(({ peerId, obstacle }) => (obstacle === undefined ? [] : `node ${peerId} ${obstacle}`)),
+    }
+  }
+}
+
+async function reportOf(
+  admin: Admin,
+  address: string,
+): Promise<{ report?: z.infer<typeof reportSchema>; obstacle?: string; isStarting?: boolean }> {
+  try {
+    const answer = await (await admin.replicaAt(address))?.backup('/losses')
+    if (answer === undefined) return { obstacle: 'does not answer' }
+    if (answer.status !== 200) await buffer(answer.body)
+    if (answer.status === 404) return { obstacle: 'must be upgraded before it can check its trails' }
+    if (answer.status !== 200) return { obstacle: 'has not opened all its logs', isStarting: true }
+    const report = reportSchema.safeParse(await json(answer.body)).data
+    if (report === undefined) return { obstacle: 'has sent a malformed answer' }
+    return report.uncheckedLeaves === 0
+      ? { report }
+      : { report, obstacle: `could not check ${report.uncheckedLeaves} leaves yet` }
+  } catch (error) {
+    if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
+    return { obstacle: 'does not answer' }
+  }
+}
+
+/**
+ * Accepts losses on the nodes that report them. Nothing is deleted, and a node still takes a copy that appears later.
+ * @param options.force - accepts them although a node that may have a copy was not checked.
+ * @throws CipherlogError `ERR_NOT_FOUND`, `ERR_UNAVAILABLE`
+ */
+export async function acceptLosses(
+  admin: Admin,
+  names: readonly string[],
+  { force = false, onProgress }: Pick<Waiting, 'onProgress'> & { readonly force?: boolean | undefined },
+): Promise<ClusterLosses> {
+  const { losses, unchecked } = await findLosses(admin, { onProgress })
+  const unknown = names.find((name) => !losses.some((loss) => loss.name === name))
+  if (unknown !== undefined) {
+    throw new CipherlogError(
+      'ERR_NOT_FOUND',
+      `No node reports the loss ${unknown}. A name changes with the lost values; \`cipherlog cluster losses\` lists the present ones.`,
+    )
+  }
+  if (unchecked.length > 0 && !force) {
+    throw new CipherlogError(
+      'ERR_UNAVAILABLE',
+      `A copy may still exist, because ${unchecked[0]}. Nothing was accepted. If that node is lost anyway, add --force.`,
+    )
+  }
+  const { peers } = await admin.status()
+  for (const { name, nodes } of losses.filter((loss) => names.includes(loss.name) && !loss.isAccepted)) {
+    for (const { peerId, peers: address } of peers.filter((peer) => nodes.includes(peer.peerId))) {
+      const answer = await (await admin.replicaAt(address))?.backup(`/losses/${name}`, { method: 'POST' })
+      if (answer !== undefined) await buffer(answer.body)
+      // With 409 the loss has changed meanwhile, or the node has taken the acceptance from the others. The result shows which.
+      if (answer?.status !== 204 && answer?.status !== 409)
+        throw new CipherlogError('ERR_UNAVAILABLE', `Node ${peerId} has not accepted the loss; repeat this command.`)
+    }
+  }
+  return findLosses(admin, { onProgress, accepted: names })
+}

@@ -1,0 +1,59 @@
+/** `cipherlog cluster losses` and `accept-loss`: values that the log requires, and of which no node has a copy. */
+import { CipherlogError } from '@cipherlog/core'
+import type { ClusterLosses } from '../../admin/cluster/losses.ts'
+import { withAnonymousAdmin } from '../../admin/cluster/members/admin-session.ts'
+import type { CliCommand, Context } from '../../context.ts'
+
+const shownMax = 20
+
+export function addClusterLosses(cluster: CliCommand): void {
+  cluster
+    .command('losses')
+    .description('wait until the nodes have checked their trails, and list the values that they have lost')
+    .handle(async (context) => {
+      const { findLosses } = await import('../../admin/cluster/losses.ts')
+      const found = await withAnonymousAdmin(context, (admin) => findLosses(admin, progressOf(context)))
+      show(context, found)
+      if (found.unchecked.length > 0) {
+        throw new CipherlogError(
+          'ERR_UNAVAILABLE',
+          `The check is not complete: ${found.unchecked[0]}. Keep replaced disks and old backups, and run \`cipherlog doctor\`.`,
+        )
+      }
+    })
+
+  cluster
+    .command('accept-loss')
+    .description('give up lost values, so that nodes can be replaced again')
+    .argument('<loss...>', 'the names that `cluster losses` prints')
+    .option('--force', 'accept them although a node that may have a copy is down or has not finished its check')
+    .handle(async (context, names: string[], { force }: { force?: boolean }) => {
+      const { acceptLosses } = await import('../../admin/cluster/losses.ts')
+      show(
+        context,
+        await withAnonymousAdmin(context, (admin) => acceptLosses(admin, names, { force, ...progressOf(context) })),
+      )
+    })
+}
+
+const progressOf = ({ output }: Context) => ({
+  onProgress: (leaves: number) => output.progress(`The nodes have ${leaves} leaves to check …`),
+})
+
+/** @throws CipherlogError `ERR_TRAIL_DAMAGED` if a loss is not accepted. */
+function show({ output }: Context, found: ClusterLosses): void {
+  const lines = found.losses.flatMap(({ name, origin, positions, nodes, isAccepted }) => [
+    `Loss ${name}${isAccepted ? ' (accepted)' : ''}: ${positions.length} ${positions.length === 1 ? 'value' : 'values'} of ${origin}`,
+    `  on  ${nodes.join(', ')}`,
+    `  at  #${positions.slice(0, shownMax).join(', #')}${positions.length > shownMax ? ', … (--json lists all)' : ''}`,
+  ])
+  lines.push(...found.unchecked.map((clause) => `Not checked: ${clause}.`))
+  output.progress(undefined)
+  output.result(found, lines.join('\n') || 'All trails are checked, and no value is lost.')
+  const open = found.losses.filter(({ isAccepted }) => !isAccepted).map(({ name }) => name)
+  if (open.length === 0) return
+  throw new CipherlogError(
+    'ERR_TRAIL_DAMAGED',
+    `Values are lost. Name a backup or a replaced node's folder in \`storage.seed\` of one of these nodes, and restart it. If no copy exists, run \`cipherlog cluster accept-loss ${open.join(' ')}\`.`,
+  )
+}

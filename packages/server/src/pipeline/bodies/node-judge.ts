@@ -1,0 +1,201 @@
+/**
+ * Gets the verdicts on bodies for the reads, repairs and backfills of a node (docs/internals/trail-repair.md "The judge"). It asks
+ * the ledgers here, and the members of the logs that run elsewhere.
+ *
+ * Invariant: a body is called required only by a ledger that has passed a read barrier since the question was asked.
+ */
+import { errorCode } from '@cipherlog/core'
+import { isBodyGone, type BodyVerdict, type CommandBundle } from '@cipherlog/format'
+import type { AskedBody } from '@cipherlog/format/peer-frame'
+import type { Ledger } from '@cipherlog/machine'
+import { joinVerdicts, type KeyRange } from '@cipherlog/registry'
+import type { AskedBodies, BodyJudge, TrailReader } from '@cipherlog/storage'
+import { transientCodes } from '../erase/earlier-logs.ts'
+import { TrailIndex } from '../trail-index/trail-index.ts'
+import { askedBodiesOf, judgeInLog, noVerdict, owns, type LocalLog, type LogVerdict } from './log-verdicts.ts'
+import { UnfinishedErasures } from './unfinished-erasures.ts'
+import { ValueEnds } from './value-ends.ts'
+
+/** A serving log that has or inherits a trail. */
+export interface Successor {
+  readonly range: KeyRange
+  readonly local?: LocalLog | undefined
+  /** Asks a quorum of its members. */
+  readonly ask?: ((bodies: readonly AskedBody[]) => Promise<LogVerdict[]>) | undefined
+}
+
+export interface NodeJudgeOptions {
+  readonly successorsOf: (generation: number) => readonly Successor[]
+  /** The ledgers on this node that have or inherit a trail, including those that have ended. */
+  readonly ledgersOf: (generation: number) => readonly Ledger[]
+  /** Any ledger. Its registry says which bodies can be erased. */
+  readonly ledger: () => Ledger
+  readonly isAccepted?: (generation: number, leaf: number, command: number) => boolean
+  /** Default: an index without records, whose searches read every leaf. */
+  readonly index?: TrailIndex | undefined
+}
+
+interface Case {
+  readonly body: AskedBody
+  readonly canErase: boolean
+  /** What the successors have said, by their index. */
+  readonly verdicts: BodyVerdict[]
+  ofOwner: LogVerdict
+}
+
+export class NodeJudge {
+  readonly #options: NodeJudgeOptions
+  readonly #ends: ValueEnds
+  readonly unfinished: UnfinishedErasures
+
+  constructor(options: NodeJudgeOptions) {
+    this.#options = options
+    this.#ends = new ValueEnds(options.index ?? new TrailIndex())
+    this.unfinished = new UnfinishedErasures(options.ledgersOf)
+  }
+
+  /** The judge of a replica that runs outside a node, and so knows no other log. */
+  static ofLog(log: () => Pick<LocalLog, 'ledger' | 'caughtUp'> & { readonly trail: TrailReader }): () => NodeJudge {
+    const successorsOf = (): Successor[] => {
+      const { ledger, caughtUp, trail } = log()
+      const local = { ledger, caughtUp, trails: () => new Map([[ledger.generation, trail]]) }
+      return ledger.range === undefined ? [] : [{ range: ledger.range, local }]
+    }
+    const judge = new NodeJudge({ successorsOf, ledgersOf: () => [log().ledger], ledger: () => log().ledger })
+    return () => judge
+  }
+
+  /** All leaves must be of one trail. */
+  readonly judge: BodyJudge = async (asked) => {
+    if (asked.length === 0) return []
+    const [{ generation }, ledger] = [asked[0]!.bundle, this.#options.ledger()]
+    const successors = this.#options.successorsOf(generation)
+    const byLeaf = asked.map((each) =>
+      askedBodiesOf(each, ledger).map((body): Case => ({
+        body,
+        canErase: ledger.erasures.canErase(body.head),
+        verdicts: [],
+        ofOwner: noVerdict,
+      })),
+    )
+    const verdictOf = ({ canErase, verdicts, ofOwner }: Case): BodyVerdict =>
+      joinVerdicts(
+        canErase,
+        verdicts,
+        ofOwner.concernsAll ? successors.map((_, at) => verdicts[at] ?? 'unknown') : [ofOwner.verdict],
+      )
+    let open = byLeaf.flat()
+    const round = async (
+      isAsked: (each: Case, log: Successor, at: number) => boolean,
+      needsBarrier: boolean,
+    ): Promise<void> => {
+      open = open.filter((each) => verdictOf(each) === 'unknown')
+      const hear = async (log: Successor, at: number): Promise<void> => {
+        const cases = open.filter((each) => isAsked(each, log, at))
+        if (cases.length === 0) return
+        const bodies = cases.map(({ body }) => body)
+        const judged = await (needsBarrier
+          ? this.#askCurrent(log, generation, bodies)
+          : this.#askLocal(log.local!, generation, bodies, false))
+        for (const [number, each] of cases.entries()) {
+          const { verdict } = judged[number]!
+          if (!needsBarrier && !isBodyGone(verdict)) continue
+          each.verdicts[at] = verdict
+          if (each.ofOwner.verdict === 'unknown') each.ofOwner = judged[number]!
+        }
+      }
+      await Promise.all(successors.map(hear))
+    }
+    const isOwner = ({ body }: Case, { range }: Successor): boolean => isAlone || owns(range, body)
+    // The log of a trail judges also the commands that it has rejected, whatever their keys.
+    const isAlone = successors.length === 1 && successors[0]!.local?.ledger.generation === generation
+    // Gone is final, so most zeros are explained without a quorum, and without waking a group.
+    await round(
+      (each, log) => each.body.writtenAt !== undefined && log.local !== undefined && isOwner(each, log),
+      false,
+    )
+    await round(isOwner, true)
+    await round(({ ofOwner, verdicts }, _, at) => ofOwner.concernsAll && verdicts[at] === undefined, true)
+    // Any ledger here knows its own erasures, even if it has ended or the owner is silent.
+    return byLeaf.map((cases, at) => {
+      const { leaf, bundle, commands } = asked[at]!
+      const verdicts = cases.map(verdictOf)
+      const erased = verdicts.includes('unknown') ? this.erasedHere(leaf, bundle, commands) : []
+      for (const command of erased) verdicts[commands.indexOf(command)] = 'erased'
+      // The owner may have erased a name, but any other successor can only have erased a subject.
+      const ofOthers = cases.filter(
+        ({ ofOwner }, number) => verdicts[number] === 'erased' && ofOwner.verdict === 'required',
+      )
+      this.unfinished.see(
+        leaf,
+        bundle,
+        ofOthers.map(({ body }) => body.command),
+      )
+      return verdicts
+    })
+  }
+
+  async judgeLeaf(asked: AskedBodies): Promise<BodyVerdict[]> {
+    return (await this.judge([asked]))[0]!
+  }
+
+  /** The ledger here may lag, or lack the leaves that say when a value ended. The other members are asked then. */
+  async #askCurrent(
+    { local, ask }: Successor,
+    generation: number,
+    bodies: readonly AskedBody[],
+  ): Promise<LogVerdict[]> {
+    const judged = local === undefined ? bodies.map(() => noVerdict) : await this.answer(local, generation, bodies)
+    const rest = [...judged.keys()].filter((at) => judged[at]!.verdict === 'unknown')
+    if (rest.length === 0 || ask === undefined) return judged
+    for (const [number, verdict] of (await ask(rest.map((at) => bodies[at]!))).entries())
+      judged[rest[number]!] = verdict
+    return judged
+  }
+
+  /** The current verdicts of one log. */
+  answer(log: LocalLog, generation: number, bodies: readonly AskedBody[]): Promise<LogVerdict[]> {
+    return this.#askLocal(log, generation, bodies, true)
+  }
+
+  async #askLocal(
+    log: LocalLog,
+    generation: number,
+    bodies: readonly AskedBody[],
+    needsBarrier: boolean,
+  ): Promise<LogVerdict[]> {
+    try {
+      if (needsBarrier) await log.caughtUp()
+      return await judgeInLog(log, generation, bodies, this.#ends)
+    } catch (error) {
+      if (![...transientCodes, 'ERR_BUSY'].includes(errorCode(error) ?? '')) {
+        if (log.onFault === undefined) throw error
+        log.onFault(error)
+      }
+      return bodies.map(() => noVerdict)
+    }
+  }
+
+  /**
+   * The commands that a ledger on this node has erased. Their bodies stay in the trail for a moment, and must not be served.
+   * @param own - the ledger that answers a reader.
+   */
+  erasedHere(leaf: number, bundle: CommandBundle, among: readonly number[], own?: Ledger): number[] {
+    if (own?.generation === bundle.generation && !own.hasEnded) return own.erasures.of(leaf, bundle, among)
+    const ledgers = new Set([own ?? [], this.#options.ledgersOf(bundle.generation)].flat())
+    const erased = [...ledgers].flatMap(({ erasures }) =>
+      erasures.newest === undefined ? [] : erasures.of(leaf, bundle, among),
+    )
+    return [...new Set(erased)].sort((a, b) => a - b)
+  }
+
+  /** If not, this node learns of an erasure in that trail only when it is told to overwrite the bodies. */
+  hasSuccessorHere(generation: number): boolean {
+    return this.#options.ledgersOf(generation).some(({ hasEnded }) => !hasEnded)
+  }
+
+  /** Whether an operator has accepted the loss of a body. It stays required. */
+  isAccepted(generation: number, leaf: number, command: number): boolean {
+    return this.#options.isAccepted?.(generation, leaf, command) === true
+  }
+}

@@ -1,0 +1,83 @@
+/** Names the required bodies that no copy has supplied to a node, so that an operator can find a copy or accept the loss. */
+import { toHex, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { tileWidthMax } from '@cipherlog/merkle/verify'
+import type { ErasedBodies } from '@cipherlog/storage'
+import type { Problem } from '../../problem.ts'
+import type { LocalTrail } from './trail-repairs.ts'
+
+/** A finding names this many positions. */
+const shownMax = 10
+
+type Trail = Pick<LocalTrail, 'origin' | 'store'>
+
+/** The lost bodies of one trail. */
+export interface TrailLoss {
+  /** A digest of the positions, so that an operator accepts exactly what was shown. */
+  readonly name: string
+  readonly origin: string
+  /** Each is `leaf.command`, which follows the origin and a `#` in the position of an entry. */
+  readonly positions: readonly string[]
+  readonly isAccepted: boolean
+}
+
+export interface LossReport {
+  /** Leaves that await a verdict, or the first attempt at their repair. */
+  readonly uncheckedLeaves: number
+  readonly losses: readonly TrailLoss[]
+}
+
+export const generationOf = (origin: string): number => Number(origin.split('/').at(-1))
+
+export const lostIn = ({ store }: Trail): ErasedBodies[] => [...store.marks.lost.values()].flat()
+
+function positionsOf(bodies: readonly ErasedBodies[]): string[] {
+  return bodies
+    .toSorted((a, b) => a.leaf - b.leaf)
+    .flatMap(({ leaf, commands }) => commands.toSorted((a, b) => a - b).map((command) => `${leaf}.${command}`))
+}
+
+export function lossOf({ origin }: Trail, bodies: readonly ErasedBodies[], isAccepted = false): TrailLoss {
+  const positions = positionsOf(bodies)
+  return { name: toHex(sha256(utf8(`${origin} ${positions.join()}`)).subarray(0, 6)), origin, positions, isAccepted }
+}
+
+export function reportLosses(trails: readonly Trail[]): LossReport {
+  let uncheckedLeaves = 0
+  const losses = trails.flatMap((trail) => {
+    const { marks, trailFrom, held } = trail.store
+    const named = [...marks.lost.values()].filter((bodies) => bodies.length > 0).length
+    uncheckedLeaves += trailFrom - held + marks.uncheckedLeaves + marks.openLeaves - named * tileWidthMax
+    const accepted = Array.from(marks.accepted, ([leaf, commands]) => ({ leaf, commands }))
+    return [lossOf(trail, lostIn(trail)), lossOf(trail, accepted, true)]
+  })
+  return { uncheckedLeaves, losses: losses.filter(({ positions }) => positions.length > 0) }
+}
+
+export function lossProblems(trails: readonly Trail[], selfId: string): Problem[] {
+  const [problems, subject] = [[] as Problem[], `replica ${selfId}`]
+  const lost = trails.map((trail) => ({ origin: trail.origin, bodies: lostIn(trail) }))
+  const count = lost.flatMap(({ bodies }) => bodies).reduce((sum, { commands }) => sum + commands.length, 0)
+  if (count > 0) {
+    const shown = lost
+      .flatMap(({ origin, bodies }) =>
+        positionsOf(bodies.slice(0, shownMax)).map((each, at) => `${at === 0 ? origin : ''}#${each}`),
+      )
+      .slice(0, shownMax)
+    problems.push({
+      code: 'values-lost',
+      severity: 'critical',
+      subject,
+      says: `this replica has found no copy of ${count} ${count === 1 ? 'value' : 'values'} that the log requires, at ${shown.join(', ')}${count > shown.length ? ', …' : ''}`,
+      action:
+        "keep all replaced disks and backups, start the nodes that are down, and name a backup or a replaced node's folder in `storage.seed`; `cipherlog cluster losses` lists the values",
+    })
+  }
+  const unchecked = trails.reduce((sum, { store }) => sum + Math.min(store.size, store.marks.uncheckedLeaves), 0)
+  if (unchecked > 0) {
+    const says = `this replica has yet to check ${unchecked} leaves for lost values`
+    const action = 'keep replaced disks and old backups until `cipherlog cluster losses` ends with 0'
+    problems.push({ code: 'trail-unchecked', severity: 'info', subject, says, action })
+  }
+  return problems
+}

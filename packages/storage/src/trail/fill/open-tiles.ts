@@ -1,0 +1,159 @@
+/**
+ * The marker file `trail-open`: the tiles of a node's trail whose bodies are not known to be right, and the losses that an operator
+ * has accepted (docs/internals/trail-repair.md "Open tiles"). Without an intact marker, every tile counts as unchecked.
+ *
+ * Invariant: a tile is durably marked before a pack with unexplained zeros gets its name.
+ */
+import { hash } from 'node:crypto'
+import {
+  array,
+  concatBytes,
+  constant,
+  decode,
+  DecodeError,
+  encode,
+  equalBytes,
+  record,
+  tuple,
+  uint,
+} from '@cipherlog/core'
+import { commandsPerBundleMax } from '@cipherlog/format'
+import { replaceFile, type Disk } from '../../disk/disk.ts'
+import { packSlots } from '../pack.ts'
+import type { ErasedBodies, TileMarks } from '../trail-store.ts'
+import { Copy, diskSource } from './copies.ts'
+
+export const openTilesPath = 'trail-open'
+
+/**
+ * `open`: it is damaged, lacks a required body, or was written with zeros that no verdict explained. `unjudged`: it may have zeros
+ * from earlier, which await their verdict. `intact`: it lacks nothing, but may have a body that is erased.
+ */
+const marks = ['open', 'unjudged', 'intact'] as const
+export type TileMark = (typeof marks)[number]
+
+const [itemsMax, bytesMax, digestBytes] = [2 ** 22, 64 * 1024 * 1024, 32]
+/** A crash repeats the check of at most this many tiles. */
+const checksPerWrite = 64
+
+const marker = record('trail-open', {
+  version: [0, constant(1)],
+  unchecked: [1, uint()],
+  marked: [2, array(tuple(uint(), uint(marks.length - 1)), itemsMax)],
+  accepted: [3, array(tuple(uint(), array(uint(commandsPerBundleMax - 1), commandsPerBundleMax)), itemsMax)],
+})
+
+export class OpenTiles implements TileMarks {
+  unchecked: number
+  readonly marked: Map<number, TileMark> = new Map()
+  readonly accepted: Map<number, number[]> = new Map()
+  readonly lost: Map<number, readonly ErasedBodies[]> = new Map()
+  isStored = false
+
+  constructor(unchecked: number) {
+    this.unchecked = unchecked
+  }
+
+  /** Undefined if the file is missing or damaged. */
+  static async read(copy: Copy): Promise<OpenTiles | undefined> {
+    const bytes = await copy.whole(openTilesPath, bytesMax)
+    if (bytes === undefined) return undefined
+    const content = bytes.subarray(digestBytes)
+    if (!equalBytes(digestOf(content), bytes.subarray(0, digestBytes))) return undefined
+    try {
+      const { unchecked, marked, accepted } = decode(marker, content, bytesMax)
+      const tiles = new OpenTiles(unchecked)
+      for (const [tile, mark] of marked) tiles.marked.set(tile, marks[mark]!)
+      for (const [leaf, commands] of accepted) tiles.accepted.set(leaf, [...commands])
+      tiles.isStored = true
+      return tiles
+    } catch (error) {
+      if (error instanceof DecodeError) return undefined
+      throw error
+    }
+  }
+
+  /** The tiles in the gap need no mark, because the backfill judges them. */
+  static async open(
+    disk: Disk,
+    { treeSize, from, held }: Record<'treeSize' | 'from' | 'held', number>,
+  ): Promise<OpenTiles> {
+    const stored = await OpenTiles.read(new Copy(diskSource(disk)))
+    if (stored !== undefined) return stored
+    if (from === 0) return new OpenTiles(Math.ceil(treeSize / packSlots))
+    const tiles = new OpenTiles(Math.min(held, from) / packSlots)
+    for (let tile = from / packSlots; tile * packSlots < treeSize; tile++) tiles.marked.set(tile, 'unjudged')
+    return tiles
+  }
+
+  get openLeaves(): number {
+    return this.#count('open') * packSlots
+  }
+
+  get uncheckedLeaves(): number {
+    return (this.unchecked + this.#count('unjudged')) * packSlots
+  }
+
+  #count(wanted: TileMark): number {
+    let count = 0
+    for (const mark of this.marked.values()) if (mark === wanted) count++
+    return count
+  }
+
+  isAccepted(leaf: number, command: number): boolean {
+    return this.accepted.get(leaf)?.includes(command) === true
+  }
+
+  /** Those of the bodies whose loss nobody has accepted. */
+  unaccepted(bodies: readonly ErasedBodies[]): ErasedBodies[] {
+    return bodies
+      .map(({ leaf, commands }) => ({ leaf, commands: commands.filter((command) => !this.isAccepted(leaf, command)) }))
+      .filter(({ commands }) => commands.length > 0)
+  }
+
+  accept(bodies: readonly ErasedBodies[]): void {
+    for (const { leaf, commands } of this.unaccepted(bodies)) {
+      this.accepted.set(leaf, [...(this.accepted.get(leaf) ?? []), ...commands])
+      this.isStored = false
+    }
+  }
+
+  /** Withdraws the acceptance for the bodies of a tile that are no longer lost, so that a new loss is reported. */
+  keepAccepted(tile: number, lost: readonly ErasedBodies[]): void {
+    for (let leaf = tile * packSlots; leaf < (tile + 1) * packSlots; leaf++) {
+      const before = this.accepted.get(leaf)
+      if (before === undefined) continue
+      const kept = before.filter((command) =>
+        lost.some((each) => each.leaf === leaf && each.commands.includes(command)),
+      )
+      if (kept.length < before.length) this.isStored = false
+      if (kept.length > 0) this.accepted.set(leaf, kept)
+      else this.accepted.delete(leaf)
+    }
+  }
+
+  mark(tile: number, mark: TileMark | undefined): void {
+    if (this.marked.get(tile) !== mark) this.isStored = false
+    if (mark === undefined) this.marked.delete(tile)
+    else this.marked.set(tile, mark)
+    if (mark !== 'open') this.lost.delete(tile)
+  }
+
+  /** The first check runs from the newest tile to the oldest. */
+  passed(tile: number): void {
+    if (tile !== this.unchecked - 1) return
+    this.unchecked = tile
+    if (tile % checksPerWrite === 0) this.isStored = false
+  }
+
+  /** Makes the changes durable. Nothing may change meanwhile. */
+  async store(disk: Disk): Promise<void> {
+    if (this.isStored) return
+    const marked = [...this.marked].map(([tile, mark]): [number, number] => [tile, marks.indexOf(mark)])
+    const content = encode(marker, { version: 1, unchecked: this.unchecked, marked, accepted: [...this.accepted] })
+    await replaceFile(disk, openTilesPath, concatBytes(digestOf(content), content))
+    this.isStored = true
+  }
+}
+
+const digestOf = (content: Uint8Array): Uint8Array => hash('sha256', content, 'buffer')
