@@ -43,6 +43,7 @@ export function cachedVerifier(verifier: ProofVerifier, entriesMax: number): Pro
       }
       return out
     },
+    ...(verifier.ready && { ready: verifier.ready }),
     close: () => verifier.close(),
   }
 }

@@ -1,9 +1,11 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { setImmediate } from 'node:timers/promises'
+import type { Worker } from 'node:worker_threads'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { bigintToBytes, concatBytes } from '@cipherlog/core'
 import { cachedVerifier } from './cached-verifier.ts'
 import { createTrapdoorKey } from './groth16/trapdoor.ts'
 import { createInlineVerifier, type ProofCheck, type ProofVerifier } from './verifier.ts'
-import { createWorkerVerifier } from './worker/index.ts'
+import { createLazyVerifier, createWorkerVerifier } from './worker/index.ts'
 
 const keys = [1, 2].map((seed) => createTrapdoorKey(Uint8Array.of(seed)))
 function check(n: number, keyNumber = 0): ProofCheck {
@@ -93,6 +95,44 @@ describe('createWorkerVerifier()', () => {
 
   it.each([0, 65, 1.5])('refuses %d threads', async (threads) => {
     await expect(createWorkerVerifier({ threads })).rejects.toThrow(RangeError)
+  })
+})
+
+describe('createLazyVerifier()', () => {
+  function watchThreads(): Worker[] {
+    const threads: Worker[] = []
+    const note = (thread: Worker): void => void threads.push(thread)
+    process.on('worker', note)
+    onTestFinished(() => void process.off('worker', note))
+    return threads
+  }
+
+  it('starts no thread without a proof, nor after it is closed', async () => {
+    const threads = watchThreads()
+    const verifier = createLazyVerifier({ threads: 3 })
+    expect(await verifier.verify([])).toEqual([])
+    await verifier.close()
+    await expect(verifier.verify(good)).rejects.toMatchObject({ code: 'ERR_PROOF_CLOSED' })
+    await setImmediate()
+    expect(threads).toHaveLength(0)
+  })
+
+  it('starts its threads once for concurrent first checks', async () => {
+    const threads = watchThreads()
+    const verifier = createLazyVerifier({ threads: 1 })
+    onTestFinished(() => verifier.close())
+    expect(await Promise.all([verifier.verify([bad]), verifier.verify([good[0]!])])).toEqual([[false], [true]])
+    expect(threads).toHaveLength(1)
+  })
+
+  it('gives no verdict if a thread dies while it starts', async () => {
+    process.once('worker', (thread) => void thread.terminate())
+    await expect(createLazyVerifier({ threads: 1 }).verify([bad])).rejects.toMatchObject({ code: 'ERR_PROOF_WORKER' })
+  })
+
+  it('reports a close during the start as a close, also behind a cache', async () => {
+    const verifier = cachedVerifier(createLazyVerifier({ threads: 1 }), 10)
+    await Promise.all([expect(verifier.ready!()).rejects.toMatchObject({ code: 'ERR_PROOF_CLOSED' }), verifier.close()])
   })
 })
 

@@ -42,6 +42,8 @@ export interface ProofVerifier {
    * host, not a verdict.
    */
   verify(checks: readonly ProofCheck[], options?: VerifyOptions): Promise<readonly boolean[]>
+  /** Starts the threads of a verifier that would start them at its first check, and waits for them. */
+  readonly ready?: () => Promise<void>
   /** Ends the threads. Pending and later calls reject with `ERR_PROOF_CLOSED`. */
   close(): Promise<void>
 }

@@ -1,4 +1,5 @@
 /** The SDK against one real node with two groups, in this process. */
+import type { Worker } from 'node:worker_threads'
 import { Cipherlog, Keyring, type Kv } from '@cipherlog/client'
 import { listGroups, Operator } from '@cipherlog/client/operator'
 import { fromHex, sleep, systemClock, toHex } from '@cipherlog/core'
@@ -22,6 +23,13 @@ async function connect(): Promise<Cipherlog> {
   return opened.at(-1)!
 }
 const serving = () => cluster.replicas[0]!.node!.groups.members.filter(({ ledger }) => ledger.range !== undefined)
+
+let proofThreads = 0
+beforeAll(() => {
+  const count = ({ threadName }: Worker): void => void (proofThreads += Number(threadName === 'cipherlog-proof'))
+  process.on('worker', count)
+  return () => void process.off('worker', count)
+})
 
 beforeAll(async () => {
   const nodeOptions = {
@@ -129,3 +137,5 @@ test('the host is told of the leader and the entries of each group', async () =>
     ])
   }
 })
+
+test('a node whose logs have no proofs starts no thread for them', () => expect(proofThreads).toBe(0))

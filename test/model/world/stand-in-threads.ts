@@ -8,12 +8,14 @@ let verifier: Promise<ProofVerifier> | undefined
 const evaluators = new Map<number, Promise<BfvEvaluator>>()
 const close = (): Promise<void> => Promise.resolve()
 
-export function createWorkerVerifier(): Promise<ProofVerifier> {
-  return Promise.resolve({
+export function createLazyVerifier(): ProofVerifier {
+  return {
     verify: async (checks, options) => (await (verifier ??= createMclVerifier())).verify(checks, options),
     close,
-  })
+  }
 }
+
+export const createWorkerVerifier = (): Promise<ProofVerifier> => Promise.resolve(createLazyVerifier())
 
 export function createThreadedEvaluator(): ThreadedEvaluator {
   return {

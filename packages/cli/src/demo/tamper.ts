@@ -8,9 +8,10 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { auditTrail, type AuditReport } from '@cipherlog/audit'
-import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import { trailDirectory } from '@cipherlog/audit/node'
 import { CipherlogError, plainBytes } from '@cipherlog/core'
 import type { NodeKeys, TrustPolicy } from '@cipherlog/format'
+import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { openPolicyChain } from '@cipherlog/registry'
 import { editStoredByte } from './edit-stored-byte.ts'
 import { startHostileNode } from './hostile-node.ts'
@@ -63,7 +64,7 @@ export async function* runTamperDemo(options: TamperDemoOptions): AsyncGenerator
 }
 
 async function* attackTrail(options: TamperDemoOptions, work: string): AsyncGenerator<AttackResult, void> {
-  const verifier = await createWorkerVerifier({ threads: 1 })
+  const verifier = createLazyVerifier({ threads: 1 })
   const audit = (directory: string): Promise<AuditReport> =>
     auditTrail(trailDirectory(directory), { trustPolicy: options.trustPolicy, verifier })
   try {

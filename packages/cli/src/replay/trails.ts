@@ -4,10 +4,11 @@ import { readdir, stat } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
 import type { AuditReport, TrailSource } from '@cipherlog/audit'
-import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import { trailDirectory } from '@cipherlog/audit/node'
 import { auditInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError } from '@cipherlog/core'
 import type { TrustPolicy } from '@cipherlog/format'
+import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { requireOrdinary } from '../admin/backup/require-ordinary.ts'
 import { UsageError } from '../exit-codes.ts'
 import { unlessMissing } from '../files.ts'
@@ -81,7 +82,7 @@ export async function auditTrails(
   { trail, older: olderGenerations, groups, urls }: OpenTrails,
   { trustPolicy, machines, earlier = [], replay = true, onProgress, observer, headsOnly }: Checks,
 ): Promise<AuditReport> {
-  const verifier = await createWorkerVerifier({ threads: Math.min(8, availableParallelism()) })
+  const verifier = createLazyVerifier({ threads: Math.min(8, availableParallelism()) })
   try {
     const report = await auditInto(store, trail, {
       trustPolicy,

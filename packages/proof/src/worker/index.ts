@@ -24,17 +24,27 @@ const batchProofsMin = 8
  * @throws {@link InvariantViolation} if a self-test fails, {@link CipherlogError} `ERR_PROOF_WORKER` if a thread dies.
  */
 export async function createWorkerVerifier({ threads }: WorkerVerifierOptions): Promise<ProofVerifier> {
+  const verifier = createLazyVerifier({ threads })
+  try {
+    await verifier.ready()
+  } catch (error) {
+    await verifier.close()
+    throw error
+  }
+  return verifier
+}
+
+/**
+ * Starts the threads at the first check, because each costs half a second of CPU and most logs have no proofs. A thread still
+ * answers only after its self-test. The errors of {@link createWorkerVerifier} come from `verify` or `ready`.
+ */
+export function createLazyVerifier({ threads }: WorkerVerifierOptions): Required<ProofVerifier> {
   if (!Number.isInteger(threads) || threads < 1 || threads > 64)
     throw new RangeError(`a verifier has 1 to 64 threads, not ${threads}`)
   const pool = new Pool(threads)
-  try {
-    await pool.ready()
-  } catch (error) {
-    await pool.close()
-    throw error
-  }
   let checksPending = 0
   return {
+    ready: () => pool.ready(),
     async verify(checks, options = {}) {
       if (checks.length === 0) return []
       if (checksPending + checks.length > checksPendingMax) {
@@ -86,21 +96,23 @@ interface Thread {
 
 /** First in, first out, with one job per thread at a time. If a thread dies, the whole pool fails permanently. */
 class Pool {
+  readonly #size: number
   readonly #threads: Thread[] = []
   readonly #queue: Pending[] = []
   #failure: Error | undefined
 
-  constructor(threads: number) {
-    for (let i = 0; i < threads; i++) this.#threads.push(this.#start())
+  constructor(size: number) {
+    this.#size = size
   }
 
   async ready(): Promise<void> {
+    this.#startAll()
     await Promise.all(this.#threads.map((thread) => thread.started))
   }
 
   run(job: ThreadJob): Promise<readonly boolean[]> {
     return new Promise((resolve, reject) => {
-      if (this.#failure !== undefined) return reject(this.#failure)
+      this.#startAll()
       this.#queue.push({ job, resolve, reject })
       this.#dispatch()
     })
@@ -109,6 +121,11 @@ class Pool {
   async close(): Promise<void> {
     this.#fail(closedError())
     await Promise.all(this.#threads.map((thread) => thread.worker.terminate()))
+  }
+
+  #startAll(): void {
+    if (this.#failure !== undefined) throw this.#failure
+    while (this.#threads.length < this.#size) this.#threads.push(this.#start())
   }
 
   #start(): Thread {
@@ -121,8 +138,8 @@ class Pool {
     started.promise.catch(() => {})
     const thread: Thread = { worker, started: started.promise, running: undefined, idle: false }
     const die = (error: Error) => {
-      started.reject(error)
       this.#fail(error)
+      started.reject(this.#failure)
     }
     worker.on('message', (message: ThreadAnswer) => {
       const { running } = thread

@@ -10,7 +10,7 @@ import type { StateMachine } from '@cipherlog/machine'
 import { rootOfBatch } from '@cipherlog/merkle/batch'
 import type { Choice } from '@cipherlog/placement/choices'
 import { cachedVerifier } from '@cipherlog/proof'
-import { createWorkerVerifier } from '@cipherlog/proof/worker'
+import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { openGenesis, rulesVersionMax } from '@cipherlog/registry'
 import type { GroupMember } from '../pipeline/group-member.ts'
 import type { NodeGroups } from '../pipeline/groups/node-groups.ts'
@@ -143,7 +143,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     diskSpace.observe(metrics.registry)
     findings.observe(metrics.registry)
     const data = await openData(context, disk, keysUsed, opened)
-    const { evaluator, verifier } = await startWorkers(config, opened)
+    const { evaluator, verifier } = createWorkers(config, opened)
     const indexer = opened.add(openTrailIndexer(context, () => trailsOfNode(running!.groups).values()))
     const network = createNetwork(context)
     // As late as possible: the replica may sign while its member opens, and votes as soon as peers reach it.
@@ -242,11 +242,11 @@ async function createContext(config: NodeConfig, options: NodeOptions) {
   return { context, keysUsed, signedGenesis }
 }
 
-/** Starts the threads that evaluate vectors and verify proofs. */
-async function startWorkers({ tuning }: NodeConfig, opened: Disposables) {
+/** The evaluator of vectors and the verifier of proofs. Each starts its threads when a log first needs them. */
+function createWorkers({ tuning }: NodeConfig, opened: Disposables) {
   const evaluator = opened.add(createThreadedEvaluator())
   const threads = Math.max(1, tuning.proofThreads)
-  const verifier = opened.add(cachedVerifier(await createWorkerVerifier({ threads }), verifiedProofsMax))
+  const verifier = opened.add(cachedVerifier(createLazyVerifier({ threads }), verifiedProofsMax))
   return { evaluator, verifier }
 }
 

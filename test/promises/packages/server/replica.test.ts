@@ -1,5 +1,15 @@
 import type { ProposalAnswer, WatchedLeaf } from '@cipherlog/api'
-import { decode, encode, equalBytes, errorCode, InvariantViolation, RefusedError, toHex, utf8 } from '@cipherlog/core'
+import {
+  decode,
+  encode,
+  equalBytes,
+  errorCode,
+  InvariantViolation,
+  RefusedError,
+  systemClock,
+  toHex,
+  utf8,
+} from '@cipherlog/core'
 import { labels, sha256 } from '@cipherlog/crypto/hash'
 import { publicKeyOf, verifyLabelled } from '@cipherlog/crypto/signature'
 import { openElgamal } from '@cipherlog/crypto/seal'
@@ -254,6 +264,17 @@ describe('Replica, writing', () => {
     expect(bench.faults).toHaveLength(1)
     expect(await codeOf(propose(writer.bundle(writer.put('b'))))).toBe('ERR_UNAVAILABLE')
     expect(bench.replica.ready().ok).toBe(false)
+  })
+
+  it('does not charge the start of the proof threads to the writer of the first bad proof', async () => {
+    let startMs = 0
+    const ready = async (): Promise<void> => void (startMs = 3000)
+    const verify: ProofVerifier['verify'] = (checks) => ready().then(() => checks.map(() => false))
+    const clock = { ...systemClock, monotonic: () => systemClock.monotonic() + startMs }
+    await start({ verifier: { ready, verify, close: () => Promise.resolve() }, clock })
+    const writer = await setUp()
+    const bad = writer.bundle(writer.add('a', 1n))
+    expect([await codeOf(propose(bad)), await codeOf(propose(bad))]).toEqual(['ERR_PROOF', 'ERR_PROOF'])
   })
 
   it('leaves no call pending when it stops', async () => {

@@ -1,9 +1,10 @@
 /** Audits a backup and computes its state: the first step of a restore, and the check of each new backup. */
 import type { AuditProgress, AuditReport, RebuiltGroup } from '@cipherlog/audit'
-import { createWorkerVerifier, trailDirectory } from '@cipherlog/audit/node'
+import { trailDirectory } from '@cipherlog/audit/node'
 import { rebuildInto, type ReplayStore } from '@cipherlog/audit/store'
 import { CipherlogError, equalBytes, fromHex } from '@cipherlog/core'
 import { group0, type TrustPolicy } from '@cipherlog/format'
+import { createLazyVerifier } from '@cipherlog/proof/worker'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { State, StateMachine } from '@cipherlog/machine'
 import { clusterOfSigned } from '@cipherlog/registry'
@@ -111,7 +112,7 @@ export async function replayBackup(
     'checksOnly' | 'trustPolicy' | 'onProgress' | 'only' | 'machines' | 'rescue' | 'onBatch'
   >,
 ): ReturnType<typeof rebuildInto> {
-  const verifier = await createWorkerVerifier({ threads: 2 })
+  const verifier = createLazyVerifier({ threads: 2 })
   try {
     return await rebuildInto(store, trailDirectory(backup.trail), {
       trustPolicy,

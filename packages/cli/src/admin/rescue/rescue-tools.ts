@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import type { RescueOptions } from '@cipherlog/audit/rescue'
 import { errorCode } from '@cipherlog/core'
 import { keyEventsOfBase } from '@cipherlog/machine'
-import { createWorkerVerifier } from '@cipherlog/proof/worker'
+import { createLazyVerifier } from '@cipherlog/proof/worker'
 import { clusterOfSigned } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { rootTrailName, trailsIn } from '@cipherlog/server/backup-folder'
@@ -63,7 +63,7 @@ export async function withRescueTools<T>(
     const modules = await findModules(options, cluster, files)
     await writeFiles(scratch, modules)
     const machines = await withModules(modules, scratch)
-    const verifier = await createWorkerVerifier({ threads: 2 })
+    const verifier = createLazyVerifier({ threads: 2 })
     closers.push(() => verifier.close())
     return await use(
       { sources, gaps, trustPolicy: policyOf(cluster), tools: { machines, verifier, onBatch } },

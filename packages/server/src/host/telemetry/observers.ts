@@ -116,6 +116,7 @@ export function countingVerifier(verifier: ProofVerifier, metrics: Metrics): Pro
       for (const good of answers) metrics.proofVerifications.inc({ result: good ? 'good' : 'bad' })
       return answers
     },
+    ...(verifier.ready && { ready: verifier.ready }),
     close: () => verifier.close(),
   }
 }
