@@ -117,6 +117,24 @@ test.concurrent.each<[string, Lie]>([
   expect(await contentOf(name)).toEqual({ bodies: [true, true, true], wraps: 3 })
 })
 
+/** The node has lost all bodies, and serves no packs. */
+const lossy =
+  (alter: (bytes: Uint8Array) => Uint8Array): Lie =>
+  (path, bytes) =>
+    path.includes('/tile/body/') ? 404 : inLeaves('body', alter)(path, bytes)
+
+test.concurrent.each([
+  ['zeros', lossy((bytes) => new Uint8Array(bytes.length))],
+  ['flipped bits', lossy(flip)],
+])('%s on all nodes excuse nothing: each run fails until one node has the values', async (name, lie) => {
+  const failure = { code: 'ERR_BACKUP_TRAIL', message: expect.stringMatching(/#\d+\.\d+ and 2 more/) }
+  await expect(follow(name, [lie, lie, lie])).rejects.toMatchObject(failure)
+  if (name === 'zeros') await rm(pathOf(`${name}/.index`), { recursive: true })
+  await expect(follow(name, [lie, lie, lie])).rejects.toMatchObject(failure)
+  await follow(name, [lie, honest, lie])
+  expect((await contentOf(name)).bodies).toEqual([true, true, true])
+})
+
 test('a node that repeats an old checkpoint neither freezes the folder nor makes it look current', async () => {
   await follow('frozen')
   let first: Uint8Array | undefined
@@ -147,6 +165,9 @@ test('replaced values and wraps stay for the period of history, and then go', as
   await world.operator.submit({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
   await follow('history', undefined, { historyMs: 3_600_000 })
   expect(await contentOf('history')).toEqual({ bodies: [true, false, false, true], wraps: 4 })
+  // The retention explains the value that the nodes may have dropped, but no live one.
+  const lie = lossy((bytes) => new Uint8Array(bytes.length))
+  await expect(follow('retained', [lie, lie, lie])).rejects.toThrow(/#\d+\.\d+, no node/)
   // A negative period stands for time that has passed.
   await follow('history', undefined, { historyMs: -3_600_000 })
   expect(await contentOf('history')).toEqual({ bodies: [false, false, false, true], wraps: 2 })

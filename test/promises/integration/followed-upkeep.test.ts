@@ -107,6 +107,14 @@ const damages: [what: string, file: string, damage: (file: string) => Promise<vo
     'trail/tile/body/000',
     (file) => change(file, (bytes) => void bytes.fill(0, packTableBytes + 10, 6000)),
   ],
+  [
+    'a live value of exactly zeros',
+    'trail/tile/body/000',
+    inLeaf(
+      () => live,
+      (body) => void body.fill(0),
+    ),
+  ],
   ['a lost pack', 'trail/tile/body/000', rm],
   ['a bit in a table', 'trail/tile/bundle/000', flip(21)],
   ['a bit in signed bytes', 'trail/tile/bundle/000', flip(-9)],

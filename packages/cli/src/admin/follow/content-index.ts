@@ -1,12 +1,14 @@
 /**
  * Finds the bodies and wraps that an erasure, a rewrap or retention removes, without a search of the trails. It reads the heads of
- * committed leaves, predecessors first, and follows machine/src/state/erasures.ts and retention.ts.
+ * committed leaves, predecessors first, and follows machine/src/state/erasures.ts and retention.ts. It also has the facts for `judgeBody`.
  *
  * | key | value |
  * | --- | --- |
  * | `body NAMESPACE KEY POSITION` | none: a body of that name |
  * | `newest NAMESPACE KEY` | the position of its value, under retention |
  * | `ended NAMESPACE TIME POSITION` | none: retention counts from that time |
+ * | `until POSITION` | the time at which that value was replaced or deleted |
+ * | `removed POSITION` | why the folder has removed that body: `erased` or `expired` |
  * | `envelope ID` | {@link Envelope} |
  * | `subject SUBJECT KEYSET ID`, `split ID` | none: an envelope of a subject, and one that only some groups have erased |
  * | `sealed ID POSITION` | the routing key of a body under such an envelope |
@@ -16,6 +18,7 @@ import { decode, fromHex, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   appendOperation,
+  argumentsIn,
   commandArguments,
   expiryTime,
   keyEnvelope,
@@ -25,8 +28,8 @@ import {
 } from '@cipherlog/format'
 import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { rangeContains, routingKeyOf } from '@cipherlog/registry'
-import { descendantsOf, type KnownLog } from './cluster-view.ts'
+import { rangeContains, routingKeyOf, type BodyFacts } from '@cipherlog/registry'
+import { descendantsOf, ownersOf, type KnownLog } from './cluster-view.ts'
 import { sortable, type IndexStore } from './index-store.ts'
 import type { WrapsAt } from './wrap-files.ts'
 
@@ -35,6 +38,8 @@ export interface Position {
   readonly leaf: number
   readonly command: number
 }
+
+type Removal = 'erased' | 'expired'
 
 interface Envelope {
   readonly hasSubject: boolean
@@ -78,7 +83,7 @@ export class ContentIndex {
     this.#logs = logs
   }
 
-  /** Takes every command but the erasures. */
+  /** Takes every command but the erasures of names. */
   see(seen: SeenCommand): void {
     const { head, verdict, time, log } = seen
     const { op, namespace, args } = head
@@ -91,7 +96,10 @@ export class ContentIndex {
     const end = (at: number, of = position): void => store.mark(`ended ${namespace} ${sortable(at)} ${of}`)
     if (seen.hasRetention && isApplied && name !== undefined && (op === 'put' || op === 'delete')) {
       const before = store.get<string>(`newest ${name}`)
-      if (before !== undefined) end(time, before)
+      if (before !== undefined) {
+        end(time, before)
+        store.set(`until ${before}`, time)
+      }
       if (op === 'put') store.set(`newest ${name}`, position)
       else store.delete(`newest ${name}`)
     }
@@ -106,7 +114,8 @@ export class ContentIndex {
     const id = head.envelope && toHex(head.envelope)
     const envelope = id === undefined ? undefined : this.#envelope(id)
     if (envelope?.hasSubject !== true) return
-    if (envelope.erasedIn.some((each) => this.#precedes(each, log))) this.removed.bodies.push(positionIn(position))
+    if (envelope.erasedIn.some((each) => this.#precedes(each, log)))
+      this.#removeBody(`sealed ${id} ${position}`, 'erased')
     else store.set(`sealed ${id} ${position}`, toHex(routingKeyOf(namespace, head.key)))
   }
 
@@ -140,7 +149,7 @@ export class ContentIndex {
     const [namespace, key] = name.split(' ')
     if (!this.#serves(log, routingKeyOf(namespace!, fromHex(key!)))) return
     this.#store.delete(`newest ${name}`)
-    for await (const [found] of this.#store.entries(`body ${name} `)) this.#removeBody(found)
+    for await (const [found] of this.#store.entries(`body ${name} `)) this.#removeBody(found, 'erased')
   }
 
   /** @param subject - in hex, followed by a space and the keyset unless it is erased in all keysets. */
@@ -164,7 +173,8 @@ export class ContentIndex {
     this.removed.wraps.push(...envelope.wraps.filter((each) => !wraps.includes(each)))
     this.#setEnvelope(id, { ...envelope, wraps, erasedIn: [...envelope.erasedIn, log] })
     for await (const [key, routingKey] of this.#store.entries<string>(`sealed ${id} `)) {
-      if (this.#precedes(positionIn(key).log, log) && this.#serves(log, fromHex(routingKey!))) this.#removeBody(key)
+      if (this.#precedes(positionIn(key).log, log) && this.#serves(log, fromHex(routingKey!)))
+        this.#removeBody(key, 'erased')
     }
   }
 
@@ -172,7 +182,7 @@ export class ContentIndex {
   async dropEnded(namespace: string, until: number, countMax: number): Promise<void> {
     for await (const [key] of this.#store.entries(`ended ${namespace} `)) {
       if (Number(key.split(' ')[2]) > until || this.removed.bodies.length >= countMax) return
-      this.#removeBody(key)
+      this.#removeBody(key, 'expired')
     }
   }
 
@@ -194,8 +204,34 @@ export class ContentIndex {
     }
   }
 
-  #removeBody(key: string): void {
-    this.removed.bodies.push(positionIn(key))
+  /** Why the folder has removed a body, if it has. */
+  removalOf(position: Position): Removal | undefined {
+    return this.#store.get<Removal>(`removed ${textOf(position)}`)
+  }
+
+  /** What the indexed leaves say about the body of a command. */
+  factsOf(seen: Omit<SeenCommand, 'hasRetention'>): Pick<BodyFacts, 'canErase' | 'isErased' | 'lifetime'> {
+    const { head, verdict, time, log, isOwn } = seen
+    const { op, key, args, envelope } = head
+    // A group erases a subject in all trails that it inherits, also for the keys of its siblings.
+    const isInherited = (other: number): boolean =>
+      ownersOf(this.#logs[log]!).some(({ number }) => this.#precedes(other, number))
+    const erasedIn = envelope && this.#envelope(toHex(envelope))?.erasedIn
+    const isValue = verdict === verdicts.applied && key !== undefined && op !== appendOperation && op !== 'delete'
+    const expiry = args && argumentsIn(args)?.expiry
+    const replacedAt = isValue ? this.#store.get<number>(`until ${textOf(seen)}`) : time
+    const endedAt = Math.min(replacedAt ?? Infinity, isValue && expiry ? expiryTime(expiry, time) : Infinity)
+    return {
+      canErase: head.suite === suites.hpkeXwing && head.ciphertext !== undefined && !isOwn,
+      isErased: this.removalOf(seen) === 'erased' || erasedIn?.some(isInherited) === true,
+      lifetime: endedAt === Infinity ? undefined : { writtenAt: time, endedAt },
+    }
+  }
+
+  #removeBody(key: string, why: Removal): void {
+    const position = positionIn(key)
+    this.removed.bodies.push(position)
+    this.#store.set(`removed ${textOf(position)}`, why)
     this.#store.delete(key)
   }
 

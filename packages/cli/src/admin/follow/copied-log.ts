@@ -1,5 +1,15 @@
 /** The trail of one log in a followed folder. It gets only verified leaves, and notes what their checkpoint must fulfil. */
-import { CipherlogError, decode, encode, equalBytes, fromBase64, toBase64, toHex } from '@cipherlog/core'
+import {
+  CipherlogError,
+  decode,
+  emptyBytes,
+  encode,
+  equalBytes,
+  errorCode,
+  fromBase64,
+  toBase64,
+  toHex,
+} from '@cipherlog/core'
 import {
   cosignerSet,
   groupEntry,
@@ -7,9 +17,11 @@ import {
   orderAnswer,
   registryLeaf,
   unsignedLeaf,
+  verifyLeaf,
   type CosignerSet,
   type Seen,
   type SnapshotLeaf,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, parseCheckpoint, parseNote, parseTlogProof } from '@cipherlog/merkle/verify'
@@ -50,6 +62,14 @@ export function isCopyProgress(value: unknown): boolean {
 /** Both formats of records begin with a small map whose first value is the kind. */
 export const kindOf = (entry: Uint8Array): number => entry[2]!
 
+/** Undefined if a file is damaged, or if no node supplies an intact one. */
+export function unlessDamaged<T>(work: Promise<T>): Promise<T | undefined> {
+  return work.catch((error: unknown) => {
+    if (!['ERR_UNAVAILABLE', 'ERR_TRAIL_BACKFILL'].includes(errorCode(error) ?? '')) throw error
+    return undefined
+  })
+}
+
 export class CopiedLog {
   readonly trail: TrailStore
   readonly tree: CompactRange
@@ -78,13 +98,32 @@ export class CopiedLog {
       progress.size,
       progress.peaks.map((peak) => fromBase64(peak)),
     ).root()
-    const trail = await openMendedTrail(path, { treeSize: progress.size, rootHash }, sources)
+    let isMended = false
+    const trail = await openMendedTrail(
+      path,
+      { treeSize: progress.size, rootHash },
+      () => ((isMended = true), sources()),
+    )
+    // The scrubber must judge what the source has supplied.
+    if (isMended) trail?.damaged(progress.size - 1, new Error('The last files were written again.'))
     if (trail !== undefined) return new CopiedLog(trail, progress)
     throw new CipherlogError('ERR_UNAVAILABLE', `The last files of ${path} are damaged, and no node has supplied them.`)
   }
 
   endsAt({ treeSize, rootHash }: Seen): boolean {
     return this.tree.size === treeSize && equalBytes(this.tree.root(), rootHash)
+  }
+
+  /**
+   * Bodies that cannot be read count as damaged, so that they hold up no erasure. The trail has noted the file for its repair.
+   * @throws CipherlogError `ERR_UNAVAILABLE` if the record or the signed bytes are damaged.
+   */
+  async read(leaf: number): Promise<VerifiedLeaf> {
+    const { trail } = this
+    const [entry, signed] = [await trail.readEntry(leaf), await trail.readSigned(leaf)]
+    const body = kindOf(entry) === leafKinds.commandBundle ? await unlessDamaged(trail.readBody(leaf)) : undefined
+    // A caller may hold many leaves, and needs only the states of their bodies.
+    return { ...verifyLeaf({ entry, signed, body: body ?? emptyBytes }, 'proven'), body: undefined }
   }
 
   async append(log: KnownLog, leaves: readonly SnapshotLeaf[]): Promise<void> {

@@ -1,32 +1,30 @@
 /**
  * Fetches the next leaves of a log with their wraps, and verifies them against a signed tree before anything is stored.
  *
- * Invariant: a body or wrap is left out only if no node that answers has it, and a quorum of each log that owns the data says so.
- * One faulty node can therefore not erase anything from the backup.
+ * Invariant: a body or wrap is left out only if no node that answers has it, and a quorum of each log that owns the data has answered.
+ * One faulty node can therefore not make a hole. A missing body is not excused by that: upkeep/missing-bodies.ts asks the judge.
  */
 import { hash } from 'node:crypto'
-import { toHex } from '@cipherlog/core'
+import { equalBytes, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
 import {
   verdicts,
+  verifyLeaf,
+  withBestBodies,
   type BackedUpEnvelope,
-  type CommandBundle,
   type CommandHead,
   type Seen,
   type SnapshotLeaf,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax, verifyConsistency } from '@cipherlog/merkle/verify'
 import { followLeaves, followWraps, wrapsAskedMax } from '@cipherlog/server'
-import { bodiesOfLeaf, bundleOfLeaf, verdictsOfLeaf, withoutBodies, zeroedInLeaf } from '@cipherlog/storage'
 import { headOf, isMember, ownersOf, type KnownLog } from './cluster-view.ts'
 import { faulty, type Claim, type FollowedNode, type Nodes } from './nodes.ts'
 
-export interface FetchedLeaf extends SnapshotLeaf {
-  readonly bundle: CommandBundle | undefined
-  /** The commands whose bodies are zeros. */
-  readonly zeroed: readonly number[]
-}
+/** It has zeros in the place of each body that is not intact. */
+type FetchedLeaf = VerifiedLeaf & SnapshotLeaf
 
 export interface Run {
   readonly leaves: readonly FetchedLeaf[]
@@ -52,14 +50,14 @@ export async function fetchRun(request: RunRequest): Promise<Run | undefined> {
 }
 
 /** The wraps of the envelopes that these leaves have added. */
-export function wrapsWantedBy<Leaf extends Pick<FetchedLeaf, 'entry' | 'bundle'>>(
+export function wrapsWantedBy<Leaf extends Pick<FetchedLeaf, 'decided' | 'bundle'>>(
   leaves: readonly Leaf[],
   isRemoved?: (leaf: Leaf, head: CommandHead) => boolean,
 ): Wanted[] {
   const wanted = new Map<string, Wanted>()
   for (const leaf of leaves) {
-    const { entry, bundle } = leaf
-    const decided = bundle?.heads.some(({ wraps }) => wraps) ? verdictsOfLeaf(entry) : []
+    const { bundle } = leaf
+    const decided = bundle?.heads.some(({ wraps }) => wraps) ? leaf.decided : []
     for (const [i, verdict] of decided.entries()) {
       const { args, wraps } = bundle!.heads[i]!
       if (!args || !wraps || verdict !== verdicts.applied || isRemoved?.(leaf, bundle!.heads[i]!)) continue
@@ -70,15 +68,9 @@ export function wrapsWantedBy<Leaf extends Pick<FetchedLeaf, 'entry' | 'bundle'>
   return [...wanted.values()]
 }
 
-const lacksBody = ({ zeroed }: FetchedLeaf): boolean => zeroed.length > 0
+export const lacksBody = ({ bodies }: VerifiedLeaf): boolean => bodies.some((state) => state !== 'intact')
 
-export async function fetchLeaves({
-  nodes,
-  claims,
-  log,
-  tree,
-  target,
-}: RunRequest): Promise<FetchedLeaf[] | undefined> {
+async function fetchLeaves({ nodes, claims, log, tree, target }: RunRequest): Promise<FetchedLeaf[] | undefined> {
   const answered = new Set<FollowedNode>()
   let best: FetchedLeaf[] | undefined
   for (const node of nodes.inTurn(claims.filter((claim) => headOf(claim, log)).map((claim) => claim.node))) {
@@ -90,42 +82,25 @@ export async function fetchLeaves({
       for (const { entry } of answer.leaves) longer.append(leafHash(entry))
       const { treeSize: size2, rootHash: root2 } = target
       verifyConsistency({ size1: longer.size, root1: longer.root(), size2, root2, proof: answer.consistency })
-      return answer.leaves.map(openLeaf)
+      return answer.leaves.map((leaf): FetchedLeaf => ({ ...verifyLeaf(leaf, 'proven'), body: leaf.body }))
     })
     if (leaves === undefined) continue
+    if (leaves.some(isDamaged)) nodes.distrust(node, 'A body does not have the digest in its head.')
     answered.add(node)
     best = best?.slice(0, leaves.length).map((leaf, i) => addBodies(leaf, leaves[i]!)) ?? leaves
     if (!best.some(lacksBody)) return best
   }
   const isConfirmed = (owner: KnownLog): boolean =>
     claims.filter((claim) => answered.has(claim.node) && isMember(claim, owner)).length >= owner.members.quorum
-  return ownersOf(log).every(isConfirmed) ? best : undefined
+  return ownersOf(log).every(isConfirmed)
+    ? best?.map((leaf) => (isDamaged(leaf) ? withBestBodies(leaf, [leaf.body]) : leaf))
+    : undefined
 }
 
-function openLeaf(leaf: SnapshotLeaf): FetchedLeaf {
-  const bundle = bundleOfLeaf(leaf)
-  if (bundle === undefined) {
-    if (leaf.body.length > 0) throw faulty('A leaf without commands has a body')
-    return { ...leaf, bundle, zeroed: [] }
-  }
-  const [zeroed, decided] = [zeroedInLeaf(bundle, leaf.body), verdictsOfLeaf(leaf.entry)]
-  bodiesOfLeaf(bundle, leaf.body, undefined, zeroed, decided)
-  // No digest covers the place of an erased proof.
-  return {
-    ...leaf,
-    bundle,
-    zeroed,
-    body: zeroed.length === 0 ? leaf.body : withoutBodies({ bundle, decided }, leaf.body, zeroed),
-  }
-}
+const isDamaged = ({ bodies }: VerifiedLeaf): boolean => bodies.includes('damaged')
 
-/** Both copies are verified, so they differ only where one of them has zeros. */
-function addBodies(leaf: FetchedLeaf, other: FetchedLeaf): FetchedLeaf {
-  const lacking = new Set(other.zeroed)
-  const zeroed = leaf.zeroed.filter((command) => lacking.has(command))
-  if (zeroed.length === leaf.zeroed.length) return leaf
-  return { ...leaf, zeroed, body: leaf.body.map((byte, i) => byte | other.body[i]!) }
-}
+const addBodies = (leaf: FetchedLeaf, { body }: FetchedLeaf): FetchedLeaf =>
+  lacksBody(leaf) && !equalBytes(leaf.body, body) ? withBestBodies(leaf, [leaf.body, body]) : leaf
 
 interface Wanted {
   readonly id: Uint8Array

@@ -40,7 +40,7 @@ export interface Followed {
   readonly leaves: number
 }
 
-/** @throws CipherlogError `ERR_LOCKED`, `ERR_UNIMPLEMENTED`; with `once` also `ERR_UNAVAILABLE`. Errors of the disk end it too. */
+/** @throws CipherlogError `ERR_LOCKED`, `ERR_UNIMPLEMENTED`; with `once` also `ERR_UNAVAILABLE`, `ERR_BACKUP_TRAIL`. Errors of the disk end it too. */
 export async function followCluster(path: string, options: FollowOptions): Promise<void> {
   const warnedAt = new BoundedCache<string, number>(256)
   const warn = (sentence: string): void => {
@@ -131,15 +131,14 @@ async function followUntilRestore(
       }
       const isSettled = view === undefined || ((await upkeep.unlessDamaged(rounds.run(view, { round, time }))) ?? true)
       const lagMs = Math.max(0, Date.now() - (folder.manifest.time || startedAt))
+      const isTidy = view !== undefined && isSettled && (await upkeep.run(view, round, rounds.complete?.round))
       // Neither a first copy that is restarted again and again, nor a damaged folder, may look like a backup.
-      const told =
-        folder.manifest.time === 0 || upkeep.damage !== undefined
-          ? []
-          : nodes.all.map((node) => nodes.request(node, `/follow/lag/${lagMs}`, { method: 'POST' }))
-      const isComplete = rounds.complete !== undefined
-      const isTidy = view !== undefined && isSettled && (await upkeep.run(view, isComplete))
+      const ageMs = Math.max(0, Date.now() - folder.manifest.time)
+      const told = upkeep.isWhole
+        ? nodes.all.map((node) => nodes.request(node, `/follow/lag/${ageMs}`, { method: 'POST' }))
+        : []
       if (once && isTidy && upkeep.damage !== undefined) throw new CipherlogError('ERR_BACKUP_TRAIL', upkeep.damage)
-      if (isComplete && upkeep.damage === undefined && (once ? isTidy : lagMs <= lagMsMax && state !== 'current')) {
+      if (upkeep.isWhole && (once ? isTidy : lagMs <= lagMsMax && state !== 'current')) {
         if (once) await Promise.all(told)
         state = 'current'
         const { time: completeUntil, followed, logs } = folder.manifest

@@ -164,10 +164,12 @@ export class Nodes {
 
   /** @returns undefined, with a warning, if `check` rejects what the node has sent. */
   verify<T>(node: FollowedNode, check: () => T): T | undefined {
-    return unlessRejected(check, ({ message }) => {
-      this.#warn(`${nameOf(node)} has sent data that is not valid, which was ignored: ${message}`)
-      this.#askLast(node)
-    })
+    return unlessRejected(check, ({ message }) => this.distrust(node, message))
+  }
+
+  distrust(node: FollowedNode, why: string): void {
+    this.#warn(`${nameOf(node)} has sent data that is not valid, which was ignored: ${why}`)
+    this.#askLast(node)
   }
 
   #isAskedLast(node: FollowedNode): boolean {

@@ -1,13 +1,13 @@
 /**
- * The bodies and wraps that the cluster had removed before one log was copied. A restore needs the leaf that says why. That leaf is
+ * The bodies and wraps that the nodes lacked when one log was copied. A restore needs the leaf that says why. That leaf is
  * among those of a later round, but a log with steady erasures has omissions in every round, so erasures are matched one by one.
+ *
+ * This only delays commits, and excuses nothing: the judge decides about each missing body once its leaf is committed.
  */
 import { BoundedCache, decode, toHex } from '@cipherlog/core'
 import { labelledHash, labels } from '@cipherlog/crypto/hash'
-import { commandArguments, keyEnvelope, suites, verdicts, type CommandHead } from '@cipherlog/format'
-import { envelopeOperation, eraseOperation, rewrapIn } from '@cipherlog/machine'
-import { verdictsOfLeaf } from '@cipherlog/storage'
-import { unlessRejected } from './nodes.ts'
+import { erasuresOf, keyEnvelope, verdicts, type CommandHead } from '@cipherlog/format'
+import { envelopeOperation, rewrapIn } from '@cipherlog/machine'
 import type { Run } from './fetch-run.ts'
 
 /** More omissions than this are joined into one that no erasure explains. */
@@ -20,8 +20,9 @@ interface Omission {
   readonly causes: readonly (string | undefined)[]
 }
 
-const nameIn = ({ namespace, key }: CommandHead): string | undefined => key && `name ${namespace} ${toHex(key)}`
-const subjectIn = ({ keyset }: CommandHead, subject: Uint8Array | undefined): string | undefined =>
+const nameIn = ({ namespace, key }: Pick<CommandHead, 'namespace' | 'key'>): string | undefined =>
+  key && `name ${namespace} ${toHex(key)}`
+const subjectIn = (keyset: Uint8Array, subject: Uint8Array | undefined): string | undefined =>
   subject && `subject ${toHex(keyset)} ${toHex(subject)}`
 
 export class Omissions {
@@ -38,28 +39,29 @@ export class Omissions {
     const copied = new Set(run.envelopes.map(({ id }) => toHex(id)))
     /** By cause: the number of omissions before its last erasure. */
     const erased = new Map<string | undefined, number>()
-    for (const [i, { entry, bundle, zeroed }] of run.leaves.entries()) {
+    for (const [i, leaf] of run.leaves.entries()) {
+      const { bundle, decided, bodies } = leaf
       if (bundle === undefined) continue
-      const [decided, isZeroed] = [verdictsOfLeaf(entry), new Set(zeroed)]
+      const { names, subjects } = erasuresOf(leaf)
+      const erasures = new Map([
+        ...names.map((name) => [name.command, nameIn(name)] as const),
+        ...subjects.map(({ command, keyset, subject }) => [command, subjectIn(keyset!, subject)] as const),
+      ])
       const omit = (...causes: Omission['causes']): void => void this.#open.push({ leaf: firstLeaf + i, round, causes })
       for (const [command, head] of bundle.heads.entries()) {
         const { op, args, envelope } = head
-        if (isZeroed.has(command)) omit(nameIn(head), envelope && this.#subjects.get(toHex(envelope)))
+        if (bodies[command] !== 'intact') omit(nameIn(head), envelope && this.#subjects.get(toHex(envelope)))
         if (decided[command] !== verdicts.applied) continue
-        if (op === eraseOperation && head.suite === suites.hpkeXwing) {
-          // An application's own machine can have an operation of this name, with other arguments.
-          const subject = args && unlessRejected(() => decode(commandArguments, args).subject)
-          erased.set(nameIn(head) ?? subjectIn(head, subject), this.#open.length)
-        } else if (args && head.wraps) {
+        if (erasures.has(command)) erased.set(erasures.get(command), this.#open.length)
+        else if (args && head.wraps) {
           const id = toHex(labelledHash(labels.envelopeId, args))
           const isOwn = op === envelopeOperation && rewrapIn(head) === undefined
-          const subject = isOwn ? subjectIn(head, decode(keyEnvelope, args).subject) : undefined
+          const subject = isOwn ? subjectIn(head.keyset, decode(keyEnvelope, args).subject) : undefined
           if (subject !== undefined) this.#subjects.set(id, subject)
           if (!copied.has(id)) omit(subject)
         }
       }
     }
-    erased.delete(undefined)
     this.#open = this.#open.filter(({ causes }, i) => !causes.some((cause) => i < (erased.get(cause) ?? 0)))
     if (this.#open.length > countMax) this.#open = [{ leaf: this.#open[0]!.leaf, round, causes: [] }]
   }

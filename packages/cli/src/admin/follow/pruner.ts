@@ -1,5 +1,6 @@
 /**
  * Removes from a followed folder what the cluster has removed: erased content at once, and replaced content after the period of history.
+ * Its index also lists the leaves that lack a body, and gives the judge its facts.
  *
  * Invariant: only committed leaves cause a removal, so the folder always shows why something is missing. Files change before the
  * index is saved, so a kill only makes it repeat work. The index can be rebuilt from the folder.
@@ -10,24 +11,22 @@ import { decode, errorCode, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import {
   batchRecord,
-  commandArguments,
+  erasuresOf,
   leafKinds,
   leafRecord,
   successorStart,
-  suites,
-  unsignedLeaf,
   verdicts,
+  type BodyVerdict,
   type CommandHead,
   type KeyOperation,
   type ListedErasures,
+  type VerifiedLeaf,
 } from '@cipherlog/format'
-import { settleLeaf } from '@cipherlog/format/rescue'
-import { eraseOperation } from '@cipherlog/machine'
-import { companionOf, decodeKeyEvent } from '@cipherlog/registry'
-import { bundleOfLeaf, createLevelStateStore } from '@cipherlog/storage'
+import { companionOf, decodeKeyEvent, judgeBody, RetentionPeriods } from '@cipherlog/registry'
+import { createLevelStateStore, type AskedBodies } from '@cipherlog/storage'
 import type { ClusterView, KnownLog } from './cluster-view.ts'
-import { ContentIndex, nameOf } from './content-index.ts'
-import { kindOf } from './copied-log.ts'
+import { ContentIndex, nameOf, type Position } from './content-index.ts'
+import { lacksBody } from './fetch-run.ts'
 import { indexName, type FollowedFolder } from './followed-folder.ts'
 import { IndexStore, sortable } from './index-store.ts'
 
@@ -53,6 +52,10 @@ interface Progress {
   horizon: number
   /** The newest log time of an indexed leaf. The index of 0.3.0 lacks it. */
   logTime?: number
+  /** The number of leaves whose facts and missing bodies are indexed. Versions before 0.5.0 index leaves without them. */
+  leavesWithFacts?: number
+  /** By rules version: the log time of its first batch. */
+  rulesSince?: Record<number, number>
 }
 
 interface Erased {
@@ -71,6 +74,9 @@ export class Pruner {
   #progress!: Progress
   /** A namespace with earlier values has got its first retention limit. */
   #mustRebuild = false
+  #hasUnsavedNotes = false
+  /** As of the last run. */
+  #retention: RetentionPeriods | undefined
   /** The newest log time, and the monotonic time at which this process first knew it. */
   #newest = { logTime: 0, since: 0 }
 
@@ -82,6 +88,8 @@ export class Pruner {
     const pruner = new Pruner(folder)
     try {
       await pruner.#open([])
+      const { logs, limited, leavesWithFacts = 0 } = pruner.#progress
+      if (leavesWithFacts !== logs.reduce((sum, { size }) => sum + size, 0)) await pruner.#rebuild(limited)
     } catch (error) {
       if (errorCode(error) === undefined) throw error
       warn(`The index of the backup cannot be opened, and is built again: ${(error as Error).message}`)
@@ -106,9 +114,70 @@ export class Pruner {
     this.#mustRebuild = false
   }
 
-  /** Forgets what was removed, so that the next runs remove all of it again. */
-  forget(): Promise<void> {
-    return this.#rebuild(this.#progress.limited)
+  /** @param isComplete - the index has every leaf that could explain these bodies. */
+  judge(
+    { logs, root }: ClusterView,
+    log: number,
+    { leaf, entry, bundle, commands }: AskedBodies,
+    isComplete: boolean,
+  ): BodyVerdict[] {
+    const index = new ContentIndex(this.#store, logs)
+    const { logTime: time, verdicts: decided = [] } = decode(leafRecord, entry)
+    const shared = {
+      isComplete,
+      retention: (this.#retention ??= this.#readRetention()),
+      hasGroups: logs.at(-1) !== root,
+    }
+    return commands.map((command) => {
+      const head = bundle.heads[command]!
+      const seen = { head, verdict: decided[command]!, time, log, leaf, command, isOwn: this.#isOwn(head.namespace) }
+      return judgeBody(head, { ...index.factsOf(seen), ...shared })
+    })
+  }
+
+  #readRetention(): RetentionPeriods {
+    const retention = new RetentionPeriods()
+    const { limited, logTime = 0, rulesSince = {} } = this.#progress
+    // As in an audit, this host's clock counts too. It can only excuse a missing body, and never removes one.
+    retention.seeTime(Math.max(logTime, Date.now()))
+    for (const [version, since] of Object.entries(rulesSince))
+      retention.seeBatch({ logTime: since, rulesVersion: Number(version) })
+    for (const name of limited) {
+      for (const { from, keepMs } of this.#store.get<Namespace>(`namespace ${name}`)?.periods ?? [])
+        for (const namespace of [name, companionOf(name)])
+          retention.seeEvent({ type: 'setRetention', namespace, retention: { keepMs } }, from)
+    }
+    return retention
+  }
+
+  readonly #isOwn = (namespace: string): boolean => this.#store.get<Namespace>(`namespace ${namespace}`)?.isOwn === true
+
+  hasRemoved({ logs }: ClusterView, position: Position): boolean {
+    return new ContentIndex(this.#store, logs).removalOf(position) !== undefined
+  }
+
+  /** The indexed leaves that lack a body, and that the judge has not cleared. */
+  async *incompleteLeaves(): AsyncGenerator<Omit<Position, 'command'>> {
+    for await (const [key] of this.#store.entries('incomplete ')) {
+      const [, log, leaf] = key.split(' ').map(Number)
+      if (leaf! < (this.#progress.logs[log!]?.size ?? 0)) yield { log: log!, leaf: leaf! }
+    }
+  }
+
+  noteIncomplete(log: number, leaf: number): void {
+    this.#store.mark(`incomplete ${log} ${sortable(leaf)}`)
+    this.#hasUnsavedNotes = true
+  }
+
+  forgetIncomplete(log: number, leaf: number): void {
+    this.#store.delete(`incomplete ${log} ${sortable(leaf)}`)
+    this.#hasUnsavedNotes = true
+  }
+
+  /** Makes the list of incomplete leaves durable. Call it only between two runs. */
+  async save(): Promise<void> {
+    if (this.#hasUnsavedNotes) await this.#store.save()
+    this.#hasUnsavedNotes = false
   }
 
   hasRemovedWraps({ logs }: ClusterView, log: number, leaf: number, head: CommandHead): boolean {
@@ -126,6 +195,7 @@ export class Pruner {
   async run(view: ClusterView, mustStop: (since: number) => boolean): Promise<boolean> {
     const start = performance.now()
     const folder = this.#folder
+    this.#retention = undefined
     if (folder.committedOf(view.root) === undefined) return false
     const index = new ContentIndex(this.#store, view.logs)
     let unsaved = 0
@@ -133,20 +203,19 @@ export class Pruner {
       const progress = (this.#progress.logs[log.number] ??= { size: 0, subjects: [] })
       for (const size = folder.committedOf(log)?.size ?? 0; progress.size < size;) {
         if (mustStop(start)) return this.#apply(view, index).then(() => false)
-        const { trail } = await folder.copyOf(log)
-        const read = async (leaf: number) => ({
-          entry: await trail.readEntry(leaf),
-          signed: await trail.readSigned(leaf),
-        })
+        const copy = await folder.copyOf(log)
         const length = Math.min(readsAtOnce, size - progress.size)
         let time = 0
-        for (const leaf of await Promise.all(Array.from({ length }, (_, i) => read(progress.size + i)))) {
-          if (kindOf(leaf.entry) === leafKinds.batchRecord) {
-            time = decode(batchRecord, leaf.entry).logTime
+        for (const leaf of await Promise.all(Array.from({ length }, (_, i) => copy.read(progress.size + i)))) {
+          if (leaf.kind === leafKinds.batchRecord) {
+            time = leaf.logTime
+            const [{ rulesVersion }, since] = [decode(batchRecord, leaf.entry), (this.#progress.rulesSince ??= {})]
+            since[rulesVersion] = Math.min(since[rulesVersion] ?? time, time)
             for (const subject of progress.subjects.splice(0)) await index.eraseSubject(log.number, subject)
           } else await this.#see(view, index, log, leaf)
           progress.size++
         }
+        this.#progress.leavesWithFacts = (this.#progress.leavesWithFacts ?? 0) + length
         if (time > 0) this.#store.mark(`time ${sortable(time)}`)
         this.#progress.logTime = Math.max(this.#progress.logTime ?? 0, time)
         if (this.#mustRebuild)
@@ -161,36 +230,29 @@ export class Pruner {
     return true
   }
 
-  async #see(
-    view: ClusterView,
-    index: ContentIndex,
-    known: KnownLog,
-    { entry, signed }: { entry: Uint8Array; signed: Uint8Array },
-  ): Promise<void> {
+  async #see(view: ClusterView, index: ContentIndex, known: KnownLog, verified: VerifiedLeaf): Promise<void> {
     const { number: log } = known
     const { size: leaf, subjects } = this.#progress.logs[log]!
-    const { kind, logTime: time, verdicts: decided = [] } = decode(leafRecord, entry)
-    const heads = bundleOfLeaf({ entry, signed })?.heads ?? []
+    const { kind, signed, logTime: time, decided, bundle } = verified
+    if (lacksBody(verified)) this.noteIncomplete(log, leaf)
     if (leaf === 0) await this.#seeStart(view, index, known)
-    if (kind === leafKinds.keyEvent) this.#seeEvent(decodeKeyEvent(signed).event.operation, time, leaf)
-    if (kind === leafKinds.settle) {
-      const settled = decode(settleLeaf, decode(unsignedLeaf, signed)[0])
-      for (const name of settled.names ?? []) await index.eraseName(log, nameOf(...name))
-      for (const [keyset, subject] of settled.subjects ?? []) subjects.push(`${toHex(subject)} ${toHex(keyset)}`)
-    }
+    const erased = erasuresOf(verified, this.#isOwn)
+    if (kind === leafKinds.keyEvent && decided[0] !== verdicts.quarantined)
+      this.#seeEvent(decodeKeyEvent(signed).event.operation, time, leaf, erased.listed)
+    if (erased.listed !== undefined) return
+    for (const { subject, keyset } of erased.subjects) subjects.push(`${toHex(subject)} ${toHex(keyset!)}`)
+    const names = Map.groupBy(erased.names, ({ command }) => command)
+    for (const { namespace, key } of names.get(undefined) ?? []) await index.eraseName(log, nameOf(namespace, key))
     let [last, isOwn, hasRetention] = ['', false, false]
-    for (const [command, head] of heads.entries()) {
-      const { namespace, op, suite, key, keyset, args } = head
+    for (const [command, head] of bundle?.heads.entries() ?? []) {
+      const { namespace } = head
       if (namespace !== last) {
         last = namespace
-        isOwn = this.#store.get<Namespace>(`namespace ${namespace}`)?.isOwn === true
+        isOwn = this.#isOwn(namespace)
         hasRetention = this.#progress.limited.some((each) => each === namespace || companionOf(each) === namespace)
       }
-      const verdict = decided[command]!
-      if (op !== eraseOperation || verdict !== verdicts.applied || suite !== suites.hpkeXwing || isOwn)
-        index.see({ head, verdict, time, log, leaf, command, isOwn, hasRetention })
-      else if (key !== undefined) await index.eraseName(log, nameOf(namespace, key))
-      else subjects.push(`${toHex(decode(commandArguments, args!).subject!)} ${toHex(keyset)}`)
+      if (names.has(command)) await index.eraseName(log, nameOf(namespace, head.key!))
+      else index.see({ head, verdict: decided[command]!, time, log, leaf, command, isOwn, hasRetention })
     }
   }
 
@@ -210,11 +272,11 @@ export class Pruner {
     }
   }
 
-  #seeEvent(operation: KeyOperation, time: number, leaf: number): void {
+  #seeEvent(operation: KeyOperation, time: number, leaf: number, listed: ListedErasures | undefined): void {
     const store = this.#store
     if (operation.type === 'listErasures' || operation.type === 'restoreGroup') {
       const { group } = operation.type === 'listErasures' ? operation : decode(successorStart, operation.start)
-      if (operation.erasures !== undefined) store.set(`listed ${toHex(group)} ${leaf}`, erasedBy(operation.erasures))
+      if (listed !== undefined) store.set(`listed ${toHex(group)} ${leaf}`, erasedBy(listed))
     }
     if (operation.type !== 'createNamespace' && operation.type !== 'setRetention') return
     const isNew = operation.type === 'createNamespace'
@@ -237,13 +299,17 @@ export class Pruner {
     return logTime + Math.floor(performance.now() - this.#newest.since)
   }
 
+  /** The time at which the period of history begins. */
+  historyStart({ rootNote }: ClusterView): number {
+    const { time, followed } = this.#folder.manifest
+    // A signature shows the clock of its host, which may also be this host. Only log time ignores a brief jump.
+    return Math.min(time, rootNote.cosignedAtSeconds * 1000, this.#logTimeNow()) - followed.historyMs
+  }
+
   /** Drops what the cluster could already drop when the period of history began. @returns true if more may be due. */
   async #dropOld(view: ClusterView, index: ContentIndex): Promise<boolean> {
     const [folder, store, progress] = [this.#folder, this.#store, this.#progress]
-    // A signature shows the clock of its host, which may also be this host. Only log time ignores a brief jump.
-    const now = Math.min(folder.manifest.time, view.rootNote.cosignedAtSeconds * 1000, this.#logTimeNow())
-    const since = now - folder.manifest.followed.historyMs
-    await folder.removeAside(since)
+    const since = this.historyStart(view)
     const before = progress.horizon
     for await (const [key] of store.entries('time ')) {
       const time = Number(key.slice(5))

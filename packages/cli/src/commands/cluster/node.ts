@@ -1,7 +1,7 @@
 /** `cipherlog node`: checks the files of one node. */
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import type { FsckReport } from '@cipherlog/storage'
 import { nodeNumbered } from '../../admin/cluster/layout.ts'
 import type { CliCommand } from '../../context.ts'
@@ -68,6 +68,7 @@ function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: Fsck
     remedies[remedy],
     problem,
   ])
+  const zeroed = [ofRoot, ...others].reduce((sum, { trail }) => sum + (trail?.unjudgedBodies ?? 0), 0)
   return [
     `replica   ${toHex(identity.peerId)}`,
     ...(logs ?? ['log       none']),
@@ -75,8 +76,12 @@ function formatFsck({ identity, wal, problems, groups: others, ...ofRoot }: Fsck
     ...others.flatMap(({ group, ...folder }) => ['', `group     ${group}`, ...formatFolder(folder)]),
     '',
     problems.length === 0 ? 'No damage found.' : table(['store', 'file', 'offset', 'remedy', 'problem'], rows, 60),
+    ...(zeroed === 0 ? [] : [aboutZeros(zeroed)]),
   ].join('\n')
 }
+
+const aboutZeros = (count: number): string =>
+  `Not judged: ${counted(count, 'value')} of zeros, which may be erased, expired or lost. \`cipherlog audit verify\` tells these apart, and so does the running node.`
 
 function formatFolder({ state, trail }: Pick<FsckReport, 'state' | 'trail'>): string[] {
   return [

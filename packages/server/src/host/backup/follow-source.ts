@@ -9,11 +9,11 @@
  */
 import { join } from 'node:path'
 import { emptyBytes, encode, fromHex, toHex } from '@cipherlog/core'
-import { group0, type SnapshotLeaf } from '@cipherlog/format'
+import { group0, verifyLeaf, type SnapshotLeaf } from '@cipherlog/format'
 import { storedEnvelopeOf } from '@cipherlog/machine'
 import { consistencyProof, inclusionProof } from '@cipherlog/merkle/tree'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { bodiesOfLeaf, bundleOfLeaf, zeroedInLeaf, type TrailReader } from '@cipherlog/storage'
+import type { TrailReader } from '@cipherlog/storage'
 import { unlessDamaged } from '../../pipeline/read/trail-leaves.ts'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import { checkpointIn } from '../../pipeline/publish/notes.ts'
@@ -81,10 +81,9 @@ async function readLeaves(trail: TrailReader | undefined, from: number, size: nu
       trail.readSigned(index),
       trail.readBody(index),
     ])
-    const bundle = bundleOfLeaf({ entry, signed })
-    // The follower would refuse a damaged body too, but this replica would not learn of it.
-    if (bundle !== undefined)
-      unlessDamaged(trail, index, () => bodiesOfLeaf(bundle, body, undefined, zeroedInLeaf(bundle, body)))
+    const { bodies } = unlessDamaged(trail, index, () => verifyLeaf({ entry, signed, body }, 'proven'))
+    // This starts a repair. The leaf is sent as it is, because the follower takes its intact bodies, and judges zeros itself.
+    if (bodies.includes('damaged')) trail.damaged(index, new Error('A body does not have the digest in its head.'))
     return { entry, signed, body }
   }
   const leaves: SnapshotLeaf[] = []

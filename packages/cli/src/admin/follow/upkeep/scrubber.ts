@@ -2,15 +2,16 @@
 import { hash } from 'node:crypto'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { commandsWith, isBodyGone } from '@cipherlog/format'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
-import { zeroedInLeaf } from '@cipherlog/storage'
 import { unlessMissing } from '../../../files.ts'
 import { folderSource } from '../../backup/named-files.ts'
 import { titleOf, type ClusterView } from '../cluster-view.ts'
+import { unlessDamaged } from '../copied-log.ts'
 import type { FollowedFolder, ScrubProgress } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
 import type { Pruner } from '../pruner.ts'
-import { checkWraps, repairTrail, unlessDamaged, type TileWork } from './repair.ts'
+import { checkWraps, findDamage, repairTrail, type TileWork } from './repair.ts'
 
 /** A pass over the whole folder takes at most this long, and a tile is read at least this often. */
 const [passMsMax, tileMsMax] = [7 * 86_400_000, 10_000]
@@ -19,13 +20,12 @@ const firstTiles = 16
 const retryMs = 10_000
 /** The manifest lists no more. A later pass finds the others again. */
 const damagedMax = 256
+const intact = { hasUnexplained: false, wraps: 'intact' } as const
 
 export interface ScrubberOptions {
   readonly folder: FollowedFolder
   readonly nodes: Nodes
-  readonly pruner: Pick<Pruner, 'hasRemovedWraps'>
-  /** Makes all erasures run again. */
-  readonly forgetErasures: () => Promise<void>
+  readonly pruner: Pick<Pruner, 'hasRemovedWraps' | 'hasRemoved' | 'judge' | 'noteIncomplete' | 'save'>
   readonly warn: (sentence: string) => void
 }
 
@@ -75,23 +75,43 @@ export class Scrubber {
   }
 
   async #check(work: TileWork): Promise<void> {
-    const { folder, pruner, forgetErasures, warn } = this.#options
+    const { folder, pruner, warn } = this.#options
     const { log, tile } = work
     const { trail } = await folder.copyOf(log)
-    await trail.scrub(tile, { erased: (_, bundle, body) => zeroedInLeaf(bundle, body), beforeRead: () => {} })
-    const wrong = trail.takeDamage().get(tile)
-    const isIntact = wrong === undefined || (await repairTrail(work, forgetErasures))
-    const wraps =
-      isIntact && tile * tileWidthMax < trail.size ? await unlessDamaged(checkWraps(work, pruner)) : 'intact'
+    const wrong = await findDamage(work, pruner)
+    if (wrong !== undefined) await repairTrail(work, pruner)
+    const isIntact = wrong === undefined || (await findDamage(work, pruner)) === undefined
+    const read = isIntact && tile * tileWidthMax < trail.size ? await unlessDamaged(this.#checkLeaves(work)) : intact
     // The reads of the repair have met the same damage.
     trail.takeDamage()
     const path = wrong === undefined ? `the wraps of tile ${tile} in ${titleOf(log)}` : `${log.folder}/${wrong}`
     const others = this.#progress.damaged.filter((each) => each.log !== log.number || each.tile !== tile)
-    const isLost = !isIntact || wraps === undefined || wraps === 'damaged'
+    const isLost = !isIntact || read === undefined || read.wraps === 'damaged'
     this.#progress.damaged = isLost ? [...others, { log: log.number, tile, path }].slice(0, damagedMax) : others
     if (isLost) warn(damageMessage(path))
-    else if (wrong !== undefined || wraps === 'repaired')
+    else if (wrong !== undefined && read.hasUnexplained) warn(`The backup had damage in ${path}. Check its disk.`)
+    else if (wrong !== undefined || read.wraps === 'repaired')
       warn(`The backup had damage in ${path}, which was repaired from the nodes. Check its disk.`)
+  }
+
+  /** Lists the leaves whose missing bodies the index does not explain, and checks the wraps. */
+  async #checkLeaves(work: TileWork) {
+    const [{ folder, view, log, tile }, { pruner }] = [work, this.#options]
+    const copy = await folder.copyOf(log)
+    const withWraps = []
+    let hasUnexplained = false
+    for (let index = tile * tileWidthMax; index < Math.min(copy.trail.size, (tile + 1) * tileWidthMax); index++) {
+      const leaf = await copy.read(index)
+      const { entry, bundle, bodies } = leaf
+      if (bundle === undefined) continue
+      if (bundle.heads.some(({ wraps }) => wraps)) withWraps.push({ ...leaf, index })
+      const asked = { leaf: index, entry, bundle, commands: commandsWith(bodies, 'zeros') }
+      if (pruner.judge(view, log.number, asked, true).every(isBodyGone)) continue
+      pruner.noteIncomplete(log.number, index)
+      hasUnexplained = true
+    }
+    await pruner.save()
+    return { hasUnexplained, wraps: await checkWraps(work, withWraps, pruner) }
   }
 
   /** The next round fetches a file that is missing. */

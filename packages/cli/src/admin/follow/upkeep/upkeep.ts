@@ -5,6 +5,7 @@ import type { FollowedFolder } from '../followed-folder.ts'
 import type { Nodes } from '../nodes.ts'
 import { Pruner } from '../pruner.ts'
 import { BaseKeeper } from './base-keeper.ts'
+import { MissingBodies } from './missing-bodies.ts'
 import { damageMessage, Scrubber } from './scrubber.ts'
 
 /** Each kind of work continues in the next round after this time, so that it does not hold up new writes. */
@@ -24,20 +25,17 @@ export class Upkeep {
   readonly #options: UpkeepOptions
   readonly #pruner: Pruner
   readonly #scrubber: Scrubber
+  readonly #missing: MissingBodies
   readonly #bases: BaseKeeper
   #baseRounds = 0
-  #isPruned = false
   #fault: { readonly error: unknown } | undefined
 
   private constructor(options: UpkeepOptions, pruner: Pruner) {
     this.#options = options
     this.#pruner = pruner
     const { folder, nodes, warn } = options
-    const forgetErasures = (): Promise<void> => {
-      this.#isPruned = false
-      return pruner.forget()
-    }
-    this.#scrubber = new Scrubber({ folder, nodes, pruner, warn, forgetErasures })
+    this.#scrubber = new Scrubber({ folder, nodes, pruner, warn })
+    this.#missing = new MissingBodies({ folder, nodes, pruner, warn })
     this.#bases = new BaseKeeper(options)
   }
 
@@ -48,7 +46,12 @@ export class Upkeep {
   /** Says what is damaged and could not be repaired. */
   get damage(): string | undefined {
     const { damagedFile } = this.#scrubber
-    return damagedFile && damageMessage(damagedFile)
+    return this.#missing.loss ?? (damagedFile && damageMessage(damagedFile))
+  }
+
+  /** Whether no damage is known, and the log explains each body that the folder lacked when it caught up. */
+  get isWhole(): boolean {
+    return this.#missing.isJudged && this.damage === undefined
   }
 
   /** Undefined if the work has met a damaged file, which the next run repairs. */
@@ -60,21 +63,28 @@ export class Upkeep {
     })
   }
 
-  /** @param isComplete - the folder has caught up in this run. @returns false if work is left. */
-  async run(view: ClusterView, isComplete: boolean): Promise<boolean> {
-    const { folder, once, signal } = this.#options
+  /** @param complete - the last round with whose start the folder has caught up, in this run. @returns false if work is left. */
+  async run(view: ClusterView, round: number, complete: number | undefined): Promise<boolean> {
+    const { folder, once, signal, warn } = this.#options
+    const isComplete = complete !== undefined
     if (this.#fault !== undefined) throw this.#fault.error
     const isLast = once && isComplete
     const stopsAfter = (msMax: number) => (since: number) =>
       signal.aborted || (!isLast && performance.now() - since > msMax)
     const isPruned = await this.unlessDamaged(this.#pruner.run(view, stopsAfter(pruneMsMax)))
     if (isPruned === undefined) await this.#pruner.rewind()
-    this.#isPruned = isPruned === true
     if (folder.committedOf(view.root) === undefined) return false
     const isScrubbed = await this.unlessDamaged(this.#scrubber.run(view, stopsAfter(scrubMsMax), isLast))
+    if (isPruned === true && isComplete)
+      await this.unlessDamaged(this.#missing.run(view, { round, complete }, stopsAfter(pruneMsMax)))
+    const { loss } = this.#missing
+    if (loss !== undefined && !once) warn(loss)
     if (this.damage !== undefined) return true
+    if (!this.isWhole) return false
+    // Until then, a backup that was set aside may have the last copy of a value.
+    if (isPruned === true) await folder.removeAside(this.#pruner.historyStart(view))
     if (!once && isComplete) this.#bases.tick(view, (error) => (this.#fault = { error }))
-    if (!isLast || !this.#isPruned || isScrubbed !== true) return false
+    if (!isLast || isPruned !== true || isScrubbed !== true) return false
     return ((await this.#bases.run(view)) || ++this.#baseRounds >= baseRoundsMax) && !signal.aborted
   }
 
