@@ -139,14 +139,16 @@ test('the folder advances although every round finds erased content, and its res
     return client.backup(path, options)
   }
   const connect = async () => [{ ...client, backup }]
+  const warnings: string[] = []
   await followCluster(followed, {
     cluster: log.cluster,
     connect,
     once: false,
     signal: stop.signal,
     onCurrent() {},
-    warn() {},
+    warn: (text) => warnings.push(text),
   })
+  expect(warnings.join()).not.toContain('not whole')
   await cluster.stop(1)
 
   await cipherlog(directory, 'restore', followed, '--nodes', '1')

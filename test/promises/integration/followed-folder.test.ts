@@ -225,3 +225,19 @@ test('the other logs are copied while no node serves one group, and the lag show
   await expect.poll(async () => (await manifest()).time).toBeGreaterThan(time)
   expect((await sizes())[1]).toBeGreaterThan(ofGroup!)
 })
+
+test('a running follower names a value that a group has lost, keeps copying, and is current once it has the value', async () => {
+  await follow('running')
+  const { position } = await world.log.kv('orders').put('una', 1)
+  let isLost = true
+  const zeros = lossy((bytes) => new Uint8Array(bytes.length))
+  const lie: Lie = (path, bytes) => (isLost ? zeros(path, bytes) : bytes)
+  const [stop, warn, onCurrent] = [new AbortController(), vi.fn<FollowOptions['warn']>(), vi.fn<() => void>()]
+  const following = follow('running', [lie, lie, lie], { once: false, signal: stop.signal, warn, onCurrent })
+  onTestFinished(() => (stop.abort(), following))
+  await expect.poll(() => warn.mock.calls.join()).toContain(`it lacks the value at ${position}`)
+  await expect.poll(async () => (await readManifest(pathOf('running')))!.time).toBeGreaterThan(Date.now())
+  expect(onCurrent).not.toHaveBeenCalled()
+  isLost = false
+  await expect.poll(() => onCurrent.mock.calls.length, { timeout: 60_000 }).toBe(1)
+})
