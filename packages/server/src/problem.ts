@@ -54,6 +54,7 @@ export const problemCodes = [
   'witness-differs',
   // Other services that a replica uses.
   'archive-fails',
+  'archive-left',
   'mirror-fails',
   'token-fails',
   // Expiries.

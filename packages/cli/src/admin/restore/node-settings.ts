@@ -11,6 +11,7 @@ import { decodeFileText } from '@cipherlog/core'
 import { parse, type TomlTable } from 'smol-toml'
 import { unlessMissing } from '../../files.ts'
 import { shown } from '../../terminal/shown-path.ts'
+import { formerArchiveWarning } from '../cluster/members/former-archives.ts'
 
 interface OldNode {
   readonly folder: string
@@ -59,6 +60,10 @@ export async function carrySettings(
     warnings.add(
       `These settings of ${shown(join(node.folder, 'node.toml'))} were not carried over: ${left.map(([key]) => key).join(', ')}. Compare it with the new file before you start the nodes.${token}`,
     )
+  }
+  for (const node of old) {
+    const { place, location = place } = (node.settings['archive'] ?? {}) as TomlTable
+    if (typeof location === 'string') warnings.add(formerArchiveWarning(location))
   }
   if (settings.some((each) => 'mirror' in each)) {
     warnings.add(

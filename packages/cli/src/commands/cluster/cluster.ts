@@ -88,7 +88,7 @@ export function addCluster(program: CliCommand): void {
         const files = await nodeHere(context, replica)
         return replaceLocal(files, context.directory, log, admin, progress, undefined, options.force)
       })
-      showAdded(context, added, replica)
+      showAdded(context, { ...added, warnings: await withArchives(context, added.warnings) }, replica)
     })
 
   cluster
@@ -102,7 +102,10 @@ export function addCluster(program: CliCommand): void {
         const { removeReplica } = await import('../../admin/cluster/members/local-members.ts')
         const { forcedWarning } = await import('../../admin/cluster/members/group-safety.ts')
         const aside = await removeReplica(context.directory, log, admin, peerId, { force, progress })
-        return { files: aside, warnings: force && log.view.logs.areMany ? [forcedWarning] : undefined }
+        return {
+          files: aside,
+          warnings: await withArchives(context, force && log.view.logs.areMany ? [forcedWarning] : undefined),
+        }
       })
       const where = files === undefined ? 'still where it ran' : `now in ${shown(files)}`
       context.output.result(
@@ -150,6 +153,12 @@ async function fromHost(
     node,
     [`Made a replica for ${host}. Move it there, start it, and repeat this command:`, '', ...steps].join('\n'),
   )
+}
+
+async function withArchives({ directory }: Context, warnings: readonly string[] | undefined) {
+  const { formerArchiveWarnings } = await import('../../admin/cluster/members/former-archives.ts')
+  const further = await formerArchiveWarnings(directory)
+  return further.length === 0 ? warnings : [...(warnings ?? []), ...further]
 }
 
 function showAdded({ output }: Context, node: AddedNode, instead?: string): void {

@@ -4,11 +4,12 @@
  */
 import { mkdir } from 'node:fs/promises'
 import { isAbsolute, join } from 'node:path'
-import { CipherlogError, errorCode, type Clock, type Logger } from '@cipherlog/core'
+import { CipherlogError, errorCode, toHex, type Clock, type Logger } from '@cipherlog/core'
 import type { TrailStore } from '@cipherlog/storage'
 import type { NodeGroups } from '../../pipeline/groups/node-groups.ts'
 import type { Problem } from '../../problem.ts'
 import type { NodeContext } from '../node-context.ts'
+import { FormerArchives, formerNodes } from './former-archives.ts'
 
 /** The pause after all old files have moved, or after an error. */
 const pauseMs = 60_000
@@ -34,6 +35,8 @@ export interface TrailArchiverOptions {
   /** Peer id of this node, in hex. */
   readonly selfId: string
   readonly trails: () => readonly ArchivedTrail[]
+  /** Peer ids of the nodes that have left the cluster, in hex. */
+  readonly former?: () => readonly string[]
   readonly clock: Pick<Clock, 'monotonic'>
   readonly logger: Logger
   /** Counts operations on the archive that have failed. */
@@ -50,8 +53,26 @@ export function trailArchiver(
   if (config.archive === undefined) return undefined
   const { place: location, keepLeaves } = config.archive
   const trails = () => archivedTrails(groups)
+  const former = (): string[] => {
+    const { registry, directory } = groups.root.ledger
+    // A node that has retired still runs its groups until they have moved.
+    const members = (directory?.entries ?? [])
+      .slice(1)
+      .flatMap((entry) => (entry.successors ? [] : entry.members.members))
+    return formerNodes(registry).filter((id) => id !== selfId && !members.some(({ peerId }) => toHex(peerId) === id))
+  }
   const onFailures = (count: number): void => metrics.archiveFailures.inc(count)
-  const archiver = new TrailArchiver({ location, keepLeaves, selfId, trails, clock, logger, onFailures, onFatal })
+  const archiver = new TrailArchiver({
+    location,
+    keepLeaves,
+    selfId,
+    trails,
+    former,
+    clock,
+    logger,
+    onFailures,
+    onFatal,
+  })
   findings.add(() => archiver.problems())
   return archiver
 }
@@ -77,6 +98,8 @@ export function archivedTrails({
 export class TrailArchiver {
   readonly #options: TrailArchiverOptions
   readonly #made = new Set<string>()
+  readonly #former: FormerArchives
+  readonly #stopping = new AbortController()
   #nextMoveAt = 0
   #nextLookAt = 0
   #working: Promise<void> | undefined
@@ -84,17 +107,17 @@ export class TrailArchiver {
   #moveError: Error | undefined
   /** The last read or removal that has failed. */
   #failure: { readonly error: Error; readonly at: number } | undefined
-  #stopped = false
 
   constructor(options: TrailArchiverOptions) {
     this.#options = options
+    this.#former = new FormerArchives(options.location)
   }
 
   /** Call this often. It moves files in the background when that is due. */
   tick(): void {
     const { clock, logger, onFailures, onFatal } = this.#options
     this.#takeFailures()
-    if (this.#working !== undefined || this.#stopped || clock.monotonic() < this.#nextMoveAt) return
+    if (this.#working !== undefined || this.#stopping.signal.aborted || clock.monotonic() < this.#nextMoveAt) return
     this.#working = this.#move()
       .then(() => {
         if (this.#moveError !== undefined) logger.info({}, 'the archive accepts old files of the trail again')
@@ -130,9 +153,10 @@ export class TrailArchiver {
     const { clock, selfId } = this.#options
     const isRecent = this.#failure !== undefined && clock.monotonic() - this.#failure.at < failureShownMs
     const error = this.#moveError ?? (isRecent ? this.#failure?.error : undefined)
-    if (error === undefined) return []
+    if (error === undefined) return this.#former.problems()
     const reason = (error.cause instanceof Error ? error.cause : error).message.replace(/\.$/, '')
     return [
+      ...this.#former.problems(),
       {
         code: 'archive-fails',
         severity: 'warning',
@@ -144,10 +168,17 @@ export class TrailArchiver {
   }
 
   async #move(): Promise<void> {
-    const { trails, keepLeaves } = this.#options
+    const { trails, keepLeaves, former, logger } = this.#options
+    // The credentials of a node may reach only its own folder, so this is no failure of the archive.
+    const err = await this.#former.look(
+      former?.() ?? [],
+      trails().map(({ folder }) => folder),
+      this.#stopping.signal,
+    )
+    if (err !== undefined) logger.debug({ err }, 'cannot look for the folders of former nodes in the archive')
     for (const { folder, trail, laterLeaves } of trails()) {
       const location = await this.#locationOf(folder)
-      while (!this.#stopped && (await trail.moveOldest(location, keepLeaves - laterLeaves))) continue
+      while (!this.#stopping.signal.aborted && (await trail.moveOldest(location, keepLeaves - laterLeaves))) continue
     }
   }
 
@@ -171,7 +202,7 @@ export class TrailArchiver {
    * bucket.
    */
   stop(): Promise<void> {
-    this.#stopped = true
+    this.#stopping.abort()
     return Promise.resolve()
   }
 }
