@@ -589,7 +589,7 @@ describe('a base', () => {
     pack[pack.length - 1]! ^= 1
     const source = await backup(logs[0]!, logs[1]!, damaged, logs[3]!)
     const { rejected, plan } = await fast(cluster, source, bases)
-    expect([rejected[0], plan.lostValues.length]).toEqual([expect.stringContaining('is damaged or missing'), 1])
+    expect([rejected[0], plan.lostValues.length]).toEqual([expect.stringContaining('no source has the value'), 1])
   })
 
   test('is not used if a live value before it is gone', async () => {

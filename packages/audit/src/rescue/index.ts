@@ -1,4 +1,5 @@
 /** Finishes the logs of a cluster offline, from survivors or backups. For the command line and the simulator. */
+export { findShortfall } from './backup-ends.ts'
 export { NoValidBase, signersOfBase, type StoredBase } from './bases/base-choice.ts'
 export { chainAsLogged } from './logged-chain.ts'
 export { replayLogs, rescueLogs, type RescueOptions } from './rescue-logs.ts'

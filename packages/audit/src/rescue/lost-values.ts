@@ -3,13 +3,13 @@
  * only for such a reason, so the rescue erases the name of each. The rules offer no way to remove less.
  */
 import { CipherlogError, fromHex } from '@cipherlog/core'
-import type { ListedErasures, VerifiedLeaf } from '@cipherlog/format'
+import { isBodyGone, type ListedErasures, type VerifiedLeaf } from '@cipherlog/format'
 import { settledItemsMax } from '@cipherlog/format/rescue'
-import { rangeContains, routingKeyOf } from '@cipherlog/registry'
+import { decodeKeyEvent, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import { ErasedBodies } from '../erased-bodies.ts'
 import type { Tables } from '../store/tables.ts'
 import type { BaseChoice } from './bases/base-choice.ts'
-import { erasedCommands } from './erasures.ts'
+import { judgeByStates } from './bases/state-verdicts.ts'
 import type { RebuiltLog } from './rebuilt-log.ts'
 import { bundleIn } from './trail-copy.ts'
 
@@ -56,17 +56,22 @@ export class LostValues {
   ): Promise<LostValue[]> {
     const { registry, directory } = root.ledger
     this.bodies.retention.seeTime(Math.max(now, root.published?.time ?? 0))
-    for (const { name, retention } of bases === undefined ? [] : registry.namespaces())
-      this.bodies.retention.seePresent(name, retention?.keepMs)
+    // The replay has not seen the key events before its base.
+    for (let number = 1; number <= root.eventAtBase; number++) {
+      const { signed, logTime } = registry.event(number)!
+      this.bodies.retention.seeEvent(decodeKeyEvent(signed).event.operation, logTime)
+    }
     const lost: LostValue[] = []
     const names = new Map(serving.map((log) => [log, new Map<string, ListedErasures['names'][number]>()]))
     for (const { generation, leaf, command, namespace, key } of this.bodies.unexplained(directory !== undefined)) {
       const log = this.#logs.get(generation)!
       const isDamaged = log.damaged.has(leaf)
-      if (bases !== undefined && !isDamaged) {
-        // The reason may begin before a base. If the state does not show it, only a replay of everything can tell.
-        if (erasedCommands(leaf, bundleIn(await log.trail.readSigned(leaf)), serving).includes(command)) continue
-        throw bases.allRejected(`no source has the ciphertext at ${log.name.origin}#${leaf}.${command}`)
+      if (bases !== undefined) {
+        // An erasure may begin before a base. If the state does not show it, only a replay of everything can tell.
+        const stored = { log, leaf, command, bundle: bundleIn(await log.trail.readSigned(leaf)) }
+        if (isBodyGone(judgeByStates(stored, serving, { lifetime: undefined, retention: this.bodies.retention })))
+          continue
+        if (!isDamaged) throw bases.allRejected(`no source has the ciphertext at ${log.name.origin}#${leaf}.${command}`)
       }
       if (until !== undefined && !isDamaged && this.bodies.retention.hasLimit(namespace)) {
         const message = `The retention of ${namespace} has since dropped a value that this time needs. Add an older backup to the sources, or choose a later time.`

@@ -3,6 +3,7 @@ import { toBase64, toHex } from '@cipherlog/core'
 import { entryKinds } from '@cipherlog/format'
 import type { Rescue } from '@cipherlog/format/rescue'
 import type { RebuiltState } from '../audit-trail.ts'
+import { findShortfall, type ReplayedEnd } from './backup-ends.ts'
 import type { ClusterReplay } from './cluster-replay.ts'
 import type { LostValue } from './lost-values.ts'
 import type { LogName, RebuiltLog } from './rebuilt-log.ts'
@@ -120,7 +121,7 @@ const followMsMax = 10_000
  */
 export async function gapsOfLogs(
   cluster: ClusterReplay,
-  { copies, logs: entries }: OpenedSources,
+  { copies, ends, logs: entries }: OpenedSources,
   reasons: ReadonlyMap<string, string>,
   { isPublished, until }: { readonly isPublished: boolean; readonly until: number | undefined },
 ): Promise<string[]> {
@@ -139,14 +140,21 @@ export async function gapsOfLogs(
     }
     const isListed = cluster.root.ledger.directory?.present(ledger.group) !== undefined
     const reason = reasons.get(name.origin) ?? (longer[0] && `that leaf is damaged or missing in ${longer[0]}`)
+    const shortfall = ends.map((each) => findShortfall(endOf(log), endOf(cluster.root), each)).find(Boolean)
+    // The logs of a single backup have no reason to end apart.
+    const mayLag = isPublished && ends.some(({ rootSize }) => rootSize === undefined)
+    // A record that the replay has not seen is older than all that it has.
+    const provenAt = (): number => (log === cluster.root ? newest : (cluster.provenAt(log) ?? 0))
     if (reason !== undefined) {
       gaps.push(`Everything in ${title} from leaf ${held} on is lost, because ${reason.replace(/\.$/, '')}.`)
-    } else if (source === undefined && ((isListed && !isPublished) || newest - ledger.logTime > followMsMax)) {
+    } else if (source === undefined && ((isListed && !mayLag) || newest - ledger.logTime > followMsMax)) {
       gaps.push(
         `No source has ${title}, so all writes to its range since ${new Date(ledger.logTime).toISOString()} are lost.`,
       )
-    } else if (proven > held && (!isPublished || (cluster.provenAt(log) ?? newest) < newest - followMsMax)) {
+    } else if (proven > held && (!mayLag || provenAt() < newest - followMsMax)) {
       gaps.push(`Other logs prove ${proven} leaves of ${title}, and the sources hold only ${held}.`)
+    } else if (shortfall !== undefined) {
+      gaps.push(`Everything in ${title} from leaf ${held} on is lost, because ${shortfall}.`)
     }
   }
   const used = new Set([...cluster.logs.values(), ...cluster.skipped.values()].map(({ name }) => name.group))
@@ -162,6 +170,8 @@ export async function gapsOfLogs(
   }
   return gaps
 }
+
+const endOf = ({ name, held, state }: RebuiltLog): ReplayedEnd => ({ origin: name.origin, size: held, state })
 
 const unreached = (group: string, source: string): string =>
   `The writes of group ${group} in ${source} are lost, because no source has the end of the log before it.`

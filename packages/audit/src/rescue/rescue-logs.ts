@@ -10,7 +10,8 @@ import type { RescuedLog } from '@cipherlog/format/rescue'
 import { fillWraps } from '@cipherlog/machine'
 import { rescuedNote, rescueRules, tailOf, verifyGroupCheckpoint } from '@cipherlog/registry'
 import { BaseChoice, NoValidBase, type BaseOptions } from './bases/base-choice.ts'
-import { checkTimeOfBase, findWrapDigests, lookBack, proveValues } from './bases/skipped-leaves.ts'
+import { proveValues } from './bases/needed-tiles.ts'
+import { checkTimeOfBase, checkTransactions, lookBack } from './bases/skipped-leaves.ts'
 import { ClusterReplay, type ReplayOptions } from './cluster-replay.ts'
 import { settleDirectory } from './directory.ts'
 import { overwriteErased } from './erasures.ts'
@@ -42,7 +43,7 @@ export interface RescueOptions extends Pick<ReplayOptions, 'tools' | 'tables'> {
   readonly now?: number | undefined
   /** The replays begin at the newest of these bases that are valid. */
   readonly bases?: BaseOptions | undefined
-  /** The source is one checked backup, whose logs end together. Nothing is added to them. */
+  /** The source is one backup, whose logs should end together. Nothing is added to them, but every check applies. */
   readonly isOrdinary?: boolean | undefined
   /** Makes an empty trail, or one with only its end. It can be called again for the same log, and for logs that the plan then lacks. */
   readonly createTrail: ReplayOptions['createTrail']
@@ -107,7 +108,7 @@ async function rescueWith(
   const replay = async (limits: Cuts['limits']): Promise<ClusterReplay> => {
     const replayOptions = { sources, tools, tables, bases, createTrail, limits, onLeaf }
     return replayed(replayOptions, async (each) => {
-      if (each.based.length > 0 && !endsTogether) await checkBeforeBases(each, bases!, until)
+      if (each.based.length > 0) await checkBeforeBases(each, bases!, until)
     })
   }
   // The cosignatures at the ends authenticate all earlier leaves, so the first replay is never cut at a time.
@@ -134,7 +135,7 @@ async function rescueWith(
       for (const log of cluster.current)
         log.cosigned = Math.min(log.held, whole.logs.get(log.name.origin)?.cosigned ?? log.cosigned)
     }
-    if (!endsTogether) gaps.push(...tornTransactions(cluster))
+    gaps.push(...tornTransactions(cluster))
     const hasBases = cluster.based.length > 0
     const { dropped, ...added } = await finish(cluster, sources, endsTogether)
     const lostValues = await cluster.values.settle(cluster.root, cluster.serving, {
@@ -148,8 +149,8 @@ async function rescueWith(
         `${dropped.length} committed transactions are dropped as a whole, because no source has all their parts.`,
       )
     }
-    if (hasBases) await proveValues(cluster, bases!, tables, options.now)
-    if (hasBases) await findWrapDigests(cluster, tables)
+    if (hasBases) await proveValues(cluster, bases!, options.now)
+    if (hasBases) await checkTransactions(cluster, bases!)
     await writeWraps(cluster, sources, options, hasBases)
     const tails = await publish(cluster, sources, gaps.length > 0)
     const logs = plannedLogs(cluster, whole, options)

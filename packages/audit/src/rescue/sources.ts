@@ -27,6 +27,7 @@ import { Remarks } from '../report.ts'
 import type { Tables } from '../store/tables.ts'
 import { TrailReader } from '../trail-reader.ts'
 import type { TrailSource } from '../trail-source.ts'
+import type { BackupEnds } from './backup-ends.ts'
 import { chainAsLogged } from './logged-chain.ts'
 import { bundleIn, checkpointIn, TrailCopy, unlessInvalid } from './trail-copy.ts'
 
@@ -74,6 +75,10 @@ export interface RescueSource {
     /** For a trail that an earlier rescue has finished: its last cosigned note, and the number of leaves that survivors held. */
     readonly rescued?: { readonly checkpoint?: string | undefined; readonly held: number } | undefined
   }[]
+  /** The sizes in the manifest of a backup. */
+  readonly listed?: BackupEnds['listed']
+  /** It is a single backup, whose logs were copied at one backup point. */
+  readonly endsTogether?: boolean
   /** A follower may be writing to it. */
   readonly isFollowed?: boolean
   /** By group in hex. A backup has none, and only the leaves under its checkpoints count. */
@@ -90,6 +95,8 @@ export interface OpenedSources {
   readonly signedGenesis: Uint8Array
   readonly links: readonly PolicyChainLink[]
   readonly copies: readonly TrailCopy[]
+  /** Those of the sources of the newest generation. */
+  readonly ends: readonly BackupEnds[]
   /** The write-ahead logs of the newest generation. */
   readonly logs: readonly (HeldEntries & { readonly source: string; readonly group: string })[]
   /** By their SHA-256. */
@@ -141,6 +148,7 @@ export async function openSources(
       'No source has a valid policy chain of this cluster; name another node or a backup. A restored node has none until it has run',
     )
   const [copies, logs]: [TrailCopy[], OpenedSources['logs'][number][]] = [[], []]
+  const ends: BackupEnds[] = []
   const [wraps, events] = [tables.create(), new KnownEvents()]
   const addWraps = (bytes: Uint8Array): Promise<void> => (wraps.put(sha256(bytes), bytes), tables.settle())
   for (const [i, source] of sources.entries()) {
@@ -172,6 +180,8 @@ export async function openSources(
         }),
       )
     }
+    const rootSize = source.endsTogether === true ? copies.at(-source.trails.length)?.claimed?.size : undefined
+    if (isCurrent) ends.push({ name: source.name, listed: source.listed ?? [], rootSize })
     for await (const bytes of source.wraps()) await addWraps(bytes)
     for (const [group, held] of isCurrent ? (source.entries ?? []) : []) {
       logs.push({ ...held, source: source.name, group })
@@ -199,7 +209,7 @@ export async function openSources(
   let logged: Uint8Array | undefined
   for (const { policy, bytes } of valid)
     if (policy.generation === newest.policy.generation) logged ??= await chainAsLogged(bytes, trustPolicy, signedAt)
-  return { ...(logged ? openChain(logged, trustPolicy) : newest), copies, logs, wraps, events }
+  return { ...(logged ? openChain(logged, trustPolicy) : newest), copies, ends, logs, wraps, events }
 }
 
 function openChain(bytes: Uint8Array, trustPolicy: TrustPolicy) {

@@ -4,7 +4,7 @@ import type { Seen } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
 import { rootOfBatch } from '../../root-of-batch.ts'
-import type { IntactLeaf, TrailCopy } from '../trail-copy.ts'
+import { joined, type IntactLeaf, type TrailCopy } from '../trail-copy.ts'
 
 type Hashes = readonly Uint8Array[]
 
@@ -67,14 +67,14 @@ export class ProvenLeaves {
     throw this.#fault(`tile ${index} of level ${level} is damaged or missing in every source`)
   }
 
-  /** Reading in order reads each file once. */
+  /** A body that no copy has intact is zeros, for which the caller must ask the judge. Reading in order reads each file once. */
   async leaf(index: number): Promise<IntactLeaf> {
     if (this.#last?.index === index) return this.#last
     const hash = (await this.#tile(0, Math.floor(index / tileWidthMax)))[index % tileWidthMax]!
     let best: IntactLeaf | undefined
     for (const copy of this.#copies) {
-      const leaf = best?.zeroed === 0 ? undefined : await copy.leaf(index)
-      if (leaf && leaf.zeroed < (best?.zeroed ?? Infinity) && equalBytes(leafHash(leaf.record), hash)) best = leaf
+      const leaf = best?.zeroed === 0 ? undefined : ((await copy.leaf(index)) ?? (await copy.salvaged(index)))
+      if (leaf && equalBytes(leafHash(leaf.record), hash)) best = best === undefined ? leaf : joined(best, leaf)
     }
     if (best === undefined) throw this.#fault(`leaf ${index} is damaged or missing in every source`)
     return (this.#last = best)

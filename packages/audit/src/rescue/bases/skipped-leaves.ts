@@ -1,17 +1,16 @@
 /** Reads the few leaves before the bases that a rescue cannot do without. */
-import { concatBytes, decode, emptyBytes, equalBytes, readU64, toHex, writeU64 } from '@cipherlog/core'
+import { decode } from '@cipherlog/core'
 import { sha256 } from '@cipherlog/crypto/hash'
-import { batchRecord, leafKinds, leafRecord, splitBodies, verdicts, zeroedCommands } from '@cipherlog/format'
+import { batchRecord, leafKinds, leafRecord, verdicts } from '@cipherlog/format'
 import { transactionMsMax } from '@cipherlog/format/transaction'
-import { liveValues, neededEnvelopes, putPrepared } from '@cipherlog/machine'
+import { putPrepared } from '@cipherlog/machine'
+import { TransactionCheck, type SeeLeaf } from '../../groups/transaction-check.ts'
 import { kindOf } from '../../leaf-check.ts'
-import type { Tables } from '../../store/tables.ts'
+import { Remarks } from '../../report.ts'
 import type { ClusterReplay } from '../cluster-replay.ts'
-import { descendantsOf, RebuiltLog, type Lineage } from '../rebuilt-log.ts'
-import { bundleIn } from '../trail-copy.ts'
+import { RebuiltLog } from '../rebuilt-log.ts'
 import type { BaseChoice } from './base-choice.ts'
 import type { ProvenLeaves } from './proven-leaves.ts'
-import type { BegunLog } from './skipped-logs.ts'
 
 /** The rescue compares the erasures of the last ten minutes. The rest allows for transactions and for clocks that differ. */
 const lookBackMs = 15 * 60_000
@@ -70,78 +69,35 @@ async function firstSince(leaves: ProvenLeaves, end: number, time: number): Prom
   return high
 }
 
-const keyOf = (...numbers: number[]): Uint8Array => {
-  const key = new Uint8Array(8 * numbers.length)
-  for (const [i, number] of numbers.entries()) writeU64(key, 8 * i, number)
-  return key
-}
-const marked = Uint8Array.of(1)
-
-async function leafOf(log: RebuiltLog | BegunLog, index: number) {
-  if (index < (log.before?.treeSize ?? 0)) return log.before!.leaf(index)
-  const { trail } = log
-  return {
-    record: await trail.readEntry(index),
-    signed: await trail.readSigned(index),
-    body: await trail.readBody(index),
-  }
-}
-
-/** Proves that the sources have the ciphertext of every value that a read would return. @throws Restart */
-export async function proveValues(cluster: ClusterReplay, choice: BaseChoice, tables: Tables, now = 0): Promise<void> {
-  const logs = [...cluster.logs.values(), ...cluster.skipped.values()]
-  const entries = cluster.root.ledger.directory?.entries ?? []
-  const numbers = new Map<number, number>()
-  for (const [i, { name }] of logs.entries()) {
-    // A restored root log without data counts its own generations, so a group may have the same number.
-    const holder = entries.find(({ generation }) => generation === name.generation)
-    if (holder === undefined || toHex(holder.group) === name.group) numbers.set(name.generation, i)
-  }
-  const positions = tables.create()
-  for (const log of cluster.serving) {
-    for await (const { generation = 0, leaf, command } of liveValues(log, Math.max(now, log.ledger.logTime))) {
-      positions.put(keyOf(numbers.get(generation)!, leaf, command), marked)
+/**
+ * Makes the check of an audit for the transactions that groups have prepared after their bases. No audit follows this rescue.
+ * @throws Restart, so that an audit of everything gives the verdict.
+ */
+export async function checkTransactions(
+  { root, groups, options: { tables } }: ClusterReplay,
+  choice: BaseChoice,
+): Promise<void> {
+  const check = new TransactionCheck(tables)
+  let since = Infinity
+  async function show(log: RebuiltLog, from: number, see: SeeLeaf): Promise<void> {
+    for (let index = from, end = log.end.treeSize; index < end; index++) {
+      const leaves = index < (log.before?.treeSize ?? 0) ? log.before! : log.trail
+      const record = await leaves.readEntry(index)
+      if (kindOf(record) === leafKinds.batchRecord) continue
+      const decoded = decode(leafRecord, record)
+      if (decoded.verdicts?.[0] === verdicts.prepared) since = Math.min(since, decoded.logTime)
+      see({ index, record, signed: await leaves.readSigned(index), body: undefined }, decoded)
       await tables.settle()
     }
   }
-  let last: { readonly key: Uint8Array; readonly zeroed: ReadonlySet<number> } | undefined
-  for await (const [key] of positions.iterate(emptyBytes)) {
-    const [log, index] = [logs[readU64(key, 0)]!, readU64(key, 8)]
-    if (last === undefined || !equalBytes(last.key, key.subarray(0, 16))) {
-      const { signed, body } = await leafOf(log, index)
-      const { heads } = bundleIn(signed)
-      last = {
-        key: key.slice(0, 16),
-        zeroed: new Set(zeroedCommands(heads, splitBodies(heads, body!, ['ciphertext', 'proof']))),
-      }
-    }
-    if (last.zeroed.has(readU64(key, 16)))
-      throw choice.allRejected(`no source has the value at ${log.name.origin}#${index}`)
-  }
-}
-
-/** Finds the digests that writers have signed for the wraps of older envelopes. The state names their leaves, but not their logs. */
-export async function findWrapDigests(cluster: ClusterReplay, tables: Tables): Promise<void> {
-  const logs = [...cluster.logs.values(), ...cluster.skipped.values()].filter(({ before }) => before !== undefined)
-  const reaches = (log: Lineage, other: Lineage): boolean => descendantsOf(log).has(other)
-  for (const serving of cluster.serving) {
-    const wanted = tables.create()
-    for await (const { id, leaf } of neededEnvelopes(serving.state)) {
-      wanted.put(concatBytes(keyOf(leaf), id), marked)
-      await tables.settle()
-    }
-    const lineage = logs.filter((log) => log.name.group === cluster.root.name.group || reaches(log, serving))
-    for (const { before } of lineage) {
-      for await (const [key] of wanted.iterate(emptyBytes)) {
-        const [index, id] = [readU64(key, 0), key.subarray(8)]
-        if (index >= before!.treeSize) break
-        if (cluster.wrapDigests.get(toHex(id)) !== undefined) continue
-        const { record, signed } = await before!.leaf(index)
-        if (kindOf(record) === leafKinds.commandBundle)
-          cluster.noteWraps(bundleIn(signed), decode(leafRecord, record).verdicts!)
-        await tables.settle()
-      }
-      before!.release()
-    }
-  }
+  for (const [group, log] of groups) await show(log, log.base?.treeSize ?? 0, check.ofGroup(group))
+  if (since === Infinity) return
+  const from = root.before ? await firstSince(root.before, root.before.treeSize, since - lookBackMs) : 0
+  await show(root, from, check.ofRoot(Infinity, root.cosigned))
+  const remarks = new Remarks()
+  const ends = [...groups].map(
+    ([id, { successors, ledger }]) => [id, { hasEnded: successors.length > 0, ledger }] as const,
+  )
+  check.finish(new Map(ends), remarks)
+  if (remarks.problemCount > 0) throw choice.allRejected('the logs disagree about a transaction')
 }

@@ -13,6 +13,7 @@ import { rename } from '@cipherlog/core/rename'
 import {
   asidePattern,
   asidesIn,
+  backupFiles,
   backupsIn,
   isBackup,
   readManifest,
@@ -28,11 +29,16 @@ const removed = '.removed-'
 
 /** Resolves a path to a backup: the path itself, or the newest backup in it. */
 export async function backupAt(path: string): Promise<string> {
-  const instead = (await readManifest(path))?.followed?.instead
+  const manifest = await manifestUnlessDamaged(path)
+  const instead = manifest?.followed?.instead
   if (instead !== undefined) return join(path, basename(instead))
-  if (!existsSync(path) || isBackup(path)) return path
-  return (await backupsIn(path))[0] ?? path
+  if (manifest !== undefined || !existsSync(path) || existsSync(join(path, backupFiles.genesis))) return path
+  // A follower writes the genesis when its new copy is complete.
+  return (await backupsIn(path))[0] ?? (await asidesIn(path))[0] ?? path
 }
+
+/** For a source of a restore, which names the damage once. @throws CipherlogError `ERR_BACKUP_FOLDER` for a later version. */
+export const manifestUnlessDamaged = (backup: string): Promise<Manifest | undefined> => readManifest(backup, () => {})
 
 /** For a backup that is only consulted, and whose damage must not stop the work on another. */
 export async function readableManifest(backup: string): Promise<Manifest | undefined> {

@@ -41,8 +41,6 @@ export class UnusableBackupError extends CipherlogError {
   readonly missingGroups: readonly string[]
   /** The files are intact, but the verdicts need a state machine of an application. */
   readonly needsMachine: boolean
-  /** Some of its files are not those that were signed. */
-  readonly isDamaged: boolean
   /** Set if only bodies are damaged or missing: the leaves that the report names. */
   readonly lostBodies: readonly string[] | undefined
 
@@ -63,12 +61,6 @@ export class UnusableBackupError extends CipherlogError {
     const damage = problems.filter(({ code }) => code !== 'ERR_MACHINE_UNKNOWN' && code !== 'more remarks')
     const isInBodies = damage.length > 0 && damage.every(({ code }) => code === 'ERR_AUDIT_BODY')
     this.lostBodies = isInBodies ? [...new Set(damage.map(({ where }) => where))] : undefined
-    this.isDamaged = problems.length > 0 && !this.needsMachine && missingGroups.length === 0
-  }
-
-  withAdvice(sentence: string): this {
-    this.message += ` ${sentence}`
-    return this
   }
 }
 

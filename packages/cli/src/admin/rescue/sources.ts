@@ -9,7 +9,7 @@ import { heldEntries, type RescueSource } from '@cipherlog/audit/rescue'
 import { CipherlogError, decode, equalBytes, errorCode, fromBase64, plainBytes, utf8 } from '@cipherlog/core'
 import { backedUpEnvelopes, backedUpEnvelopesBytesMax } from '@cipherlog/format'
 import { followedEventsIn, storedEnvelopes, type State } from '@cipherlog/machine'
-import { envelopesIn, readManifest, trailsIn } from '@cipherlog/server/backup-folder'
+import { envelopesIn, envelopesName, trailsIn, type Manifest } from '@cipherlog/server/backup-folder'
 import {
   archiveMarkerPath,
   copyFolderWithHoles,
@@ -21,6 +21,7 @@ import {
 } from '@cipherlog/storage'
 import { unlessMissing } from '../../files.ts'
 import { withArchive } from '../../replay/archived-source.ts'
+import { manifestUnlessDamaged } from '../backup/kept-backups.ts'
 
 export interface SourceFolder {
   readonly name: string
@@ -73,8 +74,15 @@ function asCommitted(files: TrailSource, checkpoint = '', policyChain = ''): Tra
   }
 }
 
+/** Whether it is a single backup. A followed one that has lost its manifest is known by the names of its wraps. */
+export async function endsTogether(folder: string, manifest: Manifest | undefined): Promise<boolean> {
+  if (manifest !== undefined) return (manifest.followed ?? manifest.rescued) === undefined
+  return (await envelopesIn(folder)).every(({ length }) => length === envelopesName(0).length)
+}
+
 async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: OpenOptions): Promise<RescueSource> {
-  const { logs = [], rescued, followed } = (await readManifest(folder)) ?? {}
+  const manifest = await manifestUnlessDamaged(folder)
+  const { logs = [], rescued, followed } = manifest ?? {}
   if (followed !== undefined && logs.length === 0) {
     const message = `\`backup --follow\` has not finished its first copy into ${folder}; let it continue, or use another backup.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
@@ -93,6 +101,8 @@ async function openBackedUp({ name, folder }: SourceFolder, { onGap, warn }: Ope
     })
   return {
     name,
+    listed: rescued === undefined ? logs : [],
+    endsTogether: await endsTogether(folder, manifest),
     isFollowed: followed !== undefined,
     trails: await Promise.all(trails),
     keyEvents: () => (rescued?.laterEvents ?? []).map((event) => fromBase64(event)),
@@ -114,8 +124,12 @@ async function openNode(
   { name, folder }: SourceFolder,
   { cluster, scratch, defer, onGap, warn }: OpenOptions,
 ): Promise<RescueSource> {
-  const identity = await readIdentity(folder)
-  if (!equalBytes(identity.cluster, cluster))
+  const owner = await unlessDamaged(
+    () => readIdentity(folder),
+    () => warn(`${join(folder, 'identity.json')} is damaged or missing.`),
+  )
+  // Damage changes few bytes of an id, and the id of another cluster differs in nearly all.
+  if (owner !== undefined && cluster.filter((byte, i) => owner.cluster[i] === byte).length < cluster.length / 2)
     throw new CipherlogError('ERR_DATA_DIR_FOREIGN', `${name} belongs to another cluster; leave it out.`)
   const lock = await lockDataDirectory(folder).catch((error: unknown) => {
     // No node can run on a disk that is read-only.
@@ -125,6 +139,7 @@ async function openNode(
   const work = await mkdtemp(join(scratch, 'node-'))
   const found = await trailsIn(folder)
   const openEntries = async () => {
+    const identity = { ...(await readIdentity(folder)), cluster }
     await copyFolderWithHoles(join(folder, 'wal'), join(work, 'wal'), { durable: false })
     const wal = await createFileWal(join(work, 'wal'), { identity })
     const contents = await wal.open()

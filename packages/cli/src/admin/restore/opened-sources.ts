@@ -14,10 +14,10 @@ export type Sources = Required<Pick<SearchOptions, 'erasures' | 'newerBackups'>>
 export async function withSources<T>(
   restored: readonly string[],
   named: readonly string[],
-  options: Pick<DecryptOptions, 'identity' | 'scratch'>,
+  options: Pick<DecryptOptions, 'identity' | 'scratch' | 'onDamage'>,
   use: (sources: Sources) => Promise<T>,
 ): Promise<T> {
-  const open = { identity: options.identity, scratch: options.scratch, wanted: isSearched }
+  const open = { identity: options.identity, scratch: options.scratch, onDamage: options.onDamage, wanted: isSearched }
   const paths = named.map((path) => resolve(path))
   const newer = (await newerThanAny(restored)).filter((path) => !paths.includes(path))
   return allDecrypted(paths, open, (erasures) =>
@@ -45,5 +45,5 @@ export function allDecrypted<T>(
   return withDecrypted(first, options, (folder) => allDecrypted(rest, options, (folders) => use([folder, ...folders])))
 }
 
-/** Erasures and key events are in the signed parts of a trail. */
-const isSearched = (path: string): boolean => /(^|\/)(checkpoint|tile\/(entries|bundle)\/.*)$/.test(path)
+/** Erasures and key events are in the signed parts of a trail, which are verified against its hashes. */
+const isSearched = (path: string): boolean => /(^|\/)(checkpoint|tile\/(0|entries|bundle)\/.*)$/.test(path)

@@ -6,9 +6,8 @@ import type { Profile } from '@cipherlog/client/profile'
 import { CipherlogError, encode, equalBytes, toHex } from '@cipherlog/core'
 import type { KeyQuorum } from '@cipherlog/format'
 import { rescue as rescueCodec } from '@cipherlog/format/rescue'
-import { baseStream, digestOfStream, Ledger, type LedgerOptions, type StateMachine } from '@cipherlog/machine'
-import { rootOfBatch } from '@cipherlog/merkle/batch'
-import { signersOf, type OperatorSigner } from '@cipherlog/registry'
+import { baseStream, digestOfStream, Ledger } from '@cipherlog/machine'
+import { openPolicyChain, signersOf, type OperatorSigner } from '@cipherlog/registry'
 import { readNamedFile } from '@cipherlog/server'
 import { readIdentity } from '@cipherlog/storage'
 import {
@@ -19,10 +18,12 @@ import {
   type FileSource,
   type FoundFile,
 } from '../backup/named-files.ts'
+import { policyOf } from '../backup/rebuild-backup.ts'
 import { listNodes } from '../cluster/layout.ts'
 import { originOfTrail, type EndOf } from './changes-since.ts'
 import { fitting, roomBeside } from './erasure-list.ts'
 import { chooseGeneration } from './generation.ts'
+import { ledgerOptions } from './ledger-options.ts'
 import { lostChanges, type LostChanges } from './lost-changes.ts'
 import { rebuildSources, type Rebuilt } from './rebuild-sources.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
@@ -30,6 +31,8 @@ import type { RestoreOptions } from './restore-cluster.ts'
 export interface PreparedRestore extends Rebuilt {
   /** The root log at its end. */
   readonly old: Ledger
+  /** The number of leaves in all logs. */
+  readonly leaves: number
   readonly keyring: Keyring
   readonly signers: readonly OperatorSigner[]
   readonly lost: LostChanges
@@ -86,7 +89,19 @@ export async function prepareRestore(
     ...others.flatMap((source) => [source, join(source, 'data')]).map(folderSource),
   ])
   const erasures = fitting(lost.erasures, room)
-  return { ...rebuilt, ...generations, old, keyring, signers, lost, erasures, modules, ceremonies, filesLacking }
+  return {
+    ...rebuilt,
+    ...generations,
+    old,
+    leaves: countLeaves(old, rebuilt),
+    keyring,
+    signers,
+    lost,
+    erasures,
+    modules,
+    ceremonies,
+    filesLacking,
+  }
 }
 
 /** A majority of the nodes has every acknowledged change, wherever their folders are. A group may have had other members. */
@@ -96,11 +111,21 @@ async function unknownTo(
   { registry, directory }: Ledger,
   lost: LostChanges,
 ) {
+  if (rescued?.plan.gaps.length !== 0 || lost.unverified.length > 0) return lost.mayHaveReturned
   const { members, quorum } = registry.cosignerSets.at(-1)!.set
   const nodes = await Promise.all(sources.filter(({ isNode }) => isNode).map(({ folder }) => readIdentity(folder)))
   const read = members.filter(({ peerId }) => nodes.some((node) => equalBytes(node.peerId, peerId)))
-  if (read.length < quorum || rescued?.plan.gaps.length !== 0 || lost.unverified.length > 0) return lost.mayHaveReturned
+  if (read.length < quorum) return lost.mayHaveReturned
   return lost.mayHaveReturned.filter((kind) => kind === 'erasures' && directory !== undefined)
+}
+
+function countLeaves({ treeSize, registry, directory }: Ledger, { groups, policyChain }: Rebuilt): number {
+  const olderRoots = openPolicyChain(policyChain, policyOf(registry.cluster)).groupStarts.map(({ start }) => start.end)
+  const ended = directory?.entries.slice(1).map(({ successors, recorded }) => successors && recorded) ?? []
+  return [...olderRoots, ...ended, ...groups.map(({ end }) => end)].reduce(
+    (sum, end) => sum + (end?.treeSize ?? 0),
+    treeSize,
+  )
 }
 
 /** The operators who sign the restore. @throws CipherlogError `ERR_KEY_MISSING` if too few of their keys are here. */
@@ -123,13 +148,6 @@ async function endsOf({ backup, groups, rescued }: Rebuilt, { origin, treeSize }
     if (ends.get(tail.origin) !== Infinity) ends.set(tail.origin, tail.held)
   return (each) => ends.get(each) ?? 0
 }
-
-/** A start adds nothing to a sum. */
-export const ledgerOptions = (machines: readonly StateMachine[]): LedgerOptions => ({
-  evaluator: { add: () => Promise.reject(new Error('nothing is added while a cluster is restored')) },
-  rootOfBatch,
-  machines,
-})
 
 /** The end of a log that a restore continues. Two ways to restore the same sources give the same. Hashes are in hex. */
 export interface LogEnd {

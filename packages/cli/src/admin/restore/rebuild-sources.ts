@@ -1,19 +1,22 @@
 /** Computes the state with which a restore begins: by an audit of one backup, or by a rescue from any mix of sources. */
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { NoValidBase, type RescuePlan } from '@cipherlog/audit/rescue'
+import { findShortfall, NoValidBase, type RescuePlan } from '@cipherlog/audit/rescue'
 import type { Tables } from '@cipherlog/audit/store'
 import type { Profile } from '@cipherlog/client/profile'
-import { fromHex, plainBytes } from '@cipherlog/core'
+import { CipherlogError, equalBytes, errorCode, fromHex, plainBytes } from '@cipherlog/core'
+import { Ledger } from '@cipherlog/machine'
 import { openBackup, type Backup } from '@cipherlog/server'
-import { envelopesIn, envelopesName, readManifest, type Manifest } from '@cipherlog/server/backup-folder'
+import { backupFiles, readManifest, rootTrailName, type Manifest } from '@cipherlog/server/backup-folder'
 import { readTrustPolicy } from '../../files.ts'
 import { basesIn, type BaseFile } from '../backup/bases/base-files.ts'
 import { rebuildCompleted } from '../backup/completed-backup.ts'
 import { UnusableBackupError, type RebuiltBackup } from '../backup/rebuild-backup.ts'
 import { clusterFiles } from '../cluster/layout.ts'
-import type { SourceFolder } from '../rescue/sources.ts'
+import { endsTogether, type SourceFolder } from '../rescue/sources.ts'
 import { writeRescued } from '../rescue/write-rescued.ts'
+import { ledgerOptions } from './ledger-options.ts'
 import type { RestoreOptions } from './restore-cluster.ts'
 import { RestoreProgress } from './restore-progress.ts'
 
@@ -46,40 +49,77 @@ interface Work {
 export async function rebuildSources(work: Work): Promise<Rebuilt> {
   const { sources, until, fast = false, onDamage, warn, note } = work.options
   const backups = sources.filter(({ isNode }) => !isNode)
-  const manifests = await Promise.all(backups.map(({ folder }) => readManifest(folder)))
-  for (const { folder } of backups) await openBackup(folder)
+  const isTest = work.options.onBatch !== undefined
+  const without = (sentence: string): void => warn(`${sentence} The restore goes on without that file.`)
+  const manifests = await Promise.all(backups.map(({ folder }) => readManifest(folder, isTest ? undefined : without)))
+  const genesis = await genesisOf(work.profile)
+  for (const { folder } of backups) {
+    const path = join(folder, backupFiles.genesis)
+    if (!isTest && !existsSync(path) && existsSync(join(folder, rootTrailName))) without(`${path} is missing.`)
+    else if (!equalBytes((await openBackup(folder)).signedGenesis, genesis))
+      without(`${path} is damaged, or of another cluster.`)
+  }
   const bases = await newestBases(backups, until)
   if (fast && bases === undefined) warn('No source has a base for this restore, so it replays everything.')
   const savedMs = replayMsPerLeaf * (bases?.leaves ?? 0)
-  if (!fast && work.options.onBatch === undefined && savedMs > worthMentioningMs)
+  if (!fast && !isTest && savedMs > worthMentioningMs)
     note(
       `This restore replays the whole history. With --fast it would begin at a signed base, and save about ${Math.round(savedMs / 60_000)} minutes.`,
     )
   const copiedAt = Math.max(0, ...manifests.map((each) => each?.time ?? 0))
   const isOrdinary =
-    sources.length === 1 && backups.length === 1 && (await endsTogether(backups[0]!.folder, manifests[0]))
+    sources.length === 1 &&
+    backups.length === 1 &&
+    existsSync(join(backups[0]!.folder, backupFiles.genesis)) &&
+    (await endsTogether(backups[0]!.folder, manifests[0]))
   const rescue = (withBases: boolean) =>
     rescueSources(work, { manifests, isOrdinary, bases: withBases ? bases : undefined })
   if (!isOrdinary || until !== undefined) return { ...(await rescue(fast))!, copiedAt }
   const quick = fast && bases !== undefined ? await rescue(true) : undefined
   if (quick !== undefined) return { ...quick, copiedAt }
   try {
-    return { ...(await audit(work, backups[0]!.folder, await RestoreProgress.of(work.options, 'audit'))), copiedAt }
+    const audited = await audit(work, backups[0]!.folder, await RestoreProgress.of(work.options, 'audit'))
+    await requireCurrent(audited, backups[0]!.name, manifests[0])
+    return { ...audited, copiedAt }
   } catch (error) {
-    if (!(error instanceof UnusableBackupError) || !error.isDamaged || work.options.onBatch !== undefined) throw error
-    if (onDamage === undefined)
-      throw error.withAdvice(
-        'Name further sources, or see with --dry-run --force what a restore around the damage would lose.',
-      )
+    if (isTest || !isDamage(error)) throw error
+    if (onDamage === undefined) {
+      error.message +=
+        ' Name further sources, or see with --dry-run --force what a restore around the damage would lose.'
+      throw error
+    }
     onDamage(error.message)
     return { ...(await rescueSources(work, { manifests, isOrdinary: false, bases: undefined }))!, copiedAt }
   }
 }
 
-/** A followed backup that has lost its manifest is known by the names of its wraps. */
-async function endsTogether(folder: string, manifest: Manifest | undefined): Promise<boolean> {
-  if (manifest !== undefined) return (manifest.followed ?? manifest.rescued) === undefined
-  return (await envelopesIn(folder)).every(({ length }) => length === envelopesName(0).length)
+const genesisOf = async ({ directory }: Profile): Promise<Uint8Array> =>
+  plainBytes(await readFile(join(directory, clusterFiles.genesis)))
+
+function isDamage(error: unknown): error is CipherlogError {
+  if (error instanceof UnusableBackupError) return !error.needsMachine
+  return ['ERR_BACKUP_GAPS', 'ERR_BACKUP_WRAPS', 'ERR_AUDIT_SOURCE'].includes(errorCode(error) ?? '')
+}
+
+/** @throws CipherlogError `ERR_BACKUP_GAPS` if a log of an audited backup is from an older one. */
+async function requireCurrent(
+  { state, groups, machines }: Omit<Rebuilt, 'copiedAt'>,
+  name: string,
+  manifest: Manifest | undefined,
+): Promise<void> {
+  const logs = []
+  for (const each of [{ state }, ...groups]) {
+    const { origin, treeSize } = (await Ledger.open(each.state, ledgerOptions(machines)))!
+    logs.push({ origin, size: treeSize, state: each.state })
+  }
+  const root = logs[0]!
+  const gaps = logs.flatMap((log) => {
+    const reason = findShortfall(log, root, { name, listed: manifest?.logs ?? [], rootSize: root.size })
+    return reason === undefined
+      ? []
+      : `Everything in ${log.origin} from leaf ${log.size} on is lost, because ${reason}.`
+  })
+  if (gaps.length > 0) throw new CipherlogError('ERR_BACKUP_GAPS', gaps.join(' '), { details: { gaps } })
 }
 
 interface Bases {
@@ -107,9 +147,10 @@ async function audit(
   progress: RestoreProgress,
   plan?: RescuePlan,
 ): Promise<Omit<Rebuilt, 'copiedAt'>> {
-  const { report, ...rebuilt } = await rebuildCompleted(await openBackup(folder), {
+  const backup = { ...(await openBackup(folder)), signedGenesis: await genesisOf(profile) }
+  const { report, ...rebuilt } = await rebuildCompleted(backup, {
     rescue: plan?.rescue,
-    name: options.sources.map((source) => source.folder).join(', '),
+    name: options.sources.map((source) => source.name).join(', '),
     onProgress: progress.of('audit'),
     onBatch: options.onBatch,
     scratch,
@@ -144,7 +185,7 @@ async function rescueSources(
   const folder = join(scratch, 'finished')
   const written = await writeRescued(folder, {
     sources,
-    signedGenesis: plainBytes(await readFile(join(profile.directory, clusterFiles.genesis))),
+    signedGenesis: await genesisOf(profile),
     until,
     completeUntil: Math.max(0, ...manifests.map((each) => (each && isCurrent(each) ? each.time : 0))),
     bases: bases?.files,

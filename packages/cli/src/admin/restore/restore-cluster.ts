@@ -56,6 +56,8 @@ export interface Planned extends Pick<
   readonly generation: number
   /** Number of leaves in the root log. */
   readonly treeSize: number
+  /** Number of leaves in all logs, also those that have ended. */
+  readonly leaves: number
   /** Number of names and subjects that were erased after the restored leaves, and stay erased. */
   readonly erased: number
   /** The circuits whose files were not found. */
@@ -121,12 +123,21 @@ async function whenPrepared<T>(
   }
 }
 
-function plannedOf({ generation, old, lost, erasures: { first }, filesLacking, seed }: PreparedRestore): Planned {
+function plannedOf({
+  generation,
+  old,
+  leaves,
+  lost,
+  erasures: { first },
+  filesLacking,
+  seed,
+}: PreparedRestore): Planned {
   const { mayHaveReturned, partlyErased, searchedUntil, laterLeavesHere } = lost
   const erased = first.names.length + first.subjects.length
   return {
     generation,
     treeSize: old.treeSize,
+    leaves,
     erased,
     filesLacking,
     seed,

@@ -13,7 +13,7 @@ import { checkpointOfTrail, type EndOf } from './changes-since.ts'
 import type { GroupCopy } from './group-erasures.ts'
 import { inLists, type Erasure } from './erasure-list.ts'
 import { withinScope, type ScopedErasures } from './erasure-scope.ts'
-import { ledgerOptions } from './prepare-restore.ts'
+import { ledgerOptions } from './ledger-options.ts'
 import { machinesOf } from '../backup/named-files.ts'
 import { replayBackup } from '../backup/rebuild-backup.ts'
 

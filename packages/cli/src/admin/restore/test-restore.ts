@@ -35,8 +35,10 @@ export interface TestedNamespace {
 }
 
 export interface TestedBackup {
-  /** Leaves that were audited, from the first one on. */
+  /** Leaves of the root log. */
   readonly treeSize: number
+  /** Leaves that were audited in all logs, from the first one on. */
+  readonly leaves: number
   /** Bases whose states equal those of the replay. */
   readonly bases: number
   readonly namespaces: readonly TestedNamespace[]
@@ -52,6 +54,8 @@ export interface TestedBackup {
 
 interface TestOptions extends Pick<RestoreOptions, 'passphrase' | 'onProgress' | 'onPlan' | 'warn'> {
   readonly backup: string
+  /** For messages. */
+  readonly name: string
   readonly scratch: string
   readonly onStep: (step: string) => void
 }
@@ -59,7 +63,7 @@ interface TestOptions extends Pick<RestoreOptions, 'passphrase' | 'onProgress' |
 /** @throws as `restoreCluster`; CipherlogError `ERR_NODE_START`. */
 export async function testBackup(
   profile: Profile,
-  { backup, scratch, passphrase, onProgress, onStep, onPlan, warn }: TestOptions,
+  { backup, name, scratch, passphrase, onProgress, onStep, onPlan, warn }: TestOptions,
 ): Promise<TestedBackup> {
   await mkdir(scratch, { recursive: true })
   const directory = await mkdtemp(join(scratch, 'restored-'))
@@ -70,7 +74,7 @@ export async function testBackup(
     await writeFile(join(directory, 'trust-policy.cbor'), encodeTrustPolicy(trustPolicy))
     await copyFile(join(profile.directory, 'genesis.cbor'), join(directory, 'genesis.cbor'))
     const bases = await BaseComparison.open(backup, await uncheckedBases(profile.directory), warn)
-    const { treeSize } = await restoreCluster(
+    const { treeSize, leaves } = await restoreCluster(
       {
         ...profile,
         directory,
@@ -80,7 +84,7 @@ export async function testBackup(
         memoryFile: join(directory, 'me.memory'),
       },
       {
-        sources: [{ name: 'the backup', folder: backup, isNode: false }],
+        sources: [{ name, folder: backup, isNode: false }],
         onBatch: bases.onBatch,
         note: warn,
         nodes: 1,
@@ -104,7 +108,13 @@ export async function testBackup(
       const log = await connectAs(await readProfile(directory), passphrase)
       try {
         onStep('Reading …')
-        return { treeSize, bases: bases.equal, namespaces: await readSome(log), ...(await checkKeys(log, profile)) }
+        return {
+          treeSize,
+          leaves,
+          bases: bases.equal,
+          namespaces: await readSome(log),
+          ...(await checkKeys(log, profile)),
+        }
       } finally {
         await log.close()
       }

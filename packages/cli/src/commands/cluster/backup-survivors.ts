@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path'
 import { ReplayStore } from '@cipherlog/audit/store'
 import { clusterOfSigned } from '@cipherlog/registry'
 import { openBackup } from '@cipherlog/server'
+import { readManifest } from '@cipherlog/server/backup-folder'
 import { syncFolder, withScratchTables } from '@cipherlog/storage'
 import { openedBackupAt } from '../../admin/backup/decrypted-backup.ts'
 import { makeBackup } from '../../admin/backup/kept-backups.ts'
@@ -34,7 +35,10 @@ export async function backUpSurvivors(
   if (new Set(found.map((each) => each.folder)).size < found.length)
     throw new UsageError('Two options --node name the same data directory; name each node once.')
   const backups = await Promise.all(older.map((path) => openedBackupAt(resolve(path))))
-  for (const backup of backups) await openBackup(backup)
+  for (const backup of backups) {
+    await openBackup(backup)
+    await readManifest(backup, (text) => output.warn(text))
+  }
   const sources = [...found, ...backups.map((path) => ({ name: shown(path), folder: path, isNode: false }))]
   const signedGenesis = await readBytes(
     found.find(({ genesisFile }) => genesisFile !== undefined && existsSync(genesisFile))?.genesisFile ??

@@ -113,7 +113,15 @@ export function addBackup(program: CliCommand): void {
       const { backupAt, makeBackup } = await import('../../admin/backup/kept-backups.ts')
       const { decryptTo } = await import('../../admin/backup/decrypted-backup.ts')
       const found = await backupAt(resolve(from))
-      await makeBackup(resolve(to), (folder) => decryptTo(folder, found, identity))
+      const damaged: string[] = []
+      await makeBackup(resolve(to), (folder) =>
+        decryptTo(folder, found, identity, { onDamage: (text) => damaged.push(text) }),
+      )
+      for (const text of damaged) context.output.warn(text)
+      if (damaged.length > 0) {
+        const message = `${shown(resolve(to))} lacks ${counted(damaged.length, 'damaged file')}, and has all others. Restore it together with another source.`
+        throw new CipherlogError('ERR_BACKUP_FOLDER', message, { details: { damaged } })
+      }
       context.output.result(
         { backup: found, folder: resolve(to) },
         `Decrypted ${shown(found)} into ${shown(resolve(to))}.`,
@@ -458,26 +466,32 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
   const { output } = context
   const profile = await readProfile(context.directory)
   const passphrase = await context.passphrase()
-  const { backupAt } = await import('../../admin/backup/kept-backups.ts')
+  const { readBesideWriter } = await import('../../admin/backup/moving-backup.ts')
   const { withDecrypted } = await import('../../admin/backup/decrypted-backup.ts')
   const { testBackup } = await import('../../admin/restore/test-restore.ts')
-  const backup = await backupAt(folder)
   await mkdir(resolve(scratch), { recursive: true })
   // A new private folder, which no other user can have prepared or can read.
   const workFolder = await mkdtemp(join(resolve(scratch), 'cipherlog-test-'))
-  const tested = await withDecrypted(backup, { identity, scratch: workFolder }, (plain) => {
-    if (identity !== undefined && plain === backup)
-      output.warn('--identity has no effect, because the backup is not encrypted.')
-    return testBackup(profile, {
-      backup: plain,
-      scratch: workFolder,
-      passphrase,
-      onProgress: showSteps(output),
-      onStep: (step) => output.progress(step),
-      onPlan: (plan, accepted) => reviewPlan(output, plan, accepted),
-      warn: (text) => output.warn(text),
+  const attempt = (backup: string) =>
+    withDecrypted(backup, { identity, scratch: workFolder }, async (plain) => {
+      if (identity !== undefined && plain === backup)
+        output.warn('--identity has no effect, because the backup is not encrypted.')
+      const found = await testBackup(profile, {
+        backup: plain,
+        name: shown(backup),
+        scratch: workFolder,
+        passphrase,
+        onProgress: showSteps(output),
+        onStep: (step) => output.progress(step),
+        onPlan: (plan, accepted) => reviewPlan(output, plan, accepted),
+        warn: (text) => output.warn(text),
+      })
+      return { backup, ...found }
     })
-  }).finally(() => rm(workFolder, { recursive: true, force: true }))
+  const onRepeat = () => output.note('The backup has moved or has new logs, so the test begins again.')
+  const { backup, ...tested } = await readBesideWriter(folder, attempt, onRepeat).finally(() =>
+    rm(workFolder, { recursive: true, force: true }),
+  )
   output.progress(undefined)
   const lines = tested.namespaces.map(
     ({ namespace, machine, read, unreadable }) =>
@@ -487,7 +501,7 @@ async function test(context: Context, folder: string, { identity, scratch = tmpd
     { backup, ...tested },
     [
       `backup    ${shown(backup)}`,
-      `audited   ${tested.treeSize} leaves, from the first one on: every signature, verdict and sum`,
+      `audited   ${tested.leaves} leaves, from the first one on: every signature, verdict and sum`,
       ...(tested.bases === 0 ? [] : [`compared  ${counted(tested.bases, 'base')} with the replay`]),
       'started   one node on this machine, as the next generation',
       ...lines,

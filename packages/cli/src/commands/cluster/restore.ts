@@ -91,7 +91,8 @@ async function restore(
   if (fast === true) await requireReadableSeed(directory, backups)
   if (identity !== undefined && !(await isAnyEncrypted(backups, erasures)))
     output.warn('--identity has no effect, because none of these backups is encrypted.')
-  const open = { identity, scratch: directory }
+  const onDamage = (text: string) => output.warn(`${text} The restore goes on without that file.`)
+  const open = { identity, scratch: directory, onDamage }
   let plan: PlanSummary | undefined
   let isMended = false
   const run = <T>(action: (profile: Profile, options: RestoreOptions) => Promise<T>): Promise<T> =>

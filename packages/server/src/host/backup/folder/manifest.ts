@@ -50,24 +50,36 @@ export type Manifest = z.infer<typeof manifest>
 export type ManifestLog = z.infer<typeof log>
 
 /**
+ * @param onDamage - if set, a damaged manifest counts as none, and this gets the reason.
  * @returns undefined if the folder has no manifest, like the backups of earlier versions.
  * @throws CipherlogError `ERR_BACKUP_FOLDER` if it is damaged, or from a later version.
  */
-export async function readManifest(folder: string): Promise<Manifest | undefined> {
+export async function readManifest(
+  folder: string,
+  onDamage?: (sentence: string) => void,
+): Promise<Manifest | undefined> {
   const path = join(folder, backupFiles.manifest)
   const refused = (problem: string): CipherlogError =>
     new CipherlogError('ERR_BACKUP_FOLDER', `${path} ${problem}.`, { details: { directory: folder } })
-  const advice = 'The other files may be intact: to restore them, move this file away'
+  const damaged = (problem: string): undefined => {
+    if (onDamage === undefined)
+      throw refused(
+        `${problem}. The other files may be intact, and \`cipherlog restore\` can use them. To test them, move this file away`,
+      )
+    onDamage(`${path} ${problem}.`)
+  }
   let json: unknown
   try {
     json = JSON.parse(await readFile(path, 'utf8'))
   } catch (error) {
-    if (['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return undefined
-    throw error instanceof SyntaxError ? refused(`is damaged, because it is not JSON. ${advice}`) : error
+    const { code } = error as NodeJS.ErrnoException
+    if (code === 'ENOENT' || code === 'ENOTDIR') return undefined
+    if (code === 'EIO') return damaged('cannot be read (EIO)')
+    if (error instanceof SyntaxError) return damaged('is damaged, because it is not JSON')
+    throw error
   }
   const { version } = z.object({ version: count.min(2) }).safeParse(json).data ?? {}
   if (version !== undefined) throw refused(`has version ${version}, so it needs a later version of Cipherlog`)
   const { data, error } = manifest.safeParse(json)
-  if (data === undefined) throw refused(`is damaged in "${error.issues[0]!.path.join('.')}". ${advice}`)
-  return data
+  return data ?? damaged(`is damaged in "${error.issues[0]!.path.join('.')}"`)
 }

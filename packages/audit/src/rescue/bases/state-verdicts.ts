@@ -1,0 +1,29 @@
+/** Collects the facts for `judgeBody` from the states of a rescue that has begun at bases, and so has not seen the older leaves. */
+import { toHex } from '@cipherlog/core'
+import { group0, type BodyVerdict, type CommandBundle } from '@cipherlog/format'
+import { judgeBody, type BodyFacts } from '@cipherlog/registry'
+import { descendantsOf, type Lineage, type RebuiltLog } from '../rebuilt-log.ts'
+
+export interface StoredCommand {
+  readonly log: Lineage
+  readonly leaf: number
+  readonly bundle: CommandBundle
+  readonly command: number
+}
+
+export function judgeByStates(
+  { log, leaf, bundle, command }: StoredCommand,
+  serving: readonly RebuiltLog[],
+  { lifetime, retention }: Pick<BodyFacts, 'lifetime' | 'retention'>,
+): BodyVerdict {
+  const [head, later] = [bundle.heads[command]!, descendantsOf(log)]
+  const successors = log.name.group === toHex(group0) ? serving : serving.filter((each) => later.has(each))
+  return judgeBody(head, {
+    canErase: successors.every(({ ledger }) => ledger.erasures.canErase(head)),
+    isErased: successors.some(({ ledger }) => ledger.erasures.of(leaf, bundle, [command]).length > 0),
+    isComplete: successors.length > 0,
+    lifetime,
+    retention,
+    hasGroups: serving.some(({ ledger }) => ledger.role.kind === 'group'),
+  })
+}
