@@ -46,10 +46,15 @@ function project(name: string, include: string[], settings: Settings): TestProje
 }
 
 /** A folder of test/promises has two projects with the same settings: one for `.ci/run`, and one for the files left to the night. */
-function promises(name: string, pattern: string, settings: Settings): TestProjectInlineConfiguration[] {
+function promises(
+  name: string,
+  pattern: string,
+  settings: Settings,
+  prefix = 'promises',
+): TestProjectInlineConfiguration[] {
   const left = atNight.filter((file) => matchesGlob(file, pattern))
   return [
-    project(`promises-${name}`, [pattern], { ...settings, exclude: left }),
+    project(`${prefix}-${name}`, [pattern], { ...settings, exclude: left }),
     project(`night-${name}`, left, settings),
   ]
 }
@@ -71,8 +76,10 @@ export default defineConfig({
       ...promises('system', 'test/promises/*.test.ts', { ...bundledCommands, isolate: true, ...step(3, 2) }),
       ...promises('integration', 'test/promises/integration/*.test.ts', { ...bundledCommands, ...step(3, 2) }),
       ...promises('packages', 'test/promises/packages/**/*.test.ts', { ...sharedModules, ...step(4, 3) }),
+      // `npm run check` runs these two folders, and `.ci/run` begins with it.
+      project('check-names', ['test/promises/names/*.test.ts'], { ...bundledCommands, ...step(3, 2) }),
       // These pack the checkout, and meanwhile no other test could import `cipherlog`.
-      ...promises('install', 'test/promises/install/*.test.ts', step(5, 1)),
+      ...promises('install', 'test/promises/install/*.test.ts', step(5, 1), 'check'),
 
       // `.ci/nightly` adds the projects `night-*`, the folders called `long`, the benches, and the emulated platforms.
       project('long', ['test/long/*.test.ts', 'packages/*/src/**/long/*.test.ts'], step(6, 1)),

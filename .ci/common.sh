@@ -40,12 +40,17 @@ conda_forge() {
 
 # Installs the dependencies, and the programs that `npm test` and test/promises use.
 install_all() {
-  debian chromium:chromium nats-server:nats-server nginx:nginx haproxy:haproxy openssl:openssl xz:xz-utils ps:procps curl:curl \
+  debian chromium:chromium nats-server:nats-server nginx:nginx haproxy:haproxy openssl:openssl xz:xz-utils ps:procps curl:curl git:git \
     python3:python3 zsh:zsh fish:fish gcc:gcc /usr/include/stdio.h:libc6-dev /usr/include/openssl/sha.h:libssl-dev &
   conda_forge minio minio-server
   npm ci
   wait
   PATH=$PWD/node_modules/.bin:$PATH
+}
+
+# Builds the packages of releases beforehand, so that no test spends its time limit on that.
+build_releases() {
+  node test/released/packages.ts || echo 'The package of a release could not be built. Its tests will try again.'
 }
 
 # reported COMMAND…  Runs a command of the test runner, and keeps its report for scripts/test-report.ts.

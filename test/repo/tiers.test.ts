@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, matchesGlob } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
 import { needsUnix, testUnless } from '@cipherlog/testkit/skipping'
@@ -13,11 +13,24 @@ import config from '../../vitest.config.ts'
 import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
+const read = (path: string): string => readFileSync(join(root, path), 'utf8')
+const find = (patterns: string[], exclude = ['**/node_modules/**']) => globSync(patterns, { cwd: root, exclude })
+const projects = config.test!.projects as { test: { name: string; include: string[]; exclude?: string[] } }[]
+const filesOf = (some: typeof projects) => some.flatMap(({ test: { include, exclude } }) => find(include, exclude))
+const testsIn = (row: string): string[] => row.match(/(?<=\(\.\.\/\.\.\/)[^)]+\.test\.ts/g) ?? []
+const testsOfPromises = read('docs/internals/tests-of-promises.md')
+
+/** The files of the projects that the npm scripts in `.ci/run` name. */
+function filesOfCi(): string[] {
+  const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> }
+  return read('.ci/run')
+    .match(/(?<=^reported npm (?:run )?)\S+(?= --$)/gm)!
+    .flatMap((script) => scripts[script]!.match(/(?<=--project "?)[\w*-]+/g)!)
+    .flatMap((pattern) => filesOf(projects.filter(({ test: { name } }) => matchesGlob(name, pattern))))
+}
 
 test('each test file belongs to exactly one project', () => {
-  const find = (patterns: string[], exclude = ['**/node_modules/**']) => globSync(patterns, { cwd: root, exclude })
-  const projects = config.test!.projects as { test: { include: string[]; exclude?: string[] } }[]
-  const taken = projects.flatMap(({ test: { include, exclude } }) => find(include, exclude))
+  const taken = filesOf(projects)
   // The programs of releases are run by their own checks.
   const all = find(
     ['{packages,test,bench,examples,scripts}/**/*.test.ts'],
@@ -31,17 +44,46 @@ test('each file that is left to the night is a test of test/promises', () => {
   expect(atNight.filter((file) => !promises.includes(file))).toEqual([])
 })
 
-/** The guarantees and attacks for which `.ci/run` has no test any more once it leaves out these files. */
+test('.ci/run runs each file of test/promises once, unless it is left to the night', () => {
+  const inCi = filesOfCi().filter((file) => file.startsWith('test/promises/'))
+  expect([...inCi, ...atNight].toSorted()).toEqual(find(['test/promises/**/*.test.ts']).toSorted())
+})
+
+/** The rows of a page's table of guarantees, by their first cell. */
+function guaranteesIn(page: string): Map<string, string> {
+  const [table] = /^\| guarantee \|.*(?:\n\|.*)+/m.exec(page)!
+  const rows = table.split('\n').slice(2)
+  return new Map(rows.map((row) => [row.split('|')[1]!.trim(), row]))
+}
+
+/** The guarantees of a page that name no test, or one that is not among the files. */
+function unguarded(page: string, files: readonly string[]): string[] {
+  const rows = guaranteesIn(testsOfPromises)
+  return [...guaranteesIn(page).keys()].filter((name) => {
+    const tests = testsIn(rows.get(name) ?? '')
+    return tests.length === 0 || tests.some((file) => !files.includes(file))
+  })
+}
+
+test('each guarantee names tests that .ci/run runs', () => {
+  const [page, inCi] = [read('docs/concepts/guarantees.md'), filesOfCi()]
+  expect(unguarded(page, inCi)).toEqual([])
+  expect(unguarded(page.replace('| Erasure |', '| Speed | | |\n$&'), inCi)).toEqual(['Speed'])
+  const fewer = inCi.filter((file) => file !== 'test/promises/erasures.test.ts')
+  expect(unguarded(page, fewer)).toEqual(['Erasure'])
+})
+
+/** The parts of promises and the attacks for which `.ci/run` has no test any more once it leaves out these files. */
 function untestedWithout(left: readonly string[]): string[] {
-  const sections = readFileSync(join(root, 'docs/internals/tests-of-promises.md'), 'utf8').split(/^## /m)
+  const sections = testsOfPromises.split(/^## /m)
   const rows = sections.filter((section) => !section.startsWith('Operating')).flatMap((section) => section.split('\n'))
   return rows.flatMap((row) => {
-    const short = (row.match(/(?<=\(\.\.\/\.\.\/)[^)]+\.test\.ts/g) ?? []).filter((file) => !file.includes('/long/'))
+    const short = testsIn(row).filter((file) => !file.includes('/long/'))
     return short.length > 0 && short.every((file) => left.includes(file)) ? [row.split('|')[1]!.trim()] : []
   })
 }
 
-test('no file that is left to the night is the last test of a guarantee in .ci/run', () => {
+test('no file that is left to the night is the last test of a promise or an attack in .ci/run', () => {
   expect(untestedWithout(atNight)).toEqual([])
   expect(untestedWithout(['test/promises/released-upgrade.test.ts'])).toEqual(['upgrade from a release'])
 })
