@@ -138,6 +138,34 @@ export const manyLogsKinds: readonly string[] = [
   'client revoked',
 ]
 
+/** The kinds that must occur in a set of seeds with lost bodies. */
+export const zerosKinds: readonly string[] = [
+  'block zeroed',
+  'body zeroed exactly',
+  'zeros on a majority',
+  'last copy on a replaced disk',
+  'seed damaged',
+  'damaged erasure leaf reported',
+  'later erasure found',
+  'half-finished erasure named',
+  'erasure during a repair',
+  'successive replacements',
+  'retention shortened',
+  'retention lengthened',
+  'first check beside old peers',
+  'read of zeros refused',
+  'erased body found gone',
+  'expired body found gone',
+  'restore whole',
+  'restore named a loss',
+  'snapshot installed',
+  'power lost',
+  'group split',
+  'groups merged',
+  'group moved',
+  'trail deleted',
+]
+
 /** The kinds that must occur in a set of seeds with wear. */
 export const wearKinds: readonly string[] = [
   ...['body', 'bundle', 'entries', 'hashes', 'end'].map((file) => `rot (${file})`),

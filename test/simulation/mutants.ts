@@ -12,6 +12,7 @@ import { groupsMutants } from './groups-mutants.ts'
 import { placementMutants } from './placement-mutants.ts'
 import { systemMutants } from './system-mutants.ts'
 import { transactionMutants } from './transaction-mutants.ts'
+import { zerosMutants } from './zeros-mutants.ts'
 import { wearMutants } from './wear-mutants.ts'
 
 export interface Patch {
@@ -31,9 +32,9 @@ export interface Mutant {
   readonly patches: readonly Patch[]
   /**
    * Which simulator must notice: the bare core's (core.ts), the whole system's (run.ts), the same with many logs or
-   * with wear, or the placement driver's.
+   * with wear, with lost bodies, or the placement driver's.
    */
-  readonly caughtBy: 'core' | 'system' | 'many logs' | 'wear' | 'placement'
+  readonly caughtBy: 'core' | 'system' | 'many logs' | 'wear' | 'zeros' | 'placement'
   /**
    * The search begins with this seed; default: 1. A seed that shows the bug saves time. Changes of the sources change what a
    * seed does, so `seeds` must still suffice from any start.
@@ -504,6 +505,7 @@ export const mutants: readonly Mutant[] = [
   ...groupsMutants,
   ...transactionMutants,
   ...wearMutants,
+  ...zerosMutants,
   ...placementMutants,
 ]
 

@@ -62,8 +62,8 @@ export const wearMutants: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/storage/src/trail/file-trail.ts',
-        find: '    if (wrong !== undefined) this.#damage.set(tile, wrong)\n',
-        replace: '    void wrong\n',
+        find: '    if (isDamaged) this.#damage.set(tile, report!.wrong ?? bodyPath(tile))\n',
+        replace: '    void isDamaged\n',
       },
     ],
     caughtBy: 'wear',

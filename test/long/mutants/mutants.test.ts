@@ -16,6 +16,7 @@ const scripts = {
   system: ['run.ts'],
   'many logs': ['run.ts', '--many-logs'],
   wear: ['run.ts', '--wear'],
+  zeros: ['run.ts', '--zeros'],
   placement: ['placement.ts'],
 }
 

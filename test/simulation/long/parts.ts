@@ -8,7 +8,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { kinds, manyLogsKinds, wearKinds } from '../kinds.ts'
+import { kinds, manyLogsKinds, wearKinds, zerosKinds } from '../kinds.ts'
 import { SimulationPool } from '../pool.ts'
 
 export const root = join(import.meta.dirname, '../../..')
@@ -45,6 +45,7 @@ const everything = [
 const formatRuns = 100
 const simulations = new SimulationPool(4)
 const longSimulations = new SimulationPool(4, { manyLogs: true, long: true })
+const zerosSimulations = new SimulationPool(4, { zeros: true })
 const wearSimulations = new SimulationPool(4, { wear: true })
 
 /** The sources that the simulator of the whole system runs. */
@@ -133,6 +134,15 @@ export const parts: Readonly<Record<string, Part>> = {
     replay: (seed) => `npm run test:sim -- --wear --seed ${seed}`,
     step: (seed) => simulationStep(seed, wearSimulations),
     mustHappen: wearKinds,
+  },
+  zeros: {
+    about:
+      'clusters on virtual time that lose bodies beside erased and expired ones, while groups move and nodes are replaced',
+    steps: 300,
+    sources: simulated,
+    replay: (seed) => `npm run test:sim -- --zeros --seed ${seed}`,
+    step: (seed) => simulationStep(seed, zerosSimulations),
+    mustHappen: zerosKinds,
   },
   formats: {
     about: `every codec on random values and mutations against a slow twin, ${formatRuns} runs of each property a seed`,

@@ -29,7 +29,12 @@ async function publishedTrail(size: number): Promise<MemoryDisk> {
 }
 
 async function filesOn(disk: MemoryDisk): Promise<(readonly [string, Uint8Array])[]> {
-  return Promise.all(disk.paths().map(async (path) => [path, (await disk.readFile(path))!] as const))
+  return Promise.all(
+    disk
+      .paths()
+      .filter((path) => path !== 'trail-open')
+      .map(async (path) => [path, (await disk.readFile(path))!] as const),
+  )
 }
 
 const treeOf = (treeSize: number) => ({ treeSize, rootHash: rootAt(treeSize) })

@@ -184,6 +184,8 @@ export interface TrailRepair {
    *   or the archive fails. `ERR_STORAGE_FAILED`.
    */
   repair(tile: number, copies: TrailCopies, onMended: (path: string) => void): Promise<void>
+  /** Reads a tile from the sources, and writes nothing. @throws `ERR_TRAIL_BACKFILL` if this disk may have the only copy of a part. */
+  requireCopied(tile: number, copies: TrailCopies): Promise<void>
   /** As {@link TrailReader.file}, for a peer that verifies it: the file may be damaged, or be left from before a snapshot. */
   storedFile(path: string): ReturnType<TrailSource['file']>
 }

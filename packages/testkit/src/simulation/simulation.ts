@@ -34,6 +34,7 @@ import { Tellers, type Mishap } from './actors/tellers.ts'
 import type { AppliedWrite } from './checkers/transaction-history.ts'
 import { Upgrade } from './actors/upgrade.ts'
 import { Wear } from './actors/wear.ts'
+import { Zeros } from './zeros/zeros.ts'
 import { awaitHealing } from './checkers/healing-check.ts'
 import { WireCheck } from './checkers/wire-check.ts'
 import { canaryText, SimulatedClient, type WorkloadWorld, type OperatorWorld } from './actors/workload.ts'
@@ -70,6 +71,8 @@ export interface SimulationOptions {
   readonly long?: boolean
   /** The cluster gets a long history, and then wears: see actors/wear.ts. The seed decides whether it gets many logs. */
   readonly wear?: boolean
+  /** The cluster gets a long history, and then loses bodies: see zeros/zeros.ts. Two seeds of three have many logs. */
+  readonly zeros?: boolean
 }
 
 /** Longer than every time limit after which a replica or client forgets something. */
@@ -96,10 +99,10 @@ const wearSnapshotLeaves = 60
 /** Runs one seed. */
 export async function runSimulation(
   seed: number,
-  { wear = false, manyLogs = wear && seed % 3 === 0, long = false }: SimulationOptions = {},
+  { zeros = false, wear = zeros, manyLogs = wear && (seed % 3 === 0) !== zeros, long = false }: SimulationOptions = {},
 ): Promise<SimulationResult> {
   const prng = new Prng(seed)
-  const size = Math.min(drawSize(prng, manyLogs), wear ? 5 : Infinity)
+  const size = zeros && manyLogs ? prng.pick([3, 4, 4, 5]) : Math.min(drawSize(prng, manyLogs), wear ? 5 : Infinity)
   // Some clusters begin with rules 1 and with the software of that time.
   const software = prng.chance(0.25) && !manyLogs && !wear ? await olderSoftware() : presentSoftware
   const blueprint = await blueprintOf(
@@ -110,7 +113,7 @@ export async function runSimulation(
     wear,
   )
   const scheduler = new Scheduler()
-  const world = new SimulationWorld({ seed, prng, manyLogs, long, wear }, scheduler, blueprint, software)
+  const world = new SimulationWorld({ seed, prng, manyLogs, long, wear, zeros }, scheduler, blueprint, software)
   const onUnhandled = (error: unknown): void => world.fail(error)
   process.on('unhandledRejection', onUnhandled)
   let failure: SimulationResult['failure']
@@ -142,7 +145,7 @@ function drawSize(prng: Prng, manyLogs: boolean): number {
 class SimulationWorld {
   readonly prng: Prng
   readonly counts = new Counts()
-  readonly #run: { readonly seed: number; readonly long: boolean }
+  readonly #run: { readonly seed: number; readonly long: boolean; readonly zeros: boolean }
   readonly #scheduler: Scheduler
   readonly #blueprint: Blueprint
   /** First software of every replica. */
@@ -163,14 +166,21 @@ class SimulationWorld {
   #busy = false
 
   constructor(
-    { seed, prng, manyLogs, long, wear }: Required<SimulationOptions> & { readonly seed: number; readonly prng: Prng },
+    {
+      seed,
+      prng,
+      manyLogs,
+      long,
+      wear,
+      zeros,
+    }: Required<SimulationOptions> & { readonly seed: number; readonly prng: Prng },
     scheduler: Scheduler,
     blueprint: Blueprint,
     software: Software,
   ) {
     this.prng = prng
     this.#software = software
-    this.#run = { seed, long }
+    this.#run = { seed, long, zeros }
     this.#scheduler = scheduler
     this.#blueprint = blueprint
     scheduler.record(`seed ${seed}\n`)
@@ -271,6 +281,8 @@ class SimulationWorld {
   async run(): Promise<void> {
     for (const replica of this.#fleet.replicas) replica.start()
     await this.#setUp()
+    if (this.#run.zeros)
+      return new Zeros(this.#operatorWorld(), this.#expectations, (name) => this.#client(name, 0)).run()
     if (this.#wear !== undefined) return this.#runWear(this.#wear)
 
     const writers = [...this.#clients]

@@ -3,7 +3,7 @@
  *
  * Invariant: one member's answer is a claim. A verdict needs a quorum.
  */
-import { bodyVerdicts, group0, isBodyGone, type BodyVerdict } from '@cipherlog/format'
+import { bodyVerdicts, isBodyGone, type BodyVerdict } from '@cipherlog/format'
 import { askedBodiesMax, type AskedBody, type PeerHeader } from '@cipherlog/format/peer-frame'
 import { tickOfWaiting, type IsReceiving } from '../repair/waiting-ticks.ts'
 import { unavailable } from '../unavailable.ts'
@@ -102,12 +102,6 @@ export class BodyQuestions {
     waiting?.end(verdicts)
   }
 
-  /** Whether a peer is known to judge its zeros. If not, it is asked, so that a later call knows. */
-  judges(peer: string): boolean {
-    if (this.#peers.get(peer) !== 'answers') this.#send(peer, { of: group0, generation: 0, bodies: [] }, () => {})
-    return this.#peers.get(peer) === 'answers'
-  }
-
   /** Limits the wait for a read barrier, because erasures queue behind the repair that waits. */
   bounded(barrier: Promise<void>): Promise<void> {
     const id = this.#nextId++
@@ -128,7 +122,7 @@ export class BodyQuestions {
   }
 
   async #answer(to: string, question: BodyQuestion): Promise<void> {
-    const isRefused = this.#answering++ >= answersAtOnceMax || this.#stopped || question.bodies.length === 0
+    const isRefused = this.#answering++ >= answersAtOnceMax || this.#stopped
     const judged = isRefused ? [] : await this.#options.answer(question)
     this.#answering--
     const verdicts = Uint8Array.from(

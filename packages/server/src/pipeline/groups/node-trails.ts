@@ -1,7 +1,8 @@
 /**
  * The trails on this node: those of the logs that run here, and those of logs without a replica here.
  *
- * Invariant: a trail is deleted only after every member of each group that needs it has reported a copy without unexplained zeros.
+ * Invariant: a trail is deleted only after a quorum of each group that needs it has reported a whole copy, and this node has read
+ * every required body back from those members.
  */
 import { equalBytes, errorCode, fromHex, toHex, type Clock } from '@cipherlog/core'
 import { group0, type GroupEntry } from '@cipherlog/format'
@@ -24,6 +25,7 @@ import { copiesOf, lackingLeavesOf, olderHolders, type TrailHolders } from '../r
 import type { LocalTrail } from '../repair/trail-repairs.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { ErasableTrail } from '../erase/erasable-trail.ts'
+import { CopyCheck } from '../repair/copy-check.ts'
 
 /** The time between two checks for trails that are missing here or no longer needed. */
 const lookMs = 1_000
@@ -67,6 +69,7 @@ export class NodeTrails {
   readonly leftEntries: LeftEntries
   readonly #nodesSeen = new Set<string>()
   readonly successors: TrailSuccessors
+  readonly #copyCheck: CopyCheck
   readonly #notes = new EndedNotes(() => this.#options.running()[0]!)
   #lookAt = 0
   #removing: Promise<void> | undefined
@@ -76,6 +79,7 @@ export class NodeTrails {
   constructor(options: NodeTrailsOptions) {
     this.#options = options
     const { selfId, running, entries, nodes, send, onFatal } = options
+    this.#copyCheck = new CopyCheck({ clock: options.clock, logger: options.logger, onFatal })
     this.leftEntries = new LeftEntries(options.wal)
     this.successors = new TrailSuccessors({
       selfId,
@@ -383,6 +387,7 @@ export class NodeTrails {
       if (here.has(name) || joining.has(name) || recorded === undefined) continue
       if (needed.has(name)) {
         const kept = this.#keptOf(group)
+        this.#copyCheck.forget(kept.store)
         if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue
         questions.ask(group, nodes())
         kept.reach(recorded)
@@ -393,24 +398,25 @@ export class NodeTrails {
   }
 
   /**
-   * Whether a log and each of its successors, as far as they still serve, have its trail on all their members. A quorum is not
-   * enough, because only the newest member has just verified its copy. Releases up to 0.4.0 call a trail whole whatever zeros it has.
+   * Whether a log and each of its successors, as far as they still serve, have its trail on a quorum of their members.
    */
   #isElsewhere(log: GroupEntry): boolean {
     const { entries, questions } = this.#options
     const name = toHex(log.group)
-    const { size } = this.find(name)!
-    return entries().every((entry) => {
-      if (entry.successors !== undefined) return true
-      if (entry !== log && this.#lineageOf(entry.group).get(log.generation) !== name) return true
-      const members = entry.members.members.map(({ peerId }) => toHex(peerId))
-      const answers = questions.ask(log.group, members)
-      const lacking = members.filter((peer) => {
-        const answer = answers.get(peer)
-        return !this.successors.questions.judges(peer) || answer?.trailFrom !== 0 || answer.treeSize < size
-      })
-      return lacking.length === 0
-    })
+    const { size, store, holders } = this.find(name)!
+    const needing = entries()
+      .filter(
+        (entry) =>
+          entry.successors === undefined &&
+          (entry === log || this.#lineageOf(entry.group).get(log.generation) === name),
+      )
+      .map(({ members: { members, quorum } }) => ({ members: members.map(({ peerId }) => toHex(peerId)), quorum }))
+    const peers = [...new Set(needing.flatMap(({ members }) => members))].sort()
+    const answers = questions.ask(log.group, peers)
+    const isWhole = (peer: string): boolean => answers.get(peer)?.trailFrom === 0 && answers.get(peer)!.treeSize >= size
+    const isReported =
+      needing.length > 0 && needing.every(({ members, quorum }) => members.filter(isWhole).length >= quorum)
+    return isReported && this.#copyCheck.isCopied(store!, holders, peers)
   }
 
   async #remove(group: Uint8Array): Promise<void> {

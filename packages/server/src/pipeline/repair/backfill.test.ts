@@ -120,6 +120,7 @@ describe('the leaves before a snapshot', () => {
     const trailOf = (name: string): TrailStore => {
       const trail = {
         trailFrom: 1024,
+        marks: { openLeaves: 0 } as TrailStore['marks'],
         async backfill() {
           await new Promise(setImmediate)
           fetched.push(name)

@@ -68,9 +68,9 @@ export class BodyChoice {
     this.offer(this.#first, this.#source, isQuorum)
   }
 
-  /** Takes from a copy what is still wanted. */
-  offer(copy: Uint8Array, source?: TrailSource, isQuorum?: TrailCopies['isQuorum']): void {
-    const { bundle, decided } = this.#of
+  /** Takes from a copy what is still wanted. @returns whether it had any of that. */
+  offer(copy: Uint8Array, source?: TrailSource, isQuorum?: TrailCopies['isQuorum']): boolean {
+    const [{ bundle, decided }, { size }] = [this.#of, this.#wanted]
     const offered = withoutBodies(this.#of, copy, this.#gone)
     const states = bodyStates(bundle.heads, offered, decided)
     let end = 0
@@ -85,6 +85,7 @@ export class BodyChoice {
       this.#bytes.set(offered.subarray(start, end), start)
       this.#wanted.delete(command)
     }
+    return this.#wanted.size < size
   }
 
   get bytes(): Uint8Array {

@@ -4,7 +4,7 @@
  * as one that was never incomplete.
  */
 import { errorCode } from '@cipherlog/core'
-import type { BodyState } from '@cipherlog/format'
+import { bodiesBytesMax, type BodyState } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import { packSlots } from '../pack.ts'
 import { PackWriter } from '../pack-writer.ts'
@@ -14,7 +14,7 @@ import type { ErasedBodies, TrailCopies } from '../trail-store.ts'
 import { BodyChoice } from './choose-bodies.ts'
 import { LeafChooser, type ChoiceRules, type ChosenLeaf } from './choose-leaves.ts'
 import { chooseEntries, type TileChoice } from './choose-tiles.ts'
-import { noIntactCopy, type Copy } from './copies.ts'
+import { noIntactCopy, PackCopy, type Copy } from './copies.ts'
 
 export interface TileWork extends ChoiceRules, Pick<TrailCopies, 'claimRoom'> {
   readonly tiles: Tiles
@@ -73,6 +73,24 @@ export async function checkTile(work: TileWork): Promise<TileReport> {
   } catch (error) {
     if (errorCode(error) !== 'ERR_TRAIL_BACKFILL') throw error
     return new TileReport(pathOf(error))
+  }
+}
+
+/** @throws `ERR_TRAIL_BACKFILL` unless the other copies together have all of a tile that is intact on this disk and not gone. */
+export async function requireCopied(work: TileWork): Promise<void> {
+  const [own, ...others] = work.copies
+  const entries = await entriesOf({ ...work, copies: others }, () => {})
+  // Nothing is written, so a body without a verdict may come from any copy.
+  const chooser = new LeafChooser(work.tile, others, { judge: work.judge, isQuorum: () => true, isThorough: false })
+  const pack = new PackCopy(own!, bodyPath(work.tile), bodiesBytesMax)
+  for await (const run of chooser.runs(entries)) {
+    for (const { leaf, body, offset } of run) {
+      if (body.outcome === 'lost') throw lostLeaf(bodyPath(work.tile), leaf, others)
+      if (!(body instanceof BodyChoice) || body.isComplete) continue
+      const bytes = await pack.part(leaf % packSlots, offset, body.bytes.length)
+      const helps = bytes === undefined ? own!.fault !== undefined : body.offer(bytes, own!.source, () => true)
+      if (helps) throw lostLeaf(bodyPath(work.tile), leaf, others)
+    }
   }
 }
 

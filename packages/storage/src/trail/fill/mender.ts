@@ -16,7 +16,7 @@ import { writeTrailFrom, writeTrailHeld } from '../trail-from.ts'
 import type { ErasedBodies, TrailCopies, TrailScrubbing } from '../trail-store.ts'
 import { hashOfTile } from './choose-tiles.ts'
 import { Copy, diskSource } from './copies.ts'
-import { checkTile, fillTile, lostLeaf, type TileReport } from './fill-tile.ts'
+import { checkTile, fillTile, lostLeaf, requireCopied, type TileReport } from './fill-tile.ts'
 import { OpenTiles, type TileMark } from './open-tiles.ts'
 
 export interface NewPacks {
@@ -150,6 +150,17 @@ export class Mender {
     if (isThorough && isSilent) throw own.fault
     if (leaves < packSlots) report.wrong ??= (await this.#end.wrongFiles(false))[0]
     return report
+  }
+
+  requireCopied(tile: number, copies: TrailCopies): Promise<void> {
+    return requireCopied({
+      tiles: this.#tiles,
+      tile,
+      leaves: this.#leavesOf(tile),
+      copies: this.#copiesOf(copies),
+      judge: copies.judge,
+      isThorough: false,
+    })
   }
 
   /** The mark that a tile deserves. Only a verdict or an operator closes an open tile. */

@@ -38,7 +38,7 @@ export class Administrator {
       const old = this.#world.faults.replaceable
       if (replaced < replacements && old !== undefined) {
         replaced++
-        await this.#replace(old)
+        await this.replace(old)
       } else if (taken < excursions) {
         taken++
         await this.#takeOutAndIn()
@@ -46,7 +46,7 @@ export class Administrator {
     }
   }
 
-  async #replace(old: SimulatedReplica): Promise<void> {
+  async replace(old: SimulatedReplica): Promise<void> {
     const { counts, blueprint, fleet, faults } = this.#world
     counts.add('disk wiped')
     faults.replaced(old)

@@ -50,11 +50,19 @@ export class ManyLogs {
 
   /** Switches groups on and splits the first one at once, so that the faults of a run hit transactions across groups. */
   async prepare(): Promise<void> {
+    await this.begin()
+    await this.splitFirst()
+  }
+
+  async begin(): Promise<void> {
     await this.#switchOn()
     while (this.#world.fleet.directory.entries.length === 0) await this.#client.sleep(pollMs)
     // A group that lacks a node can exchange members, and costs less.
     await this.#moveOnce(this.#serving[0]!)
-    await this.#carryOut(this.#split(this.#serving[0]!)!)
+  }
+
+  splitFirst(): Promise<void> {
+    return this.#carryOut(this.#split(this.#serving[0]!)!)
   }
 
   /** Changes the members of a group that holds names, if there are enough nodes. No other order may be open. */

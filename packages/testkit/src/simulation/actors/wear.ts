@@ -3,7 +3,7 @@
  * fill up, and its clocks jump and return. Afterwards each replica alone must give a new client every live value, and no erased one.
  */
 import { errorCode, invariant, toHex } from '@cipherlog/core'
-import { inMemory, type Cipherlog, type Dial } from '@cipherlog/client'
+import { inMemory, type Dial } from '@cipherlog/client'
 import { group0 } from '@cipherlog/format'
 import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { readSlot } from '@cipherlog/storage'
@@ -91,28 +91,15 @@ export class Wear {
     await this.#expectations.expect(isDone, what, workMsMax)
   }
 
-  /** Repeats a call until it has an answer. */
-  async #persist<T>(client: SimulatedClient, call: (log: Cipherlog) => Promise<T>): Promise<T> {
-    for (;;) {
-      try {
-        return await call(await client.log())
-      } catch (error) {
-        if (errorCode(error) === 'ERR_DISK_FULL') throw error
-        client.expected(error)
-        await client.sleep(200)
-      }
-    }
-  }
-
   async #put(client: SimulatedClient, name = `old ${this.#writes}`): Promise<void> {
     const value = `${canaryText} ${this.#writes++}`
-    const { position } = await this.#persist(client, (log) => log.kv(wearNamespace).put(name, value))
+    const { position } = await client.persist((log) => log.kv(wearNamespace).put(name, value))
     this.#live.set(name, { value, position })
   }
 
   async #erase(client: SimulatedClient): Promise<void> {
     const [name, written] = this.#world.prng.pick([...this.#live].filter(([each]) => each.startsWith('old')))
-    await this.#persist(client, (log) => log.kv(wearNamespace).erase(name))
+    await client.persist((log) => log.kv(wearNamespace).erase(name))
     this.#live.delete(name)
     this.#erased.set(name, written)
   }
@@ -174,7 +161,7 @@ export class Wear {
       invariant(refusal === 'ERR_DISK_FULL', 'A full cluster has not refused a write.', { refusal })
       counts.add('write refused by a full disk')
       const name = prng.pick([...this.#live.keys()].filter((each) => each.startsWith('old')))
-      await this.#persist(client, (log) => log.kv(wearNamespace).delete(name))
+      await client.persist((log) => log.kv(wearNamespace).delete(name))
       this.#live.delete(name)
       this.#deleted.add(name)
       await this.#erase(client)

@@ -116,6 +116,8 @@ export class SimulatedClient {
   mayBeRevoked = false
   /** It has no more requests in flight. */
   finished = false
+  /** The addresses for its next connection. Default: those of the first replicas. */
+  endpoints: string[] | undefined
 
   constructor(world: WorkloadWorld, process: SimulatedProcess, prng: Prng, identity?: Identity) {
     this.#world = world
@@ -149,11 +151,24 @@ export class SimulatedClient {
     return this.#log
   }
 
+  /** Repeats a call until it has an answer. */
+  async persist<T>(call: (log: Cipherlog) => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await call(await this.log())
+      } catch (error) {
+        if (errorCode(error) === 'ERR_DISK_FULL') throw error
+        this.expected(error)
+        await this.sleep(200)
+      }
+    }
+  }
+
   /** One attempt at a handle of its own. */
   connect(own: Partial<Pick<ConnectOptions, 'endpoints' | 'identity' | 'dial' | 'memory'>> = {}): Promise<Cipherlog> {
     const { blueprint, keyring } = this.#world
     return Cipherlog.connect({
-      endpoints: blueprint.names.map((name) => `https://${name}.simulation:7001`),
+      endpoints: this.endpoints ?? blueprint.names.map((name) => `https://${name}.simulation:7001`),
       trustPolicy: blueprint.trustPolicy,
       keyring,
       identity: this.#identity,

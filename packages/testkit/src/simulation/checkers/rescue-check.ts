@@ -70,7 +70,7 @@ export class RescueCheck {
 
   /** @param final - the logs at the end of the run. */
   async check(final: LogsChecker): Promise<void> {
-    const prng = this.#prng
+    const [prng, { cluster }] = [this.#prng, this.#world.blueprint]
     const moments = [...this.#moments.values()]
     for (const [phase, { images }] of this.#moments) {
       const first = prng.pick(images)
@@ -82,10 +82,10 @@ export class RescueCheck {
       const lagging = prng.chance(0.5) ? toHex(group0) : prng.pick(first.folders).group
       const sources = await Promise.all(
         earlier === undefined
-          ? [first, ...others].map((image) => this.#sourceOf(image, () => true))
+          ? [first, ...others].map((image) => sourceOf(cluster, image, () => true))
           : [
-              this.#sourceOf(first, (group) => group !== lagging),
-              this.#sourceOf(earlier, (group) => group === lagging),
+              sourceOf(cluster, first, (group) => group !== lagging),
+              sourceOf(cluster, earlier, (group) => group === lagging),
             ],
       )
       const isDamaged = [first, ...others, earlier].some((image) => image?.isDamaged)
@@ -95,29 +95,6 @@ export class RescueCheck {
       const { from, to } = plan.covers
       const cut = await this.#rescue(sources, final, isDamaged, Math.max(from, to - prng.between(0, 3000)))
       if (cut !== undefined) this.#world.counts.add('restored to a point in time')
-    }
-  }
-
-  async #sourceOf(
-    { name, peerId, wal: files, folders: all }: DiskImage,
-    has: (group: string) => boolean,
-  ): Promise<RescueSource> {
-    const wal = createMemoryWal(
-      { identity: { cluster: this.#world.blueprint.cluster, peerId } },
-      await diskOf(await files),
-    )
-    const folders = all.filter(({ group }) => has(group))
-    const states = folders.map(({ state }) => createMemoryStateStore(state))
-    const events: Uint8Array[] = []
-    for (const state of states) for await (const signed of followedEventsIn(state)) events.push(signed)
-    return {
-      name,
-      trails: await Promise.all(folders.map(async ({ group, trail }) => ({ group, files: trailFiles(await trail) }))),
-      entries: new Map([...heldEntries(wal, await wal.open())].filter(([group]) => has(group))),
-      async *wraps() {
-        for (const state of states) for await (const { wraps } of storedEnvelopes(state)) yield wraps
-      },
-      keyEvents: () => events,
     }
   }
 
@@ -202,7 +179,28 @@ async function trailWithEnd(_: unknown, end: TrailEnd | undefined): Promise<Trai
   return openMemoryTrail(treeSize, disk)
 }
 
-function imageOf({ name, keys, damaged, disk }: SimulatedReplica): DiskImage {
+export async function sourceOf(
+  cluster: Uint8Array,
+  { name, peerId, wal: files, folders: all }: DiskImage,
+  has: (group: string) => boolean,
+): Promise<RescueSource> {
+  const wal = createMemoryWal({ identity: { cluster, peerId } }, await diskOf(await files))
+  const folders = all.filter(({ group }) => has(group))
+  const states = folders.map(({ state }) => createMemoryStateStore(state))
+  const events: Uint8Array[] = []
+  for (const state of states) for await (const signed of followedEventsIn(state)) events.push(signed)
+  return {
+    name,
+    trails: await Promise.all(folders.map(async ({ group, trail }) => ({ group, files: trailFiles(await trail) }))),
+    entries: new Map([...heldEntries(wal, await wal.open())].filter(([group]) => has(group))),
+    async *wraps() {
+      for (const state of states) for await (const { wraps } of storedEnvelopes(state)) yield wraps
+    },
+    keyEvents: () => events,
+  }
+}
+
+export function imageOf({ name, keys, damaged, disk }: SimulatedReplica): DiskImage {
   const folders = [[toHex(group0), disk] as const, ...disk.groups].map(([group, { stores, state }]) => ({
     group,
     trail: filesOf(stores.trail),

@@ -23,6 +23,7 @@ export interface KnownDirectory {
 export class Fleet {
   /** Every replica that ever was, the newest last. */
   readonly replicas: SimulatedReplica[]
+  seed: ReplicaWorld['seed'] = () => []
   readonly #byId: Map<string, SimulatedReplica>
   readonly #world: ReplicaWorld
   readonly #prng: Prng
@@ -35,7 +36,7 @@ export class Fleet {
 
   /** @param software - the software of every replica at the start. @param fail - ends the run. */
   constructor(
-    world: Omit<ReplicaWorld, 'replicas' | 'onStopped' | 'onRecovery' | 'onTrailShort'>,
+    world: Omit<ReplicaWorld, 'replicas' | 'seed' | 'onStopped' | 'onRecovery' | 'onTrailShort'>,
     software: Software,
     prng: Prng,
     fail: (error: unknown) => void,
@@ -45,6 +46,7 @@ export class Fleet {
     this.#world = {
       ...world,
       replicas: () => this.#byId,
+      seed: (origin) => this.seed(origin),
       onStopped: (replica, error) => this.#stopped(replica, error),
       onRecovery: (replica) => {
         world.counts.add('replica in doubt')

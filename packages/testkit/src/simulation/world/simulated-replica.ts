@@ -32,6 +32,7 @@ import {
   openMemorySnapshots,
   openMemoryTrail,
   type MemoryDisk,
+  type TrailSource,
   type TrailStore,
   type Wal,
   type WalAppend,
@@ -76,6 +77,8 @@ export interface ReplicaWorld {
   readonly asInProduction?: boolean
   /** All nodes scrub their trails, and ignore brief jumps of their clocks as a real host does. */
   readonly wear?: boolean
+  /** The copies of a trail that the operator has named on every node. */
+  readonly seed: (origin: string) => readonly TrailSource[]
   /** All replicas, by peer id in hex. */
   readonly replicas: () => ReadonlyMap<string, SimulatedReplica>
   /** The replica stopped by itself. `error` is undefined if it does not start. */
@@ -170,6 +173,8 @@ export class SimulatedReplica {
   space: DiskSpace | undefined
   /** While it lacks leaves, its requests for tiles and packs are lost. */
   isBackfillHeld = false
+  /** It drops the frames that releases up to 0.4.0 do not know. */
+  ignoresBodyQuestions = false
   /** Its memory is faulty, so it signs other roots than it computes. */
   signsWrongRoots = false
   /** It will not start again. The data that its disk lost must come from other replicas. */
@@ -332,6 +337,7 @@ export class SimulatedReplica {
         // Undamaged disks are left alone, which saves most events of a run.
         bytesPerSecond: this.#world.wear === true || this.damaged ? scrubBytesPerSecond : 0,
         marker: inMemoryMarker(),
+        seed: this.#world.seed,
         onRepaired: (files) => counts.add('trail file repaired', files),
       },
     })
@@ -605,6 +611,7 @@ export class SimulatedReplica {
       }
     }
     for (const { header, bodies } of new PeerFrameReader().push(frame)) {
+      if (this.ignoresBodyQuestions && header.type === 'bodyQuestion') continue
       if (header.type === 'nodeReport' || header.type === 'leadershipWish') running.placement?.receive(from.id, header)
       else if (header.type !== 'unknown') running.groups.receive(from.id, header as PeerMessage, bodies)
     }
