@@ -89,7 +89,7 @@ groups:
 
       - alert: CipherlogDamagedFile
         expr: |
-          cipherlog_finding{code=~"log-damaged|trail-damaged|disk-decays"} or (
+          cipherlog_finding{code=~"log-damaged|trail-damaged|values-lost|disk-decays"} or (
             cipherlog_log_damaged_entries > 0 unless on (job, instance) cipherlog_node_info
           )
         labels: { severity: warning }
@@ -124,7 +124,7 @@ groups:
           action: 'Contact its operator. Meanwhile, configure another witness: `witnesses` in node.toml.'
 
       - alert: CipherlogNodeInTrouble
-        expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|in-doubt|isolated|mirror-fails|node-cloned|node-moved|removed|stopped|token-fails"}
+        expr: cipherlog_finding{code=~"applying-behind|applying-paused|archive-fails|erasure-unfinished|in-doubt|isolated|mirror-fails|node-cloned|node-moved|removed|stopped|token-fails"}
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -25,6 +25,7 @@ const repairable = [
   ...ofEachLog('state/*/*.ldb', 'state/*/*.log', 'state/*/{MANIFEST-*,CURRENT}'),
   '**/state/generation',
   '**/{apply-note,scrub-note,erasure-note}',
+  '**/trail-open',
   '**/snapshots/*/manifest',
   '**/snapshots/*/stream',
   '{lock,index}/{MANIFEST-*,CURRENT,*.log,*.ldb}',

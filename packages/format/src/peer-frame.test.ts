@@ -124,6 +124,23 @@ const examples: readonly (readonly [PeerHeader, Uint8Array?])[] = [
   [{ type: 'signRequest', group, size: 9 }],
   [{ type: 'interimSignature', group, size: 9, rootHash: new Uint8Array(32), cosignerLine: '— a AAAA\n' }],
   [{ type: 'erasedBodies', by: group, erasure: 0, generation: 0, bodies: [{ leaf: 7, commands: [0, 255] }] }],
+  [
+    {
+      type: 'bodyQuestion',
+      id: 7,
+      of: group,
+      generation: 3,
+      bodies: [
+        {
+          leaf: 9,
+          command: 1,
+          writtenAt: 5,
+          head: { namespace: 'orders', op: 'put', keyset: group, keyEpoch: 1, suite: 1, commandId: group },
+        },
+      ],
+    },
+  ],
+  [{ type: 'bodyAnswer', id: 7, verdicts: Uint8Array.of(1, 6) }],
   [{ type: 'bodiesGone', by: group, erasure: 40, generation: 3, leaf: 7 }],
   [{ type: 'groupQuestion', group }],
   [{ type: 'groupAnswer', group, trailFrom: 0, treeSize: 300 }],
