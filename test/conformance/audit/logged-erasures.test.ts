@@ -2,12 +2,16 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { trailFiles } from '@cipherlog/audit'
 import { encode, toHex, utf8 } from '@cipherlog/core'
-import { commandArguments, suites } from '@cipherlog/format'
+import { commandArguments, erasuresOf, suites } from '@cipherlog/format'
 import { loggedChanges, loggedErasures } from '@cipherlog/storage'
 import { keyEvent, FixtureCluster, Writer } from '@cipherlog/testkit/paper-cluster'
 import { idOf, opaque } from '@cipherlog/testkit/paper-keys'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { Remarks } from '../../../packages/audit/src/report.ts'
+import { TrailCopy } from '../../../packages/audit/src/rescue/trail-copy.ts'
+import { TrailReader } from '../../../packages/audit/src/trail-reader.ts'
 import { lostChanges } from '../../../packages/cli/src/admin/restore/lost-changes.ts'
 import { LedgerDriver } from '../../../packages/machine/src/fixtures/ledger-driver.fixture.ts'
 import { endOf, newReplicas } from '../../../packages/machine/src/fixtures/restored.fixture.ts'
@@ -101,7 +105,7 @@ async function publishedErasures() {
     const lost = await lostChanges(folder, endOf, driver.ledger, { onUnknownErasures: () => Promise.resolve() })
     return { ...lost, erased: [...new Set(lost.erasures.map(({ position }) => position!.leaf))].sort((a, b) => a - b) }
   }
-  return { from, last, origin, leaves: driver.leaves, search }
+  return { from, last, origin, leaves: driver.leaves, files, search }
 }
 
 /** Returns the bytes of a file, or undefined to leave it out. */
@@ -146,4 +150,23 @@ test.each([3, Infinity])('a trail with a damaged origin supplies no erasure unde
   const edit: Edit = (path, bytes) =>
     path === 'checkpoint' ? flipEndOf(utf8(origin.slice(0, length)))(path, bytes) : bytes
   expect(await search(edit)).toMatchObject({ erased: [], mayHaveReturned: ['revocations', 'erasures'] })
+})
+
+test('a rescue finds the erasures among the leaves that it leaves out, although their pack of bodies is lost', async () => {
+  const { from, last, origin, files } = await publishedErasures()
+  const left = trailFiles(new Map([...files].filter(([path]) => !path.includes('body'))))
+  const of = {
+    source: 'a node',
+    group: '',
+    origin,
+    note: undefined,
+    isPublished: false,
+    isCurrent: true,
+    held: undefined,
+  }
+  const copy = new TrailCopy(await TrailReader.open(left, new Remarks()), of)
+  const erasing: number[] = []
+  for await (const { index, verified } of copy.leavesFrom(from))
+    if (erasuresOf(verified).names.length > 0) erasing.push(index)
+  expect(erasing).toEqual([from, last])
 })
