@@ -54,6 +54,17 @@ describe('clusters with a long history under wear', () => {
   }, 600_000)
 })
 
+describe('clusters whose disks lose bodies', () => {
+  const few = [1, 2, 3]
+  const pool = new SimulationPool(0, { zeros: true })
+  afterAll(() => pool.close())
+
+  it(`keep every required body and no erased one under ${few.length} seeds`, async () => {
+    const results = await Promise.all(few.map((seed) => pool.run(seed)))
+    expect(results.flatMap(({ seed, failure }) => (failure ? `seed ${seed}: ${failure.message}` : []))).toEqual([])
+  }, 600_000)
+})
+
 describe('clusters that switch to many logs under faults', () => {
   // Few and short, and together they meet every kind.
   const few = [4, 48, 26, 11, 557, 38, 5, 1, 71, 14, 101, 103]

@@ -152,6 +152,18 @@ describe('old files of a trail in an archive', () => {
     expect(await trail.readBody(5)).toEqual(leaves[5]!.body)
   })
 
+  it('are judged by the first check, which waits while the archive is not mounted', async () => {
+    const [disk, folder] = [await filled(), createMemoryDisk()]
+    const { moving, trail } = await opened(disk, folderArchive(folder, 'the folder'))
+    await trail.erase([{ leaf: 300, commands: [0] }])
+    while (await moving.moveOldest(place, 1)) continue
+    const check = { isThorough: true, marksTiles: true, beforeRead: () => {} }
+    const unmounted = await opened(disk, folderArchive(createMemoryDisk(), 'the folder'))
+    await expect(unmounted.trail.scrub(0, check)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' })
+    while (trail.marks.unchecked > 0) await trail.scrub(trail.marks.unchecked - 1, check)
+    expect(trail.marks.marked).toEqual(new Map([[1, 'open']]))
+  })
+
   it('move during a backfill, as far as they are before its gap', async () => {
     const [disk, folder] = [await filled(), createMemoryDisk()]
     await writeTrailFrom(disk, 4 * 256)

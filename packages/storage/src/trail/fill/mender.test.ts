@@ -358,6 +358,20 @@ describe('a trail that installs a snapshot', () => {
     expect([node.trail.marks.accepted.size, await node.trail.readBody(1105)]).toEqual([0, leaves[1105]!.body])
   })
 
+  it('counts as copied only if the others have each body that is intact here and not gone', async () => {
+    const [node, lacking] = [await withZerosAt(700, 305), sourceOf(await withZerosAt(1300, 300, 305))]
+    const copied = (copies: TrailCopies) => codeOf(node.trail.requireCopied(1, copies))
+    for (const copies of [
+      { sources: [] },
+      { sources: [lacking, lacking] },
+      { sources: [lacking], judge: calling(300, 'unknown') },
+    ]) {
+      expect(await copied(copies)).toBe('ERR_TRAIL_BACKFILL')
+    }
+    expect(await copied({ sources: [lacking], judge: calling(300, 'erased') })).toBeUndefined()
+    expect(await copied({ sources: [lacking, sourceOf(await withZerosAt(700, 305, 310))] })).toBeUndefined()
+  })
+
   it('counts as unchecked if its marker file is damaged', async () => {
     const node = await nodeWith(700)
     await node.trail.storeMarks()

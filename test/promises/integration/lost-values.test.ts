@@ -1,0 +1,256 @@
+/** Real nodes tell lost values from erased and expired ones: after an upgrade, during replacements, and after half an erasure. */
+import { execFile } from 'node:child_process'
+import * as fs from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { run } from '@cipherlog/cli'
+import { Cipherlog, inMemory } from '@cipherlog/client'
+import { listGroups } from '@cipherlog/client/operator'
+import { errorCode } from '@cipherlog/core'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
+import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
+import { Writer } from '../../../packages/client/src/write/writer.ts'
+import { placeOf } from '../../../packages/testkit/src/simulation/zeros/body-record.ts'
+import { releases } from '../../released/releases.ts'
+import { unpackSoftware } from '../../released/software.ts'
+import { quickenKeyring } from '../../support/quick-keyring.ts'
+
+const passphrase = 'only for this test'
+const timeout = 600_000
+
+/** A cluster that has not started yet. */
+async function clusterOf(nodes: number) {
+  const folder = fs.mkdtempSync(join(tmpdir(), 'cipherlog-lost-values-'))
+  const directory = join(folder, 'cluster')
+  const env = {
+    CIPHERLOG_PASSPHRASE: passphrase,
+    CIPHERLOG_NEW_PASSPHRASE: passphrase,
+    XDG_CACHE_HOME: join(folder, 'cache'),
+  }
+  const ofNode = (node: number | string, ...path: string[]): string => join(directory, 'nodes', String(node), ...path)
+  async function attempt(...words: string[]) {
+    const io = testIo(env)
+    return { code: await run(['--dir', directory, ...words], io), out: io.out(), err: io.err() }
+  }
+  async function cipherlog(...words: string[]): Promise<string> {
+    const { code, out, err } = await attempt(...words)
+    expect(code, `${words.join(' ')}: ${err}`).toBe(0)
+    return out
+  }
+  onTestFinished(async () => {
+    await attempt('down')
+    fs.rmSync(folder, { recursive: true })
+  })
+  await cipherlog('init', '--nodes', String(nodes), '--base-port', '0')
+  await quickenKeyring(directory, passphrase)
+  const trailOf = (node: number, group: string): string =>
+    ofNode(node, 'data', /^0+$/.test(group) ? '' : `groups/${group}`, 'trail')
+  /** The bytes of a leaf's bodies on a node. */
+  function bodyAt(node: number, position: string) {
+    const { group, leaf } = placeOf(position)
+    const file = join(trailOf(node, group), 'tile/body', String(leaf >> 8).padStart(3, '0'))
+    const pack = fs.readFileSync(file)
+    const offset = pack.readUInt32BE(8 * (leaf % 256))
+    const bytes = pack.subarray(offset, offset + pack.readUInt32BE(8 * (leaf % 256) + 4))
+    const overwrite = (other: Uint8Array = Buffer.alloc(bytes.length), skipped = 0): void => {
+      const handle = fs.openSync(file, 'r+')
+      fs.writeSync(handle, other, 0, other.length, offset + skipped)
+      fs.closeSync(handle)
+    }
+    return { bytes, isZeros: bytes.every((byte) => byte === 0), overwrite }
+  }
+  const open = () => Cipherlog.open(directory, { passphrase, memory: inMemory() })
+  return {
+    ...{ folder, directory, env, ofNode, attempt, cipherlog, bodyAt, open },
+    async split(at: string): Promise<void> {
+      await using log = await open()
+      const { group } = (await listGroups(log)).find(({ successors }) => successors.length === 0)!
+      await cipherlog('cluster', 'groups', 'split', group, '--at', at)
+    },
+    async losses() {
+      const { code, out } = await attempt('--json', 'cluster', 'losses')
+      const { losses } = JSON.parse(out) as ClusterLosses
+      return {
+        code,
+        losses,
+        positions: losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`)),
+      }
+    },
+    async finding(wanted: string) {
+      const { findings } = JSON.parse((await attempt('--json', 'doctor')).out) as { findings: { code: string }[] }
+      return findings.find(({ code }) => code === wanted)
+    },
+  }
+}
+
+test(
+  'a cluster that 0.4.0 has damaged is upgraded, reports the loss, and heals from the folder of a replaced node',
+  { timeout },
+  async () => {
+    const { folder, directory, env, ofNode, attempt, cipherlog, bodyAt, open, split, losses, finding } =
+      await clusterOf(3)
+    const { command } = await unpackSoftware(
+      releases.find(({ name }) => name === '153edda4')!,
+      join(folder, 'old'),
+    )
+    const old = (...words: string[]) =>
+      promisify(execFile)(process.execPath, [command, '--dir', directory, ...words], {
+        env: { PATH: process.env['PATH'], ...env },
+      })
+    fs.appendFileSync(ofNode(1, 'node.toml'), '\n[storage]\nscrub_bytes_per_second = 1000000000\n')
+    await old('up', '--detach')
+    await cipherlog('namespaces', 'create', 'patients', '--machine', 'kv', '--keep', '90d')
+    await cipherlog('cluster', 'groups', 'on', '--yes')
+    const written: string[] = []
+    {
+      await using log = await open()
+      while (written.length < 520)
+        written.push((await log.kv('patients').put(`p${written.length}`, written.length)).position)
+    }
+    await split('patients')
+    // A new node asks its peers in turn, so one of two packs comes from node 1.
+    for (const at of [100, 350]) bodyAt(1, written[at]!).overwrite(Buffer.alloc(4096), 30)
+    await expect
+      .poll(() => fs.readFileSync(ofNode(1, 'node.log'), 'utf8').split('were repaired').length)
+      .toBeGreaterThan(2)
+    for (const node of ['2', '3']) await old('cluster', 'replace', node)
+    const lost = written.filter((position) => [1, 2, 3].every((node) => bodyAt(node, position).isZeros))
+    expect(lost.length).toBeGreaterThan(10)
+
+    for (const node of ['3', '2', '1']) {
+      await cipherlog('down', '--node', node)
+      await cipherlog('up', '--detach')
+    }
+    await expect.poll(async () => (await losses()).positions, { timeout: 90_000 }).toEqual(lost)
+    const [waited, replaced] = await Promise.all([
+      attempt('cluster', 'status', '--wait'),
+      attempt('cluster', 'replace', '1'),
+    ])
+    expect([waited.err, replaced.err]).toEqual([
+      expect.stringContaining('has found no copy of'),
+      expect.stringContaining('The cluster still needs'),
+    ])
+    expect([waited.code, replaced.code, (await losses()).code]).not.toContain(0)
+    expect(await finding('values-lost')).toMatchObject({
+      severity: 'critical',
+      says: expect.stringContaining(lost[0]!),
+    })
+    expect(await cipherlog('get', 'patients', 'p7')).toContain('7')
+
+    const [former] = fs
+      .globSync(ofNode('*', '**/trail'))
+      .filter((path) => !/\/nodes\/[123]\/data\//.test(path) && !path.includes('/groups/'))
+    await cipherlog('down', '--node', '1')
+    fs.appendFileSync(ofNode(1, 'node.toml'), `seed = ${JSON.stringify(join(former!, '..'))}\n`)
+    await cipherlog('up', '--detach')
+    await expect.poll(losses, { timeout: 90_000 }).toMatchObject({ code: 0, losses: [] })
+    await cipherlog('cluster', 'status', '--wait')
+    expect(written.filter((position) => [1, 2, 3].some((node) => bodyAt(node, position).isZeros))).toEqual([])
+    await using log = await open()
+    expect(await Promise.all(written.map(async (_, at) => (await log.kv('patients').get(`p${at}`))?.value))).toEqual([
+      ...written.keys(),
+    ])
+  },
+)
+
+test(
+  'the first check overwrites a value that has returned, and names a loss, whose acceptance a new node takes over',
+  { timeout },
+  async () => {
+    const { ofNode, attempt, cipherlog, bodyAt, open, losses } = await clusterOf(1)
+    await cipherlog('up', '--detach')
+    await cipherlog('namespaces', 'create', 'notes', '--machine', 'kv', '--keep', '30d')
+    const log = await open()
+    const notes = log.kv('notes')
+    await notes.put('first', 0)
+    const [erased, replaced, live] = [
+      await notes.put('erased', 1),
+      await notes.put('edited', 2),
+      await notes.put('live', 3),
+    ]
+    // The lost leaves must be older than the edge of a snapshot, which has another copy.
+    for (let count = 0; count < 260; count++) await notes.put('edited', count)
+    await cipherlog('backup', ofNode('../../backup'))
+    const returned = bodyAt(1, erased.position)
+    await log.untilErased(await notes.erase('erased'), { timeoutMs: 120_000 })
+    await log.close()
+    await cipherlog('down')
+    returned.overwrite(returned.bytes)
+    for (const { position } of [replaced, live]) bodyAt(1, position).overwrite()
+    fs.rmSync(ofNode(1, 'data/trail/trail-open'))
+    await cipherlog('up', '--detach')
+
+    const found = await losses()
+    expect(found.positions).toEqual([replaced.position, live.position])
+    expect([returned.isZeros, bodyAt(1, erased.position).isZeros]).toEqual([false, true])
+    expect((await attempt('cluster', 'accept-loss', '0123456789ab')).err).toContain('No node reports the loss')
+    for (const _ of [1, 2])
+      expect(await cipherlog('cluster', 'accept-loss', found.losses[0]!.name)).toContain('(accepted)')
+    await cipherlog('cluster', 'add')
+    await cipherlog('cluster', 'status', '--wait')
+    expect(await losses()).toMatchObject({ code: 0, losses: [{ isAccepted: true, nodes: { length: 2 } }] })
+
+    await using later = await open()
+    await expect(later.kv('notes').get('live', { timeoutMs: 2000 })).rejects.toThrow()
+    const { entries } = await later.read({ namespace: 'notes', limit: 6 })
+    expect(entries.map(({ problem }) => errorCode(problem))).toEqual([
+      undefined,
+      'ERR_ERASED',
+      'ERR_VERIFY_BODY',
+      'ERR_VERIFY_BODY',
+      undefined,
+      undefined,
+    ])
+
+    await cipherlog('down')
+    fs.appendFileSync(ofNode(1, 'node.toml'), `\n[storage]\nseed = ${JSON.stringify(ofNode('../../backup'))}\n`)
+    await cipherlog('up', '--detach')
+    await expect
+      .poll(() => [erased, replaced, live].map(({ position }) => bodyAt(1, position).isZeros))
+      .toEqual([true, false, false])
+  },
+)
+
+test(
+  'after half of an erasure the overwritten values are absent, also after a restart, and doctor names the erasure',
+  { timeout },
+  async () => {
+    const { cipherlog, bodyAt, open, split, finding } = await clusterOf(1)
+    await cipherlog('up', '--detach')
+    await cipherlog('namespaces', 'create', 'cards', '--machine', 'kv')
+    await cipherlog('namespaces', 'create', 'visits', '--machine', 'kv', '--keyset', 'cards')
+    await cipherlog('cluster', 'groups', 'on', '--yes')
+    await using log = await open()
+    await log.kv('visits').put('kept', 1, { subject: 'noor' })
+    const { position } = await log.kv('visits').put('gone', 2, { subject: 'ivo' })
+    await split('visits')
+    async function visible() {
+      await using fresh = await open()
+      const visits = fresh.kv('visits')
+      const values = [await visits.get('gone', { confirmed: true }), await visits.get('gone')].map(
+        (found) => found?.value,
+      )
+      const names: string[] = []
+      for await (const { name } of visits.list()) names.push(name)
+      return { values, names: names.sort() }
+    }
+    expect(await visible()).toEqual({ values: [2, 2], names: ['gone', 'kept'] })
+
+    await using dying = await open()
+    const send: Writer['send'] = Reflect.get(Writer.prototype, 'send')
+    const spy = vi.spyOn(Writer.prototype, 'send').mockImplementationOnce(send).mockRejectedValue(new Error('died'))
+    await expect(dying.eraseSubject('ivo').finally(() => spy.mockRestore())).rejects.toThrow()
+    await expect.poll(() => finding('erasure-unfinished')).toMatchObject({ says: expect.stringContaining('in visits') })
+    expect(bodyAt(1, position).isZeros).toBe(true)
+    expect(await visible()).toEqual({ values: [undefined, undefined], names: ['kept'] })
+    await cipherlog('down')
+    await cipherlog('up', '--detach')
+    expect(await visible()).toEqual({ values: [undefined, undefined], names: ['kept'] })
+    await cipherlog('cluster', 'losses')
+
+    await log.eraseSubject('ivo')
+    await expect.poll(() => finding('erasure-unfinished')).toBeUndefined()
+  },
+)
