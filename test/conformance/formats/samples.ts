@@ -37,7 +37,7 @@ function plainValueOf({ shape }: Codec<unknown>, name: string): unknown {
     case 'bytes':
       return world.derived(name, Math.max(shape.min, Math.min(shape.max, 32)))
     case 'text':
-      if (shape.pattern !== undefined) throw new TypeError(`${name}: write a sample by hand`)
+      if (shape.pattern?.test(name) === false) throw new TypeError(`${name}: write a sample by hand`)
       return name
     case 'boolean':
       return true

@@ -7,7 +7,6 @@ import { promisify } from 'node:util'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
-import { errorCode } from '@cipherlog/core'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
 import { testIo } from '../../../packages/cli/src/streams.fixture.ts'
@@ -195,7 +194,7 @@ test(
     await using later = await open()
     await expect(later.kv('notes').get('live', { timeoutMs: 2000 })).rejects.toThrow()
     const { entries } = await later.read({ namespace: 'notes', limit: 6 })
-    expect(entries.map(({ problem }) => errorCode(problem))).toEqual([
+    expect(entries.map(({ problem }) => problem?.code)).toEqual([
       undefined,
       'ERR_ERASED',
       'ERR_VERIFY_BODY',
@@ -219,8 +218,16 @@ test(
   async () => {
     const { cipherlog, bodyAt, open, split, finding } = await clusterOf(1)
     await cipherlog('up', '--detach')
-    await cipherlog('namespaces', 'create', 'cards', '--machine', 'kv')
-    await cipherlog('namespaces', 'create', 'visits', '--machine', 'kv', '--keyset', 'cards')
+    const created = await cipherlog('--json', 'namespaces', 'create', 'cards', '--machine', 'kv')
+    await cipherlog(
+      'namespaces',
+      'create',
+      'visits',
+      '--machine',
+      'kv',
+      '--keyset',
+      (JSON.parse(created) as { keyset: string }).keyset,
+    )
     await cipherlog('cluster', 'groups', 'on', '--yes')
     await using log = await open()
     await log.kv('visits').put('kept', 1, { subject: 'noor' })

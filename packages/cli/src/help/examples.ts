@@ -81,6 +81,8 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   'cipherlog cluster add': ['cipherlog cluster add', 'cipherlog cluster add --host node4.example.org'],
   'cipherlog cluster replace': ['cipherlog cluster replace 2'],
   'cipherlog cluster remove': ['cipherlog cluster remove 4'],
+  'cipherlog cluster losses': ['cipherlog cluster losses'],
+  'cipherlog cluster accept-loss': ['cipherlog cluster accept-loss 5f0c93a1be27'],
   'cipherlog cluster transfer': ['cipherlog cluster transfer 2'],
   'cipherlog cluster rules': ['cipherlog cluster rules', 'cipherlog cluster rules 5'],
   'cipherlog cluster nodes': ['cipherlog cluster nodes'],

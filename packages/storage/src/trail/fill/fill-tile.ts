@@ -79,6 +79,7 @@ export async function checkTile(work: TileWork): Promise<TileReport> {
 /** @throws `ERR_TRAIL_BACKFILL` unless the other copies together have all of a tile that is intact on this disk and not gone. */
 export async function requireCopied(work: TileWork): Promise<void> {
   const [own, ...others] = work.copies
+  if (others.length === 0) throw noIntactCopy(bodyPath(work.tile), others)
   const entries = await entriesOf({ ...work, copies: others }, () => {})
   // Nothing is written, so a body without a verdict may come from any copy.
   const chooser = new LeafChooser(work.tile, others, { judge: work.judge, isQuorum: () => true, isThorough: false })

@@ -1,4 +1,4 @@
-/** Zeroes bodies, and holds the files of all nodes against the workload's record (test/simulation/README.md "Zeros"). */
+/** Zeroes bodies, and holds the files of all nodes against the workload's record (test/simulation/README.md). */
 import { invariant, toHex } from '@cipherlog/core'
 import type { OperatorWorld } from '../actors/workload.ts'
 import { filesOf } from '../checkers/final-checks.ts'

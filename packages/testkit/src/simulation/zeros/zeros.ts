@@ -1,6 +1,6 @@
 /**
  * A cluster whose disks lose bodies, while erasures and retention leave the same zeros on purpose. Its groups split, merge and move,
- * and its nodes are replaced (test/simulation/README.md "Zeros").
+ * and its nodes are replaced (test/simulation/README.md).
  */
 import { CipherlogError, errorCode, fromHex, invariant, toHex } from '@cipherlog/core'
 import { inMemory, type Cipherlog, type Dial } from '@cipherlog/client'
