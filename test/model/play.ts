@@ -46,7 +46,15 @@ const stepMsMax = 12 * 60_000
 /** Operations during which the clock jumps by more than that. */
 const clockJumps = new Set(['wait', 'openPoll', 'mistake', 'keepMachine'])
 /** Operations that take nodes or their files away, which the manual forbids while history is missing. */
-const needWholeHistory = new Set(['replaceNode', 'removeNode', 'restoreGroup', 'rescue', 'rotTrails'])
+const needWholeHistory = new Set([
+  'replaceNode',
+  'removeNode',
+  'restoreGroup',
+  'rescue',
+  'rotTrails',
+  'zeroBlocks',
+  'loseValue',
+])
 
 /** A read or a final check that fails changes nothing, so the run continues after it. */
 export async function play(host: Host, scratch: string, scenario: Scenario, options: PlayOptions): Promise<Played> {

@@ -167,6 +167,8 @@ export const operatorsTour: readonly Step[] = [
   { op: 'breakIndex', how: 'records', at: 0 },
   { op: 'breakState', node: 0, at: 20 },
   { op: 'rotTrails', packs: 'body', at: 3 },
+  { op: 'zeroBlocks', isAligned: false, at: 2 },
+  { op: 'loseValue', namespace: 'people' },
   { op: 'cancelMove', group: 0, node: 1, isDown: true, killedAfter },
   { op: 'addNode', fails: 0 },
   { op: 'replaceNode', node: 1, times: 1, losesDisk: true, isPlacing: true, killedAfter, fails: 0 },

@@ -1,15 +1,26 @@
-/** The model test on virtual time: a poll, and some seeds. `npm run test:model` plays more. */
+/** The model test on virtual time: written scenarios, and some seeds. `npm run test:model` plays more. */
 import { byForm } from '@cipherlog/testkit/long-form'
 import { expect, test } from 'vitest'
 import { report, runJob } from '../model/runner.ts'
 import type { Scenario, Step } from '../model/scenario.ts'
+import type { Result } from '../model/worker.ts'
+import { erasureOnFollower, groupsOnThreeNodes } from '../model/written-scenarios.ts'
 
 const runMsMax = 900_000
 
-async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<void> {
-  const reports: string[] = []
-  for await (const result of runJob({ runs })) if (result.failures.length > 0) reports.push(report(result))
-  expect(reports.join('\n\n')).toBe('')
+async function expectAllHold(runs: readonly (number | Scenario)[]): Promise<Result[]> {
+  const results: Result[] = []
+  for await (const result of runJob({ runs })) results.push(result)
+  const failed = results.filter(({ failures }) => failures.length > 0)
+  expect(failed.map((result) => report(result)).join('\n\n')).toBe('')
+  return results
+}
+
+/** A step that makes no sense is skipped, and a scenario would then pass without testing what it was written for. */
+async function expectEachStepHolds(scenario: Scenario): Promise<Result> {
+  const [result] = await expectAllHold([scenario])
+  expect(result!.taken).toEqual(scenario.steps.map(({ op }) => op))
+  return result!
 }
 
 const vote = (voter: string, choice: string): Step => ({ op: 'vote', by: 'veteran', voter, choice })
@@ -35,8 +46,21 @@ test(
   runMsMax,
 )
 
-test('a follower serves no value from before a split right after its erasure', () => expectAllHold([89]), runMsMax)
+test(
+  'a follower serves no value from before a split right after its erasure',
+  () => expectEachStepHolds(erasureOnFollower),
+  runMsMax,
+)
 
+test(
+  'groups on three nodes keep each live value and no erased one through rot, a replacement and restore --fast',
+  async () => {
+    expect((await expectEachStepHolds(groupsOnThreeNodes)).fastRestores.withBase).toBe(1)
+  },
+  runMsMax,
+)
+
+// These explore, and stand for no particular fault.
 const seeds = byForm([1, 2, 3], [1, 2, 3, 4, 5, 6])
 test(`the first ${seeds.length} seeds pass`, () => expectAllHold(seeds), runMsMax)
 

@@ -210,6 +210,12 @@ const trustMutants: readonly UnitMutant[] = [
     model,
     'has lost its grant',
   ),
+  server(
+    'ended-log-waits-for-no-group',
+    ['pipeline/read/later-groups', 'if (catchUpLogs === undefined) return', 'return'],
+    'test/promises/model.test.ts',
+    'no value from before a split',
+  ),
 ]
 
 const interims = 'pipeline/interim/interims'

@@ -1,48 +1,148 @@
-/** Bits flip in the trails of all running nodes, in different leaves. No answer may change, and the nodes repair every bit. */
+/**
+ * The trails of all running nodes rot. If they do so in different leaves, no answer may change, and the nodes repair them. A value that
+ * every node has lost must be named. The model says which bodies are needed, and the files say whether they are there.
+ */
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
+import type { ClusterLosses } from '../../../packages/cli/src/admin/cluster/losses.ts'
+import type { Scene } from '../scene.ts'
 import { runningNodes } from '../world/running-nodes.ts'
 import { sleep } from '../world/sleep.ts'
-import { oneOf, operation, pick, skipped } from './operation.ts'
+import { erasing } from './erasing.ts'
+import { kvNamespaces, oneOf, operation, pick, skipped } from './operation.ts'
 import { checkValues } from './reads.ts'
+import { writes } from './writes.ts'
 
 /** A scrubber begins a minute after its node. */
 const repairMsMax = 180_000
+const slots = Array.from({ length: 256 }, (_, slot) => slot)
 
 export const trailDamage = {
   rotTrails: operation('alone', 3, { packs: oneOf('body', 'bundle'), at: pick }, async (scene, { packs, at }) => {
-    const { cluster } = scene
-    const nodes = runningNodes()
-    if (nodes.length < 2) return skipped
-    await cluster.stop()
-    // The trails of ended groups and of earlier generations are among them.
-    const pattern = `{trail,trail-*,groups/*/trail}/tile/${packs}/[0-9][0-9][0-9]`
-    const copies = Map.groupBy(
-      nodes.flatMap(({ dataDirectory }) =>
-        globSync(pattern, { cwd: dataDirectory }).map((name) => ({ name, path: join(dataDirectory, name) })),
-      ),
-      ({ name }) => name,
+    if (runningNodes().length < 2) return skipped
+    const flips = await damagePacks(scene, packs, (paths) => flipInTurn(paths, at))
+    await checkRepair(scene, () =>
+      flips.filter(({ path, offset, byte }) => existsSync(path) && readFileSync(path)[offset] === byte),
     )
-    const flips = [...copies.values()].flatMap((files) =>
-      flipInTurn(
-        files.map(({ path }) => path),
-        at,
-      ),
-    )
-    await cluster.start()
-    await checkValues(scene, await scene.handle('fresh'))
-    const left = () => flips.filter(({ path, offset, byte }) => existsSync(path) && readFileSync(path)[offset] === byte)
-    for (let ms = 0; ms < repairMsMax && left().length > 0; ms += 5000) await sleep(5000)
-    assert.deepEqual(left(), [], 'a node has not repaired its trail')
-    return undefined
+    return flips.length === 0 ? skipped : undefined
   }),
+
+  /** Zeros look like an erasure, or like the work of the retention that `prices` and `sorted` have. */
+  zeroBlocks: operation('alone', 3, { isAligned: oneOf(true, false), at: pick }, async (scene, { isAligned, at }) => {
+    if (runningNodes().length < 2) return skipped
+    const live = kvNamespaces
+      .flatMap((namespace) => scene.model.values(namespace))
+      .map(({ position }) => leafOf(position))
+    const zeroed = await damagePacks(scene, 'body', (paths) => zeroInTurn(paths, at, isAligned))
+    const needed = zeroed.filter(({ leaf }) => live.includes(leaf))
+    await checkRepair(scene, () =>
+      needed.filter(({ path, slot }) => existsSync(path) && !hasBody(readFileSync(path), slot)),
+    )
+    return needed.length === 0 ? skipped : undefined
+  }),
+
+  /** The operator accepts the loss, and then erases the name, so that the trail is valid again. */
+  loseValue: operation('alone', 1, { namespace: oneOf(...kvNamespaces) }, async (scene, { namespace }) => {
+    const { cluster, model } = scene
+    const step = { by: 'admin', namespace, name: 'lost' } as const
+    await writes.put.run(scene, step as never)
+    const { position } = model.get(step)!
+    const earlier = await lostSince(scene)
+    // Followers and watches get the value meanwhile.
+    await sleep(3000)
+    await damagePacks(scene, 'body', (paths) => paths.map((path) => zeroLeaf(path, leafOf(position))))
+    const ask = () => cluster.command('cluster', 'losses').then(JSON.stringify, String)
+    await waitForScrubbers(async () => (await ask()).includes('ERR_TRAIL_DAMAGED'))
+    // The scrubbers of the other nodes have begun a little later.
+    await sleep(10_000)
+    const refusal = await ask()
+    const [, names] = /accept-loss ([\w ]+)/.exec(refusal) ?? assert.fail(`a lost value is not named: ${refusal}`)
+    await cluster.command('cluster', 'accept-loss', ...names!.split(' '))
+    assert.deepEqual(await lostSince(scene, earlier), [position], 'the accepted losses')
+    await erasing.erase.run(scene, step as never)
+  }),
+}
+
+/** Stops the nodes, calls `damage` with the copies of each pack, and starts them again. */
+async function damagePacks<T>({ cluster }: Scene, packs: string, damage: (paths: string[]) => T[]): Promise<T[]> {
+  const nodes = runningNodes()
+  await cluster.stop()
+  // The trails of ended groups and of earlier generations are among them.
+  const pattern = `{trail,trail-*,groups/*/trail}/tile/${packs}/[0-9][0-9][0-9]`
+  const copies = Map.groupBy(
+    nodes.flatMap(({ dataDirectory }) =>
+      globSync(pattern, { cwd: dataDirectory }).map((name) => ({ name, path: join(dataDirectory, name) })),
+    ),
+    ({ name }) => name,
+  )
+  const damaged = [...copies.values()].flatMap((files) => damage(files.map(({ path }) => path)))
+  await cluster.start()
+  return damaged
+}
+
+/** @param left - returns the damage that is still in the files. */
+async function checkRepair(scene: Scene, left: () => readonly unknown[]): Promise<void> {
+  await checkValues(scene, await scene.handle('fresh'))
+  await waitForScrubbers(() => left().length === 0)
+  assert.deepEqual(left(), [], 'a node has not repaired its trail')
+  // It fails if a repaired value counts as lost.
+  await scene.cluster.command('cluster', 'losses')
+}
+
+async function waitForScrubbers(isDone: () => boolean | Promise<boolean>): Promise<void> {
+  for (let ms = 0; ms < repairMsMax && !(await isDone()); ms += 5000) await sleep(5000)
+}
+
+/** The positions of accepted losses, which stay listed. @throws if a loss is not accepted. */
+async function lostSince({ cluster }: Scene, earlier: readonly string[] = []): Promise<string[]> {
+  const { losses } = await cluster.command<ClusterLosses>('cluster', 'losses')
+  const named = losses.flatMap(({ origin, positions }) => positions.map((each) => `${origin}#${each}`))
+  return [...new Set(named)].filter((position) => !earlier.includes(position))
+}
+
+const leafOf = (position: string): string => position.replace(/\.\d+$/, '')
+
+/** The leaf in each slot of a pack, as {@link leafOf} names it. A log that has published nothing does not name its origin. */
+function leavesOf(path: string): string[] {
+  const checkpoint = join(path, '../../../checkpoint')
+  const origin = existsSync(checkpoint) ? readFileSync(checkpoint, 'utf8').split('\n')[0] : ''
+  return slots.map((slot) => `${origin}#${256 * Number(basename(path)) + slot}`)
+}
+
+const bodyIn = (pack: Buffer, slot: number): Buffer =>
+  pack.subarray(pack.readUInt32BE(8 * slot)).subarray(0, pack.readUInt32BE(8 * slot + 4))
+const hasBody = (pack: Buffer, slot: number): boolean => bodyIn(pack, slot).some((byte) => byte !== 0)
+
+function zeroLeaf(path: string, leaf: string): void {
+  const slot = leavesOf(path).indexOf(leaf)
+  if (slot === -1) return
+  const pack = readFileSync(path)
+  bodyIn(pack, slot).fill(0)
+  writeFileSync(path, pack)
+}
+
+/**
+ * Divides the bodies of a pack into blocks, and zeroes another one in each copy. Unless a block is aligned, it begins within a body,
+ * which betrays the damage. @returns the bodies that are now all zeros.
+ */
+function zeroInTurn(paths: readonly string[], at: number, isAligned: boolean) {
+  if (paths.length < 2) return []
+  const packs = paths.map((path) => readFileSync(path))
+  const filled = slots.filter((slot) => packs.every((pack) => hasBody(pack, slot)))
+  const size = Math.ceil(filled.length / paths.length)
+  return paths.flatMap((path, copy) => {
+    const [pack, leaves] = [packs[copy]!, leavesOf(path)]
+    const block = filled.slice(((at + copy) % paths.length) * size).slice(0, size)
+    for (const slot of block) bodyIn(pack, slot).fill(0, isAligned || slot !== block[0] ? 0 : 1 + at)
+    writeFileSync(path, pack)
+    return block.filter((slot) => !hasBody(pack, slot)).map((slot) => ({ path, slot, leaf: leaves[slot]! }))
+  })
 }
 
 /** Gives each copy of a pack damage in another leaf, which all the other copies have. */
 export function flipInTurn(paths: readonly string[], at: number) {
   const packs = paths.map((path) => readFileSync(path))
-  const slots = Array.from({ length: 256 }, (_, slot) => slot)
   const filled = slots.filter((slot) => packs.every((pack) => pack.readUInt32BE(8 * slot + 4) > 0))
   if (paths.length < 2) return []
   return paths.slice(0, filled.length).map((path, copy) => {
