@@ -339,6 +339,19 @@ test('a followed backup names a group that it has lacked for more than ten secon
 })
 
 describe('a backup', () => {
+  test('without the checkpoint of a group supplies the leaves for which the root log or another source vouches', async () => {
+    const { cluster, root, group, left, right } = await twoGroups()
+    for (const side of [left, right]) await side.put().then(() => side.log.mark())
+    const [ended, leaves, note] = [await copyOf(group), await copyOf(left.log), await copyOf(left.log)]
+    for (const { files } of [ended, leaves]) files.delete('checkpoint')
+    note.files.delete('tile/bundle/000')
+    const damaged = await backup(root, ended, leaves, right.log)
+    const alone = await rescue(cluster, [damaged])
+    expect([alone.has(left.name), alone.has(right.name), alone.plan.gaps.length]).toEqual([false, true, 1])
+    const both = await rescue(cluster, [damaged, await backup(root, note)])
+    expect([both.has(left.name), both.plan.gaps]).toEqual([true, []])
+  })
+
   async function written() {
     const parts = await transacting()
     const { group, alice } = parts
@@ -590,6 +603,26 @@ describe('a base', () => {
     const source = await backup(logs[0]!, logs[1]!, damaged, logs[3]!)
     const { rejected, plan } = await fast(cluster, source, bases)
     expect([rejected[0], plan.lostValues.length]).toEqual([expect.stringContaining('no source has the value'), 1])
+  })
+
+  test('is not used if a group has applied a later transaction that the root log has never committed', async () => {
+    const [{ cluster, group, left, right, bases, begin, decide, decisions }, other] = [
+      await withBases(),
+      await withBases(),
+    ]
+    const transaction = begin({ groups: [left, right].map(({ log }) => log.ledger.group) })
+    for (const side of [left, right]) await side.put({ atomic: true, transaction })
+    await decide(transaction)
+    for (const { log } of [left, right]) {
+      await log.apply(decisionsProposal(decisions()))
+      await log.apply(log.ledger.locks.proposalOf(log.ledger.locks.all[0]!))
+      await log.mark()
+    }
+    other.root.now = transaction.deadline + 1
+    await other.root.apply(keyEvent(other.cluster.event(other.cluster.addClient('zoe', []))))
+    await other.root.mark()
+    const { rejected } = await fast(cluster, await backup(other.root, group, left.log, right.log), bases)
+    expect(rejected).toEqual([expect.stringContaining('disagree about a transaction')])
   })
 
   test('is not used if a live value before it is gone', async () => {

@@ -214,6 +214,7 @@ export class ClusterReplay {
       const before = start.predecessors.map((each) => this.logs.get(each.origin) ?? this.skipped.get(each.origin)!)
       for (const each of before) each.successors.push(log)
       this.starts.set(log, start)
+      if (next === undefined) log.recorded = entry?.recorded?.treeSize ?? 0
       const { erasures, ...inherited } = log.base ? atBase : inheritance(start, before as RebuiltLog[], root)!
       this.values.bodies.seeGroup(
         generation,

@@ -115,6 +115,8 @@ export class RebuiltLog implements Lineage {
   published: { readonly note: string; readonly size: number; readonly time: number } | undefined
   /** The largest size that a quorum is known to have signed, also beyond the survivors. */
   proven = 0
+  /** The size that the root log has recorded. The caller compares the log with that root. */
+  recorded = 0
   /** The number of leaves that came from trails. Only committed entries get there. */
   committed = 0
   held = Infinity
@@ -228,10 +230,17 @@ export class RebuiltLog implements Lineage {
     for (const copy of this.copies) if (copy.claimed?.size === treeSize) this.#checkNote(copy)
   }
 
+  /** A backup that has lost its checkpoint supplies the leaves for which another source or the root log vouches. */
+  #limitOf({ of, claimed, limit }: TrailCopy): number {
+    if (!of.isPublished || claimed !== undefined) return limit
+    const sizes = this.copies.map((each) => (each.hasInvalidNote ? 0 : (each.claimed?.size ?? 0)))
+    return Math.min(limit, Math.max(this.recorded, ...sizes))
+  }
+
   async #bestLeaf(index: number, read: (copy: TrailCopy) => Promise<IntactLeaf | undefined>) {
     let best: { readonly copy: TrailCopy; readonly leaf: IntactLeaf } | undefined
     for (const copy of this.copies) {
-      const leaf = index < copy.limit && best?.leaf.zeroed !== 0 ? await read(copy) : undefined
+      const leaf = index < this.#limitOf(copy) && best?.leaf.zeroed !== 0 ? await read(copy) : undefined
       // Bodies may be gone for a reason that is lost. The rescue erases again what the logs still explain.
       if (
         leaf !== undefined &&
@@ -241,7 +250,7 @@ export class RebuiltLog implements Lineage {
     }
     for (const copy of this.copies) {
       if (best === undefined || best.leaf.zeroed === 0) break
-      const isOther = copy !== best.copy && index < copy.limit
+      const isOther = copy !== best.copy && index < this.#limitOf(copy)
       const other = isOther ? ((await copy.leaf(index)) ?? (await copy.salvaged(index))) : undefined
       if (other !== undefined) best = { copy: best.copy, leaf: joined(best.leaf, other) }
     }
@@ -389,11 +398,13 @@ export class RebuiltLog implements Lineage {
       // Another source may vouch for these leaves, or for most of them.
       const others = this.copies.filter((each) => each !== copy && !each.hasInvalidNote)
       const vouched = Math.max(0, ...others.map((each) => each.claimed?.size ?? 0))
+      // Copies without a checkpoint may have relied on this one.
+      const wasKnown = copy.hasInvalidNote
       copy.hasInvalidNote = true
       if (!isPublished) return
       if (vouched === 0) throw unusable(`The checkpoint of ${this.title} in ${source} is not valid; use another backup`)
-      if (vouched >= Math.min(size, copy.limit)) return
-      copy.limit = vouched
+      if (vouched >= Math.min(size, copy.limit) && (wasKnown || vouched >= size)) return
+      copy.limit = Math.min(copy.limit, vouched)
       throw new Restart()
     }
     this.checkCosigned({ treeSize: size, rootHash }, source)

@@ -62,7 +62,7 @@ export class TrailCopy {
     this.of = of
     this.#reader = reader
     this.claimed = checkpointIn(note)
-    this.limit = held ?? (isPublished ? (this.claimed?.size ?? 0) : Infinity)
+    this.limit = held ?? (isPublished ? (this.claimed?.size ?? Infinity) : Infinity)
   }
 
   isOf(origin: string): boolean {

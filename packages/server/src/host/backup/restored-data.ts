@@ -16,6 +16,7 @@ import {
   createLevelStateStore,
   openDataDirectory,
   openFileTrail,
+  openTilesPath,
   type DataDirectory,
   type DataIdentity,
 } from '@cipherlog/storage'
@@ -68,10 +69,10 @@ export async function writeRestoredData(options: {
       )
     }
     for (const { generation, path } of olderTrails) {
-      await copyFolderWithHoles(path, join(dataDir, olderTrailName(generation)))
+      await adoptTrail(path, join(dataDir, olderTrailName(generation)))
     }
     for (const { group, path } of groupTrails) {
-      await directory.createGroup(group, (folder) => copyFolderWithHoles(path, join(folder, 'trail')))
+      await directory.createGroup(group, (folder) => adoptTrail(path, join(folder, 'trail')))
     }
     await writeLog(dataDir, started, async (state) => {
       // A node must never start from a part of the state.
@@ -108,9 +109,16 @@ export async function addRestoredGroups(
   }
 }
 
+/** A copy of another node's trail may have that node's record of what it has checked, which says nothing about these files. */
+async function adoptTrail(from: string, to: string): Promise<void> {
+  await copyFolderWithHoles(from, to)
+  await rm(join(to, openTilesPath), { force: true })
+  await createFileDisk(to).syncDirectory('')
+}
+
 async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): Promise<void> {
   if (!(await directory.groups()).includes(group)) {
-    await directory.createGroup(group, (folder) => copyFolderWithHoles(path, join(folder, 'trail')))
+    await directory.createGroup(group, (folder) => adoptTrail(path, join(folder, 'trail')))
     return
   }
   const folder = directory.groupFolder(group)
@@ -119,7 +127,7 @@ async function addTrail(directory: DataDirectory, { group, path }: GroupTrail): 
   // If the group has a state here, its trail belongs to that state and must stay.
   if (isWhole || existsSync(join(folder, 'state'))) return
   await rm(`${trail}.new`, { recursive: true, force: true })
-  await copyFolderWithHoles(path, `${trail}.new`)
+  await adoptTrail(path, `${trail}.new`)
   await rm(trail, { recursive: true, force: true })
   await rename(`${trail}.new`, trail)
   await createFileDisk(folder).syncDirectory('')
