@@ -194,7 +194,7 @@ test(
     await using later = await open()
     await expect(later.kv('notes').get('live', { timeoutMs: 2000 })).rejects.toThrow()
     const { entries } = await later.read({ namespace: 'notes', limit: 6 })
-    expect(entries.map(({ problem }) => problem?.code)).toEqual([
+    expect(entries.map(({ problem }) => problem)).toEqual([
       undefined,
       'ERR_ERASED',
       'ERR_VERIFY_BODY',

@@ -61,9 +61,10 @@ async function filesOn(disk: MemoryDisk): Promise<Map<string, Uint8Array>> {
 }
 
 async function expectSameFiles(disk: MemoryDisk, original: MemoryDisk): Promise<void> {
-  expect(disk.paths()).toEqual(original.paths())
+  expect(disk.paths()).toEqual([...original.paths(), 'trail-open'])
   const expected = await filesOn(original)
   for (const [one, bytes] of await filesOn(disk)) {
+    if (one === 'trail-open') continue
     expect(equalBytes(bytes, expected.get(one)!), `${one} has other bytes`).toBe(true)
   }
 }

@@ -113,7 +113,7 @@ async function started() {
   }
   for (const leaf of [first.leaf, first.closed.leaf]) store(leaf)
   for (const proposal of [...cluster.setup, alice.open(), alice.bundle(alice.envelope())]) await apply(proposal)
-  return { twin, trail, disk, index, write, keep, pass, judge }
+  return { ledger, alice, twin, trail, disk, index, write, keep, pass, judge }
 }
 
 describe('the verdicts of a log on missing bodies', () => {
@@ -134,6 +134,14 @@ describe('the verdicts of a log on missing bodies', () => {
     expect(await judge(ending)).toEqual(['required', 'required', 'required'])
     await pass(1)
     expect(await judge([...ending, ...live])).toEqual(['expired', 'expired', 'expired', 'required'])
+  })
+
+  test('include a value without a key, which only a faulty peer asks about', async () => {
+    const { ledger, alice, trail, index, keep } = await started()
+    await keep(10)
+    const log = { ledger, caughtUp: () => Promise.resolve(), trails: () => new Map([[0, trail]]) }
+    const body = { leaf: 1, command: 0, head: { ...alice.put('a').head, key: undefined }, writtenAt: 0 }
+    expect(await judgeInLog(log, 0, [body], new ValueEnds(index))).toMatchObject([{ verdict: 'required' }])
   })
 
   test('follow a shorter retention at once, and stay expired under a longer one', async () => {

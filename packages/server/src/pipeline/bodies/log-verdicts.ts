@@ -3,16 +3,9 @@
  * ledger, and `judgeBody` decides.
  */
 import { decode } from '@cipherlog/core'
-import {
-  appendOperation,
-  commandArguments,
-  expiryTime,
-  leafRecord,
-  verdicts,
-  type BodyVerdict,
-} from '@cipherlog/format'
+import { appendOperation, argumentsIn, expiryTime, leafRecord, verdicts, type BodyVerdict } from '@cipherlog/format'
 import type { AskedBody } from '@cipherlog/format/peer-frame'
-import type { Ledger } from '@cipherlog/machine'
+import { envelopeOperation, eraseOperation, type Ledger } from '@cipherlog/machine'
 import { judgeBody, rangeContains, retentionOf, routingKeyOf, type BodyFacts, type KeyRange } from '@cipherlog/registry'
 import type { AskedBodies, TrailReader } from '@cipherlog/storage'
 import { logTimeAt } from '../read/trail-leaves.ts'
@@ -48,7 +41,7 @@ export function askedBodiesOf(asked: AskedBodies, { erasures }: Pick<Ledger, 'er
     if (present.has(command) || !erasures.canErase(head)) return { leaf, command, head }
     if (head.op !== 'put' || decided[command] !== verdicts.applied)
       return { leaf, command, head, writtenAt, endsAt: writtenAt }
-    const expiry = head.args && decode(commandArguments, head.args).expiry
+    const expiry = head.args && argumentsIn(head.args)?.expiry
     return {
       leaf,
       command,
@@ -59,8 +52,12 @@ export function askedBodiesOf(asked: AskedBodies, { erasures }: Pick<Ledger, 'er
   })
 }
 
-export const owns = (range: KeyRange, { head }: AskedBody): boolean =>
-  rangeContains(range, routingKeyOf(head.namespace, head.key))
+/** Every group takes these commands. They have a body only if they are rejected. */
+const isUnrouted = ({ head: { op, key } }: AskedBody): boolean =>
+  op === envelopeOperation || (op === eraseOperation && key === undefined)
+
+export const owns = (range: KeyRange, body: AskedBody): boolean =>
+  isUnrouted(body) || rangeContains(range, routingKeyOf(body.head.namespace, body.head.key))
 
 /** `erased` and `expired` are final. The caller may rely on `required` only if the ledger was current. */
 export async function judgeInLog(
@@ -79,9 +76,10 @@ export async function judgeInLog(
   const { range, erasures, retention: state, registry, treeSize, generation: own } = log.ledger
   if (range === undefined || generation > own) return bodies.map(() => noVerdict)
   const periods = retentionOf(registry)
-  // The ledger knows when each period took effect in this very log, so no time for syncing is added.
+  // For its own trail the ledger knows when each period took effect. A restore or a merge replaces the times of its predecessors.
+  const hasGroups = registry.groups !== undefined && generation !== own
   const retention: BodyFacts['retention'] = {
-    allowsDrop: (namespace, lifetime) => periods.allowsDrop(namespace, lifetime, false, now),
+    allowsDrop: (namespace, lifetime) => periods.allowsDrop(namespace, lifetime, hasGroups, now),
   }
   const hasErasures = erasures.newest !== undefined
   const searched: (EndedValue & { readonly at: number })[] = []
@@ -92,16 +90,16 @@ export async function judgeInLog(
     const [canErase, isErased] = [erasures.canErase(head), hasErasures && erasures.covers(head, position)]
     const judge = (endedAt?: number): BodyVerdict => {
       const lifetime = endedAt === undefined ? undefined : { writtenAt: writtenAt!, endedAt }
-      return judgeBody(head, { canErase, isErased, isComplete: true, lifetime, retention, hasGroups: false })
+      return judgeBody(head, { canErase, isErased, isComplete: true, lifetime, retention, hasGroups })
     }
     const mayExpire = writtenAt !== undefined && periods.hasLimit(head.namespace)
     // Each successor drops records by its own log time.
-    const isRecord = head.op === appendOperation || head.key === undefined
+    const isRecord = head.op === appendOperation || head.key === undefined || isUnrouted(body)
     const concernsAll = generation !== own && ((mayExpire && isRecord) || erasures.subjectOf(head) !== undefined)
     const hasEnded =
       mayExpire && (isRecord || generation === own || owns(range, body)) && state.hasEnded(head, position)
     const verdict = judge(hasEnded ? Math.min(now, endsAt) : undefined)
-    if (hasEnded && verdict === 'required' && judge(writtenAt) === 'expired') {
+    if (hasEnded && !isRecord && verdict === 'required' && judge(writtenAt) === 'expired') {
       searched.push({
         at,
         head,

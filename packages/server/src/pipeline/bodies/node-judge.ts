@@ -106,9 +106,7 @@ export class NodeJudge {
       }
       await Promise.all(successors.map(hear))
     }
-    const isOwner = ({ body }: Case, { range }: Successor): boolean => isAlone || owns(range, body)
-    // The log of a trail judges also the commands that it has rejected, whatever their keys.
-    const isAlone = successors.length === 1 && successors[0]!.local?.ledger.generation === generation
+    const isOwner = ({ body }: Case, { range }: Successor): boolean => owns(range, body)
     // Gone is final, so most zeros are explained without a quorum, and without waking a group.
     await round(
       (each, log) => each.body.writtenAt !== undefined && log.local !== undefined && isOwner(each, log),

@@ -73,7 +73,8 @@ export class ValueEnds {
         } catch (error) {
           unlessUnreadable(error)
           isComplete = false
-          leaf += packLeaves - (leaf % packLeaves)
+          const gapEnd = errorCode(error) === 'ERR_TRAIL_NOT_HERE' ? trail!.trailFrom : 0
+          leaf = Math.max(gapEnd, leaf + packLeaves - (leaf % packLeaves))
         }
       }
     }

@@ -155,7 +155,7 @@ export class NodeGroups {
   /** Undefined until all groups are open. */
   get losses(): LossReport | undefined {
     const trails = this.#running.trails?.all()
-    return trails && reportLosses(trails)
+    return trails && reportLosses(trails, this.#scrubber.damaged, this.trailHealth.missingLeaves)
   }
 
   /** As {@link TrailScrubber.acceptLoss}. */

@@ -4,7 +4,7 @@
  * Invariant: readers take a withheld body for an erased one, so a missing body that they want is withheld only if it is gone.
  */
 import type { BodyFilter } from '@cipherlog/api'
-import { emptyBytes, type CipherlogError } from '@cipherlog/core'
+import { emptyBytes, type CipherlogError, type Semaphore } from '@cipherlog/core'
 import { isBodyGone, joinTrailBodies, omittedBy, splitBodies, type CommandBundle } from '@cipherlog/format'
 import { bodiesOfLeaf, zeroedInLeaf, type AskedBodies, type TrailReader } from '@cipherlog/storage'
 import type { NodeJudge } from '../bodies/node-judge.ts'
@@ -27,7 +27,7 @@ interface WantedBodies extends Readonly<Record<'refused' | 'sent' | 'omitted', r
  */
 export async function readSentBodies(
   trail: TrailReader,
-  judge: NodeJudge,
+  { judge, semaphore }: { readonly judge: NodeJudge; readonly semaphore: Semaphore },
   at: Omit<AskedBodies, 'commands'>,
   asked: WantedBodies,
 ): Promise<SentBodies> {
@@ -36,14 +36,18 @@ export async function readSentBodies(
   const isWanted = (command: number): boolean => wanted.has(command)
   const refused = asked.refused.filter(isWanted)
   if (refused.length === sent.length) return { body: emptyBytes, withheld: refused, omitted }
-  const few = omitted.length > 0 && refused.length === 0 ? await readFewBodies(trail, leaf, bundle, sent) : undefined
+  const few =
+    omitted.length > 0 && refused.length === 0
+      ? await semaphore.take(() => readFewBodies(trail, leaf, bundle, sent))
+      : undefined
   if (few !== undefined) return { body: few, withheld: [], omitted }
-  const stored = await trail.readBody(leaf)
+  const stored = await semaphore.take(() => trail.readBody(leaf))
   const zeroed = unlessDamaged(trail, leaf, () => zeroedInLeaf(bundle, stored)).filter(isWanted)
   const commands = zeroed.filter(
     (command) =>
       !refused.includes(command) && (namespace === undefined || bundle.heads[command]!.namespace === namespace),
   )
+  // The judge may wait for other nodes, so it must not keep other readers from the disk.
   const verdicts = commands.length === 0 ? [] : await judge.judgeLeaf({ ...at, commands })
   const lost = commands.filter((_, number) => !isBodyGone(verdicts[number]))
   // An accepted loss is sent as it is. The reader reports that entry, and continues.

@@ -4,7 +4,7 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { tileWidthMax } from '@cipherlog/merkle/verify'
 import type { ErasedBodies } from '@cipherlog/storage'
 import type { Problem } from '../../problem.ts'
-import type { LocalTrail } from './trail-repairs.ts'
+import type { DamagedTile, LocalTrail } from './trail-repairs.ts'
 
 /** A finding names this many positions. */
 const shownMax = 10
@@ -22,7 +22,7 @@ export interface TrailLoss {
 }
 
 export interface LossReport {
-  /** Leaves that await a verdict, or the first attempt at their repair. */
+  /** Leaves that await a verdict, a backfill or a repair, apart from those with a named loss. */
   readonly uncheckedLeaves: number
   readonly losses: readonly TrailLoss[]
 }
@@ -42,12 +42,20 @@ export function lossOf({ origin }: Trail, bodies: readonly ErasedBodies[], isAcc
   return { name: toHex(sha256(utf8(`${origin} ${positions.join()}`)).subarray(0, 6)), origin, positions, isAccepted }
 }
 
-export function reportLosses(trails: readonly Trail[]): LossReport {
-  let uncheckedLeaves = 0
+/** @param damaged - the tiles that await a repair. One whose heads are lost has no bodies to name. */
+export function reportLosses(
+  trails: readonly Trail[],
+  damaged: readonly DamagedTile[],
+  missingLeaves: number,
+): LossReport {
+  let uncheckedLeaves = missingLeaves
   const losses = trails.flatMap((trail) => {
-    const { marks, trailFrom, held } = trail.store
+    const { marks } = trail.store
     const named = [...marks.lost.values()].filter((bodies) => bodies.length > 0).length
-    uncheckedLeaves += trailFrom - held + marks.uncheckedLeaves + marks.openLeaves - named * tileWidthMax
+    const unmarked = damaged.filter(
+      ({ origin, tile }) => origin === trail.origin && marks.marked.get(tile) !== 'open',
+    ).length
+    uncheckedLeaves += marks.uncheckedLeaves + (unmarked - named) * tileWidthMax
     const accepted = Array.from(marks.accepted, ([leaf, commands]) => ({ leaf, commands }))
     return [lossOf(trail, lostIn(trail)), lossOf(trail, accepted, true)]
   })

@@ -85,6 +85,10 @@ export class TrailScrubber {
     this.#dueAt = clock.monotonic() + this.#msOf(startBytes)
   }
 
+  get damaged(): readonly DamagedTile[] {
+    return this.#repairs.pending
+  }
+
   /** The damaged tiles that no source could supply. */
   get unrepaired(): readonly DamagedTile[] {
     return this.#repairs.failed

@@ -10,6 +10,9 @@ import { verdictsOfLeaf } from '../check-leaf.ts'
 import { withoutBodies } from '../erase-bodies.ts'
 import type { AskedBodies, TrailCopies, TrailSource } from '../trail-store.ts'
 
+/** What this disk has of a body without a verdict. If it has nothing, the body counts as damaged, unless there is nothing to fetch. */
+export type UnjudgedState = BodyState | 'zerosEverywhere'
+
 export class BodyChoice {
   readonly asked: AskedBodies
   readonly #of: { readonly bundle: CommandBundle; readonly decided: readonly number[] }
@@ -19,8 +22,10 @@ export class BodyChoice {
   readonly #source: TrailSource | undefined
   #bytes: Uint8Array
   #verdicts: ReadonlyMap<number, BodyVerdict> = new Map()
-  /** The commands whose bytes are not right yet, with the sources that have shown them intact. */
-  readonly #wanted = new Map<number, TrailSource[]>()
+  /** The commands whose bytes are not right yet, with the sources that have shown them intact or as zeros. */
+  readonly #wanted = new Map<number, Record<'intact' | 'zeros', TrailSource[]>>()
+  /** Those of them that are zeros on a quorum, and intact nowhere. */
+  readonly #zerosElsewhere = new Set<number>()
   /** The commands that must be zeros. */
   readonly #gone: number[] = []
 
@@ -60,7 +65,7 @@ export class BodyChoice {
       if (isGone) this.#gone.push(command)
       else if (verdict === 'unknown' && this.#source !== undefined) refused.push(command)
       else if (state === 'intact') continue
-      this.#wanted.set(command, [])
+      this.#wanted.set(command, { intact: [], zeros: [] })
     }
     if (this.#gone.length + refused.length === 0) return
     this.#bytes = withoutBodies(this.#of, this.#first, [...this.#gone, ...refused])
@@ -77,10 +82,14 @@ export class BodyChoice {
     for (const [command, head] of bundle.heads.entries()) {
       const [start, shownBy] = [end, this.#wanted.get(command)]
       end += trailBodyBytes([head])
-      if (shownBy === undefined || states[command] === 'damaged') continue
-      if (states[command] === 'zeros' && !this.#gone.includes(command)) continue
-      if (source !== undefined) shownBy.push(source)
-      if (this.#verdicts.get(command) === 'unknown' && isQuorum?.(shownBy) !== true) continue
+      const state = states[command]!
+      if (shownBy === undefined || state === 'damaged') continue
+      if (source !== undefined) shownBy[state].push(source)
+      if (this.#verdicts.get(command) === 'unknown') {
+        if (shownBy.intact.length > 0) this.#zerosElsewhere.delete(command)
+        else if (isQuorum?.(shownBy.zeros) === true) this.#zerosElsewhere.add(command)
+        if (state === 'zeros' || isQuorum?.(shownBy.intact) !== true) continue
+      } else if (state === 'zeros' && !this.#gone.includes(command)) continue
       if (this.#bytes === this.#first) this.#bytes = new Uint8Array(this.#first)
       this.#bytes.set(offered.subarray(start, end), start)
       this.#wanted.delete(command)
@@ -109,13 +118,17 @@ export class BodyChoice {
     return [...this.#wanted.keys()].filter((command) => this.#verdicts.get(command) !== 'unknown')
   }
 
-  /** What this disk has for each command without a verdict. It counts as damaged if it has nothing. */
-  get unjudged(): { readonly command: number; readonly state: BodyState }[] {
+  /** The commands without a verdict. */
+  get unjudged(): { readonly command: number; readonly state: UnjudgedState }[] {
     return this.asked.commands
       .filter((command) => this.#verdicts.get(command) === 'unknown')
       .map((command) => {
         if (!this.#wanted.has(command)) return { command, state: 'intact' }
-        return { command, state: this.#source === undefined ? this.#states[command]! : 'damaged' }
+        const own = this.#source === undefined ? this.#states[command]! : undefined
+        return {
+          command,
+          state: own !== 'damaged' && this.#zerosElsewhere.has(command) ? 'zerosEverywhere' : (own ?? 'damaged'),
+        }
       })
   }
 }

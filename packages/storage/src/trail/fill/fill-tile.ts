@@ -4,14 +4,14 @@
  * as one that was never incomplete.
  */
 import { errorCode } from '@cipherlog/core'
-import { bodiesBytesMax, type BodyState } from '@cipherlog/format'
+import { bodiesBytesMax } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
 import { packSlots } from '../pack.ts'
 import { PackWriter } from '../pack-writer.ts'
 import type { Tiles } from '../tiles.ts'
 import type { TrailFiles } from '../trail-files.ts'
 import type { ErasedBodies, TrailCopies } from '../trail-store.ts'
-import { BodyChoice } from './choose-bodies.ts'
+import { BodyChoice, type UnjudgedState } from './choose-bodies.ts'
 import { LeafChooser, type ChoiceRules, type ChosenLeaf } from './choose-leaves.ts'
 import { chooseEntries, type TileChoice } from './choose-tiles.ts'
 import { noIntactCopy, PackCopy, type Copy } from './copies.ts'
@@ -46,7 +46,7 @@ export class TileReport {
   /** They are required, and missing. */
   readonly lost: ErasedBodies[] = []
   /** They have no verdict. The key says what this disk has in their place. */
-  readonly unjudged: Record<BodyState, ErasedBodies[]> = { intact: [], zeros: [], damaged: [] }
+  readonly unjudged: Record<UnjudgedState, ErasedBodies[]> = { intact: [], zeros: [], zerosEverywhere: [], damaged: [] }
 
   constructor(wrong?: string) {
     this.wrong = wrong
@@ -60,7 +60,7 @@ export class TileReport {
 
   /** The bodies that are missing without a reason. */
   get missing(): ErasedBodies[] {
-    return [...this.lost, ...this.unjudged.damaged, ...this.unjudged.zeros]
+    return [...this.lost, ...this.unjudged.damaged, ...this.unjudged.zeros, ...this.unjudged.zerosEverywhere]
   }
 }
 

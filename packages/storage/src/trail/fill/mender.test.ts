@@ -372,6 +372,24 @@ describe('a trail that installs a snapshot', () => {
     expect(await copied({ sources: [lacking, sourceOf(await withZerosAt(700, 305, 310))] })).toBeUndefined()
   })
 
+  it('leaves zeros without a verdict unjudged if a quorum has them too, and open while any copy may have the body', async () => {
+    const [zeroed, whole] = [await withZerosAt(1300, 1105), await nodeWith(1300)]
+    for (const [mark, ...peers] of [
+      ['unjudged', zeroed, zeroed],
+      ['open', zeroed],
+      ['open', zeroed, zeroed, whole],
+    ] as const) {
+      const { trail } = await withSnapshot(await nodeWith(600), zeroed)
+      await trail.backfill({
+        sources: peers.map((peer) => sourceOf(peer)),
+        judge: calling(1105, 'unknown'),
+        marksTiles: true,
+        isQuorum: ({ length }) => length >= 2,
+      })
+      expect(trail.marks.marked.get(4)).toBe(mark)
+    }
+  })
+
   it('counts as unchecked if its marker file is damaged', async () => {
     const node = await nodeWith(700)
     await node.trail.storeMarks()

@@ -163,11 +163,13 @@ export class Mender {
     })
   }
 
-  /** The mark that a tile deserves. Only a verdict or an operator closes an open tile. */
+  /** The mark that a tile deserves. */
   markOf(tile: number, { wrong, lost, unjudged }: TileReport): TileMark | undefined {
     const { marks } = this
     if (wrong !== undefined || marks.unaccepted([...lost, ...unjudged.damaged]).length > 0) return 'open'
     if (marks.unaccepted(unjudged.zeros).length > 0) return marks.marked.get(tile) === 'open' ? 'open' : 'unjudged'
+    // Members of 0.4.0 give no verdicts. Their upgrade must not wait for a repair that has nothing to fetch.
+    if (marks.unaccepted(unjudged.zerosEverywhere).length > 0) return 'unjudged'
     return unjudged.intact.length > 0 ? 'intact' : undefined
   }
 

@@ -26,15 +26,13 @@ import { Copy, diskSource } from './copies.ts'
 export const openTilesPath = 'trail-open'
 
 /**
- * `open`: it is damaged, lacks a required body, or was written with zeros that no verdict explained. `unjudged`: it may have zeros
- * from earlier, which await their verdict. `intact`: it lacks nothing, but may have a body that is erased.
+ * `open`: it is damaged, or lacks a body that is required or that another copy may have. `unjudged`: it may have zeros, which await
+ * their verdict. `intact`: it lacks nothing, but may have a body that is erased.
  */
 const marks = ['open', 'unjudged', 'intact'] as const
 export type TileMark = (typeof marks)[number]
 
 const [itemsMax, bytesMax, digestBytes] = [2 ** 22, 64 * 1024 * 1024, 32]
-/** A crash repeats the check of at most this many tiles. */
-const checksPerWrite = 64
 
 const marker = record('trail-open', {
   version: [0, constant(1)],
@@ -49,6 +47,7 @@ export class OpenTiles implements TileMarks {
   readonly accepted: Map<number, number[]> = new Map()
   readonly lost: Map<number, readonly ErasedBodies[]> = new Map()
   isStored = false
+  readonly #counts = { open: 0, unjudged: 0, intact: 0 }
 
   constructor(unchecked: number) {
     this.unchecked = unchecked
@@ -63,7 +62,7 @@ export class OpenTiles implements TileMarks {
     try {
       const { unchecked, marked, accepted } = decode(marker, content, bytesMax)
       const tiles = new OpenTiles(unchecked)
-      for (const [tile, mark] of marked) tiles.marked.set(tile, marks[mark]!)
+      for (const [tile, mark] of marked) tiles.mark(tile, marks[mark]!)
       for (const [leaf, commands] of accepted) tiles.accepted.set(leaf, [...commands])
       tiles.isStored = true
       return tiles
@@ -82,22 +81,16 @@ export class OpenTiles implements TileMarks {
     if (stored !== undefined) return stored
     if (from === 0) return new OpenTiles(Math.ceil(treeSize / packSlots))
     const tiles = new OpenTiles(Math.min(held, from) / packSlots)
-    for (let tile = from / packSlots; tile * packSlots < treeSize; tile++) tiles.marked.set(tile, 'unjudged')
+    for (let tile = from / packSlots; tile * packSlots < treeSize; tile++) tiles.mark(tile, 'unjudged')
     return tiles
   }
 
   get openLeaves(): number {
-    return this.#count('open') * packSlots
+    return this.#counts.open * packSlots
   }
 
   get uncheckedLeaves(): number {
-    return (this.unchecked + this.#count('unjudged')) * packSlots
-  }
-
-  #count(wanted: TileMark): number {
-    let count = 0
-    for (const mark of this.marked.values()) if (mark === wanted) count++
-    return count
+    return (this.unchecked + this.#counts.unjudged) * packSlots
   }
 
   isAccepted(leaf: number, command: number): boolean {
@@ -133,7 +126,10 @@ export class OpenTiles implements TileMarks {
   }
 
   mark(tile: number, mark: TileMark | undefined): void {
-    if (this.marked.get(tile) !== mark) this.isStored = false
+    const before = this.marked.get(tile)
+    if (before !== mark) this.isStored = false
+    if (before !== undefined) this.#counts[before]--
+    if (mark !== undefined) this.#counts[mark]++
     if (mark === undefined) this.marked.delete(tile)
     else this.marked.set(tile, mark)
     if (mark !== 'open') this.lost.delete(tile)
@@ -143,7 +139,7 @@ export class OpenTiles implements TileMarks {
   passed(tile: number): void {
     if (tile !== this.unchecked - 1) return
     this.unchecked = tile
-    if (tile % checksPerWrite === 0) this.isStored = false
+    this.isStored = false
   }
 
   /** Makes the changes durable. Nothing may change meanwhile. */

@@ -134,7 +134,7 @@ function wholeSizesOf({ running }: SimulatedReplica): ReadonlyMap<string, number
   return new Map(
     localTrails.map(({ origin, store }) => [
       origin.split('/').at(-2)!,
-      isWhole ? Number(store.checkpoint()?.split('\n')[1] ?? 0) : 0,
+      isWhole && store.marks.uncheckedLeaves === 0 ? Number(store.checkpoint()?.split('\n')[1] ?? 0) : 0,
     ]),
   )
 }
