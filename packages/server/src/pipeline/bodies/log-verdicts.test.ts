@@ -137,7 +137,8 @@ describe('the verdicts of a log on missing bodies', () => {
   })
 
   test('include a value without a key, which only a faulty peer asks about', async () => {
-    const { ledger, alice, trail, index, keep } = await started()
+    const { ledger, alice, trail, index, keep, pass } = await started()
+    await pass(1)
     await keep(10)
     const log = { ledger, caughtUp: () => Promise.resolve(), trails: () => new Map([[0, trail]]) }
     const body = { leaf: 1, command: 0, head: { ...alice.put('a').head, key: undefined }, writtenAt: 0 }
