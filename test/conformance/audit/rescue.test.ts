@@ -625,6 +625,14 @@ describe('a base', () => {
     expect(rejected).toEqual([expect.stringContaining('disagree about a transaction')])
   })
 
+  test('is used if the first copy of its trail has lost all bodies, and the second has them', async () => {
+    const { cluster, logs, bases, left } = await withBases()
+    const damaged = await copyOf(left.log)
+    damaged.files.delete('tile/body/000')
+    const { used, plan } = await fast(cluster, await backup(logs[0]!, damaged, ...logs.slice(1)), bases)
+    expect([used.length, plan.gaps]).toEqual([3, []])
+  })
+
   test('is not used if a live value before it is gone', async () => {
     const { cluster, logs, bases, left } = await withBases()
     const damaged = await copyOf(left.log)

@@ -1,5 +1,5 @@
 /** Reads the leaves of a tree that is not replayed. Each comes from a copy that has it intact, and is proven against the root. */
-import { BoundedCache, concatBytes, equalBytes } from '@cipherlog/core'
+import { BoundedCache, concatBytes, emptyBytes, equalBytes } from '@cipherlog/core'
 import type { Seen } from '@cipherlog/format'
 import { CompactRange } from '@cipherlog/merkle/tree'
 import { leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
@@ -93,7 +93,8 @@ export class ProvenLeaves {
   }
 
   async readBody(index: number): Promise<Uint8Array> {
-    return (await this.leaf(index)).body!
+    // A batch record is intact even in a copy without its pack of bodies.
+    return (await this.leaf(index)).body ?? emptyBytes
   }
 
   /** Frees the leaves that were read last. */
