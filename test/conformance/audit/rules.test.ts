@@ -7,7 +7,7 @@ import { bundleOfLeaf, withoutBodies } from '@cipherlog/storage'
 import { opaque } from '@cipherlog/testkit/paper-keys'
 import { expect, test } from 'vitest'
 import { ledgerWithRule } from '../../../packages/machine/src/fixtures/rules.fixture.ts'
-import { leafProblem } from '../../../packages/storage/src/trail/check-leaf.ts'
+import { findUnjudged } from '../../../packages/storage/src/trail/check-leaf.ts'
 import { firstReplicas, noteOf, plainLeaf, storeTrail, type PlainLeaf } from './rich-trail.ts'
 
 /** A log whose replicas take every proof, and in which the name `a` is erased after `puts`. */
@@ -54,8 +54,9 @@ test('an erasure leaves the proofs that verdicts depend on, and the audit checks
 
   const body = new Uint8Array(erased.body.length)
   expect((await audit({ ...erased, body })).problems[0]).toMatchObject({ code: 'ERR_AUDIT_BODY' })
-  const fromPeer = (bytes: Uint8Array) => leafProblem({ entry: erased.record, signed: erased.signed, body: bytes })
-  expect([fromPeer(erased.body), fromPeer(body)]).toEqual([undefined, 'a body does not have the digest in its head'])
+  const fromPeer = (bytes: Uint8Array) => findUnjudged({ entry: erased.record, signed: erased.signed, body: bytes })
+  expect(fromPeer(erased.body)).toHaveLength(1)
+  expect(() => fromPeer(body)).toThrow('a body does not have the digest in its head')
 })
 
 test('replicas that have applied a false proof cannot hide it by an erasure', async () => {

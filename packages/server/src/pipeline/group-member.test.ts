@@ -126,7 +126,7 @@ describe('a replica whose state is lost', () => {
     const after = await lone.start()
     expect(after.contents.baseIndex).toBeGreaterThan(0)
     await until(() => after.member.ledger.treeSize >= treeSize, 'it has applied the rest of the log')
-    expect(after.member.trailFromOf(toHex(idOf('r1')))).toBe(0)
+    expect(after.member.trail.trailFrom).toBe(0)
     await after.stop()
   })
 })

@@ -67,17 +67,6 @@ export function findUnjudged(leaf: SnapshotLeaf): number[] {
   return commandsWith(bodies, 'zeros')
 }
 
-/** A sentence that says what {@link findUnjudged} finds damaged, or undefined. A leaf without damage may still lack bodies. */
-export function leafProblem(leaf: SnapshotLeaf): string | undefined {
-  try {
-    findUnjudged(leaf)
-    return undefined
-  } catch (error) {
-    if (error instanceof DecodeError) return error.message
-    throw error
-  }
-}
-
 /** Undefined if a step of the reader finds bytes that are not those which were signed. */
 export function unlessDamaged<T>(read: () => T): T | undefined {
   try {

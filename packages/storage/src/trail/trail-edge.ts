@@ -18,7 +18,7 @@ import {
 } from '@cipherlog/format'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import { bodyPath, bundlePath, leafHash, tileWidthMax } from '@cipherlog/merkle/verify'
-import { leafProblem } from './check-leaf.ts'
+import { findUnjudged } from './check-leaf.ts'
 import { entriesRow, hashBytes, hashRow, rootOfTile } from './tile-row.ts'
 import type { TrailStore } from './trail-store.ts'
 import type { Disk } from '../disk/disk.ts'
@@ -43,6 +43,8 @@ interface EdgeTile {
 
 /** The edge of a tree, verified against its root. */
 export interface TrailEdge {
+  /** Whether a body is zeros, for whatever reason. */
+  readonly hasZeros: boolean
   readonly from: number
   /** One for each level that has hashes, from level 0 on. */
   readonly tiles: readonly (EdgeTile & { readonly hashes: Uint8Array })[]
@@ -85,12 +87,13 @@ export async function* trailEdge(
 export async function readTrailEdge(
   { treeSize, rootHash, batchRecord }: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
-  onLeaf: (leaf: SnapshotLeaf) => Promise<void> = () => Promise.resolve(),
+  onLeaf: (leaf: SnapshotLeaf, lacksBodies: boolean) => Promise<void> = () => Promise.resolve(),
 ): Promise<TrailEdge> {
   const from = trailFromOf(treeSize)
   const expected = edgeTiles(treeSize)
   const tiles: (EdgeTile & { hashes: Uint8Array })[] = []
   const entries: Uint8Array[] = []
+  let hasZeros = false
   for await (const [key, value] of pairs) {
     if (!isSnapshotEdge(key)) break
     const tile = expected[tiles.length]
@@ -105,16 +108,24 @@ export async function readTrailEdge(
     if (number >= treeSize || !equalBytes(key, snapshotEdgeKeys.leaf(number))) throw bad('has an unexpected key')
     const leaf = decodeLeaf(value)
     // The reason for zeros is unknown here. The node judges them when it scrubs the installed edge.
-    const problem = leafProblem(leaf)
-    if (problem !== undefined) throw bad(`has a bad leaf ${number}: ${problem}`)
+    const lacksBodies = hasZerosIn(leaf, number)
+    hasZeros ||= lacksBodies
     entries.push(leaf.entry.slice())
-    await onLeaf(leaf)
+    await onLeaf(leaf, lacksBodies)
   }
   if (from + entries.length !== treeSize) throw bad('lacks leaves')
   if (!equalBytes(entries.at(-1)!, batchRecord)) throw bad('does not end with the batch record of the manifest')
   const all = [{ level: 0, index: from / tileWidthMax, width: entries.length, hashes: hashesOf(entries) }, ...tiles]
   await verifyTiles(all, treeSize, rootHash)
-  return { from, tiles: all, entries }
+  return { from, tiles: all, entries, hasZeros }
+}
+
+function hasZerosIn(leaf: SnapshotLeaf, number: number): boolean {
+  try {
+    return findUnjudged(leaf).length > 0
+  } catch (error) {
+    throw error instanceof DecodeError ? bad(`has a bad leaf ${number}: ${error.message}`) : error
+  }
 }
 
 function hashesOf(entries: readonly Uint8Array[]): Uint8Array {
@@ -196,16 +207,14 @@ export async function installTrail(
     const bundle = new PackWriter(files, bundlePath(tile))
     const body = new PackWriter(files, bodyPath(tile))
     const own = new PackCopy(new Copy(diskSource(disk)), bodyPath(tile), bodiesBytesMax)
-    let [slot, offset, hasZeros] = [0, packTableBytes, false]
-    const edge = await readTrailEdge(manifest, pairs, async (leaf) => {
-      const verified = verifyLeaf(leaf, 'proven')
-      const lacksBodies = verified.bodies.includes('zeros')
+    let [slot, offset] = [0, packTableBytes]
+    const edge = await readTrailEdge(manifest, pairs, async (leaf, lacksBodies) => {
       // A majority may have lost a body that this disk has. If it is erased instead, the check of the edge overwrites it.
       const best = lacksBodies
-        ? withBestBodies(verified, [leaf.body, await own.part(slot, offset, leaf.body.length)])
+        ? withBestBodies(verifyLeaf(leaf, 'proven'), [leaf.body, await own.part(slot, offset, leaf.body.length)])
         : leaf
-      hasZeros ||= lacksBodies
-      ;[slot, offset] = [slot + 1, offset + leaf.body.length]
+      slot++
+      offset += leaf.body.length
       await bundle.append(leaf.signed.slice())
       await body.append(best.body.slice())
     })
@@ -215,7 +224,7 @@ export async function installTrail(
         from: edge.from,
         held: await readTrailHeld(disk),
       })
-      marks.mark(tile, hasZeros ? 'open' : 'intact')
+      marks.mark(tile, edge.hasZeros ? 'open' : 'intact')
       marks.passed(tile)
       await marks.store(disk)
     }

@@ -6,9 +6,11 @@
  * drop or after a crash, also counts as zeros.
  */
 import { decode } from '@cipherlog/core'
-import { findWrongBody, leafRecord, splitBodies, trailFromOf } from '@cipherlog/format'
+import { findWrongBody, isBodyGone, leafRecord, splitBodies, trailFromOf } from '@cipherlog/format'
 import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
-import { bundleOfLeaf, withoutBodies, type TrailReader } from '@cipherlog/storage'
+import { bundleOfLeaf, withoutBodies, type BodyJudge, type TrailReader } from '@cipherlog/storage'
+
+type EdgeBundle = BundleOfLeaf & { readonly entry: Uint8Array }
 
 export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned' | 'readBody'>
 
@@ -16,16 +18,19 @@ export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned
  * @param treeSize - the size of the tree at the batch record. The ledger may have advanced since.
  * @param isDisputed - the replicas' snapshots differ, perhaps because only some have dropped bodies. All that retention may drop
  *   are then zeros. Snapshots of 0.3.0 keep them, so this is not the rule.
+ * @param judge - the snapshots still differ, so every body that is gone is zeros. Snapshots of 0.4.0 keep some of them.
  */
 export function edgeAsOf(
   trail: EdgeTrail,
   ledger: Pick<Ledger, 'erasures' | 'retention' | 'logTime' | 'successors'>,
   treeSize: number,
   isDisputed = false,
+  judge?: BodyJudge,
 ): EdgeTrail {
-  if (ledger.erasures.newest === undefined && !ledger.retention.wasEverLimited) return trail
+  if (judge === undefined && ledger.erasures.newest === undefined && !ledger.retention.wasEverLimited) return trail
   const { logTime } = ledger
-  let bundles: Promise<ReadonlyMap<number, BundleOfLeaf>> | undefined
+  let bundles: Promise<ReadonlyMap<number, EdgeBundle>> | undefined
+  let judged: ReturnType<typeof findGone> | undefined
   let erased: ((leaf: number) => readonly number[]) | undefined
   return {
     readTile: (level, index, width) => trail.readTile(level, index, width),
@@ -44,6 +49,7 @@ export function edgeAsOf(
         // The newest values of an ended log are in the state of its successors.
         if (ledger.successors.length === 0) gone.push(...ledger.retention.outdated(leaf, found.bundle, ageMs))
       }
+      if (judge !== undefined) gone.push(...(await (judged ??= findGone(judge, [...last.values()]))).get(leaf)!)
       return withoutBodies(found, body, gone)
     },
   }
@@ -64,13 +70,22 @@ function dropped({ retention }: Pick<Ledger, 'retention'>, { leaf, bundle }: Bun
   )
 }
 
+async function findGone(judge: BodyJudge, bundles: readonly EdgeBundle[]): Promise<Map<number, number[]>> {
+  const asked = bundles.map((each) => ({ ...each, commands: [...each.bundle.heads.keys()] }))
+  const verdicts = await judge(asked)
+  return new Map(
+    asked.map(({ leaf, commands }, at) => [leaf, commands.filter((command) => isBodyGone(verdicts[at]![command]))]),
+  )
+}
+
 /** Reads only the heads of the bundles, because bodies may be large. */
-async function lastBundles(trail: EdgeTrail, treeSize: number): Promise<Map<number, BundleOfLeaf>> {
-  const bundles = new Map<number, BundleOfLeaf>()
+async function lastBundles(trail: EdgeTrail, treeSize: number): Promise<Map<number, EdgeBundle>> {
+  const bundles = new Map<number, EdgeBundle>()
   for (let leaf = trailFromOf(treeSize); leaf < treeSize; leaf++) {
     const entry = await trail.readEntry(leaf)
     const bundle = bundleOfLeaf({ entry, signed: await trail.readSigned(leaf) })
-    if (bundle !== undefined) bundles.set(leaf, { leaf, bundle, decided: decode(leafRecord, entry).verdicts ?? [] })
+    if (bundle !== undefined)
+      bundles.set(leaf, { leaf, entry, bundle, decided: decode(leafRecord, entry).verdicts ?? [] })
   }
   return bundles
 }

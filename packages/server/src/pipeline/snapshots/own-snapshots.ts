@@ -39,6 +39,7 @@ import {
   snapshotsKept,
   StorageFailedError,
   trailEdge,
+  type BodyJudge,
   type WalRetention,
 } from '@cipherlog/storage'
 import type { Problem } from '../../problem.ts'
@@ -75,6 +76,10 @@ const [postponedMsMin, postponedMsMax] = [10_000, 240_000]
 const restFactor = 4
 /** A peer asks every second until a majority names one digest. After this many questions, the digests probably differ. */
 const disputeQueries = 20
+/** A lost body in the edge may be the cause. So the edge is repaired before the peer asks for another snapshot. */
+const repairQueries = 15
+/** If that has not helped, some replica lacks a body that is gone, and that the others still have. */
+const judgeQueries = 30
 
 /** The frame with which a follower requests a snapshot from the leader. */
 export type NewSnapshotRequest = Extract<PeerHeader, { readonly type: 'snapshotWish' }>
@@ -85,6 +90,7 @@ export interface OwnSnapshotsOptions {
   readonly applied: () => AppliedState
   readonly replicator: RaftReplicator
   readonly bases: BaseSignerOptions
+  readonly judge: BodyJudge
   readonly stores: Pick<MemberStores, 'snapshots' | 'wal'>
   /** Whether the cosigners named in a tree of this size have taken over. Decided after `waitMs` at the latest. */
   readonly transitionPublished: (treeSize: number, waitMs: number) => Promise<boolean>
@@ -163,6 +169,8 @@ export class OwnSnapshots {
     const edgeFrom = trailFromOf(this.#options.applied().ledger.treeSize)
     const count = edgeFrom === this.#queries.edgeFrom ? this.#queries.count : 0
     this.#queries = { count: request.type === 'snapshotQuery' ? count + 1 : 0, edgeFrom }
+    if (this.#queries.count === repairQueries)
+      this.#options.applied().trail.damaged(edgeFrom, new Error('The snapshots of the replicas may differ.'))
     if (request.type === 'chunkRequest' && request.chunk !== undefined)
       this.fetches.requested(from, request.digest, request.chunk)
     this.#server.receive(from, request)
@@ -294,11 +302,12 @@ export class OwnSnapshots {
     // batch takes it.
     if (taken.index === 0) return void release(taken.pairs)
     const isDisputed = this.#queries.count >= disputeQueries && this.#queries.edgeFrom === trailFromOf(taken.treeSize)
+    const judge = isDisputed && this.#queries.count >= judgeQueries ? this.#options.judge : undefined
     this.#queue.add({
       taken,
       expired,
       signer: new BaseSigner(this.#options.bases, ledger, taken.rootHash),
-      trail: edgeAsOf(trail, ledger, taken.treeSize, isDisputed),
+      trail: edgeAsOf(trail, ledger, taken.treeSize, isDisputed, judge),
       raft: replicator.configurationAt(taken.index),
     })
   }

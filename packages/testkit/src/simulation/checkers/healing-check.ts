@@ -34,7 +34,9 @@ export async function awaitHealing(
   }
   const isWhole = ({ running }: SimulatedReplica): boolean => {
     const { missingLeaves, damagedTiles, scrubbedAt } = running?.groups.trailHealth ?? {}
-    const lacks = running?.groups.problems().some(({ code }) => code === 'history-missing')
+    const lacks = running?.groups
+      .problems()
+      .some(({ code }) => code === 'history-missing' || code === 'trail-unchecked')
     return missingLeaves === 0 && damagedTiles === 0 && scrubbedAt !== undefined && lacks === false
   }
   await expectations.expect(

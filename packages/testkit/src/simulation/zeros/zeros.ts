@@ -331,7 +331,9 @@ export class Zeros {
       await replaced
       await this.#order(0)
       const isThere = ({ running }: SimulatedReplica): boolean =>
-        running?.groups.problems().every(({ code }) => code !== 'history-missing' && code !== 'state-missing') === true
+        running?.groups
+          .problems()
+          .every(({ code }) => !['joining', 'history-missing', 'state-missing'].includes(code)) === true
       await this.#expectations.expect(() => fleet.living.every(isThere), 'history on the new node', workMsMax)
       for (const client of [...this.#writers, this.#operator])
         client.endpoints = fleet.living.map(({ address }) => address)
