@@ -1,8 +1,12 @@
 import { existsSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import type { AuditReport } from '@cipherlog/audit'
 import { CipherlogError } from '@cipherlog/core'
-import { expect, test, vi } from 'vitest'
-import { checkedBackup } from './checked-backup.ts'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { checkedBackup, fromIntactReplica } from './checked-backup.ts'
+import { UnusableBackupError } from './rebuild-backup.ts'
 
 test('an encrypted backup deletes the plaintext copy left by a killed run, but only for the same target', async () => {
   const end = Promise.withResolvers<never>()
@@ -50,4 +54,19 @@ test('an interrupted transfer is retried, and a cluster without a quorum is not'
     4,
   )
   expect(await attempts(new CipherlogError('ERR_UNAVAILABLE', 'Too few nodes run.'))).toBe(1)
+})
+
+test('a replica that lacks a value is copied with its gap if the others have gone down', async () => {
+  const to = await mkdtemp(join(tmpdir(), 'cipherlog-checked-'))
+  onTestFinished(() => rm(to, { recursive: true }))
+  const report = { problems: [{ code: 'ERR_AUDIT_BODY', where: 'leaf 9', message: '' }], findings: [] }
+  const lacking = {
+    error: new UnusableBackupError(to, report as unknown as AuditReport),
+    status: vi.fn().mockResolvedValue({ peerId: 'aa' }),
+  }
+  const error = new CipherlogError('ERR_UNAVAILABLE', 'It does not answer.')
+  const down = { error, status: vi.fn().mockRejectedValue(error) }
+  const make = (replica: typeof down, keepsGaps: boolean) =>
+    keepsGaps ? Promise.resolve(replica) : Promise.reject(replica.error)
+  expect(await fromIntactReplica([lacking, down, down], to, make, () => {})).toBe(lacking)
 })

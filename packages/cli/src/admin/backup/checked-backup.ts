@@ -121,9 +121,11 @@ export async function fromIntactReplica<Replica extends Pick<ClusterClient, 'sta
       const lags = error instanceof CipherlogError && error.details['kind'] === 'lag'
       const count = lostBodiesOf(error)?.length ?? Infinity
       if (count < (best?.count ?? Infinity)) best = { replica, count }
+      // A copy with gaps is better than none.
+      const isDown = best !== undefined && errorCode(error) === 'ERR_UNAVAILABLE'
       const isLast = i === replicas.length - 1
-      if ((isLast && best === undefined) || !(isDamage || lags)) throw error
-      if (!isLast) {
+      if ((isLast && best === undefined) || !(isDamage || lags || isDown)) throw error
+      if (!isLast && !isDown) {
         const { peerId } = await replica.status()
         warn(
           `The copy of replica ${peerId} is unusable, so another replica is tried. If that works, check this one with \`cipherlog node fsck\`. ${(error as Error).message}`,

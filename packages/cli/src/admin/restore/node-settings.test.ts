@@ -31,12 +31,15 @@ test('new nodes get the newest settings with their certificates, and do not shar
   await write('nodes.10/2/node.toml', { ...generated, ...own })
   await write('nodes.11/1/node.keys', 'of a killed restore')
   for (const path of Object.values(tls)) await write(`nodes.10/2/${path}`, path)
-  expect(await carry(2)).toEqual({ settings: [own, { ...own, log: { level: 'warn' } }], warnings: [expect.stringContaining('The archive in /cold keeps')] })
+  expect(await carry(2)).toEqual({
+    settings: [own, { ...own, log: { level: 'warn' } }],
+    warnings: [expect.stringContaining('The archive in /cold keeps')],
+  })
   const key = join(directory, 'nodes/2', tls.key_file)
   expect([await readFile(key, 'utf8'), (await stat(key)).mode & 0o777]).toEqual([tls.key_file, privateMode])
   expect(await carry(1, false)).toEqual({
     settings: [origins],
-    warnings: [expect.stringContaining(': tls, archive, log.')],
+    warnings: [expect.stringContaining(': tls, archive, log.'), expect.stringContaining('The archive in /cold keeps')],
   })
 })
 
