@@ -155,3 +155,27 @@ it('a log that has handed its data over outlasts snapshots that come and go whil
   expect([await eraser.forget(10), await eraser.forget(10)]).toEqual([false, true])
   expect(listed).toEqual([fetched, clean])
 })
+
+it('a log that has handed its data over replaces a damaged newest snapshot, because it may not start from an older one', async () => {
+  const snapshotAt = (treeSize: number) => ({ digest: Uint8Array.of(treeSize / 100), manifest: { treeSize } })
+  const [older, damaged, next] = [snapshotAt(300), snapshotAt(400), snapshotAt(500)]
+  let listed = [damaged, older]
+  const eraser = new Eraser({
+    applied: () => ({ state: { iterate: () => [], purge: async () => true } }),
+    publishedSize: () => 500,
+    snapshots: {
+      list: () => listed,
+      remove: async (digest: Uint8Array) => void (listed = listed.filter((each) => each.digest !== digest)),
+      async *pairs(digest: Uint8Array) {
+        if (digest === damaged.digest) throw new CipherlogError('ERR_SNAPSHOT_UNKNOWN', 'It cannot be read.')
+        yield [Uint8Array.of(1), Uint8Array.of(1)]
+      },
+    },
+    wantSnapshot: async () => listed.unshift(next),
+    dropLog: async () => true,
+    marker: inMemoryMarker(),
+    logger: silentLogger,
+  } as unknown as EraserOptions)
+  expect([await eraser.forget(10), await eraser.forget(10)]).toEqual([false, true])
+  expect(listed).toEqual([next, older])
+})

@@ -195,13 +195,14 @@ export class Eraser {
   /**
    * Removes everything older than a snapshot from the disk, except from the trail.
    * @param lacks - whether a snapshot is free of erased records.
-   * @returns the newest such snapshot; undefined if a step has to wait.
+   * @returns the newest snapshot; undefined if a step has to wait.
    */
   async #clear(lacks: (snapshot: StoredSnapshot) => boolean): Promise<StoredSnapshot['manifest'] | undefined> {
     const { applied, publishedSize, snapshots, wantSnapshot, dropLog } = this.#options
     this.#step = 'snapshot'
-    const snapshot = snapshots.list().find(lacks)
-    if (snapshot === undefined) {
+    // The log may already begin after an older snapshot, so the replica could not start without the newest.
+    const [snapshot] = snapshots.list()
+    if (snapshot === undefined || !lacks(snapshot)) {
       await wantSnapshot()
       return undefined
     }

@@ -130,13 +130,15 @@ export class Zeros {
   }
 
   async #writeOne(client: SimulatedClient, namespace: string): Promise<void> {
-    const [{ prng, scheduler }, { bodies }] = [this.#world, this.#record]
+    const [{ prng, scheduler, fleet, blueprint }, { bodies }] = [this.#world, this.#record]
     const name = namespace === namespaces.log ? undefined : `${client.process.name} ${prng.between(0, 12)}`
     const [value, { now }] = [`${canaryText} ${this.#writes++}`, scheduler]
     const subject = client === this.#writers[0] ? prng.pick(this.#subjects.slice(0, 2)) : undefined
     for (const body of bodies)
       if (body.namespace === namespace && body.name === name) body.endedAt = Math.min(body.endedAt, now)
-    if (name !== undefined && prng.chance(0.1))
+    // A deletion reads the subject of the value, whose only copy may be on the node that is away.
+    const isNobodyAway = fleet.living.length === blueprint.names.length
+    if (name !== undefined && prng.chance(0.1) && isNobodyAway)
       return void (await client.persist((log) => log.kv(namespace).delete(name)))
     const options = subject === undefined ? {} : { subject }
     const { position } = await client.persist((log) =>
