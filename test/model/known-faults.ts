@@ -342,6 +342,14 @@ export const knownFaults: Readonly<Record<string, Scenario>> = {
       put('veteran', 'people', { op: 'get', replicas: 'all' }),
     ],
   },
+  'the search for lost values fails for a node that was removed': {
+    nodes: 3,
+    steps: [
+      put('admin', 'prices'),
+      { op: 'removeNode', node: 0, fails: 0 },
+      { op: 'zeroBlocks', isAligned: true, at: 0 },
+    ],
+  },
   'an idle program knows only nodes that have left': onOneNode(
     put('veteran', 'people'),
     { op: 'addNode' },

@@ -40,7 +40,8 @@ interface Waiting {
 
 /** Waits while the nodes make progress with their checks. */
 export async function findLosses(admin: Admin, { onProgress, accepted = [] }: Waiting): Promise<ClusterLosses> {
-  const { peers } = await admin.status()
+  // A node also reports the removed peers that its settings still name.
+  const peers = (await admin.status()).peers.filter(({ voter, learner }) => voter || learner)
   let least = { leaves: Infinity, at: performance.now() }
   for (; ; await sleep(pollMs)) {
     const nodes = await Promise.all(
