@@ -15,7 +15,7 @@ import { checkValues } from './reads.ts'
 import { writes } from './writes.ts'
 
 /** A scrubber begins a minute after its node. */
-const repairMsMax = 180_000
+const [firstPassMs, repairMsMax] = [75_000, 180_000]
 const slots = Array.from({ length: 256 }, (_, slot) => slot)
 
 export const trailDamage = {
@@ -39,6 +39,8 @@ export const trailDamage = {
     await checkRepair(scene, () =>
       needed.filter(({ path, slot }) => existsSync(path) && !hasBody(readFileSync(path), slot)),
     )
+    // Reads have found the live values. Later steps need the replaced ones too, which only a scrubber finds.
+    await sleep(firstPassMs)
     return needed.length === 0 ? skipped : undefined
   }),
 
