@@ -197,8 +197,8 @@ test(
     expect(entries.map(({ problem }) => problem)).toEqual([
       undefined,
       'ERR_ERASED',
-      'ERR_VERIFY_BODY',
-      'ERR_VERIFY_BODY',
+      'ERR_DECODE_BODY',
+      'ERR_DECODE_BODY',
       undefined,
       undefined,
     ])
@@ -259,5 +259,36 @@ test(
 
     await log.eraseSubject('ivo')
     await expect.poll(() => finding('erasure-unfinished')).toBeUndefined()
+  },
+)
+
+test(
+  'half-zeroed values among the last leaves of two logs hold up no erasure, no backup and no new member',
+  { timeout },
+  async () => {
+    const { folder, attempt, cipherlog, bodyAt, open, split, losses } = await clusterOf(1)
+    await cipherlog('up', '--detach')
+    await cipherlog('namespaces', 'create', 'scans', '--machine', 'kv')
+    await cipherlog('cluster', 'groups', 'on', '--yes')
+    await using log = await open()
+    const inEnded = await log.kv('scans').put('older', 1)
+    await split('scans')
+    const inServing = await log.kv('scans').put('newer', 2)
+    await log.kv('scans').put('other', 3)
+    await cipherlog('down')
+    for (const { position } of [inEnded, inServing]) bodyAt(1, position).overwrite(Buffer.alloc(20))
+    await cipherlog('up', '--detach')
+
+    expect((await attempt('backup', join(folder, 'backup'))).err).toContain('ERR_BACKUP_GAPS')
+    await cipherlog('erase', 'scans', 'other', '--yes')
+    const found = await losses()
+    expect(found.positions.sort()).toEqual([inEnded.position, inServing.position].sort())
+    await cipherlog('cluster', 'accept-loss', ...found.losses.map(({ name }) => name))
+    await cipherlog('cluster', 'add')
+    await cipherlog('cluster', 'groups', 'move', placeOf(inServing.position).group, '--to', '2')
+    await cipherlog('cluster', 'status', '--wait')
+    expect(bodyAt(1, inServing.position).isZeros).toBe(false)
+    await cipherlog('erase', 'scans', 'newer', '--yes')
+    expect(bodyAt(1, inServing.position).isZeros).toBe(true)
   },
 )

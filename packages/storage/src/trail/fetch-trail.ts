@@ -99,7 +99,7 @@ export async function fetchTrail(
 export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
   const publication = await publicationOf(source, tree)
   await holdPublished(disk)
-  const trail = await openEnd(disk, tree, source)
+  const trail = await openEnd(disk, tree, source, true)
   await trail.publish(publication)
   return trail
 }
@@ -158,10 +158,10 @@ async function publicationOf(source: TrailSource, tree: KnownTree): Promise<Trai
 }
 
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */
-async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
+async function openEnd(disk: Disk, tree: KnownTree, source: TrailSource, takesZeros = false): Promise<TrailStore> {
   await disk.remove('checkpoint')
   await disk.syncDirectory('')
-  if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, disk, tree)))
+  if (!(await isUnderWay(disk, tree))) await installTrail(disk, ...(await edgeOf(source, disk, tree, takesZeros)))
   return openTrail(disk, tree.treeSize).catch((error: unknown) => {
     // The disk has damaged a new file, so the caller begins again.
     if (error instanceof TrailShortError || error instanceof TrailDamagedError)
@@ -188,8 +188,9 @@ async function isUnderWay(disk: Disk, { treeSize, rootHash }: KnownTree): Promis
 /**
  * The last leaves of the source and their tiles, in the form of a snapshot's trail edge. A leaf that the source has lost comes
  * from `disk`, whose files may be intact although they cannot be opened as a trail.
+ * @param takesZeros - a body that is damaged in both becomes zeros, for a caller that then has the edge repaired.
  */
-async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree) {
+async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: KnownTree, takesZeros = false) {
   const from = trailFromOf(treeSize)
   const tile = from / tileWidthMax
   const count = treeSize - from
@@ -216,7 +217,7 @@ async function edgeOf(source: TrailSource, disk: Disk, { treeSize, rootHash }: K
       const [signed, body] = [await bundles.part(slot), await bodies.part(slot)]
       found.push(body)
       leaf ??= signed && unlessDamaged(() => verifyLeaf({ entry, signed }, 'proven'))
-      const joined = leaf && joinUnjudged(leaf, found)
+      const joined = leaf && joinUnjudged(leaf, found, takesZeros && found.length === packs.length)
       if (joined !== undefined) return { entry, signed: leaf!.signed, body: joined }
       damaged ??= signed && body && { entry, signed, body }
     }
@@ -254,15 +255,19 @@ function parse<T>(path: string, read: () => T): T {
 
 /**
  * Takes each command from the first copy in which it is not damaged. Without a verdict, the zeros of a later copy must not replace
- * a body, nor its body zeros. Undefined if a command is damaged in all.
+ * a body, nor its body zeros. Undefined if a command is damaged in all, unless it may become zeros.
  */
-function joinUnjudged(leaf: VerifiedLeaf, copies: readonly (Uint8Array | undefined)[]): Uint8Array | undefined {
+function joinUnjudged(
+  leaf: VerifiedLeaf,
+  copies: readonly (Uint8Array | undefined)[],
+  takesZeros: boolean,
+): Uint8Array | undefined {
   const { bundle, decided } = leaf
   if (bundle === undefined) return emptyBytes
   const states = copies.map((body) => bodyStates(bundle.heads, body ?? emptyBytes, decided))
   const chosen = bundle.heads.map(
     (_, command) => states.find((each) => each[command] !== 'damaged')?.[command] ?? 'damaged',
   )
-  if (chosen.includes('damaged')) return undefined
+  if (chosen.includes('damaged') && !(takesZeros && copies.at(-1) !== undefined)) return undefined
   return withoutBodies({ bundle, decided }, withBestBodies(leaf, copies).body, commandsWith(chosen, 'zeros'))
 }

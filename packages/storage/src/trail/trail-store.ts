@@ -107,6 +107,8 @@ export interface TileMarks {
   readonly lost: ReadonlyMap<number, readonly ErasedBodies[]>
   /** By leaf, the commands whose loss an operator has accepted. */
   readonly accepted: ReadonlyMap<number, readonly number[]>
+  /** The lost bodies of a tile, accepted or not. */
+  lostIn(tile: number): readonly ErasedBodies[]
   /** Whether the marker file is up to date. */
   readonly isStored: boolean
 }

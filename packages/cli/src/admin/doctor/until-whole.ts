@@ -27,12 +27,12 @@ export async function untilWhole(apis: readonly string[], output: Pick<Output, '
     const picture = JSON.stringify(waiting.map(({ api, missing }) => [api, missing]))
     if (!seen.has(picture)) changedAt = performance.now()
     seen.add(picture)
-    const { api, obstacle, missing } = waiting[0]!
+    const { api, obstacle, missing, isLost: hasLost } = waiting[0]!
     if (performance.now() > changedAt + (waiting.every(({ isLost }) => isLost) ? lostMsMax : stallMsMax)) {
       const message = `It is not safe to stop a node: ${api} ${obstacle}. Run \`cipherlog doctor\`, and then wait again.`
       throw new CipherlogError('ERR_TIMEOUT', message)
     }
-    const text = `Waiting: ${api} ${missing > 0 ? `has ${missing} leaves to fetch` : obstacle} …`
+    const text = `Waiting: ${api} ${missing > 0 && hasLost !== true ? `has ${missing} leaves to fetch` : obstacle} …`
     output.progress(text)
     if (performance.now() < notedAt + noteMs) continue
     notedAt = performance.now()

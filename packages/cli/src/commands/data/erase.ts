@@ -128,11 +128,11 @@ function requireNames({ view }: Cipherlog, namespace: string): void {
   )
 }
 
-/** A client may have the right to erase without being able to read. */
+/** A client may have the right to erase without being able to read, and a value that all nodes have lost must be erasable. */
 function withoutReading(error: unknown): true | undefined {
   const code = errorCode(error)
   if (code === 'ERR_KEY_MISSING' || code === 'ERR_OPEN_FAILED') return true
-  if (code === 'ERR_POLICY_READ') return undefined
+  if (code === 'ERR_POLICY_READ' || code === 'ERR_UNAVAILABLE') return undefined
   throw error
 }
 

@@ -6,9 +6,10 @@
  * drop or after a crash, also counts as zeros.
  */
 import { decode } from '@cipherlog/core'
-import { findWrongBody, isBodyGone, leafRecord, splitBodies, trailFromOf } from '@cipherlog/format'
+import { bodyStates, findWrongBody, isBodyGone, leafRecord, splitBodies, trailFromOf } from '@cipherlog/format'
 import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
-import { bundleOfLeaf, withoutBodies, type BodyJudge, type TrailReader } from '@cipherlog/storage'
+import { bundleOfLeaf, withoutBodies, type BodyJudge, type TrailReader, type TrailStore } from '@cipherlog/storage'
+import { packLeaves } from './erased-leaves.ts'
 
 type EdgeBundle = BundleOfLeaf & { readonly entry: Uint8Array }
 
@@ -21,13 +22,21 @@ export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned
  * @param judge - the snapshots still differ, so every body that is gone is zeros. Snapshots of 0.4.0 keep some of them.
  */
 export function edgeAsOf(
-  trail: EdgeTrail,
+  trail: EdgeTrail & Pick<TrailStore, 'marks'>,
   ledger: Pick<Ledger, 'erasures' | 'retention' | 'logTime' | 'successors'>,
   treeSize: number,
   isDisputed = false,
   judge?: BodyJudge,
 ): EdgeTrail {
-  if (judge === undefined && ledger.erasures.newest === undefined && !ledger.retention.wasEverLimited) return trail
+  // The remains of a lost body would fail every snapshot, and erasures wait for one.
+  const lost = trail.marks.lostIn(trailFromOf(treeSize) / packLeaves)
+  if (
+    lost.length === 0 &&
+    judge === undefined &&
+    ledger.erasures.newest === undefined &&
+    !ledger.retention.wasEverLimited
+  )
+    return trail
   const { logTime } = ledger
   let bundles: Promise<ReadonlyMap<number, EdgeBundle>> | undefined
   let judged: ReturnType<typeof findGone> | undefined
@@ -44,6 +53,9 @@ export function edgeAsOf(
       const found = last.get(leaf)
       if (found === undefined) return body
       const gone = [...erased(leaf), ...dropped(ledger, found, body)]
+      const wasLost = lost.flatMap((each) => (each.leaf === leaf ? each.commands : []))
+      const states = wasLost.length === 0 ? [] : bodyStates(found.bundle.heads, body, found.decided)
+      gone.push(...wasLost.filter((command) => states[command] === 'damaged'))
       if (isDisputed) {
         const ageMs = logTime - decode(leafRecord, await trail.readEntry(leaf)).logTime
         // The newest values of an ended log are in the state of its successors.

@@ -155,7 +155,9 @@ export class NodeGroups {
   /** Undefined until all groups are open. */
   get losses(): LossReport | undefined {
     const trails = this.#running.trails?.all()
-    return trails && reportLosses(trails, this.#scrubber.damaged, this.trailHealth.missingLeaves)
+    // A trail that has not begun here has no gap to count.
+    const absent = this.#missingCopies(false).filter(({ code }) => code !== 'member-gone').length * packLeaves
+    return trails && reportLosses(trails, this.#scrubber.damaged, this.trailHealth.missingLeaves + absent)
   }
 
   /** As {@link TrailScrubber.acceptLoss}. */

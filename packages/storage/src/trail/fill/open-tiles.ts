@@ -93,6 +93,15 @@ export class OpenTiles implements TileMarks {
     return (this.unchecked + this.#counts.unjudged) * packSlots
   }
 
+  lostIn(tile: number): ErasedBodies[] {
+    const lost = [...(this.lost.get(tile) ?? [])]
+    for (let leaf = tile * packSlots; leaf < (tile + 1) * packSlots && this.accepted.size > 0; leaf++) {
+      const commands = this.accepted.get(leaf)
+      if (commands !== undefined) lost.push({ leaf, commands })
+    }
+    return lost
+  }
+
   isAccepted(leaf: number, command: number): boolean {
     return this.accepted.get(leaf)?.includes(command) === true
   }

@@ -336,7 +336,14 @@ export class Zeros {
         running?.groups
           .problems()
           .every(({ code }) => !['joining', 'history-missing', 'state-missing'].includes(code)) === true
-      await this.#expectations.expect(() => fleet.living.every(isThere), 'history on the new node', workMsMax)
+      // The command waits for this too, because a joint configuration still needs a majority of the old members.
+      const isJoint = ({ running }: SimulatedReplica): boolean =>
+        running!.groups.members.some(({ replicator }) => replicator.status().configuration.votersOutgoing.length > 0)
+      await this.#expectations.expect(
+        () => fleet.living.every(isThere) && !fleet.living.some(isJoint),
+        'history on the new node',
+        workMsMax,
+      )
       for (const client of [...this.#writers, this.#operator])
         client.endpoints = fleet.living.map(({ address }) => address)
       await this.#work('new connections', (client) => client.reconnect(), ...this.#writers, this.#operator)
