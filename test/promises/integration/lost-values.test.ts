@@ -275,6 +275,9 @@ test(
     await split('scans')
     const inServing = await log.kv('scans').put('newer', 2)
     await log.kv('scans').put('other', 3)
+    // An erasure ends with a snapshot. Without one, a node that starts writes the leaves again from its write-ahead log.
+    await log.kv('scans').put('spare', 4)
+    await cipherlog('erase', 'scans', 'spare', '--yes')
     await cipherlog('down')
     for (const { position } of [inEnded, inServing]) bodyAt(1, position).overwrite(Buffer.alloc(20))
     await cipherlog('up', '--detach')
