@@ -38,6 +38,9 @@ export class HostClock {
     if (!Number.isSafeInteger(wallMs) || wallMs < 0) {
       throw new RangeError('clockMs must be a whole number of milliseconds since 1970')
     }
+    if ('agreedMs' in input && !Number.isSafeInteger(input.agreedMs ?? 0)) {
+      throw new RangeError('agreedMs must be a whole number of milliseconds since 1970')
+    }
     const monotonicMs = ('monotonicMs' in input ? input.monotonicMs : undefined) ?? this.#monotonicMs
     if (monotonicMs !== undefined && !(Number.isFinite(monotonicMs) && monotonicMs >= (this.#monotonicMs ?? 0))) {
       throw new RangeError('monotonicMs must be a number of milliseconds that never goes back')

@@ -37,6 +37,20 @@ describe('PeerClocks.stamp()', () => {
     expect(stamp(10_000, { [b]: 10_000 }, 42)).toBe(42)
   })
 
+  it.each([
+    [9_000, 9_000],
+    [99_000, 10_000],
+    [7, 42],
+  ])('without a quorum, an agreed time of %i gives %i', (agreedMs, expected) => {
+    expect(new PeerClocks().stamp({ id: a, clockMs: 10_000, lastStamp: 42, agreedMs }, voters, 7, 500)).toBe(expected)
+  })
+
+  it('samples from before a sleep do not hold the agreed time back', () => {
+    const clocks = new PeerClocks()
+    for (const peer of [b, c]) clocks.record(peer, 1_000, 7)
+    expect(clocks.stamp({ id: a, clockMs: 10_000, lastStamp: 42, agreedMs: 9_900 }, voters, 7, 500)).toBe(9_900)
+  })
+
   it('clocks of unknown peers do not count', () => {
     expect(stamp(10_000, { [b]: 10_000, ['9'.repeat(32)]: 10_000 }, 42)).toBe(42)
   })

@@ -4,7 +4,7 @@
  * The leader clamps its own clock to the lower median of the quorum's clocks, its own included, ± the allowed error.
  * The stamp is that time, or the stamp of the last appended entry if that is later. So log time never decreases. One
  * replica's broken clock, even the leader's, cannot move it further than the allowed error from a correct clock. Until
- * a quorum has answered in this term, the last stamp is repeated.
+ * a quorum has answered, after an election or after sleep, time advances only as far as the host knows from other clocks.
  */
 import { majority } from './quorum.ts'
 import type { PeerId } from './membership.ts'
@@ -40,11 +40,11 @@ export class PeerClocks {
 
   /**
    * The stamp of the next entry.
-   * @param own - the leader, its clock, and the stamp of its last appended entry
+   * @param own - the leader, its clock, the stamp of its last appended entry, and the `agreedMs` of the proposal
    * @param sinceTick - older samples do not count, because the clock of an absent peer must not hold the median back
    */
   stamp(
-    own: { readonly id: PeerId; readonly clockMs: number; readonly lastStamp: number },
+    own: { readonly id: PeerId; readonly clockMs: number; readonly lastStamp: number; readonly agreedMs?: number },
     voters: readonly PeerId[],
     sinceTick: number,
     maxErrorMs: number,
@@ -55,9 +55,11 @@ export class PeerClocks {
       if (voter === own.id) clocks.push(own.clockMs)
       else if (sample !== undefined && sample.tick >= sinceTick) clocks.push(sample.clockMs)
     }
-    if (clocks.length < majority(voters.length)) return own.lastStamp
+    // Samples from before a sleep may count as recent, because a host ticks a sleeping group rarely.
+    const earliest = Math.max(own.lastStamp, Math.min(own.clockMs, own.agreedMs ?? 0))
+    if (clocks.length < majority(voters.length)) return earliest
     const median = lowerMedian(clocks)
     const clamped = Math.min(Math.max(own.clockMs, median - maxErrorMs), median + maxErrorMs)
-    return Math.max(own.lastStamp, clamped)
+    return Math.max(earliest, clamped)
   }
 }

@@ -35,7 +35,7 @@ export class Proposals {
     this.append({ kind: noOpKind, bytes: 0, digest: fromHex(emptyDigestHex) })
   }
 
-  propose(proposals: readonly (ProposedEntry & { readonly proposalId: number })[]): void {
+  propose(proposals: readonly (ProposedEntry & { readonly proposalId: number })[], agreedMs = 0): void {
     if (!proposals.every(isPayload)) {
       throw new RangeError('A proposal needs a u16 kind, a u32 length and a digest of 32 bytes')
     }
@@ -48,7 +48,7 @@ export class Proposals {
         continue
       }
       const reason = this.#refusal(entry)
-      if (reason === undefined) this.append(entry, proposalId)
+      if (reason === undefined) this.append(entry, proposalId, agreedMs)
       else this.#drop(proposalId, reason)
     }
     if (log.lastIndex > lastIndex) replication.broadcastAppend()
@@ -65,13 +65,13 @@ export class Proposals {
     core.replication.broadcastAppend()
   }
 
-  append({ kind, bytes, digest, change }: ProposedEntry, proposalId?: number): void {
+  append({ kind, bytes, digest, change }: ProposedEntry, proposalId?: number, agreedMs = 0): void {
     const core = this.#core
     invariant(core.role === 'leader', 'Only a leader appends entries of its own')
     const { id, electionTicks, maxClockErrorMs } = core.config
     const { voters } = core.reconfiguration.confState
     const time = core.replication.clocks.stamp(
-      { id, clockMs: core.clock.wallMs, lastStamp: core.log.lastTime },
+      { id, clockMs: core.clock.wallMs, lastStamp: core.log.lastTime, agreedMs },
       voters,
       core.clock.ticks - electionTicks,
       maxClockErrorMs,

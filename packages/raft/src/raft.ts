@@ -191,7 +191,7 @@ export class Raft {
         if (input.proposals.some(({ kind }) => kind === membershipKind)) {
           throw new RangeError('Use proposeConf for membership changes')
         }
-        core.proposals.propose(input.proposals)
+        core.proposals.propose(input.proposals, input.agreedMs)
         break
       case 'proposeConf':
         core.proposals.propose([{ ...input, kind: membershipKind }])

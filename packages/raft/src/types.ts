@@ -189,9 +189,15 @@ export type Input =
   | { readonly type: 'message'; readonly message: Message; readonly clockMs: number }
   /**
    * Each proposal is appended or dropped by itself. Appended ones share one write and the messages to each peer, so
-   * pass proposals that arrive together in one input.
+   * pass proposals that arrive together in one input. `agreedMs` is a time that most clocks have reached, if the host
+   * knows one. Without it, the first entries after an election or after sleep repeat the last stamp, however old that is.
    */
-  | { readonly type: 'propose'; readonly proposals: readonly Proposal[]; readonly clockMs: number }
+  | {
+      readonly type: 'propose'
+      readonly proposals: readonly Proposal[]
+      readonly clockMs: number
+      readonly agreedMs?: number
+    }
   /** Proposes an entry of {@link membershipKind}; `change` is its decoded payload. */
   | {
       readonly type: 'proposeConf'

@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { run } from '@cipherlog/cli'
 import { Cipherlog, inMemory } from '@cipherlog/client'
@@ -295,3 +296,18 @@ test(
     expect(bodyAt(1, inServing.position).isZeros).toBe(true)
   },
 )
+
+test('the time to live of a value that wakes its group counts from the write', { timeout }, async () => {
+  const { cipherlog, open } = await clusterOf(3)
+  await cipherlog('up', '--detach')
+  await cipherlog('namespaces', 'create', 'tokens', '--machine', 'kv')
+  await cipherlog('cluster', 'groups', 'on', '--yes')
+  await using log = await open()
+  const [tokens, ttlMs] = [log.kv('tokens'), 3_600_000]
+  await tokens.put('earlier', 1)
+  // The group falls asleep, and its leader's readings of the other clocks grow old.
+  await sleep(20_000)
+  const [before, clockErrorMs] = [Date.now(), 5000]
+  await tokens.put('later', 2, { expiresIn: '1h' })
+  expect((await tokens.get('later'))!.expiresAt).toBeGreaterThan(before + ttlMs - clockErrorMs)
+})

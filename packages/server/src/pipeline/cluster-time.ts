@@ -23,6 +23,9 @@ export const clusterNow = (clock: Pick<NodeClock, 'now' | 'cluster'>): number =>
 /** @see {@link ClusterTime.expiryNow} */
 export const expiryNow = (clock: NodeClock): number => clock.cluster?.expiryNow() ?? steadyNow(clock)
 
+/** @see {@link ClusterTime.agreedNow} */
+export const agreedNow = (clock: NodeClock): number => clock.cluster?.agreedNow() ?? 0
+
 interface PeerClock {
   /** The offset from the monotonic clock of this host, so that it stays valid when this host's clock is set. */
   readonly reading: { offsetMs: number }
@@ -76,6 +79,11 @@ export class ClusterTime {
     const [earliest, latest] = this.#median(own, 'now')
     if (own < earliest - errorMsMax) return earliest
     return own > latest + errorMsMax ? latest : own
+  }
+
+  /** A steady time that most clocks have reached. It is 0 while no other clock is known. */
+  agreedNow(): number {
+    return Math.max(0, Math.floor(this.#median(steadyNow(this.#clock), 'steadyNow')[0]))
   }
 
   /**

@@ -213,6 +213,7 @@ class SimulationWorld {
         quiesceTicks: seed % 4 === 0 ? 5 : 0,
         hasPageCache: manyLogs || wear,
         wear,
+        areClocksRight: zeros,
       },
       software,
       prng,

@@ -10,6 +10,7 @@ import {
   crossCheckTree,
   DiskReserve,
   inMemoryMarker,
+  ClusterTime,
   steadyTimeOf,
   type DiskSpace,
   NodeLoad,
@@ -77,6 +78,8 @@ export interface ReplicaWorld {
   readonly asInProduction?: boolean
   /** All nodes scrub their trails, and ignore brief jumps of their clocks as a real host does. */
   readonly wear?: boolean
+  /** Simulated nodes do not ask each other for the time, so they know cluster time only if it is their own. */
+  readonly areClocksRight?: boolean
   /** The copies of a trail that the operator has named on every node. */
   readonly seed: (origin: string) => readonly TrailSource[]
   /** All replicas, by peer id in hex. */
@@ -289,7 +292,8 @@ export class SimulatedReplica {
     const identity = { cluster: blueprint.cluster, peerId: keys.peerId }
     const wallClock = scheduler.clockOf(process, () => this.clockErrorMs)
     const steadyNow = steadyTimeOf(wallClock, () => scheduler.now)
-    const clock = this.#world.wear === true ? { ...wallClock, steadyNow } : wallClock
+    const cluster = this.#world.areClocksRight === true ? new ClusterTime(wallClock) : undefined
+    const clock = this.#world.wear === true ? { ...wallClock, steadyNow, cluster } : wallClock
     const wal = this.#watched(createMemoryWal({ identity, segmentBytes, clock }, disk.files(process, 'wal')))
     const contents = await wal.open()
     checkers.opened(this.id, contents)
