@@ -8,7 +8,8 @@ import { tileOf, TileRuns, type Run } from './listing/tile-runs.ts'
 import type { Remarks } from './report.ts'
 import { sourceError, type TrailSource } from './trail-source.ts'
 
-const topFiles: ReadonlySet<string> = new Set(['checkpoint', 'policy-chain', 'checkpoint.witnessed'])
+/** A copy of a node's trail also has its marker `trail-open`, which an audit does not read. */
+const topFiles: ReadonlySet<string> = new Set(['checkpoint', 'policy-chain', 'checkpoint.witnessed', 'trail-open'])
 /** A file is read soon after its size was asked, and only a few tiles are open at a time. */
 const recentSizesMax = 1024
 

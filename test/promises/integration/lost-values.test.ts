@@ -305,9 +305,11 @@ test('the time to live of a value that wakes its group counts from the write', {
   await using log = await open()
   const [tokens, ttlMs] = [log.kv('tokens'), 3_600_000]
   await tokens.put('earlier', 1)
-  // The group falls asleep, and its leader's readings of the other clocks grow old.
-  await sleep(20_000)
-  const [before, clockErrorMs] = [Date.now(), 5000]
-  await tokens.put('later', 2, { expiresIn: '1h' })
-  expect((await tokens.get('later'))!.expiresAt).toBeGreaterThan(before + ttlMs - clockErrorMs)
+  // The group falls asleep in each pause. Its leader's readings of the other clocks expire only in the longest one.
+  for (const pauseMs of [9000, 14_000, 22_000]) {
+    await sleep(pauseMs)
+    const [before, clockErrorMs] = [Date.now(), 5000]
+    await tokens.put('later', 2, { expiresIn: '1h' })
+    expect((await tokens.get('later'))!.expiresAt).toBeGreaterThan(before + ttlMs - clockErrorMs)
+  }
 })
