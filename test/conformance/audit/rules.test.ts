@@ -55,7 +55,7 @@ test('an erasure leaves the proofs that verdicts depend on, and the audit checks
   const body = new Uint8Array(erased.body.length)
   expect((await audit({ ...erased, body })).problems[0]).toMatchObject({ code: 'ERR_AUDIT_BODY' })
   const fromPeer = (bytes: Uint8Array) => findUnjudged({ entry: erased.record, signed: erased.signed, body: bytes })
-  expect(fromPeer(erased.body)).toHaveLength(1)
+  expect(fromPeer(erased.body)).toEqual([0, 1, 2, 3])
   expect(() => fromPeer(body)).toThrow('a body does not have the digest in its head')
 })
 
