@@ -9,7 +9,9 @@ import { run } from '@cipherlog/cli'
 import { Cipherlog, Keyring, type AppendLog } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { headerLine, parseHeader, recordLine, Trailer } from '@cipherlog/client/verify/export-lines'
-import { decode, fromHex, systemRandom, utf8 } from '@cipherlog/core'
+import { decode, encode, fromHex, systemRandom, utf8 } from '@cipherlog/core'
+import { sha256 } from '@cipherlog/crypto/hash'
+import { leafRecord } from '@cipherlog/format'
 import { disclosure } from '@cipherlog/format/disclosure'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { auditExport, type ExportAuditOptions } from '../../../packages/cli/src/export/audit-export.ts'
@@ -348,8 +350,15 @@ describe('the audit of an export', () => {
       ofLog(origin, ...rest) {
         const see = owed.ofLog(origin, ...rest)
         if (origin === log.origin) return see
-        return ({ signed, ...leaf }) =>
-          see({ ...leaf, signed: signed.map((byte, at) => (at === signed.length - 9 ? byte ^ 1 : byte)) })
+        return (leaf) => {
+          if (leaf.signed.length === 0) return see(leaf)
+          const signed = leaf.signed.map((byte, at) => (at === leaf.signed.length - 9 ? byte ^ 1 : byte))
+          see({
+            ...leaf,
+            signed,
+            record: encode(leafRecord, { ...decode(leafRecord, leaf.record), digest: sha256(signed) }),
+          })
+        }
       },
     }
     const trails = await openTrails({ trail: file('bare') }, log.trustPolicy)
