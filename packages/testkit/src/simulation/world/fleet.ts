@@ -168,7 +168,9 @@ export class Fleet {
       const [group, members] = [toHex(entry.group), this.membersOf(entry)]
       const has = ({ running }: SimulatedReplica): boolean => running?.groups.find(group) !== undefined
       // Replicas of ended groups leave their nodes, at different times.
-      const isLeaving = entry.successors !== undefined && !members.every(has)
+      // One that stays for a backup has no leader once most of the others were replaced.
+      const isLeaving =
+        entry.successors !== undefined && (!members.every(has) || members.length < entry.members.quorum)
       return (
         !this.living.some((replica) => !members.includes(replica) && has(replica)) &&
         (isLeaving || this.#agreesOn(group, members))
