@@ -35,6 +35,12 @@ export function faultOf(error: unknown): 'transient' | 'invalid' | 'final' {
   return isInvalid || isCodeOfReplicas(error.code) ? 'invalid' : 'final'
 }
 
+/**
+ * How often a replica is asked again after invalid data. When a member has just left a group, all replicas may still serve a
+ * checkpoint that needs its signature.
+ */
+export const retriesAfter = (error: unknown): number => (errorCode(error) === 'ERR_POLICY_QUORUM' ? 4 : 0)
+
 /** For `catch` on every call but that for an envelope, whose caller then asks a quorum. No other call can report an erasure. */
 export function denyErasure(cause: unknown): never {
   if (errorCode(cause) !== 'ERR_ERASED') throw cause
@@ -92,7 +98,7 @@ export class WithoutAnswer {
       const count = (code: string | undefined): number => all.filter((each) => each.code === code).length
       if (count(error.code) >= count(this.error?.code)) this.error = error
       if (all.length === 1 && this.#hasOthers) noteLoneClaim(error)
-      this.#attemptsLeft.set(address, 0)
+      this.#attemptsLeft.set(address, Math.min((this.#attemptsLeft.get(address) ?? Infinity) - 1, retriesAfter(error)))
     }
     // The first attempt may meet a connection from before the replica was restarted.
     const isAway = error.code === 'ERR_UNAVAILABLE' || error.code === 'ERR_POLICY_ENDPOINT'

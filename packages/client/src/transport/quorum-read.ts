@@ -9,7 +9,7 @@ import type { Connection } from './connection.ts'
 import { Answers } from './hedged-request.ts'
 import type { LogView } from '../verify/log-view.ts'
 import type { OpenLog } from '../verify/logs.ts'
-import { faultOf } from './faults.ts'
+import { faultOf, retriesAfter } from './faults.ts'
 import { BehindError } from './replicas.ts'
 
 /** Replicas that answer a read; see `GetOptions.replicas`. */
@@ -47,7 +47,8 @@ export async function quorumRead<T>(
         replicas.events.failed(address, error, replicas.addresses)
         errors.set(address, error)
         const pause = replicas.backoff(attempt, error)
-        if (isOver || faultOf(error) !== 'transient' || limit.monotonic() + pause > deadline) throw error
+        const mayPass = faultOf(error) === 'transient' || attempt < retriesAfter(error)
+        if (isOver || !mayPass || limit.monotonic() + pause > deadline) throw error
         await sleep(clock, pause)
       }
     }

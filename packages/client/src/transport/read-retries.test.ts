@@ -1,4 +1,4 @@
-import { CipherlogError } from '@cipherlog/core'
+import { CipherlogError, PolicyError } from '@cipherlog/core'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { Dial } from './connection.ts'
@@ -6,6 +6,7 @@ import { allOf, dialManyValues } from '../fixtures/many-values.fixture.ts'
 import { testWorld, type TestWorld } from '../fixtures/test-world.fixture.ts'
 
 let world: TestWorld
+let dial: Dial
 let writer: Cipherlog
 /** Each step of its reads gives up after the first failure, so only the call as a whole can try again. */
 let reader: Cipherlog
@@ -16,13 +17,14 @@ beforeEach(async () => {
   world = await testWorld()
   writer = await world.connect()
   fault = () => undefined
-  const dial: Dial = (...args) =>
+  dial = (...args) =>
     new Proxy(dialManyValues(world.testLog, [], 1)(...args), {
       get(connection, method: string) {
         const found: unknown = Reflect.get(connection, method)
         if (typeof found !== 'function') return found
         return (...given: unknown[]): unknown => {
           const code = fault(method)
+          if (code === 'ERR_POLICY_QUORUM') return Promise.reject(new PolicyError(code, 'Too few have signed.'))
           return code === undefined ? found(...given) : Promise.reject(new CipherlogError(code, 'Not now.'))
         }
       },
@@ -108,3 +110,16 @@ test('a rollback is not reported while a replica has not answered', async () => 
   isDown = false
   await expect(writer.view.refresh()).rejects.toMatchObject({ code: 'ERR_POLICY_ROLLED_BACK' })
 })
+
+test.each(['one', 'quorum'] as const)(
+  'a read from %s waits briefly for a checkpoint that the present members have signed',
+  async (replicas) => {
+    await using patient = await world.connect({ dial })
+    const get = (failures: number) => {
+      fault = (method) => (/^values?$/.test(method) && failures-- > 0 ? 'ERR_POLICY_QUORUM' : undefined)
+      return patient.kv('orders').get('name 2', { replicas })
+    }
+    expect((await get(3))?.value).toBe(2)
+    await expect(get(Infinity)).rejects.toMatchObject({ code: 'ERR_POLICY_QUORUM' })
+  },
+)
