@@ -309,7 +309,7 @@ function newestFor({ erasures, generation }: Pick<Ledger, 'erasures' | 'generati
 
 /**
  * A snapshot contains the last leaves before it.
- * @returns whether its leaves up to `leaf` equal those in the trail now.
+ * @returns whether its leaves up to `leaf` have no bytes that the trail lacks now.
  */
 async function lacksErased(
   { digest, manifest }: StoredSnapshot,
@@ -323,7 +323,9 @@ async function lacksErased(
   if (trailFromOf(manifest.treeSize) > leaf) return true
   let [isClean, index] = [true, trailFromOf(manifest.treeSize)]
   await readTrailEdge(manifest, snapshots.pairs(digest), async ({ body }) => {
-    if (index <= leaf && !equalBytes(body, await trail.readBody(index))) isClean = false
+    const own = index <= leaf ? await trail.readBody(index) : body
+    // A snapshot may have zeros for an expired or lost body that is still in the trail (edge-as-of.ts).
+    if (!equalBytes(body, own) && body.some((byte, at) => byte !== 0 && byte !== own[at])) isClean = false
     index++
   })
   return isClean
