@@ -313,3 +313,21 @@ test('the time to live of a value that wakes its group counts from the write', {
     expect((await tokens.get('later'))!.expiresAt).toBeGreaterThan(before + ttlMs - clockErrorMs)
   }
 })
+
+test(
+  'the remains of a lost value at the end of the root log do not hold up the erasure of its neighbour',
+  { timeout },
+  async () => {
+    const { folder, attempt, cipherlog, bodyAt, open, losses } = await clusterOf(1)
+    await cipherlog('up', '--detach')
+    await cipherlog('namespaces', 'create', 'scans', '--machine', 'kv')
+    await using log = await open()
+    const [lost, erased] = [await log.kv('scans').put('lost', 1), await log.kv('scans').put('erased', 2)]
+    await cipherlog('cluster', 'groups', 'on', '--yes')
+    bodyAt(1, lost.position).overwrite(Buffer.alloc(20))
+    expect((await attempt('backup', join(folder, 'backup'))).code).not.toBe(0)
+    await expect.poll(async () => (await losses()).positions, { timeout: 120_000 }).toEqual([lost.position])
+    await log.untilErased(await log.kv('scans').erase('erased'), { timeoutMs: 120_000 })
+    expect([lost, erased].map(({ position }) => bodyAt(1, position).isZeros)).toEqual([false, true])
+  },
+)
