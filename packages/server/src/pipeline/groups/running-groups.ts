@@ -315,7 +315,8 @@ export class RunningGroups {
     }
     this.#lacking.delete(toHex(group))
     this.#add(member)
-    if (this.#stopped) return
+    // The node has halted meanwhile, perhaps because its disk was set back, so this member must not answer its peers either.
+    if (this.#stopped) return member.halt()
     member.start()
     const { voters, learners } = member.replicator.status().configuration
     for (const peer of [...voters, ...learners]) if (connected(peer)) member.peerStateChanged(peer, true)

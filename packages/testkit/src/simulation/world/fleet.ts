@@ -169,8 +169,7 @@ export class Fleet {
       const has = ({ running }: SimulatedReplica): boolean => running?.groups.find(group) !== undefined
       // Replicas of ended groups leave their nodes, at different times.
       // One that stays for a backup has no leader once most of the others were replaced.
-      const isLeaving =
-        entry.successors !== undefined && (!members.every(has) || members.length < entry.members.quorum)
+      const isLeaving = entry.successors !== undefined && (!members.every(has) || members.length < entry.members.quorum)
       return (
         !this.living.some((replica) => !members.includes(replica) && has(replica)) &&
         (isLeaving || this.#agreesOn(group, members))
