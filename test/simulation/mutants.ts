@@ -185,7 +185,7 @@ const coreMutants: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/raft/src/log-time.ts',
-        find: 'return Math.max(own.lastStamp, clamped)',
+        find: 'return Math.max(earliest, clamped)',
         replace: 'return Math.max(own.lastStamp, own.clockMs + 0 * clamped)',
       },
     ],
