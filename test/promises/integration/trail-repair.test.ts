@@ -108,44 +108,52 @@ describe('rotten trails', () => {
     expect(trails).toMatchObject(Array.from({ length: 3 }, () => ({ damagedTiles: 0 })))
   })
 
-  test('get the checkpoints and policy chains of ended logs back, from different peers', async () => {
-    const { at, ofNode, cipherlog, read } = await clusterOf(3)
-    await cipherlog('cluster', 'groups', 'on', '--yes')
-    await cipherlog('put', 'orders', 'later', '1')
-    await cipherlog('backup', at('backup'))
-    await cipherlog('down')
-    fs.renameSync(at('cluster/nodes'), at('lost'))
-    await cipherlog('restore', at('backup'), '--nodes', '3')
-    await cipherlog('up', '--detach')
-    await cipherlog('cluster', 'status', '--wait')
-    await cipherlog('down')
+  // The high bit makes the checkpoint unreadable, so the node with the only intact policy chain fetches the trail's end again.
+  test.each([1, 128])(
+    'get the checkpoints and policy chains of ended logs back, from different peers (bit %i)',
+    async (signatureBit) => {
+      const { at, ofNode, cipherlog, read } = await clusterOf(3)
+      await cipherlog('cluster', 'groups', 'on', '--yes')
+      await cipherlog('put', 'orders', 'later', '1')
+      await cipherlog('backup', at('backup'))
+      await cipherlog('down')
+      fs.renameSync(at('cluster/nodes'), at('lost'))
+      await cipherlog('restore', at('backup'), '--nodes', '3')
+      await cipherlog('up', '--detach')
+      await cipherlog('cluster', 'status', '--wait')
+      await cipherlog('down')
 
-    const trails = fs.globSync(['trail-0', 'groups/*/trail'], { cwd: ofNode(1, 'data') })
-    const ended = trails.filter((trail) => !fs.existsSync(ofNode(1, 'data', trail, '../state')) || trail === 'trail-0')
-    expect(ended).toHaveLength(2)
-    const flip = (file: string, offset: number) => {
-      const bytes = fs.readFileSync(file)
-      fs.writeFileSync(file, bytes.with(offset, bytes.at(offset)! ^ 1))
-      return () => !fs.readFileSync(file).equals(bytes.with(offset, bytes.at(offset)! ^ 1))
-    }
-    const flips = ended.flatMap((trail) => [
-      // The origin, a signature, and a key in the genesis.
-      flip(ofNode(1, 'data', trail, 'checkpoint'), 30),
-      flip(ofNode(2, 'data', trail, 'checkpoint'), -20),
-      flip(ofNode(1, 'data', trail, 'policy-chain'), 300),
-      flip(ofNode(3, 'data', trail, 'policy-chain'), -20),
-    ])
-    await cipherlog('up', '--detach')
-    await expect.poll(() => flips.map((isReplaced) => isReplaced())).not.toContain(false)
-    await cipherlog('cluster', 'status', '--wait')
-    expect(await read(5)).toBe(5)
-    for (const trail of ended) {
-      for (const name of ['checkpoint', 'policy-chain']) {
-        const intact = fs.readFileSync(at('backup', trail === 'trail-0' ? 'trail' : trail, name))
-        for (const node of [1, 2, 3]) expect(fs.readFileSync(ofNode(node, 'data', trail, name))).toEqual(intact)
+      const trails = fs.globSync(['trail-0', 'groups/*/trail'], { cwd: ofNode(1, 'data') })
+      const ended = trails.filter(
+        (trail) => !fs.existsSync(ofNode(1, 'data', trail, '../state')) || trail === 'trail-0',
+      )
+      expect(ended).toHaveLength(2)
+      const flip = (file: string, offset: number, bit = 1) => {
+        const bytes = fs.readFileSync(file)
+        const damaged = bytes.with(offset, bytes.at(offset)! ^ bit)
+        fs.writeFileSync(file, damaged)
+        return () => fs.existsSync(file) && !fs.readFileSync(file).equals(damaged)
       }
-    }
-  })
+      const flips = ended.flatMap((trail) => [
+        // The origin, a signature, and a key in the genesis.
+        flip(ofNode(1, 'data', trail, 'checkpoint'), 30),
+        flip(ofNode(2, 'data', trail, 'checkpoint'), -20, signatureBit),
+        flip(ofNode(1, 'data', trail, 'policy-chain'), 300),
+        flip(ofNode(3, 'data', trail, 'policy-chain'), -20),
+      ])
+      await cipherlog('up', '--detach')
+      await expect.poll(() => flips.map((isReplaced) => isReplaced())).not.toContain(false)
+      await cipherlog('cluster', 'status', '--wait')
+      expect(await read(5)).toBe(5)
+      for (const trail of ended) {
+        for (const name of ['checkpoint', 'policy-chain']) {
+          const intact = fs.readFileSync(at('backup', trail === 'trail-0' ? 'trail' : trail, name))
+          for (const node of [1, 2, 3])
+            await expect.poll(() => fs.readFileSync(ofNode(node, 'data', trail, name))).toEqual(intact)
+        }
+      }
+    },
+  )
 
   test('cost a single node only the damaged values, until a backup supplies them', async () => {
     const { at, ofNode, attempt, cipherlog, restart, open, rot, diagnose, read } = await clusterOf(1)

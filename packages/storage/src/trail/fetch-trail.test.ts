@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { concatBytes } from '@cipherlog/core'
+import { concatBytes, equalBytes } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, formatCheckpoint, formatNote, tilePath } from '@cipherlog/merkle/verify'
 import { createMemoryDisk, type MemoryDisk } from '../disk/memory-disk.ts'
 import { checkTrail } from '../fsck/check-trail.ts'
@@ -110,6 +110,19 @@ describe('beginTrail()', () => {
     while (again.trailFrom > 0) await again.backfill({ sources: [original] })
     await again.close()
     expect(await filesOn(disk)).toEqual(await filesOn(await publishedTrail(700)))
+  })
+
+  it.each([
+    ['checkpoint', 'policy-chain'],
+    ['policy-chain', 'checkpoint'],
+  ])('replaces its damaged %s, and keeps the %s that is damaged at the source', async (here, there) => {
+    const [source, disk] = [await publishedTrail(700), await publishedTrail(700)]
+    const intact = new Map(await filesOn(disk))
+    disk.damage(here, (bytes) => bytes.with(0, 0xff))
+    source.damage(there, (bytes) => bytes.with(1, 0x41))
+    const isIntactNote = (path: string, bytes: Uint8Array) => equalBytes(bytes, intact.get(path)!)
+    await beginTrail(disk, { ...treeOf(700), isIntactNote }, diskSource(source))
+    for (const path of [here, there]) expect(await disk.readFile(path)).toEqual(intact.get(path))
   })
 
   it('takes a last leaf that the source has lost from its own files, although those cannot be opened', async () => {

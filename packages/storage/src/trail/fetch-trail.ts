@@ -36,16 +36,18 @@ import { withoutBodies } from './erase-bodies.ts'
 import { openTrail } from './file-trail.ts'
 import { Copy, diskSource, noIntactCopy, PackCopy } from './fill/copies.ts'
 import { archivedDisk } from './open-trail.ts'
-import { noteBytesMax } from './published-notes.ts'
+import { intactNote, noteBytesMax } from './published-notes.ts'
 import { installTrail, trailEdge } from './trail-edge.ts'
 import { hashRow, tileBytes } from './tile-row.ts'
 import { holdPublished, readTrailFrom, writeTrailFrom } from './trail-from.ts'
-import type { TrailCopies, TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
+import type { NoteCheck, TrailCopies, TrailPublication, TrailSource, TrailStore } from './trail-store.ts'
 
 /** Size and root of a tree, as they were signed. */
 export interface KnownTree {
   readonly treeSize: number
   readonly rootHash: Uint8Array
+  /** Without it, the checkpoint and the policy chain of the source replace those on the disk. */
+  readonly isIntactNote?: NoteCheck | undefined
 }
 
 /**
@@ -79,7 +81,7 @@ export async function fetchTrail(
   source: TrailSource,
   copies: TrailCopies = { sources: [source] },
 ): Promise<TrailStore> {
-  const publication = await publicationOf(source, tree)
+  const publication = await publicationOf(source, disk, tree)
   const trail = await openEnd(disk, tree, source)
   try {
     while (trail.trailFrom > 0) await trail.backfill(copies)
@@ -97,7 +99,7 @@ export async function fetchTrail(
  * @throws as {@link fetchFileTrail}
  */
 export async function beginTrail(disk: Disk, tree: KnownTree, source: TrailSource): Promise<TrailStore> {
-  const publication = await publicationOf(source, tree)
+  const publication = await publicationOf(source, disk, tree)
   await holdPublished(disk)
   const trail = await openEnd(disk, tree, source, true)
   await trail.publish(publication)
@@ -145,16 +147,23 @@ async function openIntact(disk: Disk, { treeSize, rootHash }: KnownTree): Promis
   return undefined
 }
 
-/** The checkpoint of `tree`, and its policy chain. */
-async function publicationOf(source: TrailSource, tree: KnownTree): Promise<TrailPublication> {
-  const copy = new Copy(source)
-  const bytes = await readAll(copy, 'checkpoint', noteBytesMax.checkpoint)
+/**
+ * The checkpoint of `tree`, and its policy chain. The disk may have the last intact copy of either, although its trail cannot be
+ * opened. A note that is damaged in both places is left to a repair, which asks all peers.
+ */
+async function publicationOf(source: TrailSource, disk: Disk, tree: KnownTree): Promise<TrailPublication> {
+  const { treeSize, isIntactNote } = tree
+  const [copy, own] = [new Copy(source), new Copy(diskSource(disk))]
+  const best = async (path: keyof typeof noteBytesMax): Promise<Uint8Array> =>
+    (isIntactNote && (await intactNote(path, treeSize, [copy, own], isIntactNote))) ??
+    readAll(copy, path, noteBytesMax[path])
+  const bytes = await best('checkpoint')
   const checkpoint = parse('checkpoint', () => utf8ToString(bytes))
   const { size, rootHash } = parse('checkpoint', () => parseCheckpoint(parseNote(checkpoint).text))
   if (size !== tree.treeSize || !equalBytes(rootHash, tree.rootHash)) {
     throw noIntactCopy('checkpoint', [], 'belongs to another tree')
   }
-  return { checkpoint, size, policyChain: await readAll(copy, 'policy-chain', noteBytesMax['policy-chain']) }
+  return { checkpoint, size, policyChain: await best('policy-chain') }
 }
 
 /** Opens a trail that has at least the last leaves of `tree`, and no checkpoint. */

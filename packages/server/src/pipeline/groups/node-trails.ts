@@ -390,7 +390,7 @@ export class NodeTrails {
         this.#copyCheck.forget(kept.store)
         if (kept.size >= recorded.treeSize && kept.trailFrom === 0) continue
         questions.ask(group, nodes())
-        kept.reach(recorded)
+        kept.reach({ ...recorded, isIntactNote: this.#notes.ofGroup(entry) })
       } else if (this.find(name) !== undefined && clock.monotonic() >= this.#removeAt && this.#isElsewhere(entry)) {
         this.#removing ??= this.#remove(group).finally(() => (this.#removing = undefined))
       }

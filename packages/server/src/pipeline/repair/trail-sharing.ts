@@ -4,6 +4,7 @@ import type { GroupHeader } from '../groups/group-router.ts'
 import type { MemberRole } from '../member-role.ts'
 import type { Members } from '../membership/members.ts'
 import { Backfill, type BackfillOptions } from './backfill.ts'
+import type { EndedNotes } from './ended-notes.ts'
 import { TrailExchange, type TrailExchangeOptions } from './trail-exchange.ts'
 import { lackingLeavesOf, olderHolders, type TrailHolders } from './trail-holders.ts'
 
@@ -15,6 +16,7 @@ export interface TrailSharingOptions
   readonly applied: () => AppliedState
   readonly role: Pick<MemberRole, 'trailPeers' | 'olderTrees'>
   readonly members: Members
+  readonly endedNotes: Pick<EndedNotes, 'ofGeneration'>
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupHeader, bodies: readonly Uint8Array[]) => boolean
 }
@@ -52,7 +54,10 @@ export class TrailSharing {
       trail: () => applied().trail,
       oldestFirst: options.oldestFirst,
       olderTrails,
-      olderTrees: () => role.olderTrees(applied().ledger.registry),
+      olderTrees: () =>
+        role
+          .olderTrees(applied().ledger.registry)
+          .map((tree) => ({ ...tree, isIntactNote: options.endedNotes.ofGeneration(tree.generation) })),
       logger,
       onFetched: options.onFetched,
       onFilled: (trailFrom) => {
