@@ -179,6 +179,8 @@ export const wearKinds: readonly string[] = [
   'removal accepted by a full disk',
   'clocks of all jumped',
   'one clock jumped',
+  'groups of three on five nodes',
+  'idle group served',
   'value read from one replica',
   'erased body found gone',
   'group split',

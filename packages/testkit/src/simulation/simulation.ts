@@ -69,7 +69,7 @@ export interface SimulationOptions {
   readonly manyLogs?: boolean
   /** The faults last longer, so that they hit more work. */
   readonly long?: boolean
-  /** The cluster gets a long history, and then wears: see actors/wear.ts. The seed decides whether it gets many logs. */
+  /** The cluster gets a long history, and then wears: see actors/wear.ts. Four seeds of nine have many logs. */
   readonly wear?: boolean
   /** The cluster gets a long history, and then loses bodies: see zeros/zeros.ts. Two seeds of three have many logs. */
   readonly zeros?: boolean
@@ -99,10 +99,17 @@ const wearSnapshotLeaves = 60
 /** Runs one seed. */
 export async function runSimulation(
   seed: number,
-  { zeros = false, wear = zeros, manyLogs = wear && (seed % 3 === 0) !== zeros, long = false }: SimulationOptions = {},
+  {
+    zeros = false,
+    wear = zeros,
+    manyLogs = zeros ? seed % 3 !== 0 : wear && (seed % 3 === 0 || seed % 9 === 1),
+    long = false,
+  }: SimulationOptions = {},
 ): Promise<SimulationResult> {
   const prng = new Prng(seed)
-  const size = zeros && manyLogs ? prng.pick([3, 4, 4, 5]) : Math.min(drawSize(prng, manyLogs), wear ? 5 : Infinity)
+  const isSpread = wear && !zeros && manyLogs && seed % 3 === 0
+  const drawn = zeros && manyLogs ? prng.pick([3, 4, 4, 5]) : Math.min(drawSize(prng, manyLogs), wear ? 5 : Infinity)
+  const size = isSpread ? 5 : drawn
   // Some clusters begin with rules 1 and with the software of that time.
   const software = prng.chance(0.25) && !manyLogs && !wear ? await olderSoftware() : presentSoftware
   const blueprint = await blueprintOf(
@@ -113,7 +120,12 @@ export async function runSimulation(
     wear,
   )
   const scheduler = new Scheduler()
-  const world = new SimulationWorld({ seed, prng, manyLogs, long, wear, zeros }, scheduler, blueprint, software)
+  const world = new SimulationWorld(
+    { seed, prng, manyLogs, long, wear, zeros, isSpread },
+    scheduler,
+    blueprint,
+    software,
+  )
   const onUnhandled = (error: unknown): void => world.fail(error)
   process.on('unhandledRejection', onUnhandled)
   let failure: SimulationResult['failure']
@@ -142,10 +154,17 @@ function drawSize(prng: Prng, manyLogs: boolean): number {
   return roll < 0.65 ? 3 : roll < 0.9 ? 5 : 7
 }
 
+interface Run extends Required<SimulationOptions> {
+  readonly seed: number
+  readonly prng: Prng
+  /** Five nodes run groups of three, one of which is idle. */
+  readonly isSpread: boolean
+}
+
 class SimulationWorld {
   readonly prng: Prng
   readonly counts = new Counts()
-  readonly #run: { readonly seed: number; readonly long: boolean; readonly zeros: boolean }
+  readonly #run: Run
   readonly #scheduler: Scheduler
   readonly #blueprint: Blueprint
   /** First software of every replica. */
@@ -165,22 +184,11 @@ class SimulationWorld {
   /** Whether the clients are working. */
   #busy = false
 
-  constructor(
-    {
-      seed,
-      prng,
-      manyLogs,
-      long,
-      wear,
-      zeros,
-    }: Required<SimulationOptions> & { readonly seed: number; readonly prng: Prng },
-    scheduler: Scheduler,
-    blueprint: Blueprint,
-    software: Software,
-  ) {
+  constructor(run: Run, scheduler: Scheduler, blueprint: Blueprint, software: Software) {
+    const { seed, prng, manyLogs, long, wear, zeros, isSpread } = run
     this.prng = prng
     this.#software = software
-    this.#run = { seed, long, zeros }
+    this.#run = run
     this.#scheduler = scheduler
     this.#blueprint = blueprint
     scheduler.record(`seed ${seed}\n`)
@@ -211,6 +219,7 @@ class SimulationWorld {
         leaseMs: prng.chance(0.5) ? 0 : tickMs * 6,
         // Chosen by the seed's number, so that all random numbers of a seed stay the same.
         quiesceTicks: seed % 4 === 0 ? 5 : 0,
+        doGroupsSleep: isSpread && seed % 4 !== 0,
         hasPageCache: manyLogs || wear,
         wear,
         areClocksRight: zeros,
@@ -331,6 +340,7 @@ class SimulationWorld {
     const writers = [...this.#clients]
     await wear.age()
     const groups = this.#workload.manyLogs ? await this.#prepareGroups() : undefined
+    if (this.#run.isSpread) await wear.fillIdleGroup()
     this.#faults.sparesDisks = true
     this.#busy = true
     for (const client of writers) client.start((each) => each.write())
@@ -389,8 +399,9 @@ class SimulationWorld {
   async #prepareGroups(): Promise<ManyLogs> {
     const client = this.#client('many logs', undefined)
     const manyLogs = new ManyLogs(this.#operatorWorld(), client)
-    if (this.#run.seed % 5 === 0) return manyLogs
-    client.start(() => manyLogs.prepare())
+    const { seed, isSpread } = this.#run
+    if (seed % 5 === 0 && !isSpread) return manyLogs
+    client.start(() => (isSpread ? manyLogs.spread() : manyLogs.prepare()))
     await this.#expectations.expect(() => client.finished, 'first split', setUpMsMax)
     return manyLogs
   }

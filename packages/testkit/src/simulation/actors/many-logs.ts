@@ -5,13 +5,13 @@
  * Invariant: each group has a majority of members whose disks stay whole, as the cluster has. So all runs can be
  * survived.
  */
-import { equalBytes, errorCode, RefusedError, toHex } from '@cipherlog/core'
+import { equalBytes, errorCode, invariant, RefusedError, toHex } from '@cipherlog/core'
 import { Operator } from '@cipherlog/client/operator'
 import type { GroupEntry, KeyOperation } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import type { NodeGroups } from '@cipherlog/server/pipeline'
 import { nameIn } from '../checkers/service-check.ts'
-import { namespaces } from '../world/blueprint.ts'
+import { idleNamespace, namespaces } from '../world/blueprint.ts'
 import type { SimulatedClient, OperatorWorld } from './workload.ts'
 
 const pauseMs = 300
@@ -42,6 +42,8 @@ export class ManyLogs {
   /** Numbers of the groups that get an order, or have one. */
   readonly #ordered = new Set<number>()
   #isMarking = false
+  /** The number of the group that gets no orders. While there is one, all groups keep three members. */
+  #idle: number | undefined
 
   constructor(world: OperatorWorld, client: SimulatedClient) {
     this.#world = world
@@ -54,9 +56,34 @@ export class ManyLogs {
     await this.splitFirst()
   }
 
-  async begin(): Promise<void> {
+  /** Divides five nodes into two groups of three, which share one node or two. One of them has only {@link idleNamespace}. */
+  async spread(): Promise<void> {
+    const { fleet, prng, counts } = this.#world
+    await this.#awaitFirstGroup()
+    await this.#carryOut(splitAt(this.#serving[0]!, routingKeyOf(idleNamespace)))
+    const ids = prng.shuffle(fleet.replicas).map(({ keys }) => keys.peerId)
+    const going = [ids.slice(0, 2), prng.chance(0.7) ? ids.slice(2, 4) : ids.slice(1, 3)]
+    await Promise.all(
+      this.#serving.map(async ({ number, group }, at) => {
+        for (const goes of going[at]!) {
+          const entries = [fleet.directory.entries[number]!] as const
+          await this.#carryOut({ what: moveName({ goes }), entries, give: (groups) => groups.move(group, { goes }) })
+        }
+      }),
+    )
+    const sizes = this.#serving.map(({ members }) => members.members.length).join()
+    invariant(sizes === '3,3', 'The cluster has not got two groups of three.', { sizes })
+    this.#idle = this.#serving.find(({ to }) => to === undefined)!.number
+    counts.add('groups of three on five nodes')
+  }
+
+  async #awaitFirstGroup(): Promise<void> {
     await this.#switchOn()
     while (this.#world.fleet.directory.entries.length === 0) await this.#client.sleep(pollMs)
+  }
+
+  async begin(): Promise<void> {
+    await this.#awaitFirstGroup()
     // A group that lacks a node can exchange members, and costs less.
     await this.#moveOnce(this.#serving[0]!)
   }
@@ -175,7 +202,9 @@ export class ManyLogs {
     const { prng, fleet, busy } = this.#world
     if (this.#isMarking) return undefined
     const serving = this.#serving
-    const free = serving.filter(({ number, order }) => order === undefined && !this.#ordered.has(number))
+    const free = serving.filter(
+      ({ number, order }) => order === undefined && !this.#ordered.has(number) && number !== this.#idle,
+    )
     if (free.length === 0) return undefined
     const short = free.find((entry) => fleet.replacedIn(entry) !== undefined)
     // Some groups are split or merged before they have all members again.
@@ -208,9 +237,7 @@ export class ManyLogs {
       ...Object.values(namespaces).map((name) => routingKeyOf(name)),
       ...[0x40, 0x80, 0xc0].map((first) => routingKeyOf(namespaces.kv, Uint8Array.of(nameKeyVersion, first))),
     ].filter((key) => rangeContains(entry, key) && toHex(key) !== toHex(entry.from))
-    if (inside.length === 0) return undefined
-    const at = prng.pick(inside)
-    return { what: 'group split', entries: [entry], give: (groups) => groups.split(entry.group, at) }
+    return inside.length === 0 ? undefined : splitAt(entry, prng.pick(inside))
   }
 
   #move(entry: GroupEntry): Order | undefined {
@@ -226,8 +253,13 @@ export class ManyLogs {
         after: [...present.filter(({ keys }) => keys.peerId !== goes), ...(comes === undefined ? [] : [comes])],
       })),
     )
+    const membersMax = this.#idle === undefined ? Infinity : membersMin
     const possible = exchanges.filter(
-      ({ comes, goes, after }) => (comes ?? goes) !== undefined && after.length >= membersMin && faults.suffice(after),
+      ({ comes, goes, after }) =>
+        (comes ?? goes) !== undefined &&
+        after.length >= membersMin &&
+        after.length <= membersMax &&
+        faults.suffice(after),
     )
     if (possible.length === 0) return undefined
     const { after: _, ...change } = prng.pick(possible)
@@ -272,6 +304,10 @@ export class ManyLogs {
       })
     }
   }
+}
+
+function splitAt(entry: GroupEntry, at: Uint8Array): Order {
+  return { what: 'group split', entries: [entry], give: (groups) => groups.split(entry.group, at) }
 }
 
 function moveName({ comes, goes }: { readonly comes?: Uint8Array; readonly goes?: Uint8Array }): string {

@@ -9,7 +9,7 @@ import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
 import { readSlot } from '@cipherlog/storage'
 import type { Expectations } from '../checkers/expectations.ts'
 import { trailsOf } from '../checkers/healing-check.ts'
-import { wearNamespace } from '../world/blueprint.ts'
+import { idleNamespace, wearNamespace } from '../world/blueprint.ts'
 import { simulatedDial } from '../world/client-link.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import { Rot } from './rot.ts'
@@ -27,6 +27,9 @@ const stalledMs = 90_000
 /** A new client reads this soon after the clocks are right again. */
 const serviceMsMax = 60_000
 const diskBytes = 10 ** 10
+
+const idleNames = ['idle 1', 'idle 2', 'idle 3']
+const namespaceOf = (name: string): string => (idleNames.includes(name) ? idleNamespace : wearNamespace)
 
 interface Written {
   readonly value: string
@@ -55,6 +58,13 @@ export class Wear {
     const [{ running }] = this.#world.fleet.replicas as [SimulatedReplica]
     const leaves = this.#world.prng.pick(agedLeaves)
     return this.#write('long history', () => running!.member.ledger.treeSize < leaves)
+  }
+
+  /** These are the only writes that the idle group gets until all faults have ended. */
+  fillIdleGroup(): Promise<void> {
+    return this.#work('values in the idle group', async (client) => {
+      for (const name of idleNames) await this.#put(client, name)
+    })
   }
 
   /** Most writes replace a value, so that the live ones are few, and spread over the history. */
@@ -93,7 +103,7 @@ export class Wear {
 
   async #put(client: SimulatedClient, name = `old ${this.#writes}`): Promise<void> {
     const value = `${canaryText} ${this.#writes++}`
-    const { position } = await client.persist((log) => log.kv(wearNamespace).put(name, value))
+    const { position } = await client.persist((log) => log.kv(namespaceOf(name)).put(name, value))
     this.#live.set(name, { value, position })
   }
 
@@ -189,6 +199,10 @@ export class Wear {
 
   async check(): Promise<void> {
     const { fleet, counts } = this.#world
+    if (this.#live.has(idleNames[0]!)) {
+      await this.#work('write to the idle group', (client) => this.#put(client, idleNames[0]))
+      counts.add('idle group served')
+    }
     for (const replica of fleet.living) await this.#readFrom(replica, Infinity, 'from one replica alone')
     const isErased = ({ running }: SimulatedReplica): boolean =>
       running!.groups.members.every((member) => member.erasures().step === undefined)
@@ -235,7 +249,7 @@ export class Wear {
             dial: mayAskOthers ? everybody : dial,
             memory: inMemory(),
           })
-          const found = await Promise.all(names.map((name) => log.kv(wearNamespace).get(name)))
+          const found = await Promise.all(names.map((name) => log.kv(namespaceOf(name)).get(name)))
           for (const [at, name] of names.entries()) {
             const [value, expected] = [found[at]?.value, this.#live.get(name)?.value]
             invariant(value === expected, `A client read a wrong value ${when}.`, {

@@ -42,6 +42,8 @@ export const namespaces = { kv: 'orders', log: 'events', counter: 'revenue' } as
 export const tellersNamespaces: readonly string[] = ['accounts', 'fees', 'stock']
 /** A `kv` namespace without a retention, in which runs with wear build a long history. */
 export const wearNamespace = 'archive'
+/** The last namespace. Runs with wear have no tellers, and can give it a group that stays idle. */
+export const idleNamespace = tellersNamespaces.at(-1)!
 const circuit = 'sealed-amount-32'
 const eventMsMax = 3_600_000
 /** Low, so that there are many snapshots. */

@@ -72,6 +72,8 @@ export interface ReplicaWorld {
   readonly leaseMs: number
   /** Ticks without work after which a cluster falls asleep; 0: never. */
   readonly quiesceTicks: number
+  /** Groups fall asleep as in production instead. */
+  readonly doGroupsSleep?: boolean
   /** See {@link SimulatedDisk.hasPageCache}. */
   readonly hasPageCache: boolean
   /** Nodes run the placement driver, and have the {@link productionSettings} instead of limits that provoke rare paths. */
@@ -381,9 +383,9 @@ export class SimulatedReplica {
     { process, clock, wal, contents, claimedRules, diskReserve, fatal }: Shared,
     { group, folder, olderTrails }: MemberSource,
   ): Promise<GroupMemberOptions> {
-    const { blueprint, tickMs, leaseMs, asInProduction = false, counts } = this.#world
+    const { blueprint, tickMs, leaseMs, asInProduction = false, doGroupsSleep = asInProduction, counts } = this.#world
     const quiesceTicks =
-      asInProduction && group !== group0 ? productionSettings.groupQuiesceTicks : this.#world.quiesceTicks
+      doGroupsSleep && group !== group0 ? productionSettings.groupQuiesceTicks : this.#world.quiesceTicks
     const checkers = this.#world.checkers.of(group)
     const { keys, software } = this
     const rulesOf = (peerId: string): number | undefined =>
