@@ -78,3 +78,45 @@ describe('ClusterTime', () => {
     }
   })
 })
+
+describe('the time for log stamps', () => {
+  it.each([
+    [[day, day, 0, 0, 0], start, true],
+    [[-day, -day, 0, 0, 0], start, true],
+    [[0, 0, 0, undefined, undefined], start, true],
+    [[day, day, 0, 0, undefined], start, false],
+    [[day, day, 0, undefined, undefined], start, false],
+    [[0, 0, -day, undefined, undefined], start - day, false],
+    [[day, day, undefined, undefined, undefined], 0, false],
+    [[day, day, 0, 0], start, true],
+    [[day, undefined, undefined], 0, false],
+  ])('with clocks that are off by %j is %i, and known: %s', (offsets, stamp, isKnown) => {
+    const { time } = nodeWith(offsets)
+    expect([time.stampNow(), time.stampMax(), time.isKnown()]).toEqual([stamp, stamp + 2000, isKnown])
+  })
+
+  it('runs on while the node is cut off', () => {
+    const { time, host } = nodeWith([day, day, 0, 0, 0])
+    host.passedMs += day
+    expect([time.stampNow(), time.isKnown()]).toEqual([start + day, true])
+  })
+
+  it('is not moved forward by the last reading of a silent peer', () => {
+    const { time, host, hear } = nodeWith([0, day, 0])
+    host.passedMs += 20_000
+    hear('c', day, true)
+    expect(time.stampNow()).toBe(start + 20_000)
+  })
+
+  it('is unknown after the host has slept, until a majority has answered again', () => {
+    let sleptMs = 0
+    const time = new ClusterTime({ now: () => start + sleptMs, monotonic: () => 0 })
+    time.setVoters('a', ['a', 'b', 'c', 'd', 'e'])
+    for (const id of 'bcde') time.record(id, start, true)
+    sleptMs = day
+    time.record('b', start + day, false)
+    expect([time.stampNow(), time.isKnown()]).toEqual([start, false])
+    time.record('c', start + day, false)
+    expect([time.stampNow(), time.isKnown()]).toEqual([start + day, true])
+  })
+})

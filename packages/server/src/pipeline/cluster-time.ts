@@ -1,16 +1,19 @@
 /**
  * The time of the cluster: the lower median of the voters' clocks (docs/internals/wall-clocks.md). Log time stands still while
  * nobody writes, so a read needs a clock to see that a value or a grant has expired. That must not be the clock of one host.
+ * Nor may the clocks of a group or of a quorum decide log time, because most of them can be a minority of the cluster.
  *
  * Invariant: a minority of wrong or lying clocks cannot move the time further than {@link errorMsMax} outside the correct ones.
  */
-import { CipherlogError, type Clock } from '@cipherlog/core'
+import { CipherlogError, type Clock, type TimedClock } from '@cipherlog/core'
 import { steadyNow, type SteadyClock } from './steady-clock.ts'
 
 /** This host's clock is used while it is so near the median, because readings of other clocks are less exact. */
 const errorMsMax = 2_000
-/** If the clocks that are still unknown could move the median by more, no read is answered. Clients refuse such clocks too. */
+/** If the clocks that are still unknown could move the median by more, reads and commands are refused. Clients refuse such clocks too. */
 const doubtMsMax = 60_000
+/** A peer that has been silent for longer may have had its clock corrected, so it cannot move log time beyond this host's clock. */
+const readingAgeMsMax = 15_000
 
 /** The clock of a node. Without `cluster`, its own time is taken for that of the cluster. */
 export interface NodeClock extends SteadyClock {
@@ -26,9 +29,33 @@ export const expiryNow = (clock: NodeClock): number => clock.cluster?.expiryNow(
 /** @see {@link ClusterTime.agreedNow} */
 export const agreedNow = (clock: NodeClock): number => clock.cluster?.agreedNow() ?? 0
 
-interface PeerClock {
+/** @see {@link ClusterTime.stampNow} */
+export const stampNow = (clock: NodeClock): number => clock.cluster?.stampNow() ?? steadyNow(clock)
+
+/** @see {@link ClusterTime.stampMax} */
+export const stampMax = (clock: NodeClock): number => clock.cluster?.stampMax() ?? Infinity
+
+/** @see {@link ClusterTime.isKnown} */
+export const isTimeKnown = (clock: NodeClock): boolean => clock.cluster?.isKnown() ?? true
+
+/** A clock that shows {@link clusterNow}. */
+export const clusterClock = (clock: NodeClock & TimedClock): TimedClock => ({
+  now: () => clusterNow(clock),
+  monotonic: () => clock.monotonic(),
+  after: (ms, run) => clock.after(ms, run),
+})
+
+interface Reading {
   /** The offset from the monotonic clock of this host, so that it stays valid when this host's clock is set. */
-  readonly reading: { offsetMs: number }
+  readonly offsetMs: number
+  /** The same offset of this host's steady time. It grows while the host sleeps. */
+  readonly ownOffsetMs: number
+  /** Monotonic time. */
+  readonly at: number
+}
+
+interface PeerClock {
+  readonly reading: Reading
   readonly now: () => number
   readonly steadyNow: () => number
 }
@@ -54,15 +81,15 @@ export class ClusterTime {
   /** @param isFirst - the peer may have restarted, so a different time is not a jump. */
   record(peerId: string, clockMs: number, isFirst: boolean): void {
     const monotonic = (): number => this.#clock.monotonic()
-    const offsetMs = clockMs - monotonic()
+    const at = monotonic()
+    const reading = { offsetMs: clockMs - at, ownOffsetMs: steadyNow(this.#clock) - at, at }
     const known = isFirst ? undefined : this.#peers.get(peerId)
     if (known !== undefined) {
-      known.reading.offsetMs = offsetMs
+      Object.assign(known.reading, reading)
       // A jump is timed from the first look at it.
       known.steadyNow()
       return
     }
-    const reading = { offsetMs }
     const now = (): number => Math.round(monotonic() + reading.offsetMs)
     this.#peers.set(peerId, { reading, now, steadyNow: this.#steadyTimeOf({ now, monotonic }) })
   }
@@ -81,9 +108,37 @@ export class ClusterTime {
     return own > latest + errorMsMax ? latest : own
   }
 
-  /** A steady time that most clocks have reached. It is 0 while no other clock is known. */
+  /** A steady time that most clocks have reached. It is 0 while fewer than a majority are known. */
   agreedNow(): number {
-    return Math.max(0, Math.floor(this.#median(steadyNow(this.#clock), 'steadyNow')[0]))
+    const [own, since] = [steadyNow(this.#clock), this.#clock.monotonic() - readingAgeMsMax]
+    return this.#reached(own, (peer) => (peer.reading.at < since ? Math.min(own, peer.steadyNow()) : peer.steadyNow()))
+  }
+
+  /** The time that this node gives to Raft for log stamps: its own, while that is near {@link agreedNow}. */
+  stampNow(): number {
+    const [own, agreed] = [steadyNow(this.#clock), this.agreedNow()]
+    return Math.abs(own - agreed) <= errorMsMax ? own : agreed
+  }
+
+  /**
+   * The latest time that a leader believes a follower. Followers have waited for a jump to last, so jumps count at once here.
+   * After a pause of this host that none of its clocks has counted, all other clocks seem to have jumped.
+   */
+  stampMax(): number {
+    return this.#reached(this.#clock.now(), (peer) => peer.now()) + errorMsMax
+  }
+
+  /**
+   * Whether {@link agreedNow} is at most a minute behind, whatever the unknown clocks show. The monotonic clock stops while
+   * the host sleeps, so older readings may be behind by that much. They are not moved forward, because one host would then
+   * decide the time.
+   */
+  isKnown(): boolean {
+    if (this.#voters.length === 0) return true
+    const own = steadyNow(this.#clock)
+    const ownOffsetMs = own - this.#clock.monotonic()
+    const known = this.#times(own, (peer) => peer.steadyNow() + Math.max(0, ownOffsetMs - peer.reading.ownOffsetMs))
+    return (known[this.#middle] ?? Infinity) - this.agreedNow() <= doubtMsMax
   }
 
   /**
@@ -110,16 +165,36 @@ export class ClusterTime {
   #median(own: number, kind: 'now' | 'steadyNow'): readonly [earliest: number, latest: number] {
     const voters = this.#voters
     if (voters.length === 0) return [own, own]
-    const known: number[] = []
-    for (const id of voters) {
-      const time = id === this.#selfId ? own : this.#peers.get(id)?.[kind]()
-      if (time !== undefined) known.push(time)
-    }
-    known.sort((a, b) => a - b)
-    const middle = Math.floor((voters.length - 1) / 2)
-    const earliest = known[middle - (voters.length - known.length)]
-    if (earliest !== undefined) return [earliest, known[middle]!]
+    const known = this.#times(own, (peer) => peer[kind]())
+    const earliest = this.#earliestOf(known)
+    if (earliest !== undefined) return [earliest, known[this.#middle]!]
     if (!voters.includes(this.#selfId)) known.push(own)
     return known.length < 2 ? [-Infinity, Infinity] : [Math.min(...known), Math.max(...known)]
+  }
+
+  /** The latest time that a majority of the voters is known to have reached, or 0. */
+  #reached(own: number, timeOf: (peer: PeerClock) => number): number {
+    const earliest = this.#voters.length === 0 ? own : this.#earliestOf(this.#times(own, timeOf))
+    return Math.max(0, Math.floor(earliest ?? 0))
+  }
+
+  /** The lower median if all unknown clocks are behind. */
+  #earliestOf(known: readonly number[]): number | undefined {
+    return known[this.#middle - (this.#voters.length - known.length)]
+  }
+
+  get #middle(): number {
+    return Math.floor((this.#voters.length - 1) / 2)
+  }
+
+  /** The times of the voters whose clocks are known, in ascending order. */
+  #times(own: number, timeOf: (peer: PeerClock) => number): number[] {
+    const known: number[] = []
+    for (const id of this.#voters) {
+      const peer = this.#peers.get(id)
+      if (id === this.#selfId) known.push(own)
+      else if (peer !== undefined) known.push(timeOf(peer))
+    }
+    return known.sort((a, b) => a - b)
   }
 }

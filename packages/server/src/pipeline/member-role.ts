@@ -1,6 +1,8 @@
 /** The differences between a member of the root log and a member of a group. A cluster with one log has only the root log. */
+import type { TimedClock } from '@cipherlog/core'
 import type { Registry } from '@cipherlog/registry'
 import type { TrailReader, TrailStore } from '@cipherlog/storage'
+import { clusterClock } from './cluster-time.ts'
 import type { Members } from './membership/members.ts'
 import type { MarksOfNode } from './propose/marks.ts'
 import { fetchedTrail } from './read/fetched-trail.ts'
@@ -19,6 +21,8 @@ export interface MemberRole {
   readonly electsEarly: boolean
   /** Whether a new member can begin only with a snapshot, because the log does not begin with the genesis. */
   readonly needsSnapshot: boolean
+  /** The clock for the times in cosignatures. */
+  signingClock(clock: TimedClock): TimedClock
   /** The number of the newest key event that a reader of this log may rely on. */
   syncedEvent(registry: Registry): number | undefined
   /** The trees of earlier generations whose trails this member has to fetch if they are missing. */
@@ -36,6 +40,7 @@ export const rootRole: MemberRole = {
   renewsCheckpoints: true,
   electsEarly: false,
   needsSnapshot: false,
+  signingClock: (clock) => clock,
   // A reader that does not know the newest name key would miss the names that it blinds, and one that does not know
   // the newest indexes would miss records.
   syncedEvent: ({ nameKeys, lastIndexEvent }) =>
@@ -56,6 +61,8 @@ export function groupRole(root: RootLog): MemberRole {
     // Writers wait for the halves of a group that was split.
     electsEarly: true,
     needsSnapshot: true,
+    // A minority of the cluster's clocks can be the quorum of a group.
+    signingClock: clusterClock,
     syncedEvent: ({ head }) => head.number,
     // The node fetches the trails of predecessors for all its groups.
     olderTrees: () => [],

@@ -2,7 +2,7 @@
  * The root log and the groups of a node together: which of them run here (running-groups.ts), the work that their
  * leaders do for each other, and the orders that operators give.
  */
-import { RefusedError, equalBytes, errorCode, formatDuration, toHex } from '@cipherlog/core'
+import { RefusedError, equalBytes, errorCode, toHex } from '@cipherlog/core'
 import type { OrderedChange } from '@cipherlog/format'
 import { orderProposal } from '@cipherlog/machine'
 import type { TrailReader } from '@cipherlog/storage'
@@ -23,9 +23,7 @@ import type { DiskReserve } from '../space/disk-reserve.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
 import { generationOf, lossProblems, reportLosses, type LossReport } from '../repair/trail-losses.ts'
-
-/** Clocks that count as right differ by less. */
-const aheadMsMax = 60_000
+import { timeAheadProblems } from './time-ahead.ts'
 
 /** The frames between nodes that are not addressed to a member of a group. */
 export type NodeFrame = CheckpointFrame | GroupFrame
@@ -221,17 +219,8 @@ export class NodeGroups {
       ...this.#missingCopies(trails.some(({ store }) => store.marks.openLeaves > 0)),
       ...this.#lostFiles(),
       ...this.successors.judge.unfinished.problems(),
-      ...this.#timeAhead(),
+      ...this.members.flatMap(({ ledger }) => timeAheadProblems(ledger, clusterNow(this.#options.clock))),
     ]
-  }
-
-  /** Once all clocks are right again, nothing else shows that they have left log time in the future. */
-  #timeAhead(): Problem[] {
-    const aheadMs = Math.max(...this.members.map(({ ledger }) => ledger.logTime)) - clusterNow(this.#options.clock)
-    if (aheadMs <= aheadMsMax) return []
-    const says = `log time is ${formatDuration(aheadMs)} ahead of the clocks, and nothing expires until they reach it`
-    const action = 'correct the clocks if they are behind; otherwise wait, or follow docs/operating/clocks.md'
-    return [{ code: 'log-time-ahead', severity: 'warning', subject: 'cluster', says, action }]
   }
 
   /** The files of trails that are damaged or missing here, and that no other replica has supplied. */
