@@ -89,6 +89,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   tenants: [
     'tenantAppend',
     'tenantTransaction',
+    'tenantSequence',
     'tenantRace',
     'tenantRead',
     'provenExport',

@@ -64,6 +64,7 @@ export const tour: readonly Step[] = [
   { op: 'splitTenants', namespace: 'events' },
   { op: 'tenantAppend', ...acme, partition: 'zenith', key: 'job-2' },
   ...['tenantTransaction', 'tenantRace'].map((op) => ({ op, ...acme })),
+  { op: 'tenantSequence', ...acme, next: 'admin' },
   { op: 'vote', by, voter: 'me', choice: 'curry' },
   ...['propose', 'proposeBriefly'].map((op) => ({ op, kills: true })),
   { op: 'deploy', namespace: 'plans', old: 'running', fault: 'cannot be stored', chooses: true },

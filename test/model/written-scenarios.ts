@@ -51,3 +51,14 @@ export const groupsOnThreeNodes: Scenario = {
     put('people', 'ada'),
   ],
 }
+
+/** Transactions of two and of three groups. The mutant `append-overtakes-a-transaction` shows that these steps still reach the fault. */
+export const appendsAfterTransactions: Scenario = {
+  nodes: 1,
+  steps: [
+    { op: 'split', at: 'people' },
+    { op: 'tenantSequence', by: 'veteran', next: 'veteran', namespace: 'events' },
+    { op: 'splitTenants', namespace: 'events' },
+    { op: 'tenantSequence', by: 'veteran', next: 'admin', namespace: 'events', partition: 'acme' },
+  ],
+}

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import { report, runJob } from '../model/runner.ts'
 import type { Scenario, Step } from '../model/scenario.ts'
 import type { Result } from '../model/worker.ts'
-import { erasureOnFollower, groupsOnThreeNodes } from '../model/written-scenarios.ts'
+import { appendsAfterTransactions, erasureOnFollower, groupsOnThreeNodes } from '../model/written-scenarios.ts'
 
 const runMsMax = 900_000
 
@@ -57,6 +57,12 @@ test(
   async () => {
     expect((await expectEachStepHolds(groupsOnThreeNodes)).fastRestores.withBase).toBe(1)
   },
+  runMsMax,
+)
+
+test(
+  'appends have the order of their calls, also after a transaction across groups',
+  () => expectEachStepHolds(appendsAfterTransactions),
   runMsMax,
 )
 

@@ -42,6 +42,12 @@ const sdkMutants: readonly UnitMutant[] = [
     'is created and deleted',
   ),
   sdk(
+    'append-overtakes-a-transaction',
+    ['transactions/transactions', 'await awaitOrder(outcome.committed, deadline, timeoutMs)', ''],
+    'test/promises/model.test.ts',
+    'the order of their calls',
+  ),
+  sdk(
     'conflict-without-receipt',
     ['transactions/commit', 'if (writeCount > 0) {', 'if (writeCount < 0) {'],
     oneLog,

@@ -373,7 +373,8 @@ export class Cipherlog {
    * @throws the callback's exception, if its reads show one moment. Nothing is written then.
    * @throws RangeError on more than 256 names, 4 MiB or 32 groups; CipherlogError `ERR_TRANSACTION_CONFLICT`, `ERR_TIMEOUT`,
    *   `ERR_UNAVAILABLE`; RejectedError; PolicyError. Nothing is written then either.
-   * @throws ProposalOutcomeUnknownError if the transaction may have committed, as a whole.
+   * @throws ProposalOutcomeUnknownError if the transaction may have committed, as a whole. With `details.committed` it has, but
+   *   a group has not confirmed the positions of its appends.
    */
   async transaction<T = void>(
     callback: TransactionCallback<T>,

@@ -52,6 +52,34 @@ export const tenants = {
     })
   }),
 
+  /**
+   * Each call begins as soon as the one before it has returned. Nothing is read in between, because a read waits for locks and
+   * would hide an append that overtakes a transaction.
+   */
+  tenantSequence: operation('write', 8, { by, next: by, ...selection }, async (scene, step) => {
+    if (!(await hasPartitions(scene, step.by))) return skipped
+    const put = scene.model.updateOf({ namespace: 'people', name: 'ada' }, { n: scene.next() })
+    const both = [step, { ...step, partition: step.partition === 'zenith' ? 'acme' : 'zenith' }]
+    const inBoth = () => both.map((each) => appendOf(scene, each))
+    const [before, inside, after] = [inBoth(), inBoth(), inBoth()]
+    const next = await scene.handle(step.next)
+    const appendAll = (all: Write[]) => Promise.all(all.map((each) => append(next, each)))
+    // These open the sessions, so that the later appends are fast.
+    await sendTogether(scene, step.next, before, () => appendAll(before))
+    const log = await scene.handle(step.by)
+    const done = await log.transaction((tx) => {
+      tx.put(kvOf(log, put), put.name, put.value as Value)
+      for (const each of inside) tx.append(handleOf(log, each), each.value as Value, optionsOf(each))
+    })
+    const later = await appendAll(after)
+    const results = [...(await done.writes()), ...later]
+    for (const [i, write] of [put, ...inside, ...after].entries()) {
+      scene.model.apply(write, results[i]!.position)
+      scene.kept.concurrent.add(results[i]!.position)
+    }
+    for (const each of both) await checkSelection(scene, log, each, { backwards: false, limit: 100, moment: 0 })
+  }),
+
   /** Two programs append to one partition, alone and in transactions. None of them meets a conflict of another. */
   tenantRace: operation('write', 4, { by, ...selection }, async (scene, step) => {
     if (!(await hasPartitions(scene, step.by))) return skipped

@@ -65,7 +65,8 @@ export interface Transaction {
   /** Deletes a name when the transaction commits. The deletion has the subject of the value, unless `options` names one. */
   delete<T>(kv: Kv<T>, name: string, options?: SubjectOptions): void
   /**
-   * Appends a record when the transaction commits. An append conflicts with nothing. Requires rules 5.
+   * Appends a record when the transaction commits. An append conflicts with nothing. It precedes the appends of all calls that
+   * begin after the transaction has returned. Requires rules 5.
    * @throws TypeError, RangeError on a value or tags that cannot be sealed.
    */
   append<T>(

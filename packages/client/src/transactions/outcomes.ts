@@ -22,6 +22,8 @@ export interface Part {
 export interface Committed {
   readonly id: string | undefined
   readonly writes: (options: CallOptions) => Promise<Done[]>
+  /** Present if the transaction has appends that may have no positions yet. */
+  readonly awaitAppends?: (options: CallOptions) => Promise<void>
 }
 
 /** The attempt has had no effect, and another one may succeed. */
@@ -79,6 +81,14 @@ export function outcomeUnknown(cause: unknown): unknown {
     `The transaction may have committed, as a whole, but no replica has confirmed its outcome (${cause.code}). Run it again only if it can tell that it has run, for example by a name that it writes.`,
   )
   return Object.assign(error, { cause })
+}
+
+/** Callers take every other code to mean that nothing was written, and a result would promise an order. */
+export function appendsUnconfirmed({ id }: Committed, cause: unknown): ProposalOutcomeUnknownError {
+  const error = new ProposalOutcomeUnknownError(
+    'The transaction has committed, but a group has not confirmed its appends, so later appends may come before them. Do not run it again. To keep the order, read each of its partitions before you append to it.',
+  )
+  return Object.assign(error, { cause, details: { committed: true, transaction: id } })
 }
 
 /** The error for a part without an answer, if that part alone cannot change a value. */

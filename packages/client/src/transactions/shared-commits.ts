@@ -14,7 +14,7 @@ import type { AtomicWrite } from '../values/atomic.ts'
 import type { OpenLog } from '../verify/logs.ts'
 import { ofOneCommand, type CommandOutcome } from '../write/bundler.ts'
 import type { Writer } from '../write/writer.ts'
-import { appliedWrites } from './applied-parts.ts'
+import { appliedWrites, awaitAppends, isAppend } from './applied-parts.ts'
 import { Conflict, outcomeUnknown, type Committed, type Part } from './outcomes.ts'
 import { TwoPhase } from './two-phase.ts'
 
@@ -172,7 +172,13 @@ export class SharedCommits {
   }
 
   #committed(id: string, { parts, writeCount }: Sealed, prepared: readonly (readonly CommandOutcome[])[]): Committed {
-    return { id, writes: (options) => appliedWrites(this.#writer.done, { parts, prepared, writeCount }, options) }
+    const [{ done }, all] = [this.#writer, { parts, prepared, writeCount }]
+    const hasAppends = parts.some(({ commands }) => commands.some(isAppend))
+    return {
+      id,
+      writes: (options) => appliedWrites(done, all, options),
+      ...(hasAppends && { awaitAppends: (options) => awaitAppends(done, all, options) }),
+    }
   }
 }
 

@@ -1,12 +1,13 @@
 /**
  * Runs the callback of a transaction until its commit succeeds (docs/coding/transactions.md).
  *
- * Invariant: the callback runs again only if the attempt before it has had no effect, and can have none.
+ * Invariants: the callback runs again only if the attempt before it has had no effect, and can have none. A call returns only
+ * when its appends have their positions.
  */
 import { CipherlogError, errorCode, sleep } from '@cipherlog/core'
 import { transactionsSince } from '@cipherlog/registry'
 import { checkOptions } from '../model/arguments.ts'
-import { withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { cancellable, withDeadline, callOptionKinds, type CallOptions, type Deadline } from '../model/deadline.ts'
 import { NamedQueue } from '../model/named-queue.ts'
 import type { EarlyReads } from '../verify/early/early-reads.ts'
 import { requireRules } from '../verify/namespaces.ts'
@@ -15,7 +16,7 @@ import { conflictPauseMs } from '../write/locked-writes.ts'
 import type { Writer } from '../write/writer.ts'
 import { Attempt, type Transaction } from './attempt.ts'
 import { Committer } from './commit.ts'
-import { Conflict, type Committed } from './outcomes.ts'
+import { appendsUnconfirmed, Conflict, type Committed } from './outcomes.ts'
 
 /** The maximum number of runs of a callback. */
 export const attemptsMax = 100
@@ -76,7 +77,10 @@ export class Transactions {
         }
         const run = () => this.#attempt(attempt, call, deadline, attempts === 1)
         const outcome = await (contended.size === 0 ? run() : this.#turns.runAtAll(contended, run))
-        if (!(outcome instanceof Conflict)) return this.#doneOf(outcome.value, attempts, outcome.committed)
+        if (!(outcome instanceof Conflict)) {
+          await awaitOrder(outcome.committed, deadline, timeoutMs)
+          return this.#doneOf(outcome.value, attempts, outcome.committed)
+        }
         contended = attempt.namesAt(outcome.write)
         const pauseMs = conflictPauseMs(attempts, random)
         if (attempts === attemptsMax || clock.monotonic() + pauseMs >= end) throw gaveUp(attempts, outcome)
@@ -156,6 +160,17 @@ export class Transactions {
         return writes(options)
       },
     }
+  }
+}
+
+/** A lock keeps later writes of a name behind the transaction. Appends pass locks, so only this wait keeps them behind it. */
+async function awaitOrder(committed: Committed, deadline: Deadline | undefined, timeoutMs: number): Promise<void> {
+  const { awaitAppends } = committed
+  if (awaitAppends === undefined) return
+  try {
+    await cancellable(deadline, (signal) => awaitAppends({ signal, timeoutMs }))
+  } catch (error) {
+    throw appendsUnconfirmed(committed, error)
   }
 }
 

@@ -57,7 +57,7 @@ export function failureOf(thrown: unknown): Failure {
     return { status: 500, headers: {}, error: { code: 'ERR_INTERNAL', message, details: {} } }
   }
   const { code, details } = cause
-  const message = code === 'ERR_OUTCOME_UNKNOWN' ? outcomeUnknown : cause.message
+  const message = code === 'ERR_OUTCOME_UNKNOWN' && details['committed'] !== true ? outcomeUnknown : cause.message
   const error = { code, message, details }
   return cause instanceof RequestError
     ? { status: cause.status, headers: cause.headers, error }
