@@ -166,6 +166,18 @@ const nodeMutants: readonly UnitMutant[] = [
     'nor renews the attestation',
   ),
   server(
+    'opening-group-is-not-halted',
+    ['pipeline/groups/running-groups', 'if (this.#stopped) return member.halt()', 'if (this.#stopped) return'],
+    'pipeline/groups/doubtful-groups',
+    'halts while it opens',
+  ),
+  server(
+    'joining-group-is-not-halted',
+    ['pipeline/groups/running-groups', ', ...this.#joining.values()]) member.halt()', ']) member.halt()'],
+    'pipeline/groups/doubtful-groups',
+    'halts while it joins',
+  ),
+  server(
     'record-beyond-a-backup',
     ['pipeline/transactions/root-decisions', 'backupPoint.event <= known', 'true'],
     'pipeline/transactions/unlocker',

@@ -1,3 +1,4 @@
+import { equalBytes, toHex } from '@cipherlog/core'
 import { routingKeyOf } from '@cipherlog/registry'
 import { afterEach, expect, test } from 'vitest'
 import { has, leaderOf, ManyLogs, type MemoryNode } from '../fixtures/many-logs.fixture.ts'
@@ -62,4 +63,27 @@ test('a node with a damaged, read-only log stays up when a group is due to start
   await third.start()
   await until(() => has(third, 'meanwhile'), 'it takes part again, and has the group')
   expect(many.faults).toEqual([])
+})
+
+test.each(['opens', 'joins'])('a node that halts while it %s a group stores no later term of it', async (how) => {
+  many = await ManyLogs.start(['r1', 'r2', 'r3'], [2])
+  const writer = await many.writer()
+  const leader = await many.group()
+  const { group } = leader.ledger
+  const third = many.nodes[2]!
+  const isOfGroup = (header: object): boolean =>
+    'term' in header && 'group' in header && equalBytes(header.group as Uint8Array, group)
+  third.misses = isOfGroup
+  third.lacksData = how === 'joins'
+  third.beforeOpen = () => third.groups.halt()
+  await third.start()
+  await until(() => third.group !== undefined || third.groups.isJoining(toHex(group)), 'it has a member of the group')
+  if (how === 'joins') third.groups.halt()
+  await third.distrust(group)
+
+  let frames = 0
+  third.misses = (header) => ((frames += Number(isOfGroup(header))), false)
+  await many.write(writer, 'in a term that it does not know')
+  await until(() => frames > 5, 'the leader has sent to it')
+  expect(third.faults).toEqual([])
 })

@@ -170,11 +170,16 @@ export class JoiningMember implements GroupEndpoint {
     if (this.#parts.isRecovering) this.#askInRecovery()
   }
 
+  /** Answers no peer and begins no write from now on. */
+  halt(): void {
+    this.#parts.replicator.stop()
+    this.#parts.installer.stop()
+  }
+
   /** Resolves when no write is in progress. */
   async stop(): Promise<void> {
-    const { replicator, installer, applied } = this.#parts
-    replicator.stop()
-    installer.stop()
+    const { installer, applied } = this.#parts
+    this.halt()
     await this.#installing
     await installer.ended()
     const { trail, state } = applied()

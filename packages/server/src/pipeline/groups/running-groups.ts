@@ -375,6 +375,7 @@ export class RunningGroups {
     const leave = router.add(group, joining)
     this.#routes.set(name, leave)
     this.#joining.set(name, joining)
+    if (this.#stopped) return joining.halt()
     const goOn = async (): Promise<void> => {
       await joining.joined
       leave()
@@ -510,7 +511,7 @@ export class RunningGroups {
   halt(): void {
     this.#stopped = true
     this.successors.questions.stop()
-    for (const member of this.#members.values()) member.halt()
+    for (const member of [...this.#members.values(), ...this.#joining.values()]) member.halt()
   }
 
   /**
