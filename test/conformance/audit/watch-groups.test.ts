@@ -1,9 +1,10 @@
 /** `audit watch` follows the logs of all groups that the root log names, as it follows the root log. */
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { create, toBinary } from '@bufbuild/protobuf'
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import { GetGroupsResponseSchema } from '@cipherlog/api'
-import { encode, errorCode, toHex, utf8, utf8ToString, type CipherlogError } from '@cipherlog/core'
+import { trailsBeside } from '@cipherlog/audit/trails-beside'
+import { decode, encode, errorCode, toBase64, toHex, utf8, utf8ToString, type CipherlogError } from '@cipherlog/core'
 import { group0, groupEntry, type TrustPolicy } from '@cipherlog/format'
 import { CompactRange, inclusionProof } from '@cipherlog/merkle/tree'
 import { leafHash } from '@cipherlog/merkle/verify'
@@ -173,4 +174,19 @@ test('watching a cluster with one log reports no groups', async () => {
   const { replicas, ...report } = await watch.look()
   expect(report).toMatchObject({ state: { size: rich.size }, groups: [], lacksGroups: false })
   expect(replicas[0]).not.toHaveProperty('problem')
+})
+
+test('an audit passes over the shorter trail that a former member of a group still has', async () => {
+  watchOf({ former: younger!, member: whole! })
+  const host = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const recorded = { treeSize: leaves.length, rootHash: new Uint8Array(32) }
+  const entries = fromBinary(GetGroupsResponseSchema, list).entries.map((bytes) =>
+    toBase64(encode(groupEntry, { ...decode(groupEntry, bytes), recorded })),
+  )
+  const nodes = [{ peerId: '', apiAddress: `${host}/member` }]
+  served = new Map(served).set(`former/${listPath}`, utf8(JSON.stringify({ entries, nodes })))
+  const options = { fetch, signal: new AbortController().signal, wait: async () => {}, onSilence() {} }
+  const { groups } = await trailsBeside(`${host}/former/trail/`, options, () => trustPolicy)
+  const note = whole!.get('checkpoint')!
+  expect(await groups[0]!.source.read('checkpoint', 0, note.length)).toEqual(note)
 })

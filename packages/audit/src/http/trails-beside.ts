@@ -67,11 +67,12 @@ async function groupsOf(url: string, rootOrigin: string, options: HttpTrailOptio
   const addresses = new Map(nodes.map(({ peerId, apiAddress }) => [peerId, `${apiAddress}/trail/`]))
   const groups: TrailsBeside['groups'][number][] = []
   for (const bytes of entries.slice(1)) {
-    const { group, generation, members } = decode(groupEntry, fromBase64(bytes))
+    const { group, generation, members, recorded } = decode(groupEntry, fromBase64(bytes))
     const id = toHex(group)
     const others = members.members.flatMap(({ peerId }) => addresses.get(toHex(peerId)) ?? [])
     const origin = [...rootOrigin.split('/').slice(0, -2), id, generation].join('/')
-    const source = await trailAt([url, ...others], origin, options)
+    // The trail of an ended group moves with its successors, so none of its own members may have it.
+    const source = await trailAt([url, ...others, ...addresses.values()], origin, options, recorded?.treeSize)
     if (source !== undefined) groups.push({ id, source })
   }
   return groups
@@ -91,20 +92,28 @@ function groupsIn(answer: Uint8Array | undefined): Groups {
   }
 }
 
-/** The log on the first node that has it. A node has each under the end of its origin. */
+/**
+ * The log on the first node that has it. A node has each under the end of its origin.
+ * @param sizeMin - a former member keeps a shorter trail for a while, which is taken only if no node has more.
+ */
 async function trailAt(
   urls: readonly string[],
   origin: string,
   options: HttpTrailOptions,
+  sizeMin = 0,
 ): Promise<TrailSource | undefined> {
   const path = `${origin.split('/').slice(-3).join('/')}/`
+  let found: string | undefined
   for (const url of new Set(urls)) {
-    if ((await fetched(`${url}${path}checkpoint`, options)) === undefined) continue
-    const source = httpTrail(`${url}${path}`, options)
-    await source.list({ runs: true })
-    return source
+    const note = await fetched(`${url}${path}checkpoint`, options)
+    if (note === undefined) continue
+    const isLongEnough = parseCheckpoint(parseNote(utf8ToString(note)).text).size >= sizeMin
+    if (isLongEnough || found === undefined) found = url
+    if (isLongEnough) break
   }
-  return undefined
+  const source = found === undefined ? undefined : httpTrail(`${found}${path}`, options)
+  await source?.list({ runs: true })
+  return source
 }
 
 /** Undefined if the server does not have it or does not answer. */

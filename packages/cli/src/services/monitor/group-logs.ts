@@ -197,7 +197,7 @@ async function followGroup(
   }
   const group = await list.wordOf(entry.number)
   const { policyChain } = list.view.signed
-  const asked = hostsOf(entry, list, trails).map((host) => {
+  const ask = (host: RemoteTrail): Promise<ShownLog | undefined> => {
     const trail = host.beside(log)
     return recordingFaults(problems, trail.url, async (): Promise<ShownLog | undefined> => {
       const bytes = await trail.get('checkpoint', noteBytesMax)
@@ -209,19 +209,23 @@ async function followGroup(
       const published: View = { checkpoint, signed: { checkpoint: note, policyChain, group } }
       return { trail, published, others: [], known: () => known && openSeen(known, trustPolicy) }
     })
-  })
-  const shown = (await Promise.all(asked)).filter((each) => each !== undefined)
-  return followLog(shown, depth, problems)
+  }
+  const shownBy = async (peers: Iterable<string>): Promise<ShownLog[]> =>
+    (await Promise.all(hostsOf(peers, list, trails).map(ask))).filter((each) => each !== undefined)
+  const shown = await shownBy(entry.members.members.map(({ peerId }) => toHex(peerId)))
+  // The trail of an ended group moves with its successors.
+  const hasMoved = shown.length === 0 && entry.successors !== undefined
+  return followLog(hasMoved ? await shownBy(list.addresses.keys()) : shown, depth, problems)
 }
 
-/** Members where the list says they are, and copies that the user has named. */
-function hostsOf({ members }: GroupEntry, { addresses }: GroupList, trails: readonly RemoteTrail[]): RemoteTrail[] {
+/** These nodes where the list says they are, and copies that the user has named. */
+function hostsOf(peers: Iterable<string>, { addresses }: GroupList, trails: readonly RemoteTrail[]): RemoteTrail[] {
   const at = (address: string | undefined): string[] =>
     address !== undefined && /^https?:$/.test(URL.canParse(address) ? new URL(address).protocol : '')
       ? [new URL(address).origin]
       : []
   const nodes = new Set([...addresses.values()].flatMap(at))
-  const own = members.members.flatMap(({ peerId }) => at(addresses.get(toHex(peerId))))
+  const own = [...peers].flatMap((peerId) => at(addresses.get(peerId)))
   return [...new Set(own)]
     .map((url) => trails[0]!.at(url))
     .concat(trails.filter(({ url }) => !nodes.has(new URL(url).origin)))
