@@ -4,12 +4,14 @@
  *
  * Invariant: each leaf is either verified against the trail's hashes, or reported as unread.
  */
-import { emptyBytes, equalBytes, toHex } from '@cipherlog/core'
+import { decode, emptyBytes, equalBytes, toHex } from '@cipherlog/core'
 import {
   checkSigned,
   erasuresOf,
+  groupCheckpoints,
   leafKinds,
   signedLeafBytesMax,
+  unsignedLeaf,
   verdicts,
   verifyLeaf,
   type ListedErasures,
@@ -56,6 +58,8 @@ export interface LoggedChanges {
   readonly unread: readonly LeafRange[]
   /** The end of the log's origin, `GROUP/GENERATION`, if a bundle was read. */
   readonly log: string | undefined
+  /** The groups of which the root log has recorded a checkpoint, by their ids in hex. Their erasures are in their own trails. */
+  readonly groups: ReadonlySet<string>
 }
 
 /** `to` is the first leaf after the range. */
@@ -87,6 +91,7 @@ export async function loggedChanges(
   const unread: LeafRange[] = []
   let [next, logTime] = [from, 0]
   let log: string | undefined
+  const groups = new Set<string>()
   // The leaf before the first one gives the time, if no later one does.
   const first = Math.max(0, Math.min(from, size) - 1)
   const tiles = new Set(['entries', 'hashes/0'].flatMap((row) => [...(rows.get(row)?.keys() ?? [])]))
@@ -113,12 +118,15 @@ export async function loggedChanges(
       next = index + 1
       if (leaf === undefined) continue
       log ??= leaf.bundle && `${toHex(leaf.bundle.group)}/${leaf.bundle.generation}`
+      if (entry[2] === leafKinds.checkpoints && leaf.decided[0] !== verdicts.quarantined)
+        for (const { group } of decode(groupCheckpoints, decode(unsignedLeaf, leaf.signed)[0]).checkpoints)
+          groups.add(toHex(group))
       const erased = scopedErasuresOf(leaf)
       if (erased !== undefined) found.erasures.push({ leaf: index, logTime: leaf.logTime, ...erased })
     }
   }
   if (next < size) unread.push({ from: next, to: size })
-  return { ...found, size, publishedSize, logTime, unread, log }
+  return { ...found, size, publishedSize, logTime, unread, log, groups }
 }
 
 /** The erasures of {@link loggedChanges}. Undefined if the trail is empty, or if a leaf from there on is unread. */

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { errorCode } from '@cipherlog/core'
 import { groupsIn } from '@cipherlog/machine'
 import { parseCheckpoint, parseNote, type Checkpoint } from '@cipherlog/merkle/verify'
@@ -169,7 +169,13 @@ export async function changesIn(trail: string, endOf: EndOf): Promise<Changes | 
       ...subjects.map((subject, i) => ({ subject, scope: scopes?.[i], position: { origin, leaf }, logTime })),
     ])
     const events = logged.keyEvents.map(({ leaf, signed }) => ({ signed, position: { origin, leaf } }))
-    return { erasures, events, ends: [{ origin, size, logTime: logged.logTime, trail: { unread, publishedSize } }] }
+    // A restore may have given up groups of an older generation.
+    const groups = basename(trail) === 'trail' && logged.groups.size > 0 && { groups: logged.groups }
+    return {
+      erasures,
+      events,
+      ends: [{ origin, size, logTime: logged.logTime, trail: { unread, publishedSize }, ...groups }],
+    }
   } catch (error) {
     // The disk may be damaged, which is why there is a restore.
     if (errorCode(error) === undefined && (error as NodeJS.ErrnoException).syscall === undefined) throw error

@@ -44,6 +44,8 @@ interface SearchedLog {
   readonly logTime: number
   /** Only for a trail: its leaves that could not be verified, and the size of its checkpoint. */
   readonly trail?: { readonly unread: readonly LeafRange[]; readonly publishedSize: number }
+  /** Only for the present trail of the root log: the groups that it has recorded, by their ids in hex. */
+  readonly groups?: ReadonlySet<string>
 }
 
 export const joinChanges = (all: readonly Changes[]): Changes => ({
@@ -51,6 +53,17 @@ export const joinChanges = (all: readonly Changes[]): Changes => ({
   events: all.flatMap(({ events }) => events),
   ends: all.flatMap(({ ends }) => ends),
 })
+
+/**
+ * A node has only some groups, so the time of its root log says nothing about the erasures in the others.
+ * @returns the groups that the search has missed, and its result, which states no time if there are any.
+ */
+export function checkGroups(changes: Changes): { readonly missed: readonly string[]; readonly changes: Changes } {
+  const searched = new Set(changes.ends.map(({ origin }) => origin.split('/').at(-2)))
+  const missed = [...new Set(changes.ends.flatMap(({ groups = [] }) => [...groups])).difference(searched)]
+  const ends = missed.length === 0 ? changes.ends : changes.ends.map((end) => ({ ...end, logTime: 0 }))
+  return { missed, changes: { ...changes, ends } }
+}
 
 export const generationOf = (origin: string): number => Number(origin.slice(origin.lastIndexOf('/') + 1))
 

@@ -3,7 +3,7 @@ import type { Ledger } from '@cipherlog/machine'
 import { erasuresSince } from '@cipherlog/registry'
 import { UsageError } from '../../exit-codes.ts'
 import { changesInSource, changesOnNodes, findUnverified, type EndOf } from './changes-since.ts'
-import { formatErasures, generationOf, joinChanges, type Changes } from './erasure-list.ts'
+import { checkGroups, formatErasures, generationOf, joinChanges, type Changes } from './erasure-list.ts'
 import { withinScope, type ScopedErasures } from './erasure-scope.ts'
 import { withoutApplied } from './repeated-erasures.ts'
 
@@ -74,7 +74,7 @@ export async function lostChanges(
     if (changes !== undefined) found.push(changes)
   }
   const local = await changesOnNodes(directory, endOfOwn, registry)
-  const { erasures, events, ends } = joinChanges([...found, local])
+  const { erasures, events, ends } = joinChanges([...found, local].map((each) => checkGroups(each).changes))
   const rootPrefix = origin.slice(0, origin.lastIndexOf('/') + 1)
   const unverified = findUnverified({ ends })
   const isRoot = (log: string): boolean => log.startsWith(rootPrefix)

@@ -75,7 +75,11 @@ export async function prepareRestore(
     options.warn(
       `No copy has the later leaf ${position} intact, so what it has erased or revoked may return. Name another node, a newer backup or a list with --erasures.`,
     )
-  const lost = { ...found, mayHaveReturned: await unknownTo(options, rebuilt, old, found) }
+  // A group that no surviving node has can end long before the root log.
+  const cutAt =
+    rebuilt.rescued?.plan.logs.filter(({ serves, lost }) => serves && lost > 0).map(({ time }) => time) ?? []
+  const searchedUntil = Math.min(found.searchedUntil, ...cutAt)
+  const lost = { ...found, searchedUntil, mayHaveReturned: await unknownTo(options, rebuilt, old, found) }
   const room = roomBeside(rebuilt.policyChain) - (rescue ? encode(rescueCodec, rescue).length : 0)
   const generations = await chooseGeneration(profile, { newestFound: lost.generation, wanted: options.generation })
   const own = options.sources.flatMap(({ folder, machinesDir }): FileSource[] => [

@@ -139,7 +139,7 @@ function withoutReading(error: unknown): true | undefined {
 /** The nodes may run: their trails are only read. */
 async function exportErasures({ directory, output }: Context, file: string, from: string | undefined): Promise<void> {
   const { changesInSource, findUnreadTrails, findUnverified } = await import('../../admin/restore/changes-since.ts')
-  const { formatChanges, formatErasures, joinChanges, parseChanges } =
+  const { checkGroups, formatChanges, formatErasures, joinChanges, parseChanges } =
     await import('../../admin/restore/erasure-list.ts')
   const { mattersToRestore } = await import('../../admin/restore/revocations/lost-events.ts')
   const folders = from === undefined ? (await listNodes(directory)).map((node) => node.dataDirectory) : [resolve(from)]
@@ -150,7 +150,8 @@ async function exportErasures({ directory, output }: Context, file: string, from
   if (known.length === 0) throw new UsageError(`There is no trail that can be read in ${folders.join(', ')}.`)
   // An earlier list may know erasures that these nodes do not. Any other file is refused.
   const earlier = (await exists(file)) ? [parseChanges(await readText(file))] : []
-  const changes = joinChanges([...known, ...earlier])
+  const { missed, changes: searched } = checkGroups(joinChanges(known))
+  const changes = joinChanges([searched, ...earlier])
   await replaceContent(file, formatChanges({ ...changes, events: changes.events.filter(mattersToRestore) }))
   const count = formatErasures(changes.erasures).split('\n').length - 1
   // A running node may be writing the leaves after its checkpoint.
@@ -158,6 +159,10 @@ async function exportErasures({ directory, output }: Context, file: string, from
   const [unread] = gap === undefined ? await findUnreadTrails(folders) : [`${gap.origin}#${gap.leaf}`]
   if (unread !== undefined) {
     const message = `${file} has ${count} erasures, and may lack others, because no copy of ${unread} is intact. Export to the same file again, with --from and another node or a backup.`
+    throw new CipherlogError('ERR_BACKUP_TRAIL', message)
+  }
+  if (missed.length > 0) {
+    const message = `${file} has ${count} erasures, and may lack others, because the source has no trail of group ${missed.join(', ')}. Export to the same file again, with --from and a new or continuous backup, which has all groups.`
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
