@@ -179,6 +179,7 @@ export const wearKinds: readonly string[] = [
   'removal accepted by a full disk',
   'clocks of all jumped',
   'one clock jumped',
+  'two nodes of five restarted ahead',
   'groups of three on five nodes',
   'idle group served',
   'value read from one replica',

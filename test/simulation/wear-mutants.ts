@@ -41,6 +41,26 @@ export const wearMutants: readonly Mutant[] = [
     says: /no read by a new client after the clocks were corrected/,
   },
   {
+    name: 'stamps-from-own-clocks',
+    about: 'the clocks of its members alone decide the time of a log',
+    source: '0.4.0: two wrong clocks of five stopped a group for a year',
+    patches: [
+      {
+        file: 'packages/server/src/pipeline/cluster-time.ts',
+        find: 'clock.cluster?.stampNow() ?? steadyNow(clock)',
+        replace: 'steadyNow(clock)',
+      },
+      {
+        file: 'packages/server/src/pipeline/cluster-time.ts',
+        find: 'clock.cluster?.stampMax() ?? Infinity',
+        replace: 'clock && Infinity',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 15,
+    says: /stamped a log time that no right clock allows/,
+  },
+  {
     name: 'rot-stops-replica',
     about: 'a replica that reads a damaged leaf stops',
     source: '0.3.0: with one rotten bit on each of two nodes, an export stopped both',

@@ -1,12 +1,11 @@
 /**
  * Compares the clocks of the other replicas with this one's. Clients refuse signatures whose time is far from their
  * own. A replica with a wrong clock therefore does not count for the quorum of a checkpoint, although it votes and
- * replicates. This module finds it, and gives its readings to the {@link ClusterTime}.
+ * replicates. This module finds it.
  */
-import { formatDuration, formatOffset, judgeClocks, middleOf, type Clock } from '@cipherlog/core'
-import type { PeerHeader } from '@cipherlog/format/peer-frame'
+import { formatDuration, formatOffset, judgeClocks, middleOf } from '@cipherlog/core'
 import { Gauge } from 'prom-client'
-import type { ClusterTime } from '../../pipeline/cluster-time.ts'
+import { ClockQuestions, type ClockHeader, type ClockQuestionsOptions } from '../../pipeline/clock-questions.ts'
 import { otherMembers } from '../../pipeline/membership/members.ts'
 import { replicaName, subjectOfTwo, type Problem } from '../../problem.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
@@ -19,35 +18,20 @@ const toleranceMs = 10_000
  * again every 20 s.
  */
 const refusedMs = 40_000
-const askEveryMs = 5_000
-/** A smaller change of this host's clock can wait for the next round of questions. */
-const stepMsMin = 1_000
-/** A slower answer says too little about the clock. */
-const roundTripMsMax = 4_000
 
-export interface ReplicaClocksOptions extends Omit<PeerReachOptions, 'clock' | 'send' | 'originOf'> {
-  readonly clock: Clock
-  readonly time: ClusterTime
-  readonly send: (to: string, header: ClockHeader) => void
+export interface ReplicaClocksOptions extends ClockQuestionsOptions, Pick<PeerReachOptions, 'apiOf'> {
   readonly metrics: Pick<Metrics, 'registry'>
 }
 
-type ClockHeader = Extract<PeerHeader, { readonly type: 'clockQuestion' | 'clockAnswer' }>
-
 export class ReplicaClocks {
   readonly #options: ReplicaClocksOptions
-  /** The peers that have answered since they connected. */
-  readonly #answered = new Set<string>()
-  /** The peers that get one more question when they ask. */
-  readonly #greeted = new Set<string>()
+  readonly #questions: ClockQuestions
   readonly #offsets: Gauge<'peer'>
   readonly #ownOffset: Gauge
-  /** The last round of questions, and the offset of the wall clock from the monotonic one at that time. */
-  #last = { at: -Infinity, epochMs: 0 }
 
   constructor(options: ReplicaClocksOptions) {
     this.#options = options
-    options.time.setVoters(options.selfId, options.configuration().voters)
+    this.#questions = new ClockQuestions(options, () => this.#report())
     const registers = [options.metrics.registry]
     this.#offsets = new Gauge({
       name: 'cipherlog_peer_clock_offset_seconds',
@@ -62,44 +46,18 @@ export class ReplicaClocks {
     })
   }
 
-  /** Call this often. It asks the others every few seconds, and at once if this host's clock was set or has slept. */
+  /** Call this often. */
   tick(): void {
-    const { clock, connected, time, selfId, configuration } = this.#options
-    time.setVoters(selfId, configuration().voters)
-    const now = clock.monotonic()
-    const epochMs = clock.now() - now
-    if (now - this.#last.at < askEveryMs && Math.abs(epochMs - this.#last.epochMs) < stepMsMin) return
-    this.#last = { at: now, epochMs }
-    for (const peerId of this.#others()) if (connected(peerId)) this.#ask(peerId)
-    this.#report()
+    this.#questions.tick()
   }
 
-  /** Asks a peer that has just connected, so that its clock is known before it helps to answer a read. */
+  /** As {@link ClockQuestions.greet}. */
   greet(peerId: string): void {
-    this.#answered.delete(peerId)
-    this.#greeted.add(peerId)
-    this.#ask(peerId)
-  }
-
-  /** The answer repeats the sequence number, which is the monotonic time of the question. */
-  #ask(peerId: string): void {
-    const { clock, send } = this.#options
-    send(peerId, { type: 'clockQuestion', sequence: Math.floor(clock.monotonic()) })
+    this.#questions.greet(peerId)
   }
 
   receive(from: string, header: ClockHeader): void {
-    const { clock, time, send } = this.#options
-    if (header.type === 'clockQuestion') {
-      send(from, { type: 'clockAnswer', sequence: header.sequence, clockMs: clock.now() })
-      // Each direction has its own connection. The first answer was lost if the peer has connected only now.
-      if (this.#greeted.delete(from) && !this.#answered.has(from)) this.#ask(from)
-      return
-    }
-    const roundTripMs = clock.monotonic() - header.sequence
-    if (roundTripMs < 0 || roundTripMs > roundTripMsMax) return
-    time.record(from, header.clockMs + roundTripMs / 2, !this.#answered.has(from))
-    this.#answered.add(from)
-    this.#report()
+    this.#questions.receive(from, header)
   }
 
   /** Returns one problem for each replica whose clock is wrong, with its offset. */

@@ -82,6 +82,7 @@ export class Wear {
   /** The faults of wear, one after the other, in the order of the seed. The rot ends with them. */
   async strike(): Promise<void> {
     const faults = [() => this.#restartInTurn(), () => this.#fillDisks(), () => this.#jumpClocks()]
+    if (this.#world.fleet.replicas.length === 5) faults.push(() => this.#restartTwoAhead())
     for (const fault of this.#world.prng.shuffle(faults)) await fault()
     this.rot.end()
   }
@@ -195,6 +196,26 @@ export class Wear {
     await this.#expectations.until(() => false, scheduler.now + jumpMs)
     for (const replica of wrong) replica.clockErrorMs = 0
     await this.#readFrom(prng.pick(fleet.replicas), 1, 'after the clocks were corrected', true)
+  }
+
+  /** Two nodes of five restart far ahead, and are most of a group if there is one. The checker of Raft sees every stamp. */
+  async #restartTwoAhead(): Promise<void> {
+    const { fleet, prng, counts, scheduler } = this.#world
+    const serving = fleet.directory.entries.filter(({ successors }) => successors === undefined)
+    const wrong = prng.shuffle(serving.length === 0 ? fleet.replicas : fleet.membersOf(prng.pick(serving))).slice(0, 2)
+    const errorMs = 10 ** (5 + 5.5 * prng.float())
+    for (const replica of wrong) replica.kill()
+    for (const replica of wrong) {
+      replica.clockErrorMs = errorMs
+      replica.start()
+    }
+    counts.add('two nodes of five restarted ahead')
+    await this.#work('write while two clocks are wrong', (client) => this.#put(client))
+    await this.#expectations.until(() => false, scheduler.now + 3000)
+    for (const replica of wrong) replica.clockErrorMs = 0
+    await this.#work('write after two clocks were corrected', (client) => this.#put(client))
+    // Every node has then asked the corrected clocks, so that the next fault does not add to this one.
+    await this.#expectations.until(() => false, scheduler.now + 6000)
   }
 
   async check(): Promise<void> {

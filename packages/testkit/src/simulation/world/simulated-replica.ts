@@ -2,7 +2,16 @@
  * One replica of a simulated cluster. Core, WAL, ledger, trail, publisher and pipeline are real, and assembled by the
  * same `NodePipeline` as in a node. Disk, network and clock are simulated. The disk outlives the process.
  */
-import { concatBytes, errorCode, every, invariant, silentLogger, toHex, type TimedClock } from '@cipherlog/core'
+import {
+  concatBytes,
+  errorCode,
+  every,
+  invariant,
+  silentLogger,
+  toHex,
+  type Clock,
+  type TimedClock,
+} from '@cipherlog/core'
 import { group0, type NodeKeys } from '@cipherlog/format'
 import { encodePeerFrameHead, PeerFrameReader } from '@cipherlog/format/peer-frame'
 import { cachedVerifier, type ProofVerifier } from '@cipherlog/proof'
@@ -10,6 +19,8 @@ import {
   crossCheckTree,
   DiskReserve,
   inMemoryMarker,
+  ClockQuestions,
+  type ClockHeader,
   ClusterTime,
   steadyTimeOf,
   type DiskSpace,
@@ -78,9 +89,9 @@ export interface ReplicaWorld {
   readonly hasPageCache: boolean
   /** Nodes run the placement driver, and have the {@link productionSettings} instead of limits that provoke rare paths. */
   readonly asInProduction?: boolean
-  /** All nodes scrub their trails, and ignore brief jumps of their clocks as a real host does. */
+  /** All nodes scrub their trails, ask each other for the time, and ignore brief jumps of clocks, as a real host does. */
   readonly wear?: boolean
-  /** Simulated nodes do not ask each other for the time, so they know cluster time only if it is their own. */
+  /** With wear: each node takes its own time for that of the cluster, and asks nobody. */
   readonly areClocksRight?: boolean
   /** The copies of a trail that the operator has named on every node. */
   readonly seed: (origin: string) => readonly TrailSource[]
@@ -137,6 +148,7 @@ interface Running {
   readonly groups: NodeGroups
   readonly router: GroupRouter
   readonly placement: NodePlacement | undefined
+  readonly clocks: ClockQuestions | undefined
   /** The newest rules that each peer has claimed to support. */
   readonly claimedRules: Map<string, number>
 }
@@ -293,9 +305,10 @@ export class SimulatedReplica {
     const { keys, disk, name, software } = this
     const identity = { cluster: blueprint.cluster, peerId: keys.peerId }
     const wallClock = scheduler.clockOf(process, () => this.clockErrorMs)
-    const steadyNow = steadyTimeOf(wallClock, () => scheduler.now)
-    const cluster = this.#world.areClocksRight === true ? new ClusterTime(wallClock) : undefined
-    const clock = this.#world.wear === true ? { ...wallClock, steadyNow, cluster } : wallClock
+    const steadyOf = (each: Clock) => steadyTimeOf(each, () => scheduler.now)
+    const steadyClock = { ...wallClock, steadyNow: steadyOf(wallClock) }
+    const cluster = new ClusterTime(steadyClock, steadyOf)
+    const clock = this.#world.wear === true ? { ...steadyClock, cluster } : wallClock
     const wal = this.#watched(createMemoryWal({ identity, segmentBytes, clock }, disk.files(process, 'wal')))
     const contents = await wal.open()
     checkers.opened(this.id, contents)
@@ -350,18 +363,43 @@ export class SimulatedReplica {
     const { root, groups, router } = node
     this.#watchApplied(root.replicator, group0)
     const placement = asInProduction ? this.#placementOf(groups, shared) : undefined
-    this.#running = { process, node, member: root, groups, router, placement, claimedRules: shared.claimedRules }
+    const clocks = this.#clocksOf(root, clock, cluster)
+    this.#running = {
+      process,
+      node,
+      member: root,
+      groups,
+      router,
+      placement,
+      clocks,
+      claimedRules: shared.claimedRules,
+    }
     if (contents.group(group0).recovery !== undefined) this.#world.onRecovery(this)
     every(clock, tickMs, () => {
       groups.tick()
       placement?.tick()
+      clocks?.tick()
     })
     void node.start()
     for (const other of this.#world.replicas().values()) {
       if (other === this || !other.isUp) continue
       router.peerStateChanged(other.id, true)
       other.running?.router.peerStateChanged(this.id, true)
+      clocks?.greet(other.id)
+      other.running?.clocks?.greet(this.id)
     }
+  }
+
+  #clocksOf(root: GroupMember, clock: Clock, time: ClusterTime): ClockQuestions | undefined {
+    if (this.#world.wear !== true || this.#world.areClocksRight === true) return undefined
+    return new ClockQuestions({
+      selfId: this.id,
+      configuration: () => root.replicator.status().configuration,
+      connected: (peerId) => this.#isLinkedTo(peerId),
+      clock,
+      time,
+      send: (to, header) => void this.#sendFrame(to, header, []),
+    })
   }
 
   /** Work takes no virtual time and disks have no size, so the driver spreads groups and leaders by their number. */
@@ -566,7 +604,7 @@ export class SimulatedReplica {
 
   // Frames between replicas
 
-  #sendFrame(to: string, header: PeerMessage | PlacementHeader, bodies: readonly Uint8Array[]): boolean {
+  #sendFrame(to: string, header: PeerMessage | PlacementHeader | ClockHeader, bodies: readonly Uint8Array[]): boolean {
     const target = this.#world.replicas().get(to)
     if (target === undefined || !this.#isLinkedTo(to)) return false
     const isHeld = this.isBackfillHeld && header.type === 'trailRequest' && header.path.startsWith('tile/')
@@ -619,6 +657,8 @@ export class SimulatedReplica {
     for (const { header, bodies } of new PeerFrameReader().push(frame)) {
       if (this.ignoresBodyQuestions && header.type === 'bodyQuestion') continue
       if (header.type === 'nodeReport' || header.type === 'leadershipWish') running.placement?.receive(from.id, header)
+      else if (header.type === 'clockQuestion' || header.type === 'clockAnswer')
+        running.clocks?.receive(from.id, header)
       else if (header.type !== 'unknown') running.groups.receive(from.id, header as PeerMessage, bodies)
     }
   }
