@@ -4,7 +4,7 @@
  */
 import { readBackupPoint, type State } from '@cipherlog/machine'
 
-/** What a backup says about its own ends. */
+/** The ends of its logs, as a backup states them. */
 export interface BackupEnds {
   /** For messages. */
   readonly name: string

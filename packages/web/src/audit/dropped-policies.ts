@@ -1,7 +1,7 @@
 /**
  * Decides whether a dropped trust policy becomes the user's.
  *
- * Invariant: evidence never supplies its own trust. Whoever hands over a trail or an export can put a policy beside it.
+ * Invariant: evidence never supplies its own trust. The sender of a trail or an export can put a policy beside it.
  */
 import { equalBytes } from '@cipherlog/core'
 import type { Found } from './thread-api.ts'

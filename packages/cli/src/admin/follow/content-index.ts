@@ -209,7 +209,7 @@ export class ContentIndex {
     return this.#store.get<Removal>(`removed ${textOf(position)}`)
   }
 
-  /** What the indexed leaves say about the body of a command. */
+  /** The facts in the indexed leaves about the body of a command. */
   factsOf(seen: Omit<SeenCommand, 'hasRetention'>): Pick<BodyFacts, 'canErase' | 'isErased' | 'lifetime'> {
     const { head, verdict, time, log, isOwn } = seen
     const { op, key, args, envelope } = head

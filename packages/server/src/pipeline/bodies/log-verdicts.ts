@@ -31,7 +31,7 @@ export interface LogVerdict {
 
 export const noVerdict: LogVerdict = { verdict: 'unknown', concernsAll: false }
 
-/** What a log must know about these commands. */
+/** The facts that a log needs to judge these commands. */
 export function askedBodiesOf(asked: AskedBodies, { erasures }: Pick<Ledger, 'erasures'>): AskedBody[] {
   const { leaf, entry, bundle, commands } = asked
   const { logTime: writtenAt, verdicts: decided = [] } = decode(leafRecord, entry)

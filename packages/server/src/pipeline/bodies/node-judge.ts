@@ -38,7 +38,7 @@ export interface NodeJudgeOptions {
 interface Case {
   readonly body: AskedBody
   readonly canErase: boolean
-  /** What the successors have said, by their index. */
+  /** The answers of the successors, by their index. */
   readonly verdicts: BodyVerdict[]
   ofOwner: LogVerdict
 }

@@ -10,7 +10,7 @@ import { verdictsOfLeaf } from '../check-leaf.ts'
 import { withoutBodies } from '../erase-bodies.ts'
 import type { AskedBodies, TrailCopies, TrailSource } from '../trail-store.ts'
 
-/** What this disk has of a body without a verdict. If it has nothing, the body counts as damaged, unless there is nothing to fetch. */
+/** The local state of a body without a verdict. A missing body counts as damaged, unless there is nothing to fetch. */
 export type UnjudgedState = BodyState | 'zerosEverywhere'
 
 export class BodyChoice {
