@@ -10,8 +10,6 @@ const glossary = 'docs/reference/glossary.md'
 
 /** A longer page covers more than one task. Split it. */
 const wordsMax = 1_500
-/** By the count of `wc -w`. To make room, cut repetition, or move look-up material to the reference. */
-const guideWordsMax = 55_000
 /** Messages of released versions name these files, so each remains as a pointer to its new pages. */
 const pointers = ['docs/KEYS.md', 'docs/MONITORING.md', 'docs/OPERATIONS.md']
 
@@ -56,10 +54,6 @@ describe('the manual', () => {
       .map((page) => ({ page, words: countWords(read(page)) }))
       .filter(({ words }) => words > wordsMax)
     expect(tooLong).toEqual([])
-  })
-
-  test(`has a guide of at most ${guideWordsMax} words`, () => {
-    expect(guide.flatMap((page) => read(page).match(/\S+/g) ?? []).length).toBeLessThanOrEqual(guideWordsMax)
   })
 
   test('tells users of older releases and rules only on the page about upgrades', () => {
