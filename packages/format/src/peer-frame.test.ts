@@ -140,6 +140,7 @@ const examples: readonly (readonly [PeerHeader, Uint8Array?])[] = [
       ],
     },
   ],
+  [{ type: 'spaceReport', freeBytes: 9, reservedBytes: 64, isShort: true, isFull: true, stuck: [group] }],
   [{ type: 'bodyAnswer', id: 7, verdicts: Uint8Array.of(1, 6) }],
   [{ type: 'bodiesGone', by: group, erasure: 40, generation: 3, leaf: 7 }],
   [{ type: 'groupQuestion', group }],

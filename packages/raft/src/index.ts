@@ -28,3 +28,4 @@ export {
 export type { AppendMessage, Message, SnapshotMessage } from './messages.ts'
 export { isKnownMessage } from './messages.ts'
 export { isVoter, membersOf } from './confchange.ts'
+export { isJointQuorum } from './quorum.ts'

@@ -43,6 +43,7 @@ export const problemCodes = [
   'log-time-ahead',
   'disk-full',
   'disk-full-soon',
+  'waiting-for-space',
   'disk-slow',
   'disk-decays',
   'files-few',

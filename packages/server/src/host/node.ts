@@ -140,6 +140,8 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
   }
   try {
     const disk = await openDisk(context, opened)
+    // A full node must know that before it takes a snapshot or an entry.
+    await diskSpace.poll()
     diskSpace.observe(metrics.registry)
     findings.observe(metrics.registry)
     const data = await openData(context, disk, keysUsed, opened)

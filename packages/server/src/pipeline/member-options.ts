@@ -21,6 +21,7 @@ import type { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 import { DiskReserve } from './space/disk-reserve.ts'
 import type { SpaceAdmission } from './space/space-admission.ts'
 import type { IsReceiving } from './repair/waiting-ticks.ts'
+import type { PeerDisks } from './space/peer-disks.ts'
 
 /** The events of a member, for metrics. */
 export interface MemberObserver {
@@ -89,6 +90,8 @@ export interface NodeLinks extends Pick<ReplicaOptions, 'judge' | 'catchUpLogs'>
   readonly snapshotPacer?: SnapshotPacer
   /** Default: admission ignores the space on the disk. */
   readonly spaceAdmission?: SpaceAdmission
+  /** Default: all peers have room. */
+  readonly peerDisks?: PeerDisks
   /** Whether there is room to purge the write-ahead log. Default: there is. */
   readonly canRewriteLog?: () => boolean
   /** Default: no sweep of retention runs. */

@@ -19,6 +19,8 @@ import { SnapshotPacer } from './snapshots/snapshot-pacer.ts'
 import { DiskReserve } from './space/disk-reserve.ts'
 import { SpaceAdmission } from './space/space-admission.ts'
 import type { CatchUpLogs } from './read/later-groups.ts'
+import { otherMembers } from './membership/members.ts'
+import { PeerDisks } from './space/peer-disks.ts'
 
 /** Opens this node's member of a log. Does not start it. @throws as {@link GroupMember.open} */
 export type OpenMember = (options: GroupMemberOptions) => Promise<GroupMember>
@@ -42,6 +44,9 @@ export interface NodePipelineOptions {
   readonly onStrayFrame?: (from: string) => void
 }
 
+/** The parts that the root log needs before the node exists. */
+type SharedParts = Pick<NodeGroupsOptions, 'sweepProgress' | 'reserve' | 'peerDisks' | 'spaceAdmission'>
+
 export class NodePipeline {
   /** The member of the root log. */
   readonly root: GroupMember
@@ -56,9 +61,9 @@ export class NodePipeline {
     options: NodePipelineOptions,
     root: GroupMember,
     openAs: (role: MemberRole) => OpenMember,
-    sweepProgress: SweepProgress,
+    { sweepProgress, reserve, peerDisks, spaceAdmission }: SharedParts,
   ) {
-    const { keys, stores, diskReserve = new DiskReserve(), logger, onFatal } = options.root
+    const { keys, stores, logger, onFatal } = options.root
     const { transport, clock, logBytesMax, onStrayFrame = () => {} } = options
     const rootLog = rootLogOf(root, {
       find: (group) => this.groups.find(group),
@@ -73,7 +78,9 @@ export class NodePipeline {
       stores: options.groupStores(openAs(groupRole(rootLog))),
       wal: stores.wal,
       bytesMax: logBytesMax,
-      reserve: diskReserve,
+      reserve,
+      peerDisks,
+      spaceAdmission,
       sweepProgress,
       pauseRetention: options.pauseRetention,
       trails: options.trails,
@@ -99,10 +106,18 @@ export class NodePipeline {
     }
     const appliedEntries = (): number => ledgersOfNode().reduce((sum, { appliedIndex }) => sum + appliedIndex, 0)
     const snapshotPacer = new SnapshotPacer(options.clock, appliedEntries)
-    const { diskReserve, logger } = options.root
+    const { keys, diskReserve: reserve = new DiskReserve(), logger } = options.root
     const marker = options.sweepMarker ?? inMemoryMarker()
     const sweepProgress = new SweepProgress({ marker, clock: options.clock, logger })
-    const spaceAdmission = new SpaceAdmission(diskReserve ?? new DiskReserve())
+    const selfId = toHex(keys.peerId)
+    const peerDisks: PeerDisks = new PeerDisks({
+      reserve,
+      peers: () => otherMembers(groups!.root.replicator.status().configuration, selfId),
+      logs: () => groups!.members.map(({ space }) => space),
+      send: options.transport.send,
+      clock: options.clock,
+    })
+    const spaceAdmission = new SpaceAdmission({ selfId, reserve, peerDisks, connected: options.transport.connected })
     const canRewriteLog = (): boolean => groups?.canRewriteLog() ?? true
     const seed = (origin: string) => options.trails?.seed?.(origin)
     const oldestFirst = options.trails?.oldestFirst
@@ -113,6 +128,7 @@ export class NodePipeline {
           role,
           snapshotPacer,
           spaceAdmission,
+          peerDisks,
           canRewriteLog,
           sweepProgress,
           judge: () => groups!.successors.judge,
@@ -121,7 +137,8 @@ export class NodePipeline {
           isQuorum: (generation, peers) => groups!.successors.isQuorum(generation, peers),
           oldestFirst,
         })
-    const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs, sweepProgress)
+    const shared = { sweepProgress, reserve, peerDisks, spaceAdmission }
+    const node = new NodePipeline(options, await openAs(rootRole)(options.root), openAs, shared)
     groups = node.groups
     return node
   }

@@ -79,9 +79,9 @@ export class DiskSpaceMonitor implements DiskUse {
     if (this.#samples.length > samplesMax) this.#samples.shift()
   }
 
-  /** The free space at the last poll; 0 if it is unknown. */
+  /** The free space at the last poll; 0 only if it is unknown. */
   get freeBytes(): number {
-    return this.#space?.freeBytes ?? 0
+    return this.#space === undefined ? 0 : Math.max(1, this.#space.freeBytes)
   }
 
   /** The last known size of a group's folder, or 0. An old value is refreshed in the background. */
@@ -114,9 +114,9 @@ export class DiskSpaceMonitor implements DiskUse {
     const { freeBytes, fullAt } = this.status() ?? {}
     const subject = `replica ${selfId}`
     if (this.reserve.isShort) {
-      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: it accepts only deletions, erasures and key events`
+      const says = `the disk of this replica has ${inMegabytes(freeBytes!)} left: a log that needs it for a majority accepts only deletions, erasures and key events`
       const action =
-        'erase data, delete it in a namespace with a retention, shorten a retention, or give it a larger disk'
+        'erase data, delete it in a namespace with a retention, shorten a retention, move groups to other nodes, or give it a larger disk'
       return [{ code: 'disk-full', severity: 'critical', subject, says, action }]
     }
     const isSoon = fullAt !== undefined && fullAt <= clock.now() + warnBeforeMs

@@ -23,6 +23,8 @@ import type { GroupToJoin } from './group-stores.ts'
 import type { GroupEndpoint, GroupHeader } from './group-router.ts'
 import { Members } from '../membership/members.ts'
 import type { SnapshotInstaller } from '../snapshots/snapshot-installer.ts'
+import { DiskReserve } from '../space/disk-reserve.ts'
+import { FollowerSpace } from '../space/follower-space.ts'
 
 /** The Raft messages that it handles. It ignores those that ask for its vote or make it leader. */
 const handledTypes: ReadonlySet<string> = new Set(['append', 'heartbeat', 'snapshot'])
@@ -39,6 +41,7 @@ interface Parts extends Pick<GroupMemberOptions, 'send' | 'onFatal'> {
   readonly members: Members
   readonly isRecovering: boolean
   readonly replicator: RaftReplicator
+  readonly space: FollowerSpace
   readonly installer: SnapshotInstaller
   readonly receiver: SnapshotReceiver
   readonly applied: () => AppliedState
@@ -66,7 +69,7 @@ export class JoiningMember implements GroupEndpoint {
     options: GroupMemberOptions,
     { group, members: { members }, addresses, root }: GroupToJoin,
   ): Promise<JoiningMember> {
-    const { stores, keys, logger, send, connected, onFatal } = options
+    const { stores, keys, logger, send, connected, diskReserve: reserve = new DiskReserve(), onFatal } = options
     const { wal, contents } = stores
     const isRecovering = contents.recovery !== undefined || stores.readOnly === true
     const selfId = toHex(keys.peerId)
@@ -117,6 +120,7 @@ export class JoiningMember implements GroupEndpoint {
       members: known,
       isRecovering,
       replicator,
+      space: new FollowerSpace({ selfId, group, replicator, reserve, connected }),
       installer,
       joined,
       send,
@@ -126,12 +130,12 @@ export class JoiningMember implements GroupEndpoint {
   }
 
   receive(from: string, header: GroupHeader, bodies: Uint8Array): void {
-    const { selfId, isRecovering, replicator, installer, onFatal } = this.#parts
+    const { selfId, isRecovering, space, installer, onFatal } = this.#parts
     if ('term' in header) {
       if (isRecovering || !handledTypes.has(header.type)) return
       const message = toRaftMessage(header, from, selfId)
       const payloads = header.type === 'append' ? splitPayloads(header.entries, bodies) : []
-      if (message !== undefined) replicator.receive(message, payloads)
+      if (message !== undefined) space.receive(message, payloads)
     } else if (header.type === 'snapshotAnswer' || header.type === 'chunk') {
       installer.receive(from, header, bodies)
     } else if (header.type === 'doubtAnswer' && isRecovering && header.log?.snapshot !== undefined) {

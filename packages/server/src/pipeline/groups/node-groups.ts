@@ -19,14 +19,16 @@ import type { LocalTrail } from '../repair/trail-repairs.ts'
 import { TrailScrubber, type ScrubPosition, type TrailScrubberOptions } from '../repair/trail-scrubber.ts'
 import { LogLength, type LogLengthOptions } from '../snapshots/log-length.ts'
 import { clusterNow } from '../cluster-time.ts'
-import type { DiskReserve } from '../space/disk-reserve.ts'
+import { keptShares, type DiskReserve } from '../space/disk-reserve.ts'
+import type { PeerDisks, SpaceReport } from '../space/peer-disks.ts'
+import type { SpaceAdmission } from '../space/space-admission.ts'
 import { Reclaimer } from '../space/reclaimer.ts'
 import { RunningGroups, type GroupFrame, type RunningGroupsOptions } from './running-groups.ts'
 import { generationOf, lossProblems, reportLosses, type LossReport } from '../repair/trail-losses.ts'
 import { timeAheadProblems } from './time-ahead.ts'
 
 /** The frames between nodes that are not addressed to a member of a group. */
-export type NodeFrame = CheckpointFrame | GroupFrame
+export type NodeFrame = CheckpointFrame | GroupFrame | SpaceReport
 
 /** How a node scrubs, repairs and backfills its trails. */
 export interface TrailUpkeep
@@ -37,11 +39,13 @@ export interface TrailUpkeep
 
 export interface NodeGroupsOptions
   extends
-    Omit<RunningGroupsOptions, 'router' | 'send' | 'seed' | 'oldestFirst' | 'claimRoom'>,
+    Omit<RunningGroupsOptions, 'router' | 'send' | 'seed' | 'oldestFirst' | 'claimRoom' | 'hasRoom' | 'canRewriteLog'>,
     Pick<LogLengthOptions, 'bytesMax'> {
   readonly wal: RunningGroupsOptions['wal'] & LogLengthOptions['wal']
   readonly router: Pick<GroupRouter, 'add' | 'receive'>
   readonly reserve: DiskReserve
+  readonly peerDisks: PeerDisks
+  readonly spaceAdmission: Pick<SpaceAdmission, 'checkOrder'>
   readonly sweepProgress: SweepProgress
   /** Default: damage that reads meet is repaired, and nothing is scrubbed. */
   readonly trails?: TrailUpkeep | undefined
@@ -64,7 +68,7 @@ export class NodeGroups {
     this.#options = options
     const { selfId, root, stores, router, wal, bytesMax, send, connected, clock, logger, onFatal } = options
     const find = (group: string) => this.find(group)
-    const { sweepProgress } = options
+    const { sweepProgress, reserve } = options
     const {
       bytesPerSecond = 0,
       marker = inMemoryMarker<ScrubPosition>(),
@@ -85,7 +89,9 @@ export class NodeGroups {
       seed,
       index: options.index,
       oldestFirst,
-      claimRoom: options.reserve.claimForTrail,
+      claimRoom: reserve.claimForTrail,
+      hasRoom: () => reserve.fits(0, keptShares.upkeep),
+      canRewriteLog: () => this.#reclaimer.canRewriteLog(),
       clock,
       logger,
       onFatal,
@@ -103,8 +109,11 @@ export class NodeGroups {
       onFatal,
     })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
-    this.#logLength = new LogLength({ wal, bytesMax, members: () => this.members, clock, onFatal })
-    this.#reclaimer = new Reclaimer({ reserve: options.reserve, wal, members: () => this.members, clock, onFatal })
+    this.#logLength = new LogLength({ wal, bytesMax, reserve, members: () => this.members, clock, onFatal })
+    this.#reclaimer = new Reclaimer({ reserve, wal, members: () => this.members, clock, onFatal })
+    reserve.countUnwritten(() =>
+      this.members.reduce((sum, { ownSnapshots }) => sum + ownSnapshots.unpersistedLogBytes, 0),
+    )
   }
 
   get successors(): RunningGroups['successors'] {
@@ -187,6 +196,7 @@ export class NodeGroups {
     else if (type === 'groupQuestion' || type === 'groupAnswer') this.#running.receive(from, header)
     else if (type === 'erasedBodies' || type === 'bodiesGone') this.#running.receiveErasure(from, header)
     else if (type === 'bodyQuestion' || type === 'bodyAnswer') this.successors.questions.receive(from, header)
+    else if (type === 'spaceReport') this.#options.peerDisks.receive(from, header)
     else this.#options.router.receive(from, header, bodies)
   }
 
@@ -323,6 +333,7 @@ export class NodeGroups {
   /** Advances all timers. */
   tick(): void {
     this.#running.tick()
+    this.#options.peerDisks.tick()
     this.#recorder.tick()
     this.#logLength.tick()
     if (this.#options.stores.readOnly !== true) this.#reclaimer.tick()
@@ -330,9 +341,9 @@ export class NodeGroups {
     if (this.#options.pauseRetention !== true) this.#sweep()
   }
 
-  /** As {@link Reclaimer.canRewriteLog}. */
+  /** As {@link Reclaimer.claimRewrite}. */
   canRewriteLog(): boolean {
-    return this.#reclaimer.canRewriteLog()
+    return this.#reclaimer.claimRewrite()
   }
 
   /** Drops expired bodies in each log that runs here. */
@@ -380,7 +391,7 @@ export class NodeGroups {
    * Orders a group to split. Resolves once the root log has the order.
    * @param at - first routing key of the upper half; default: near the middle of its keys.
    * @returns the number of the order.
-   * @throws NotLeaderError; RefusedError `ERR_GROUP_ORDER`, `ERR_OTHER_GROUP`.
+   * @throws NotLeaderError; RefusedError `ERR_GROUP_ORDER`, `ERR_OTHER_GROUP`, `ERR_DISK_FULL`.
    */
   async split(group: Uint8Array, at?: Uint8Array): Promise<number> {
     const splitPoint = at ?? (await this.splitPointOf(group))
@@ -412,6 +423,9 @@ export class NodeGroups {
 
   async #order(group: Uint8Array, change: OrderedChange): Promise<number> {
     const { ledger, replica } = this.#options.root
+    const members = ledger.directory?.entries.find((each) => equalBytes(each.group, group))?.members.members ?? []
+    const growing = change.type === 'move' ? [change.comes ?? []].flat() : members.map(({ peerId }) => peerId)
+    this.#options.spaceAdmission.checkOrder(growing.map((peerId) => toHex(peerId)))
     const number = (ledger.role.lastOrder ?? 0) + 1
     // The group learns of the order once the batch is closed.
     await replica.propose({ ...orderProposal({ version: 1, number, group, change }), receipt: true })

@@ -18,11 +18,13 @@ const pauseMs = 100
 
 export interface StateCleanupOptions {
   readonly ledger: Pick<Ledger, 'outOfRangeKeys' | 'deleteExpired'>
-  readonly state: Pick<StateStore, 'delete' | 'takeOver'>
+  readonly state: Pick<StateStore, 'delete' | 'takeOver' | 'isTakingOver'>
   /** Whether the newest snapshot found no expired record. That saves a scan of all values. */
   readonly foundNoneExpired: boolean
   /** Paces the scan for expired values, which costs about as much as a snapshot and runs on all replicas at once. */
   readonly pacer: SnapshotPacer | undefined
+  /** Whether the disk can take more copies of values. */
+  readonly hasRoom: () => boolean
   /** Writes the state soon. */
   readonly persist: () => void
   readonly clock: TimedClock
@@ -32,15 +34,16 @@ export interface StateCleanupOptions {
 
 /** Resolves with the number of deleted keys, once none is left to delete or the log has stopped. */
 export async function cleanUpState(options: StateCleanupOptions): Promise<number> {
-  const { ledger, state, foundNoneExpired, pacer, persist, clock, stopped } = options
+  const { ledger, state, foundNoneExpired, pacer, hasRoom, persist, clock, stopped } = options
   let deleted = 0
   const rest = async (): Promise<void> => {
     if (++deleted % keysMax !== 0) return
     persist()
     await sleep(clock, pauseMs)
   }
+  const mustWait = (): boolean => state.isTakingOver && !hasRoom()
   try {
-    while (!stopped() && (await state.takeOver())) await sleep(clock, pauseMs)
+    while (!stopped() && (mustWait() || (await state.takeOver()))) await sleep(clock, pauseMs)
     for await (const key of ledger.outOfRangeKeys()) {
       if (stopped()) return deleted
       state.delete(key)

@@ -54,6 +54,10 @@ export interface RunningGroupsOptions extends Pick<NodeTrailsOptions, 'seed' | '
   /** @returns false if the frame was dropped. */
   readonly send: (to: string, header: GroupFrame, bodies?: readonly Uint8Array[]) => boolean
   readonly wal: Pick<Wal, 'purge'>
+  /** Whether the disk can take the first files of a group. */
+  readonly hasRoom: () => boolean
+  /** Whether there is room to purge the write-ahead log. */
+  readonly canRewriteLog: () => boolean
   readonly sweepProgress: NodeTrailsOptions['sweepProgress']
   readonly clock: Pick<Clock, 'monotonic' | 'now'>
   readonly logger: Logger
@@ -84,6 +88,8 @@ export class RunningGroups {
   readonly #cleanup: RangeCleanup<GroupMember>
   #work: Promise<void> | undefined
   #isKnown = false
+  /** The node has left a group that still serves, and the write-ahead log has its entries. */
+  #isPurgeDue = false
   #looked = { changes: '', until: 0 }
   /** The size of the root log, and the ticks since it changed. */
   #ticks = { treeSize: 0, sinceNews: 0 }
@@ -114,7 +120,7 @@ export class RunningGroups {
       find: (group) => this.#members.get(group),
       entries: () => this.#view.entries,
       nodes: () => this.#nodes(),
-      canPurge: () => this.#reachesAllFiles && stores.readOnly !== true,
+      canPurge: () => this.#reachesAllFiles && stores.readOnly !== true && options.canRewriteLog(),
     })
     this.#add(options.root)
   }
@@ -266,8 +272,12 @@ export class RunningGroups {
     // Its directory is older than one on which this node has acted.
     if (this.#options.root.isRebuilding) return
     await this.#leaveMoved()
+    if (this.#isPurgeDue && this.#options.canRewriteLog()) {
+      this.#isPurgeDue = false
+      await this.#trails.leftEntries.purge()
+    }
     await this.#discardInterrupted()
-    while (!this.#stopped) {
+    while (!this.#stopped && this.#options.hasRoom()) {
       const beginning = this.#beginAll()
       await allOf(beginning)
       if (beginning.length > 0) continue
@@ -413,7 +423,7 @@ export class RunningGroups {
       else if (member !== undefined && (isLost || this.#isRemoved(member, entry))) {
         await this.#leave(group, member)
         // Only members learn what a group erases in its own log, so the purge cannot wait for an erasure.
-        await this.#trails.leftEntries.purge()
+        this.#isPurgeDue = true
       }
     }
   }

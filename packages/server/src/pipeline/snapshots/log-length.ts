@@ -11,6 +11,7 @@
 import type { Clock } from '@cipherlog/core'
 import type { Wal } from '@cipherlog/storage'
 import type { OwnSnapshots } from './own-snapshots.ts'
+import type { DiskReserve } from '../space/disk-reserve.ts'
 
 /** The time between two checks of the log's size. */
 const lookMs = 1_000
@@ -21,6 +22,7 @@ export interface LogLengthOptions {
   readonly wal: Pick<Wal, 'bytes' | 'bytesAbove' | 'holders' | 'renew'>
   /** The size limit of the log. It can change while the node runs. */
   readonly bytesMax: () => number
+  readonly reserve: Pick<DiskReserve, 'beginFile'>
   readonly members: () => readonly LogUser[]
   readonly clock: Pick<Clock, 'monotonic'>
   readonly onFatal: (error: unknown) => void
@@ -78,9 +80,10 @@ export class LogLength {
 
   /** Frees the first segment, if the groups that hold it need at most `bytesMax` of the log. */
   async #renewFirst(bytesMax: number): Promise<boolean> {
-    const { wal } = this.#options
+    const { wal, reserve } = this.#options
     const holders = wal.holders()
-    if (holders.length === 0 || holders.reduce((sum, group) => sum + wal.bytesAbove(group), 0) > bytesMax) return false
+    const bytes = holders.reduce((sum, group) => sum + wal.bytesAbove(group), 0)
+    if (holders.length === 0 || bytes > bytesMax || !reserve.beginFile()(bytes)) return false
     for (const group of holders) if (!(await wal.renew(group))) return false
     return true
   }

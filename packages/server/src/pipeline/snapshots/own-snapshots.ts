@@ -97,6 +97,8 @@ export interface OwnSnapshotsOptions {
   /** How much of the log is kept for lagging peers although a snapshot covers it. */
   readonly retention: WalRetention
   readonly reserve: DiskReserve
+  /** Whether this replica has no room for the next entry. */
+  readonly isWaiting: () => boolean
   readonly snapshotPacer?: SnapshotPacer | undefined
   readonly send: (to: string, header: SnapshotReply | NewSnapshotRequest, bodies: readonly Uint8Array[]) => void
   readonly clock: Pick<Clock, 'monotonic'>
@@ -213,6 +215,12 @@ export class OwnSnapshots {
     return stores.wal.bytesAbove(applied().ledger.group, this.#coveredIndex)
   }
 
+  /** Bytes of the log that the trail on the disk may not have yet. */
+  get unpersistedLogBytes(): number {
+    const { stores, applied } = this.#options
+    return stores.wal.bytesAbove(applied().ledger.group, this.#persistedIndex)
+  }
+
   /**
    * Makes every replica of the log take a snapshot now. A follower asks the leader for it.
    * @param isNeeded - take it whatever it costs.
@@ -222,6 +230,8 @@ export class OwnSnapshots {
     const { applied, replicator, clock, send } = this.#options
     const { ledger } = applied()
     const { leaderId } = replicator.status()
+    // The mark would not reach this replica, so the others would take one snapshot after the other in vain.
+    if (this.#options.isWaiting()) return false
     const isEarly = this.#queue.isBusy || this.#isPostponed || clock.monotonic() < this.#requestedAt + requestMs
     if (isEarly || leaderId === undefined || ledger.registry.rulesVersion < snapshotsByBytesSince) return false
     if (!isNeeded && (await this.#edgeBytes()) > Math.max(edgeBytesMin, this.neededLogBytes * edgeShareMax))

@@ -21,13 +21,15 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import { decodeSnapshotManifest, snapshotChunkLength } from '@cipherlog/format'
 import { filledBytes, type SnapshotDownload, type SnapshotStore, type StoredSnapshot } from '@cipherlog/storage'
 import type { OfferedSnapshot } from '../../replicator.ts'
-import type { ClaimRoom, DiskReserve } from '../space/disk-reserve.ts'
+import type { DiskReserve } from '../space/disk-reserve.ts'
 import type { NewSnapshotRequest } from './own-snapshots.ts'
 import type { SnapshotReply, SnapshotRequest } from './snapshot-server.ts'
 import { tickOfWaiting, type IsReceiving } from '../repair/waiting-ticks.ts'
 
 /** Ticks after which an unanswered request is made again, to another peer. */
 const retryTicks = 10
+/** The wait after a snapshot did not fit on the disk. */
+const noRoomTicks = 50
 /** Ticks without any progress after which a fetch is given up. */
 const giveUpTicks = 300
 /** Ticks after which a voter accepts the digest that all answers agree on, without a majority. */
@@ -44,7 +46,7 @@ export interface SnapshotFetcherOptions {
   readonly cluster: Uint8Array
   readonly group: Uint8Array
   readonly snapshots: SnapshotStore
-  readonly reserve: Pick<DiskReserve, 'beginFile'>
+  readonly reserve: Pick<DiskReserve, 'claimForInstallation'>
   /** Replicas that can be asked now. */
   readonly connected: (peerId: string) => boolean
   readonly isReceiving?: IsReceiving
@@ -78,7 +80,6 @@ interface Fetch {
   /** The digest that a majority named. */
   chosen: Uint8Array | undefined
   download: SnapshotDownload | undefined
-  readonly claimRoom: ClaimRoom
   /** Peers that sent faulty data, or do not have the snapshot. */
   readonly useless: Set<string>
   /** Those of them that were only too slow to send the manifest. */
@@ -103,6 +104,7 @@ export class SnapshotFetcher {
   readonly #options: SnapshotFetcherOptions
   #fetch: Fetch | undefined
   #allowance = 0
+  #restTicks = 0
   #stopped = false
 
   constructor(options: SnapshotFetcherOptions) {
@@ -115,7 +117,7 @@ export class SnapshotFetcher {
    */
   fetch(offer: OfferedSnapshot, from: string): Promise<boolean> {
     const { logger } = this.#options
-    if (this.#stopped) return Promise.resolve(false)
+    if (this.#stopped || this.#restTicks > 0) return Promise.resolve(false)
     const current = this.#fetch
     if (current !== undefined) {
       // The newer one is offered again when this fetch has ended.
@@ -131,7 +133,6 @@ export class SnapshotFetcher {
       answers: new Map([[from, offer.digest]]),
       chosen: undefined,
       download: undefined,
-      claimRoom: this.#options.reserve.beginFile(),
       useless: new Set(),
       late: new Set(),
       requests: new Map(),
@@ -150,6 +151,7 @@ export class SnapshotFetcher {
   }
 
   tick(): void {
+    if (this.#restTicks > 0) this.#restTicks--
     const fetch = this.#fetch
     if (fetch === undefined) return
     const { bytesPerSecond, tickMs, isReceiving } = this.#options
@@ -342,6 +344,11 @@ export class SnapshotFetcher {
     }
   }
 
+  /** Refuses offers for a while, because a snapshot did not fit. The leader repeats its offer with each heartbeat. */
+  rest(): void {
+    this.#restTicks = noRoomTicks
+  }
+
   #requestChunks(fetch: Fetch): void {
     const { group, send } = this.#options
     const download = fetch.download!
@@ -366,9 +373,10 @@ export class SnapshotFetcher {
       return
     }
     this.#work(fetch, async () => {
-      if (!fetch.claimRoom(filledBytes(bytes))) {
+      if (!this.#options.reserve.claimForInstallation(filledBytes(bytes))) {
         // A part of a snapshot is of no use, and would keep the disk full.
         await download.discard()
+        this.rest()
         return this.#end(fetch, false, 'it does not fit on the disk; free up space')
       }
       try {

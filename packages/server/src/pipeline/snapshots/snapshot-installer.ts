@@ -134,7 +134,10 @@ export class SnapshotInstaller implements SnapshotReceiver {
         return Promise.resolve()
       })
       // The new state and the new end of the trail take as much space as the snapshot.
-      if (!this.#options.reserve.beginFile()(manifest.bytes - holeBytes)) return false
+      if (!this.#options.reserve.claimForInstallation(manifest.bytes - holeBytes)) {
+        this.#fetcher.rest()
+        return false
+      }
       const replacement = await state.prepareReplacement(statePairs(stores.snapshots.pairs(digest)))
       try {
         this.#prepared = {

@@ -10,9 +10,20 @@ const reservedShare = 0.02
 /** A tiny disk still needs room for a few of the largest bundles, up to a quarter of its size. */
 const reservedBytesMin = 64 * 1024 * 1024
 /** A shortage ends only above this multiple of the reserve, so that the node does not flap. */
-const regainedShare = 1.25
-/** Large files leave this share of the reserve to the write-ahead log, whose writes cannot wait. */
-const logShare = 1 / 4
+export const regainedShare = 1.25
+/** The share of the reserve that each kind of write leaves free for the kinds below it. */
+export const keptShares = {
+  /** Values that the other members of their log can commit alone, and the history that a node fetches. */
+  data: 0.5,
+  /** Removals, and large files such as snapshots. */
+  removal: 0.25,
+  /** The entries of operators and of the logs themselves, and the first files of a group. */
+  upkeep: 0.0625,
+  /** Anything that a client sends, so that operators can always revoke one. */
+  operators: 0.015625,
+  /** Any entry on a follower. The rest is for votes. */
+  last: 0.0078125,
+} as const
 /** During one shortage, files of trails may always take this share of what they leave. */
 const trailShare = 1 / 4
 /** Work that frees less than this share of the reserve is not worth its cost. */
@@ -31,7 +42,8 @@ export type ClaimRoom = (bytes: number) => boolean
 export class DiskReserve {
   readonly #measured: () => DiskSpace | undefined
   #space: DiskSpace | undefined
-  /** The bytes that were claimed since the last measurement. */
+  #unwrittenBytes = (): number => 0
+  /** The bytes that were yet to be written at the last measurement, and those that were claimed since. */
   #claimedBytes = 0
   /** The bytes that files of trails have claimed during this shortage. */
   #trailBytes = 0
@@ -46,11 +58,16 @@ export class DiskReserve {
     this.#measured = measured
   }
 
+  /** A follower that catches up stores entries faster than it applies them, and each will take its space again in the trail. */
+  countUnwritten(unwrittenBytes: () => number): void {
+    this.#unwrittenBytes = unwrittenBytes
+  }
+
   #update(): DiskSpace | undefined {
     const space = this.#measured()
     if (space === this.#space) return space
     this.#space = space
-    this.#claimedBytes = 0
+    this.#claimedBytes = this.#unwrittenBytes()
     this.#judge()
     return space
   }
@@ -87,6 +104,21 @@ export class DiskReserve {
     return this.#update()?.freeBytes ?? Infinity
   }
 
+  /** The free bytes that nobody has claimed. */
+  get leftBytes(): number {
+    return this.freeBytes - this.#claimedBytes
+  }
+
+  /** Whether a write leaves one of the {@link keptShares} free. */
+  fits(bytes: number, keptShare: number): boolean {
+    return this.leftBytes - bytes >= this.reservedBytes * keptShare
+  }
+
+  /** Whether data have taken all that they may of the reserve. */
+  get isFull(): boolean {
+    return !this.fits(0, keptShares.data)
+  }
+
   get reservedBytes(): number {
     const space = this.#update()
     return space === undefined ? 0 : reservedBytesOf(space)
@@ -102,18 +134,34 @@ export class DiskReserve {
    * deletion may need a missing leaf, so on a disk that something else has filled these files still get a share of the rest.
    */
   readonly claimForTrail: ClaimRoom = (bytes) => {
-    const leftBytes = this.freeBytes - this.#claimedBytes - bytes
-    if (leftBytes < this.reservedBytes / 2 && this.#trailBytes + bytes > leftBytes * trailShare) return false
+    const leftBytes = this.leftBytes - bytes
+    if (!this.fits(bytes, keptShares.data) && this.#trailBytes + bytes > leftBytes * trailShare) return false
     this.claim(bytes)
     this.#trailBytes += bytes
     return true
   }
 
-  /** Begins a large file. Even on a disk that something else has filled, the file may take half of the free space. */
+  /** Claims room for the snapshot of a peer. A full follower is offered one after the other, so the limit does not give way. */
+  readonly claimForInstallation: ClaimRoom = (bytes) => {
+    if (!this.fits(bytes, keptShares.removal)) return false
+    this.claim(bytes)
+    return true
+  }
+
+  get #keptFromFiles(): number {
+    return Math.min(this.reservedBytes * keptShares.removal, this.freeBytes / 2)
+  }
+
+  /** Whether {@link beginFile} would allow a file of this size. It claims nothing. */
+  fitsFile(bytes: number): boolean {
+    return this.leftBytes - bytes >= this.#keptFromFiles
+  }
+
+  /** Begins a large file that frees space. Even on a disk that something else has filled, the file may take half of the free space. */
   beginFile(): ClaimRoom {
-    const leftBytes = Math.min(this.reservedBytes * logShare, this.freeBytes / 2)
+    const leftBytes = this.#keptFromFiles
     return (bytes) => {
-      if (this.freeBytes - this.#claimedBytes - bytes < leftBytes) return false
+      if (this.leftBytes - bytes < leftBytes) return false
       this.claim(bytes)
       return true
     }

@@ -44,7 +44,7 @@ export class Reclaimer {
     if (!isWorthwhile()) return
     for (const { ownSnapshots } of members()) await ownSnapshots.compact({ keepsForPeers: false })
     // Each record also has a header, so a log that holds only needed entries is larger than they are.
-    if (isWorthwhile() && wal.bytes > 2 * this.#neededBytes && this.canRewriteLog()) await wal.purge()
+    if (isWorthwhile() && wal.bytes > 2 * this.#neededBytes && this.claimRewrite()) await wal.purge()
   }
 
   get #neededBytes(): number {
@@ -53,6 +53,11 @@ export class Reclaimer {
 
   /** A purge writes the entries that any group needs again, before it removes the old files. */
   canRewriteLog(): boolean {
+    return this.#options.reserve.fitsFile(this.#neededBytes)
+  }
+
+  /** As {@link canRewriteLog}, for a purge that begins now. */
+  claimRewrite(): boolean {
     return this.#options.reserve.beginFile()(this.#neededBytes)
   }
 
