@@ -1,7 +1,10 @@
 /** Splits groups that have become too large, and merges neighbours that have long been cold. */
 import { textOf, type Draft, type DraftGroup } from './draft.ts'
+import { gibibytes } from './room.ts'
 
-const gibibytes = (bytes: number): string => `${(bytes / 2 ** 30).toFixed(1)} GiB`
+/** A member without room for new states and their first snapshots. Those of the ended groups stay for a while. */
+const crampedMember = ({ members }: DraftGroup, stateBytes: number): string | undefined =>
+  members.find(({ view }) => view.freeBytes > 0 && view.freeBytes < 2 * stateBytes)?.view.id
 
 export function splitLarge(draft: Draft): void {
   const { stateBytesMax } = draft.settings
@@ -16,6 +19,7 @@ export function split(draft: Draft, group: DraftGroup, why: string): boolean {
   const { view, order, members } = group
   const about = { group: view.id }
   const silent = members.find(({ alive }) => !alive)
+  const cramped = crampedMember(group, view.stateBytes)
   if (order !== undefined) draft.not('split', 'orderOpen', about, `It is asked to ${textOf(order)}. Besides, ${why}.`)
   else if (view.splitAt === undefined) {
     draft.not(
@@ -26,6 +30,8 @@ export function split(draft: Draft, group: DraftGroup, why: string): boolean {
     )
   } else if (silent !== undefined) {
     draft.not('split', 'away', about, `${silent.view.id} is silent, and both halves would miss a member. But ${why}.`)
+  } else if (cramped !== undefined) {
+    draft.not('split', 'noRoom', about, `The disk of ${cramped} has no room for both halves. But ${why}.`)
   } else {
     return draft.order(group, { kind: 'split', group: view.id, at: view.splitAt }, { goal: 'split', why })
   }
@@ -62,6 +68,8 @@ export function mergeCold(draft: Draft): void {
       draft.not('merge', 'otherMembers', about, `It and its neighbour ${other} are cold, but have different members.`)
     } else if (left.members.some(({ alive }) => !alive)) {
       draft.not('merge', 'away', about, `It and its neighbour ${other} are cold, but a member is silent.`)
+    } else if (crampedMember(left, left.view.stateBytes + right.view.stateBytes) !== undefined) {
+      draft.not('merge', 'noRoom', about, `It and its neighbour ${other} are cold, but a member's disk is too full.`)
     } else {
       const why = `both have hardly had any load for ${Math.round(settings.coldMs / 3_600_000)} h`
       if (!draft.order(left, { kind: 'merge', group: id, with: other }, { goal: 'merge', why })) return

@@ -28,6 +28,8 @@ export interface DraftNode {
   readonly groups: Set<DraftGroup>
   load: number
   freeBytes: number
+  /** The size of the groups that have moved away, and whose files the node may still have. */
+  leavingBytes: number
   arrivals: number
 }
 
@@ -44,6 +46,8 @@ export interface DraftGroup {
   movedMs: number | undefined
   /** Set for `moveAgainMs` after the group has declined a move. */
   readonly declined: GroupMemory['declined']
+  /** Set during a move off a filling disk, and for `moveAgainMs` after it. */
+  relief: GroupMemory['relief']
 }
 
 /** The goal of an order, and its explanation for people. */
@@ -93,6 +97,7 @@ export class Draft {
         order: group.order,
         movedMs: declined?.atMs ?? memory.movedMs,
         declined,
+        relief: reliefOf(group, memory, view.nowMs, settings),
         members: group.members.map(nodeOf),
         leader: leads === undefined ? undefined : nodeOf(leads),
       }
@@ -102,6 +107,14 @@ export class Draft {
         member.groups.add(group)
         member.load += this.loadOn(group, member)
       }
+      const {
+        relief,
+        view: { members, diskBytes },
+      } = group
+      if (relief === undefined || !members.includes(relief.to)) continue
+      nodeOf(relief.to).freeBytes -= diskBytes
+      const relieved = nodes.get(relief.from)
+      if (relieved !== undefined) relieved.leavingBytes += diskBytes
     }
     this.#openOrders = view.groups.filter(({ id, order }) => order?.group === id).length
     const groupOf = new Map(this.groups.map((group) => [group.view.id, group]))
@@ -196,7 +209,7 @@ export class Draft {
   finish(spreading: boolean): Plan {
     const { nowMs, memory } = this.view
     const transferred = new Map(this.#transfers.map(({ group, to }) => [group, to]))
-    const groups = this.groups.map(({ view, sinceMs, settled, order, movedMs, declined }) => {
+    const groups = this.groups.map(({ view, sinceMs, settled, order, movedMs, declined, relief }) => {
       const before = memory?.groups[view.id]
       const to = transferred.get(view.id)
       const leader = to ?? (settled ? undefined : before?.leader)
@@ -211,6 +224,7 @@ export class Draft {
           ...(movedMs === undefined ? {} : { movedMs }),
           ...(coming === undefined ? {} : { coming }),
           ...(declined === undefined ? {} : { declined }),
+          ...(relief === undefined ? {} : { relief }),
           ...(leader === undefined ? {} : { leader }),
         },
       ] as const
@@ -255,6 +269,17 @@ function declinedBy(
   return declined !== undefined && nowMs - declined.atMs < moveAgainMs ? declined : undefined
 }
 
+function reliefOf(
+  { order }: GroupView,
+  { relief }: GroupMemory,
+  nowMs: number,
+  { moveAgainMs }: PlacementSettings,
+): GroupMemory['relief'] {
+  if (relief === undefined) return undefined
+  if (comingOf(order) === relief.to) return { ...relief, atMs: nowMs }
+  return nowMs - relief.atMs < moveAgainMs ? relief : undefined
+}
+
 function draftNode(view: NodeView, nowMs: number, { awayMs, lostMs }: PlacementSettings): DraftNode {
   const silentMs = nowMs - view.seenMs
   return {
@@ -264,6 +289,7 @@ function draftNode(view: NodeView, nowMs: number, { awayMs, lostMs }: PlacementS
     groups: new Set(),
     load: view.otherLoad ?? 0,
     freeBytes: view.freeBytes,
+    leavingBytes: 0,
     arrivals: 0,
   }
 }

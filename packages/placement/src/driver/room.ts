@@ -13,6 +13,12 @@ export function averageShare({ usable }: Draft): number {
 
 export const zonesOf = (members: readonly DraftNode[]): number => new Set(members.map(({ view }) => view.zone)).size
 
+export const gibibytes = (bytes: number): string => `${(bytes / 2 ** 30).toFixed(1)} GiB`
+
+/** Whether a node has reported little free space. @param gainedBytes - a change of that space that is still to come. */
+export const isFilling = ({ settings }: Draft, { view }: DraftNode, gainedBytes = 0): boolean =>
+  view.freeBytes > 0 && view.freeBytes + gainedBytes < settings.freeBytesMin / 2
+
 /** The reason why a node cannot fetch a group now, or undefined. */
 export function obstacleOf(draft: Draft, node: DraftNode, { members, view }: DraftGroup): string | undefined {
   const { arrivalsMax, freeBytesMin } = draft.settings

@@ -21,7 +21,7 @@ export interface PlacementSettings {
   readonly ordersMax: number
   /** New members that one node fetches at a time. */
   readonly arrivalsMax: number
-  /** The disk space that a node must have left after a member is added. */
+  /** The disk space that a node must have left after a member is added. Groups move off a node with less than half of it. */
   readonly freeBytesMin: number
 
   /** A larger group is split. A node can fetch this much in about a minute. */

@@ -8,7 +8,7 @@
  */
 import { split } from './divide.ts'
 import type { Draft, DraftGroup, DraftNode } from './draft.ts'
-import { averageShare, obstacleOf, least, shareOf, zonesOf } from './room.ts'
+import { averageShare, isFilling, obstacleOf, least, shareOf, zonesOf } from './room.ts'
 
 /** `from` hands its role in `group` to `to`. If both are members, only leadership moves. */
 interface Change {
@@ -75,7 +75,10 @@ function bestTransfer(draft: Draft, node: DraftNode, margin: number): Change | u
     const { leader: from } = group
     if (from === undefined) return []
     const takers = from === node ? group.members.filter((member) => member !== node) : [node]
-    return takers.map((to) => {
+    // A leader that is short of space would pass the leadership on to a member with more.
+    const wouldStay = (to: DraftNode): boolean =>
+      !isFilling(draft, to) || to.view.freeBytes >= 0.9 * from.view.freeBytes
+    return takers.filter(wouldStay).map((to) => {
       const load = draft.loadOn(group, from) - draft.loadOn(group, to)
       return { group, from, to, gain: gainOf(from, to, load, margin) }
     })

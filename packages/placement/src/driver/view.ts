@@ -8,6 +8,7 @@ export interface NodeView extends ChosenNode {
   readonly retired?: boolean
   /** The time of its newest report or, if it has not reported to this driver yet, the time at which the driver started. */
   readonly seenMs: number
+  /** 0 if it is unknown. */
   readonly freeBytes: number
   /** Its load outside the groups of this view, such as the root log. In the unit of `leaderLoad`. */
   readonly otherLoad?: number
@@ -95,6 +96,8 @@ export interface GroupMemory {
   readonly coming?: string
   /** The last node that did not join although it was ordered to, because its move was cancelled or given up. */
   readonly declined?: { readonly node: string; readonly atMs: number }
+  /** The group's last move off a filling disk. Its history follows later, so the reports do not show the effect at once. */
+  readonly relief?: { readonly from: string; readonly to: string; readonly atMs: number }
   /** The member that was asked to lead. The driver assumes that it leads until reports arrive. */
   readonly leader?: string
 }
@@ -116,7 +119,7 @@ export type Obstacle =
   | 'noQuorum'
   /** No node can take a new member. */
   | 'noNode'
-  /** All nodes are too busy. */
+  /** All nodes are too busy, or the disk of a member is too full. */
   | 'noRoom'
   /** No possible move or split would make the load more even. */
   | 'nothingHelps'
