@@ -1,4 +1,4 @@
-/** Faults of 0.3.0 that ordinary wear brings out. The simulator must notice each with `--wear`; see mutants.ts. */
+/** Faults of releases that ordinary wear brings out. The simulator must notice each with `--wear`; see mutants.ts. */
 import type { Mutant } from './mutants.ts'
 
 export const wearMutants: readonly Mutant[] = [
@@ -74,6 +74,36 @@ export const wearMutants: readonly Mutant[] = [
     caughtBy: 'wear',
     seeds: 10,
     says: /stopped for no fault of its disk/,
+  },
+  {
+    name: 'follower-stores-all',
+    about: 'a follower stores every entry, however full its disk is',
+    source: '0.4.0: followers ran out of space, and could not start again',
+    patches: [
+      {
+        file: 'packages/server/src/pipeline/space/follower-space.ts',
+        find: 'if (!this.#fits(demand)) {',
+        replace: 'if (!this.#fits(demand) && bytes < 0) {',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 20,
+    says: /stopped for no fault of its disk/,
+  },
+  {
+    name: 'full-leader-stays',
+    about: 'a full leader refuses writes for which the other members have room',
+    source: '0.4.0: one full disk stopped the writes of each log that its node led',
+    patches: [
+      {
+        file: 'packages/server/src/pipeline/space/leader-exit.ts',
+        find: 'this.#attempts >= attemptsMax',
+        replace: 'this.#attempts >= 0',
+      },
+    ],
+    caughtBy: 'wear',
+    seeds: 20,
+    says: /One full disk has stopped/,
   },
   {
     name: 'trails-not-scrubbed',

@@ -78,6 +78,8 @@ class DirectoryNode {
 export interface DiskOperation {
   readonly kind: 'create' | 'write' | 'truncate' | 'datasync' | 'directory' | 'rename' | 'remove' | 'syncDirectory'
   readonly path: string
+  /** The bytes by which a write makes its file longer. */
+  readonly addedBytes?: number
 }
 
 /**
@@ -100,6 +102,8 @@ export interface MemoryDisk extends Disk {
   restart(unsynced: 'lost' | 'kept' | (() => number)): void
   /** Paths of all files, sorted. */
   paths(): string[]
+  /** The length of all files together. */
+  usedBytes(): number
   /** Changes the bytes of a file as a damaged disk would: durable at once and without an error. */
   damage(path: string, change: (bytes: Uint8Array) => Uint8Array): void
 }
@@ -136,9 +140,10 @@ export function createMemoryDisk(): MemoryDisk {
     faulty: (fault: 'fail' | 'full' | 'crash') => void = (fault) => {
       if (fault === 'crash') effect()
     },
+    addedBytes = 0,
   ): void {
     alive(path)
-    const fault = disk.fault({ kind, path })
+    const fault = disk.fault({ kind, path, addedBytes })
     if (fault === undefined) {
       effect()
       return
@@ -231,6 +236,7 @@ export function createMemoryDisk(): MemoryDisk {
       walk(root, '')
       return out.sort()
     },
+    usedBytes: () => bytesIn(root),
     damage(path, edit) {
       const node = lookup(path)
       if (!(node instanceof FileNode)) throw new DiskError('ENOENT', path)
@@ -252,6 +258,7 @@ function openFile(
     path: string,
     effect: () => void,
     faulty?: (fault: 'fail' | 'full' | 'crash') => void,
+    addedBytes?: number,
   ) => void,
   alive: (path: string) => void,
 ): DiskFile {
@@ -283,6 +290,7 @@ function openFile(
           else if (durable) node.live.apply(half)
           else apply(half)
         },
+        Math.max(0, position + bytes.length - node.live.bytes.length),
       )
     },
     async truncate(size) {
@@ -300,6 +308,11 @@ function openFile(
     },
     async close() {},
   }
+}
+
+function bytesIn(node: Node): number {
+  if (node instanceof FileNode) return node.live.bytes.length
+  return [...node.names.values()].reduce((sum, child) => sum + bytesIn(child), 0)
 }
 
 function baseName(path: string): string {

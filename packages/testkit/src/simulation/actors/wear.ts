@@ -2,7 +2,7 @@
  * Ordinary wear of a cluster with a long history: its trails rot, its nodes restart in turn while they still backfill, its disks
  * fill up, and its clocks jump and return. Afterwards each replica alone must give a new client every live value, and no erased one.
  */
-import { errorCode, invariant, toHex } from '@cipherlog/core'
+import { invariant, toHex } from '@cipherlog/core'
 import { inMemory, type Dial } from '@cipherlog/client'
 import { group0 } from '@cipherlog/format'
 import { bodyPath, tileWidthMax } from '@cipherlog/merkle/verify'
@@ -12,6 +12,7 @@ import { trailsOf } from '../checkers/healing-check.ts'
 import { idleNamespace, wearNamespace } from '../world/blueprint.ts'
 import { simulatedDial } from '../world/client-link.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
+import { fillDisks } from './full-disks.ts'
 import { Rot } from './rot.ts'
 import { canaryText, type OperatorWorld, type SimulatedClient } from './workload.ts'
 
@@ -26,7 +27,6 @@ const workMsMax = 600_000
 const stalledMs = 90_000
 /** A new client reads this soon after the clocks are right again. */
 const serviceMsMax = 60_000
-const diskBytes = 10 ** 10
 
 const idleNames = ['idle 1', 'idle 2', 'idle 3']
 const namespaceOf = (name: string): string => (idleNames.includes(name) ? idleNamespace : wearNamespace)
@@ -102,8 +102,8 @@ export class Wear {
     await this.#expectations.expect(isDone, what, workMsMax)
   }
 
-  async #put(client: SimulatedClient, name = `old ${this.#writes}`): Promise<void> {
-    const value = `${canaryText} ${this.#writes++}`
+  async #put(client: SimulatedClient, name = `old ${this.#writes}`, bytes = 0): Promise<void> {
+    const value = `${canaryText} ${this.#writes++}`.padEnd(bytes, '.')
     const { position } = await client.persist((log) => log.kv(namespaceOf(name)).put(name, value))
     this.#live.set(name, { value, position })
   }
@@ -162,24 +162,20 @@ export class Wear {
     release()
   }
 
-  /** All disks report less than their reserve. Removals must pass, and writes again once there is space. */
-  async #fillDisks(): Promise<void> {
-    const { fleet, prng, counts } = this.#world
-    for (const replica of fleet.replicas)
-      replica.space = { sizeBytes: diskBytes, freeBytes: prng.between(20, 150) * 10 ** 6 }
-    await this.#work('removal on full disks', async (client) => {
-      const refusal = await this.#put(client).then(() => undefined, errorCode)
-      invariant(refusal === 'ERR_DISK_FULL', 'A full cluster has not refused a write.', { refusal })
-      counts.add('write refused by a full disk')
-      const name = prng.pick([...this.#live.keys()].filter((each) => each.startsWith('old')))
-      await client.persist((log) => log.kv(wearNamespace).delete(name))
-      this.#live.delete(name)
-      this.#deleted.add(name)
-      await this.#erase(client)
-      counts.add('removal accepted by a full disk')
-      await client.sleep(prng.float() * 3000)
-      for (const replica of fleet.replicas) replica.space = { sizeBytes: diskBytes, freeBytes: diskBytes / 2 }
-      await this.#put(client)
+  #fillDisks(): Promise<void> {
+    return fillDisks(this.#world, this.#expectations, {
+      work: (what, work) => this.#work(what, work),
+      put: async (client, bytes) => {
+        await this.#put(client, 'large', bytes)
+        return this.#placeOf(this.#live.get('large')!).group
+      },
+      remove: async (client) => {
+        const name = this.#world.prng.pick([...this.#live.keys()].filter((each) => each.startsWith('old')))
+        await client.persist((log) => log.kv(wearNamespace).delete(name))
+        this.#live.delete(name)
+        this.#deleted.add(name)
+        await this.#erase(client)
+      },
     })
   }
 

@@ -186,8 +186,6 @@ export class SimulatedReplica {
   damaged = false
   /** Only its trails were damaged. That must neither stop it nor reach a client. */
   rotted = false
-  /** The space that its disk reports, if any. */
-  space: DiskSpace | undefined
   /** While it lacks leaves, its requests for tiles and packs are lost. */
   isBackfillHeld = false
   /** It drops the frames that releases up to 0.4.0 do not know. */
@@ -322,7 +320,7 @@ export class SimulatedReplica {
       wal,
       contents,
       claimedRules: new Map(),
-      diskReserve: new DiskReserve(() => this.space),
+      diskReserve: new DiskReserve(this.#pollSpace()),
       fatal,
     }
     const optionsOf = (group: Uint8Array, folder: SimulatedDisk, olderTrails?: MemberSource['olderTrails']) =>
@@ -400,6 +398,16 @@ export class SimulatedReplica {
       time,
       send: (to, header) => void this.#sendFrame(to, header, []),
     })
+  }
+
+  /** Measures the disk once a second, as a host does. */
+  #pollSpace(): () => DiskSpace | undefined {
+    const { scheduler } = this.#world
+    let last = { at: scheduler.now, space: this.disk.space }
+    return () => {
+      if (scheduler.now >= last.at + 1000) last = { at: scheduler.now, space: this.disk.space }
+      return last.space
+    }
   }
 
   /** Work takes no virtual time and disks have no size, so the driver spreads groups and leaders by their number. */
