@@ -16,6 +16,8 @@ export interface SimulatorOptions {
   readonly weights?: readonly number[]
   /** The chance of each disturbed step that an operator cancels a move. Default: 0. */
   readonly cancelChance?: number
+  /** The chance of each disturbed step that a disk is nearly filled. Default: 0. */
+  readonly fillChance?: number
 }
 
 interface SimulatedNode {
@@ -25,6 +27,10 @@ interface SimulatedNode {
   up: boolean
   retired: boolean
   seenMs: number
+  /** The room for groups on its disk. Default: plenty, whatever it stores. */
+  capacityBytes?: number
+  /** The files of groups that have left, which it keeps until their new members have the history. */
+  leftovers?: readonly { readonly bytes: number; readonly untilMs: number }[]
 }
 
 interface SimulatedGroup {
@@ -39,7 +45,7 @@ interface SimulatedGroup {
   load: number
   measured: number
   stateBytes: number
-  order?: Order
+  order?: Plan['orders'][number]
   answerMs: number
   cancelledMs?: number
 }
@@ -133,6 +139,28 @@ export class Simulator {
     }
   }
 
+  /** Leaves a node less than 2 GiB. Most nodes keep their room. */
+  fill(): void {
+    const roomy = [...this.nodes.values()].filter(({ capacityBytes }) => capacityBytes === undefined)
+    if (roomy.length < this.nodes.size * 0.8) return
+    const node = this.random.pick(roomy)
+    this.#count('disk filled')
+    node.capacityBytes = this.#usedBytes(node) + 2 * gibibyte * this.random.float()
+  }
+
+  #usedBytes({ id, leftovers = [] }: SimulatedNode): number {
+    const kept = leftovers.reduce((sum, { bytes, untilMs }) => sum + (this.nowMs < untilMs ? bytes : 0), 0)
+    return [...this.groups.values()].reduce(
+      (sum, { members, stateBytes }) => sum + (members.includes(id) ? 2 * stateBytes : 0),
+      kept,
+    )
+  }
+
+  #freeBytes(id: string): number {
+    const node = this.nodes.get(id)!
+    return node.capacityBytes === undefined ? 500 * gibibyte : Math.max(1, node.capacityBytes - this.#usedBytes(node))
+  }
+
   /** An operator cancels the first move that brings a node in. */
   cancel(): void {
     for (const group of this.groups.values()) {
@@ -181,7 +209,7 @@ export class Simulator {
       weight,
       retired,
       seenMs,
-      freeBytes: 500 * gibibyte,
+      freeBytes: this.#freeBytes(id),
     }))
     const groups = [...this.groups.values()].map((group): GroupView => {
       const { id, places, members, leader, measured, stateBytes, order } = group
@@ -208,7 +236,12 @@ export class Simulator {
   /** Checks the properties that must hold once the driver has converged. */
   checkRest(): void {
     const groups = [...this.groups.values()]
-    for (const { id, members } of groups) {
+    for (const { id, members, stateBytes } of groups) {
+      const filling = members.filter((member) => this.#freeBytes(member) < 2 * gibibyte)
+      this.#demand(
+        filling.length === 0 || stateBytes < gibibyte / 100,
+        `${id} stays on the filling ${filling.join(', ')}`,
+      )
       const gone = members.filter((member) => !this.nodes.get(member)!.up || this.nodes.get(member)!.retired)
       this.#demand(gone.length === 0, `${id} still has ${gone.join(', ')}: ${this.#reasonsOf(id)}`)
       this.#demand(members.length >= this.settings.membersMin, `${id} has ${members.length} members`)
@@ -259,6 +292,12 @@ export class Simulator {
           `${order.group} is moved for load right after a cancellation`,
         )
       }
+      if (order.why.includes('the disk of')) {
+        this.#count('move off a filling disk')
+        const node = this.nodes.get(order.goes!)!
+        const finalBytes = node.capacityBytes! - this.#usedBytes({ ...node, leftovers: [] })
+        this.#demand(finalBytes < 2 * gibibyte, `${node.id} gives up more groups than it must`)
+      }
       const after = afterMove(members, order)
       const zones = (ids: readonly string[]): number => new Set(ids.map((id) => this.nodes.get(id)!.zone)).size
       const least = Math.min(membersMin, members.length)
@@ -304,6 +343,13 @@ export class Simulator {
         if (this.nowMs < group.answerMs + 10 * minute) return
         this.#count('move refused')
       } else {
+        if (group.order!.why.includes('the disk of')) {
+          const node = this.nodes.get(order.goes!)!
+          node.leftovers = [
+            ...(node.leftovers ?? []),
+            { bytes: 2 * group.stateBytes, untilMs: this.nowMs + 5 * minute },
+          ]
+        }
         group.members = afterMove(group.members, order)
         if (group.leader === order.goes) group.leader = order.comes
       }
@@ -385,6 +431,7 @@ export function runPlacementSeed(
   for (let i = 0; i < steps(disturbed); i++) {
     if (random.chance(0.05)) simulator.disturb()
     if (options.cancelChance !== undefined && random.chance(options.cancelChance)) simulator.cancel()
+    if (options.fillChance !== undefined && random.chance(options.fillChance)) simulator.fill()
     simulator.step()
   }
   simulator.rest()

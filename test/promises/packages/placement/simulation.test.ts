@@ -27,6 +27,15 @@ describe('the driver keeps groups intact, gives a group one order at a time, and
     expect(counts['move cancelled']).toBeGreaterThan(5)
   })
 
+  test.each([1, 2, 3])('while disks fill, seed %i', (seed) => {
+    const counts = runPlacementSeed(
+      seed,
+      { nodes: 12, groups: 30, zones: 3, fillChance: 0.02 },
+      { disturbed: 1, settling: 2, resting: 0.5 },
+    )
+    expect(counts['move off a filling disk']).toBeGreaterThan(0)
+  })
+
   test('100 nodes and 1,000 groups', () => {
     const cluster = { nodes: 100, groups: 1000, zones: 3, settings: { zonesMin: 2 } }
     const counts = runPlacementSeed(1, cluster, { disturbed: 0.5, settling: 0.75, resting: 0.25 })

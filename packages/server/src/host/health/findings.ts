@@ -17,6 +17,8 @@ const shortMs: Partial<Record<ProblemCode, number>> = {
   isolated: 10_000,
   // A new leader knows what the others have stored once they have answered it.
   'follower-behind': 5_000,
+  // A snapshot takes its room before it frees any.
+  'waiting-for-space': 5_000,
   // Every move passes through these states.
   'state-missing': 10_000,
   'history-missing': 10_000,

@@ -41,3 +41,10 @@ test('gives files of trails half of the reserve, or a fifth of what something el
   // The reserve has 200 MB.
   expect([1000, 150, 50, 4].map((free) => megabytesTaken(free * 10 ** 6))).toEqual([900, 50, 10, 0])
 })
+
+test('snapshots of peers leave a quarter of the reserve, however many there are', () => {
+  let space = { sizeBytes: 10 ** 10, freeBytes: 90e6 }
+  const reserve = new DiskReserve(() => space)
+  while (reserve.claimForInstallation(1e6)) space = { ...space, freeBytes: space.freeBytes - 1e6 }
+  expect(space.freeBytes).toBe(50e6)
+})
