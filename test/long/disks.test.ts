@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { lastWords, type NodeFiles } from '@cipherlog/cli/cluster'
 import { errorCode } from '@cipherlog/core'
 import { needs, testUnless } from '@cipherlog/testkit/skipping'
@@ -42,7 +43,7 @@ describe('a full disk', () => {
   })
 
   testUnless(needs('the right to mount', canMount))(
-    'stops its node with a clear error; the others continue, and the node catches up once space is freed (as root)',
+    'stops its node with a clear error if another program takes the last byte; the others continue, and the node catches up once space is freed (as root)',
     async () => {
       cluster = await startProcesses({
         prepare: (nodes) => mount(nodes[victim - 1]!),
@@ -53,7 +54,14 @@ describe('a full disk', () => {
       if ((await waitForLeader(cluster, everyone)) === victim) await transferLeadership(cluster, 1)
       const filler = join(dataOf(cluster.nodes[victim - 1]!), 'filler')
       await fill(filler)
-      expect(await cluster.exited(victim)).toBe(70)
+      const exited = cluster.exited(victim)
+      // A node that happens to measure its disk before its next write waits instead.
+      while ((await Promise.race([exited, sleep(10_000, 'waits')])) === 'waits') {
+        await rm(filler)
+        await caughtUp(cluster, victim)
+        await fill(filler)
+      }
+      expect(await exited).toBe(70)
       const words = (await lastWords(cluster.nodes[victim - 1]!)).join('\n')
       expect(words).toMatch(
         /ERR_STORAGE_FAILED: There is no space left for .+; free some on its disk, then start this node again\./,
@@ -89,6 +97,27 @@ describe('a full disk', () => {
       await rm(filler)
       await expect.poll(() => orders.put('c', 3).catch(errorCode)).toMatchObject({ verdict: 'applied' })
     },
+  )
+
+  testUnless(needs('the right to mount', canMount))(
+    'of one node of three stops no upload; the node hands over, waits, starts again, and catches up on a larger disk (as root)',
+    async () => {
+      cluster = await startProcesses({ prepare: (nodes) => mount(nodes[victim - 1]!) })
+      await createKv(cluster, 'scans')
+      if ((await waitForLeader(cluster, everyone)) !== victim) await transferLeadership(cluster, victim)
+      const files = cluster.log.files('scans')
+      const bytes = new Uint8Array(randomBytes(5_000_000))
+      for (let round = 0; round < 7; round++)
+        await Promise.all([0, 1, 2, 3, 4, 5].map((at) => files.put(`${round}-${at}`, bytes)))
+      const warnings = async () => (await cluster.log.status()).replicas.map(({ status }) => status?.warnings).join()
+      await expect.poll(warnings, { timeout: 60_000 }).toMatch(/the disk of this replica has \d+ MB left/)
+      await cluster.kill(victim)
+      await cluster.start(victim)
+      await files.delete('0-0')
+      run('mount', '-o', 'remount,size=2g', dataOf(cluster.nodes[victim - 1]!))
+      await caughtUp(cluster, victim, 120_000)
+    },
+    360_000,
   )
 
   for (const [logs, nodes] of [

@@ -163,6 +163,7 @@ export const operatorsTour: readonly Step[] = [
   { op: 'interruptUpload', name: 'ada', meanwhile: 'kill' },
   { op: 'faultyFileReplica', lie: 'omits what is stored', name: 'ada' },
   ...['importFiles', 'forgeUpload', 'removeFile', 'sweepFiles', 'readFiles'].map((op) => ({ op, by, name: 'ada' })),
+  { op: 'fillOneDisk', namespace: 'people', name: 'bob', node: 0 },
   { op: 'fillDisks', namespace: 'people', name: 'ada', removes: 'deleteFile' },
   { op: 'traffic' },
   { op: 'breakIndex', how: 'records', at: 0 },

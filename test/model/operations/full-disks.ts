@@ -10,6 +10,7 @@ import { checkFiles } from './file-checks.ts'
 import { files } from './files.ts'
 import { oneOf, operation, pick, picked, skipped, target } from './operation.ts'
 import { writes } from './writes.ts'
+import { serving } from './cluster.ts'
 
 /** On so small a disk, one file is enough for the nodes to drop bodies from their newest pack. */
 const [sizeBytes, freeBytes] = [40_000_000, 9_000_000]
@@ -33,7 +34,8 @@ async function withSmallDisks(prefix: string, bavail: number, work: () => Promis
 export const fullDisks = {
   fillOneDisk: operation('alone', 2, { ...target, node: pick }, async (scene, { node, ...ofTarget }) => {
     const nodes = runningNodes()
-    if (!scene.cluster.host.isVirtual || !(await canSpareANode(scene))) return skipped
+    if (!scene.cluster.host.isVirtual || nodes.length < 3) return skipped
+    if ((await serving(scene)).some(({ members }) => members.length < 3)) return skipped
     await withSmallDisks(picked(nodes, node)!.directory + sep, freeBytes / 3, async () => {
       await writes.put.run(scene, { by: 'fresh', ...ofTarget })
       await sleep(5000)

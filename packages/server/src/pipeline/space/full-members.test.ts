@@ -17,8 +17,8 @@ const [short, full, exhausted, roomy] = [400e6, 200e6, 20e6, 50e9]
 
 async function started() {
   many = await ManyLogs.start()
-  const [alice, other] = [await many.writer(), await many.writer()]
-  await until(() => many.nodes.every(({ group }) => group !== undefined), 'all nodes have the group')
+  await many.synced(many.cluster.addClient('bob', [{ namespaces: '*', operations: ['envelope', 'delete'] }]))
+  const [alice, other] = [await many.writer(), await many.writer('bob')]
   const first = await many.group()
   const [leader, second, third] = many.nodes.toSorted((a, b) => Number(b.group === first) - Number(a.group === first))
   const heard = new Map<string, SpaceReport>()
@@ -94,14 +94,16 @@ it('commits a deletion with a full follower that was waiting, once the other one
   await send(deletion())
 })
 
-it('reports the group that needs a follower which cannot catch up', async () => {
-  const { second, third, leave, reported, put } = await started()
+it('refuses even a deletion if the follower that it needs cannot catch up', async () => {
+  const { leader, second, third, leave, reported, put, deletion } = await started()
   await leave(exhausted, second)
   await send(put('a'))
   await third.stop()
   const { group } = second.group!.ledger
   await reported(second, (report) => report?.stuck.some((each) => each.join() === group.join()) === true)
-  expect(has(second, 'a')).toBe(false)
+  // After an election the leader cannot commit its first entry, and so never decides about the deletion.
+  const outcome = await leader.group!.replica.propose({ ...deletion(), receipt: false }).catch(errorCode)
+  expect(outcome).toBeOneOf(['ERR_DISK_FULL', 'ERR_UNAVAILABLE', 'ERR_NOT_LEADER'])
 })
 
 it('refuses a split or a merge without a majority that has room, and a move to a node without room', async () => {
