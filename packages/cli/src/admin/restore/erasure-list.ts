@@ -60,7 +60,9 @@ export const joinChanges = (all: readonly Changes[]): Changes => ({
  */
 export function checkGroups(changes: Changes): { readonly missed: readonly string[]; readonly changes: Changes } {
   const searched = new Set(changes.ends.map(({ origin }) => origin.split('/').at(-2)))
-  const missed = [...new Set(changes.ends.flatMap(({ groups = [] }) => [...groups])).difference(searched)]
+  const missed = [...new Set(changes.ends.flatMap(({ groups = [] }) => [...groups]))].filter(
+    (group) => !searched.has(group),
+  )
   const ends = missed.length === 0 ? changes.ends : changes.ends.map((end) => ({ ...end, logTime: 0 }))
   return { missed, changes: { ...changes, ends } }
 }
