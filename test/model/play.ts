@@ -44,7 +44,7 @@ export interface PlayOptions {
 /** A step that takes longer counts as hanging. */
 const stepMsMax = 12 * 60_000
 /** Operations during which the clock jumps by more than that. */
-const clockJumps = new Set(['wait', 'openPoll', 'mistake', 'keepMachine'])
+const clockJumps = new Set(['wait', 'openPoll', 'mistake', 'keepMachine', 'quietDays'])
 /** Operations that take nodes or their files away, which the manual forbids while history is missing. */
 const needWholeHistory = new Set([
   'replaceNode',

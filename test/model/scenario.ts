@@ -159,7 +159,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
     'erase',
     'eraseSubject',
   ],
-  time: ['wait', 'mistake', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
+  time: ['wait', 'mistake', 'quietDays', 'keep', 'delete', 'history', 'page', 'split', 'rotateNames', 'raceErasure'],
 }
 
 export interface Choice {

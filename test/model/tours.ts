@@ -113,6 +113,7 @@ export const tour: readonly Step[] = [
   disclose,
   { op: 'followBackup', restores: true, rots: 'records', fast: true, altered: 'signatures' },
   { op: 'idle' },
+  { op: 'quietDays' },
 ]
 
 const killedAfter = 14

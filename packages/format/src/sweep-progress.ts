@@ -11,26 +11,33 @@ const entriesMax = 2 ** 26
 const packRanges = array(tuple(uint(), uint()), entriesMax)
 
 /** The progress of one log in its own trail, or in that of a predecessor. */
-export const sweptTrail = record('swept-trail', {
-  generation: [1, uint()],
-  /** The size of an ended trail when it was scanned; 0 for the log's own trail. */
-  size: [2, uint()],
-  /** The retention periods in milliseconds under which the packs were scanned. */
-  periods: [3, array(tuple(namespaceName, uint()), 65_536)],
-  scanned: [4, packRanges],
-  /** A pack, the bytes of its bodies that may expire later, and the binary logarithm of the largest one, rounded up. */
-  kept: [5, array(tuple(uint(), uint(), uint(32)), entriesMax)],
-  /** The kept bytes at the end of the last round. */
-  keptAfterRound: [6, uint()],
-  /** The log time at which the last round began. */
-  roundAt: [7, uint()],
-  /** The round has yet to scan the packs before this one. */
-  roundEnd: [8, uint()],
-  /** The deletions since the last round began. */
-  deletions: [9, uint()],
-  /** The packs that have no value left whose retention counts from its end. */
-  emptied: [10, packRanges],
-})
+export const sweptTrail = record(
+  'swept-trail',
+  {
+    generation: [1, uint()],
+    /** The size of an ended trail when it was scanned; 0 for the log's own trail. */
+    size: [2, uint()],
+    /** The retention periods in milliseconds under which the packs were scanned. */
+    periods: [3, array(tuple(namespaceName, uint()), 65_536)],
+    scanned: [4, packRanges],
+    /** A pack, the bytes of its bodies that may expire later, and the binary logarithm of the largest one, rounded up. */
+    kept: [5, array(tuple(uint(), uint(), uint(32)), entriesMax)],
+    /** The kept bytes at the end of the last round. */
+    keptAfterRound: [6, uint()],
+    /** The time up to which the last round has looked. */
+    roundAt: [7, uint()],
+    /** The round has yet to scan the packs before this one. */
+    roundEnd: [8, uint()],
+    /** The deletions since the last round began. */
+    deletions: [9, uint()],
+    /** The packs that have no value left whose retention counts from its end. */
+    emptied: [10, packRanges],
+  },
+  {
+    /** Snapshots or the write-ahead log may have dropped bodies: the last such leaf, and the log time of the first drop. */
+    copies: [11, record('dropped-copies', { leaf: [1, uint()], since: [2, uint()] })],
+  },
+)
 export type SweptTrail = TypeOf<typeof sweptTrail>
 
 export const sweptLog = record('swept-log', {

@@ -43,7 +43,7 @@ export const erasing = {
     if (oldest === undefined) return skipped
     if (scene.model.hour < oldest.hour + 216) await cluster.wait.run(scene, { hours: 216 })
     await writes.put.run(scene, { ...targetOf(oldest), by: 'veteran' } as never)
-    // Replicas drop nothing from a log as short as this one until it has ended.
+    // In a log as short as this one, replicas drop at once only when it has ended.
     if ((await groupsOn(scene)) === skipped) await cluster.split.run(scene, { at: namespace, group: 0 })
     await sleep(10_000)
     await checkHistory(scene, await scene.handle('veteran'), oldest)
@@ -92,12 +92,16 @@ export async function checkErased(scene: Scene): Promise<void> {
 }
 
 export function searchErased({ kept }: Scene, folder: string): void {
-  if (kept.erasedBytes.size === 0) return
+  searchFiles(folder, kept.erasedBytes, 'erased')
+}
+
+export function searchFiles(folder: string, pieces: Scene['kept']['erasedBytes'], kind: string): void {
+  if (pieces.size === 0) return
   for (const entry of readdirSync(folder, { recursive: true, withFileTypes: true })) {
     const path = join(entry.parentPath, entry.name)
     const bytes = entry.isFile() ? contentOf(path) : undefined
-    for (const [what, piece] of kept.erasedBytes) {
-      assert.ok(bytes?.includes(piece) !== true, `erased bytes are in a file: ${relative(folder, path)} has ${what}`)
+    for (const [what, piece] of pieces) {
+      assert.ok(bytes?.includes(piece) !== true, `${kind} bytes are in a file: ${relative(folder, path)} has ${what}`)
     }
   }
 }

@@ -23,6 +23,7 @@ import { reads } from './reads.ts'
 import { replicated } from './replicated.ts'
 import { rescues } from './rescues.ts'
 import { restoredProgress } from './restored-progress.ts'
+import { retention } from './retention.ts'
 import { rights } from './rights.ts'
 import { rules } from './rules.ts'
 import { schema } from './schema.ts'
@@ -41,6 +42,7 @@ const ofApplications = [
   following,
   racing,
   erasing,
+  retention,
   polls,
   rules,
   transactions,

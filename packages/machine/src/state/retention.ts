@@ -83,7 +83,7 @@ export class Retention {
    */
   keepMsAfterEnd(head: CommandHead, generation: number): number | undefined {
     const keepMs = this.#keepMs(head)
-    return countsFromEnd(head, keepMs) && this.#knows(head, generation) ? keepMs : undefined
+    return countsFromEnd(head, keepMs) && this.knows(head, generation) ? keepMs : undefined
   }
 
   /** Whether the state has another value for a command's key, or none. */
@@ -104,7 +104,7 @@ export class Retention {
       const head = heads[command]!
       const keepMs = this.keepMs(head)
       if (keepMs === undefined || ageMs < keepMs) return false
-      return this.#knows(head, generation) && this.hasEnded(head, { generation, leaf, command })
+      return this.knows(head, generation) && this.hasEnded(head, { generation, leaf, command })
     })
   }
 
@@ -112,7 +112,7 @@ export class Retention {
    * Whether the newest value of a command's key is in this state. For a command of a predecessor, another group may
    * have it.
    */
-  #knows(head: CommandHead, generation: number): boolean {
+  knows(head: CommandHead, generation: number): boolean {
     const { kept } = this.#context.log
     const key = keyOfValue(head)
     if (key === undefined || generation === this.#context.generation) return true

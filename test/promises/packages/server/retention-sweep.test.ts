@@ -28,7 +28,7 @@ it('keeps the newest value of each name and drops the others, also after a resta
   const root = await leaderOf([node], ({ groups }) => groups.root)
   const alice = new Writer(cluster)
   const keep = cluster.event({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
-  for (const proposal of [...cluster.setup, alice.open(), alice.bundle(alice.envelope())]) {
+  for (const proposal of [...cluster.setup, alice.open(), alice.bundle(alice.envelope()), keep]) {
     await root.replica.propose({ ...proposal, receipt: false })
   }
   const write = async (name: string, value: string): Promise<void> => {
@@ -41,13 +41,15 @@ it('keeps the newest value of each name and drops the others, also after a resta
     await write(`${i % 5}`, `${i}`)
     if (i % 50 === 0) await sleep(systemClock, 5)
   }
-  // A sweep that meets a pack while its last values are live returns only after a day, so the retention begins now.
-  await root.replica.propose({ ...keep, receipt: false })
-  const { trail, ledger } = node.groups.root
-  // The last packs are in snapshots too.
-  const swept = trail.size - 3 * 256
-  // That of the name that was written once.
-  await expect.poll(async () => (await bodiesIn(node!)).filter((leaf) => leaf < swept).length).toBe(1)
+  const { trail, ledger, replica } = node.groups.root
+  // A sweep that meets a pack while its last values are live returns after a day.
+  await until(() => replica.publishedSize === ledger.treeSize, 'all leaves are published')
+  await expect
+    .poll(async () => {
+      node!.laterMs += 3_600_000
+      return (await bodiesIn(node!)).length
+    })
+    .toBe(6)
   const valueOf = (name: string) =>
     node!.groups.root.replica.value({ namespace: 'orders', key: keyOf(name), linearizable: false })
   expect((await valueOf(rare)).value).toBeDefined()

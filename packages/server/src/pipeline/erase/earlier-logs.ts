@@ -93,7 +93,7 @@ export class EarlierLogs {
     this.#reported.add(erasures)
     const last = new Map(erasures.packs.map(({ generation, bodies }) => [generation, lastLeafOf(bodies)]))
     let isDone = this.#areGoneElsewhere(erasures)
-    for (const [generation, leaf] of last) if (!(await this.#isForgotten(erasures.by, generation, leaf))) isDone = false
+    for (const [generation, leaf] of last) if (!(await this.isForgotten(erasures.by, generation, leaf))) isDone = false
     if (isDone) for (const pack of erasures.packs) this.#gone.delete(nameOf(erasures, pack))
     return isDone
   }
@@ -110,7 +110,7 @@ export class EarlierLogs {
    * has no erased body of its own.
    * @param by - the group that has erased them.
    */
-  async #isForgotten(by: Uint8Array, generation: number, leaf: number): Promise<boolean> {
+  async isForgotten(by: Uint8Array, generation: number, leaf: number): Promise<boolean> {
     const { entries, replicaOf, purgeLeft } = this.#options
     const eraser = entries().find(({ group }) => equalBytes(group, by))?.generation ?? Infinity
     const ended = entries()
@@ -188,12 +188,12 @@ export class EarlierLogs {
         }
         // A pack in the gap of a trail may be fetched again.
         if (countOf(agreed) < countOf(left) || trail.trailFrom > 0) return
-        if (!(await this.#isForgotten(by, generation, lastLeafOf(bodies)))) return
+        if (!(await this.isForgotten(by, generation, lastLeafOf(bodies)))) return
         this.#orders.delete(name)
       } finally {
         order.isBusy = false
       }
-    } else if (!(await this.#isForgotten(by, generation, lastLeafOf(bodies)))) return
+    } else if (!(await this.isForgotten(by, generation, lastLeafOf(bodies)))) return
     send(from, { type: 'bodiesGone', by, erasure, generation, leaf })
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The last leaves of a trail as of a batch record, for a snapshot. Bodies that were erased by then are zeros, whether this
- * replica has overwritten them yet or not. So the bytes of a snapshot are the same on every replica.
+ * The last leaves of a trail as of a batch record, for a snapshot. Bodies that were erased or overdue by then are zeros, whether
+ * this replica has overwritten them yet or not. So the bytes of a snapshot are the same on every replica.
  *
  * A node that is short of space lets retention drop bodies of these leaves. One that is overwritten only in part, during that
  * drop or after a crash, also counts as zeros.
@@ -10,6 +10,8 @@ import { bodyStates, findWrongBody, isBodyGone, leafRecord, splitBodies, trailFr
 import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
 import { bundleOfLeaf, withoutBodies, type BodyJudge, type TrailReader, type TrailStore } from '@cipherlog/storage'
 import { packLeaves } from './erased-leaves.ts'
+import { OverdueBodies, overdueMs } from './overdue-bodies.ts'
+import { groupByLeaf } from './swept-pack.ts'
 
 type EdgeBundle = BundleOfLeaf & { readonly entry: Uint8Array }
 
@@ -38,6 +40,9 @@ export function edgeAsOf(
   )
     return trail
   const { logTime } = ledger
+  // The successors of an ended log decide about its bodies, by their own time.
+  const ends = ledger.successors.length === 0 ? new OverdueBodies(ledger.retention) : undefined
+  let overdue: ReadonlyMap<number, readonly number[]> | undefined
   let bundles: Promise<ReadonlyMap<number, EdgeBundle>> | undefined
   let judged: ReturnType<typeof findGone> | undefined
   let erased: ((leaf: number) => readonly number[]) | undefined
@@ -52,7 +57,8 @@ export function edgeAsOf(
       erased ??= ledger.erasures.among([...last.values()], treeSize)
       const found = last.get(leaf)
       if (found === undefined) return body
-      const gone = [...erased(leaf), ...dropped(ledger, found, body)]
+      overdue ??= ends && findOverdue(ends, [...last.values()], logTime)
+      const gone = [...erased(leaf), ...(overdue?.get(leaf) ?? []), ...dropped(ledger, found, body)]
       const wasLost = lost.flatMap((each) => (each.leaf === leaf ? each.commands : []))
       const states = wasLost.length === 0 ? [] : bodyStates(found.bundle.heads, body, found.decided)
       gone.push(...wasLost.filter((command) => states[command] === 'damaged'))
@@ -80,6 +86,19 @@ function dropped({ retention }: Pick<Ledger, 'retention'>, { leaf, bundle }: Bun
     (command) =>
       findWrongBody(bundle.heads, bodies, command)?.part === 'ciphertext' && hasZeros(bodies[command]!.ciphertext),
   )
+}
+
+function findOverdue(
+  ends: OverdueBodies,
+  bundles: readonly EdgeBundle[],
+  logTime: number,
+): Map<number, readonly number[]> {
+  // A busy log need not look at its commands.
+  if (decode(leafRecord, bundles[0]!.entry).logTime + overdueMs > logTime) return new Map()
+  const found = bundles.flatMap(({ leaf, entry, bundle }) =>
+    ends.see({ leaf, bundle, record: decode(leafRecord, entry) }),
+  )
+  return new Map(groupByLeaf(found.filter(({ at }) => at <= logTime)).map(({ leaf, commands }) => [leaf, commands]))
 }
 
 async function findGone(judge: BodyJudge, bundles: readonly EdgeBundle[]): Promise<Map<number, number[]>> {

@@ -224,9 +224,18 @@ export class Eraser {
    * @returns false if a step has to wait; call it again.
    */
   async forget(leaf: number): Promise<boolean> {
-    if (leaf < this.#forgotten) return true
+    return leaf < this.#forgotten || this.#runAlone(() => this.#clearHandedOver(leaf))
+  }
+
+  /** As {@link forget}, for the bodies that retention has dropped from the trail of this log. */
+  forgetDropped(leaf: number): Promise<boolean> {
+    return this.#runAlone(async () => (await this.#clearUpTo(leaf, { keepsEnvelopes: true })) !== undefined)
+  }
+
+  async #runAlone(clear: () => Promise<boolean>): Promise<boolean> {
     if (this.#working !== undefined || this.#stopped) return false
-    const clearing = this.#clearHandedOver(leaf)
+    const step = this.#step
+    const clearing = clear()
     this.#working = clearing.then(
       () => undefined,
       () => undefined,
@@ -235,23 +244,32 @@ export class Eraser {
       return await clearing
     } finally {
       this.#working = undefined
-      this.#step = undefined
+      this.#step = step
     }
   }
 
   async #clearHandedOver(leaf: number): Promise<boolean> {
-    const { applied, snapshots } = this.#options
-    const { state, trail } = applied()
     // The data that were handed over to groups are deleted slowly.
-    for await (const _ of state.iterate(envelopePrefix)) return false
-    const isClean = new Map<StoredSnapshot, boolean>()
-    for (const snapshot of snapshots.list())
-      isClean.set(snapshot, await lacksErased(snapshot, leaf, snapshots, trail).catch(notIfUnreadable))
-    // A snapshot that has come meanwhile may be about to be installed, and must not be removed unread.
-    if (!snapshots.list().every((snapshot) => isClean.has(snapshot))) return false
-    const cleared = await this.#clear((snapshot) => isClean.get(snapshot) === true)
+    for await (const _ of this.#options.applied().state.iterate(envelopePrefix)) return false
+    const cleared = await this.#clearUpTo(leaf, { keepsEnvelopes: false })
     if (cleared !== undefined) this.#forgotten = trailFromOf(cleared.treeSize)
     return cleared !== undefined
+  }
+
+  async #clearUpTo(
+    leaf: number,
+    { keepsEnvelopes }: { keepsEnvelopes: boolean },
+  ): Promise<StoredSnapshot['manifest'] | undefined> {
+    const { applied, snapshots } = this.#options
+    const { trail } = applied()
+    const lacks = async (snapshot: StoredSnapshot): Promise<boolean> =>
+      (await lacksErased(snapshot, leaf, snapshots, trail)) &&
+      (keepsEnvelopes || (await lacksEnvelopes(snapshot, snapshots)))
+    const isClean = new Map<StoredSnapshot, boolean>()
+    for (const snapshot of snapshots.list()) isClean.set(snapshot, await lacks(snapshot).catch(notIfUnreadable))
+    // A snapshot that has come meanwhile may be about to be installed, and must not be removed unread.
+    if (!snapshots.list().every((snapshot) => isClean.has(snapshot))) return undefined
+    return this.#clear((snapshot) => isClean.get(snapshot) === true)
   }
 
   /**
@@ -318,8 +336,6 @@ async function lacksErased(
   trail: ErasableTrail,
 ): Promise<boolean> {
   if (manifest.treeSize <= leaf) return false
-  // A snapshot from before the hand-over has the envelopes, and with them the keys of subjects that were erased since.
-  for await (const [key] of snapshots.pairs(digest)) if (key[0] === envelopePrefix[0]) return false
   if (trailFromOf(manifest.treeSize) > leaf) return true
   let [isClean, index] = [true, trailFromOf(manifest.treeSize)]
   await readTrailEdge(manifest, snapshots.pairs(digest), async ({ body }) => {
@@ -329,6 +345,12 @@ async function lacksErased(
     index++
   })
   return isClean
+}
+
+/** A snapshot from before the hand-over has the envelopes, and with them the keys of subjects that were erased since. */
+async function lacksEnvelopes({ digest }: StoredSnapshot, snapshots: Pick<SnapshotStore, 'pairs'>): Promise<boolean> {
+  for await (const [key] of snapshots.pairs(digest)) if (key[0] === envelopePrefix[0]) return false
+  return true
 }
 
 /** A snapshot may be pruned while it is read, or be damaged. */

@@ -7,6 +7,8 @@
  * when deletions may have halved it, when enough time has passed, or when space is short. So a trail holds about twice what
  * its namespaces retain, and a write costs the same however long the trail is.
  *
+ * A round ends with the packs that the snapshots have not passed, in which it drops only overdue bodies (overdue-bodies.ts).
+ *
  * The newest packs come first, so that a long trail does not delay them. A pack that cannot be read is tried again later.
  *
  * Invariant: a body is dropped only after a published checkpoint covers the command that replaced it, so that a copy of
@@ -21,7 +23,10 @@ import type { DiskReserve } from '../space/disk-reserve.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
 import { PackRanges } from './pack-ranges.ts'
 import { packLeaves, type KeptBodies, type LogProgress, type TrailProgress } from './sweep-progress.ts'
-import { isClosed, isUnreadable, readEach, SweptPack } from './swept-pack.ts'
+import { groupByLeaf, isClosed, isUnreadable, readEach, SweptPack, type BundleLeaf } from './swept-pack.ts'
+import { logTimeAt } from '../read/trail-leaves.ts'
+import { expiryOf, OverdueBodies, overdueMs, type OverdueBody } from './overdue-bodies.ts'
+import { RoundTimer, type SweepTime } from './round-timer.ts'
 
 /** The number of packs whose bodies are dropped together. Each drop waits for a checkpoint. */
 const packsAtOnce = 16
@@ -51,6 +56,8 @@ export interface SweptLog {
 
 export interface RetentionSweepOptions {
   readonly progress: LogProgress
+  /** Default: only writes move the time. */
+  readonly time?: SweepTime | undefined
   readonly reserve: Pick<DiskReserve, 'isShort' | 'worthwhileBytes'>
   readonly logger: Logger
   readonly onFatal: (error: unknown) => void
@@ -79,6 +86,9 @@ export class RetentionSweep {
   readonly #progress: TrailProgress
   /** The packs that the round has yet to scan, the newest last. */
   #round: number[]
+  /** Whether a round has begun since the start, and has not ended. */
+  #isInRound = false
+  readonly #timer: RoundTimer
   /** The result of a scan, which waits for a checkpoint of its size. */
   #found: Found | undefined
   /** The packs that could not be read, and the ticks before which neither they nor any others are scanned. */
@@ -104,6 +114,7 @@ export class RetentionSweep {
     this.#options = options
     this.#progress = options.progress.of(generation)
     this.#round = this.#restOfRound()
+    this.#timer = new RoundTimer(() => log.ledger.logTime, options.time)
     this.#requestedAt = log.ledger.logTime
   }
 
@@ -136,8 +147,9 @@ export class RetentionSweep {
     }
     const unscanned = this.#unscanned(end)
     if (unscanned.length > 0) return this.#look(unscanned, 'scan')
-    if (this.#round.length === 0 && this.#isRoundDue(keepMs)) this.#beginRound(end)
+    if (this.#round.length === 0 && !this.#isInRound && this.#isRoundDue(keepMs)) this.#beginRound(end)
     if (this.#round.length > 0) return this.#look(this.#round.slice(-packsAtOnce), 'round')
+    if (this.#isInRound) return this.#endRound(end, keepMs)
     if (this.#mustSweepNewest) return this.#lookAtNewest(end)
     return this.#isSnapshotDue(keepMs) ? this.#requestSnapshot() : undefined
   }
@@ -199,15 +211,23 @@ export class RetentionSweep {
 
   #isRoundDue(keepMs: number): boolean {
     const { keptBytes, keptAfterRound, deletedBytesMax, roundAt } = this.#progress
-    const { logTime, treeSize } = this.#log.ledger
+    const { treeSize } = this.#log.ledger
+    if (keptBytes === 0 && this.#log.isEnded === true) return false
+    if (this.#timer.isDue(roundAt, waitMs(keepMs), this.#contents)) return true
     if (keptBytes === 0) return false
-    if (keptBytes > 2 * keptAfterRound + keptBytesMin || logTime > roundAt + waitMs(keepMs)) return true
+    if (keptBytes > 2 * keptAfterRound + keptBytesMin) return true
     if (this.#ticks < this.#restsUntil.round) return false
     if (this.#options.reserve.isShort && treeSize !== this.#sizeAt.round) return true
     return deletedBytesMax >= Math.max(keptBytesMin, keptBytes / 2)
   }
 
+  get #contents(): string {
+    return `${this.#log.replica.publishedSize} ${this.#log.ledger.treeSize} ${this.#options.progress.invalidations}`
+  }
+
   #beginRound(end: number): void {
+    this.#timer.begin(this.#contents)
+    this.#isInRound = true
     const { logTime, treeSize } = this.#log.ledger
     this.#progress.roundAt = logTime
     this.#progress.roundEnd = end
@@ -215,6 +235,43 @@ export class RetentionSweep {
     this.#round = this.#restOfRound()
     this.#sizeAt.round = treeSize
     this.#roundBegan = this.#ticks
+  }
+
+  async #endRound(end: number, keepMs: number): Promise<void> {
+    const { trail, ledger, isEnded } = this.#log
+    const [size, overdue] = [isEnded === true ? 0 : this.#publishedSize, new OverdueBodies(ledger.retention)]
+    // A longer retention may follow while the packs are read, so the time must be of the same moment as the periods.
+    const { logTime } = ledger
+    for (let pack = Math.max(end, trail.trailFrom / packLeaves); pack * packLeaves < size && !this.#stopped; pack++) {
+      await this.#unlessUnreadable(pack, async () => {
+        const earliest = (await logTimeAt(trail, pack * packLeaves)) + keepMs + overdueMs
+        if (earliest > this.#timer.horizon) return this.#timer.lookAgainAt(earliest)
+        const bundles = await new SweptPack(trail, pack).bundles(size)
+        await this.#dropOverdue(
+          bundles.flatMap((bundle) => overdue.see(bundle)),
+          logTime,
+        )
+      })
+    }
+    if (this.#stopped) return
+    this.#isInRound = false
+    this.#progress.roundAt = this.#timer.finishedAt
+    this.#options.progress.changed()
+  }
+
+  async #dropOverdue(bodies: readonly OverdueBody[], logTime: number): Promise<void> {
+    const [{ trail, ledger }, timer] = [this.#log, this.#timer]
+    for (const { at } of bodies) if (at > timer.horizon) timer.lookAgainAt(at)
+    const due = bodies.filter(({ at }) => at <= timer.horizon)
+    for (const [pack, ofPack] of Map.groupBy(due, ({ leaf }) => Math.floor(leaf / packLeaves))) {
+      const present = await new SweptPack(trail, pack).present(ofPack)
+      for (const { at } of present) if (at > logTime) timer.foundDue(at)
+      const { retention } = ledger
+      const outdated = present.filter(
+        ({ at, leaf, bundle, command }) => at <= logTime && retention.isReplaced(leaf, bundle, command),
+      )
+      await this.#options.progress.drop(this.#generation, trail, groupByLeaf(outdated), logTime)
+    }
   }
 
   #restOfRound(): number[] {
@@ -280,7 +337,7 @@ export class RetentionSweep {
     const progress = this.#progress
     for (const { pack, outdated, kept } of packs) {
       await this.#unlessUnreadable(pack, async () => {
-        if (outdated.length > 0) await this.#log.trail.erase(outdated)
+        await this.#options.progress.drop(this.#generation, this.#log.trail, outdated, this.#log.ledger.logTime)
         progress.finish(pack, kept)
       })
     }
@@ -308,6 +365,7 @@ export class RetentionSweep {
         this.#options.logger.warn(fields, 'retention cannot read a pack of the trail: trying again later')
       }
       failed.packs.add(pack)
+      this.#timer.lookAgainAt(0)
       this.#progress.forget(pack, pack + 1)
     }
   }
@@ -321,7 +379,9 @@ export class RetentionSweep {
       if (found === undefined) return []
       const { bundle, record } = found
       const expired = ledger.retention.outdated(leaf, bundle, ledger.logTime - record.logTime)
-      const gone = expired.length === 0 ? [] : zeroedInLeaf(bundle, await pack.body(leaf))
+      const due = this.#dueByHorizon(found, expired)
+      const gone = expired.length + due.length === 0 ? [] : zeroedInLeaf(bundle, await pack.body(leaf))
+      for (const { command, at } of due) if (!gone.includes(command)) this.#timer.foundDue(at)
       const commands = expired.filter((command) => !gone.includes(command))
       for (const command of commands) outdatedBytes += bundle.heads[command]!.ciphertext!.bytes
       for (const [command, head] of bundle.heads.entries()) {
@@ -333,6 +393,20 @@ export class RetentionSweep {
     })
     const kept = { bytes, sizeClass: Math.ceil(Math.log2(largest)) }
     return { pack: number, outdated: outdated.flat(), outdatedBytes, kept }
+  }
+
+  /** The commands that time alone makes outdated by the horizon of the round. The timer learns of the later ones. */
+  #dueByHorizon({ bundle, record }: BundleLeaf, expired: readonly number[]): { command: number; at: number }[] {
+    const { retention, logTime } = this.#log.ledger
+    return bundle.heads.flatMap((head, command) => {
+      const keepMs = expired.includes(command) ? undefined : retention.keepMs(head)
+      if (keepMs === undefined) return []
+      const at = keepMs > 0 ? record.logTime + keepMs : expiryOf(head, record.logTime)
+      if (at === Infinity || at <= logTime || !retention.knows(head, bundle.generation)) return []
+      if (this.#isInRound && at <= this.#timer.horizon) return [{ command, at }]
+      this.#timer.lookAgainAt(at)
+      return []
+    })
   }
 
   /** Resolves when the trail is not used any more. */

@@ -26,9 +26,10 @@ export class RetentionSweeps {
     this.#log = log
     this.#options = options
     this.#own = new RetentionSweep(log, log.ledger.generation, options)
-    const { progress, reserve, logger, onFatal } = options
+    const { progress, time, reserve, logger, onFatal } = options
     this.#values = new ValueSweep(log, {
       progress,
+      time,
       reserve,
       logger,
       onFatal,

@@ -6,6 +6,8 @@
  */
 import type { Clock, Logger } from '@cipherlog/core'
 import type { SweepProgress as StoredSweeps, SweptLog, SweptTrail } from '@cipherlog/format/sweep-progress'
+import type { ErasedBodies } from '@cipherlog/storage'
+import type { ErasableTrail } from './erasable-trail.ts'
 import type { Marker } from '../marker.ts'
 import { PackRanges } from './pack-ranges.ts'
 
@@ -35,7 +37,7 @@ export class TrailProgress {
   /** The kept bytes, by the size class of their packs. */
   readonly #bytesByClass = Array.from({ length: 33 }, () => 0)
   keptAfterRound = 0
-  /** The log time at which the last round began. */
+  /** The time up to which the last round has looked. */
   roundAt = 0
   /** The round has yet to scan the packs before this one. */
   roundEnd = 0
@@ -43,12 +45,17 @@ export class TrailProgress {
   deletions = 0
   /** The packs in which value-sweep.ts has left no value. */
   readonly emptied: PackRanges
+  /** Set while snapshots or the write-ahead log may have dropped bodies. Each drop makes a new object. */
+  copies: SweptTrail['copies']
+  /** The number of drops that are under way. */
+  dropping = 0
 
   constructor(stored?: SweptTrail) {
     this.scanned = new PackRanges(stored?.scanned)
     this.emptied = new PackRanges(stored?.emptied)
     if (stored === undefined) return
     this.size = stored.size
+    this.copies = stored.copies
     this.periods = new Map(stored.periods)
     this.keptAfterRound = stored.keptAfterRound
     this.roundAt = stored.roundAt
@@ -113,6 +120,7 @@ export class TrailProgress {
       roundEnd,
       deletions,
       emptied: this.emptied.ranges.map(([from, to]) => [from, to]),
+      ...(this.copies && { copies: this.copies }),
     }
   }
 }
@@ -121,13 +129,15 @@ export class TrailProgress {
 export class LogProgress {
   /** Call this after a change, so that it is stored. */
   readonly changed: () => void
+  readonly #save: (() => Promise<void>) | undefined
   readonly #trails: Map<number, TrailProgress>
   /** The last round of value-sweep.ts. */
   valueRound: SweptLog['valueRound']
   /** Counts the calls of {@link invalidate}, so that a round notices one. */
   invalidations = 0
 
-  constructor(changed: () => void = () => {}, stored?: SweptLog) {
+  constructor(changed: () => void = () => {}, stored?: SweptLog, save?: () => Promise<void>) {
+    this.#save = save
     this.changed = changed
     this.#trails = new Map(stored?.trails.map((trail) => [trail.generation, new TrailProgress(trail)]))
     this.valueRound = stored?.valueRound ?? { conditions: '', logTime: 0, publishedSize: 0, nextPacks: 0 }
@@ -138,6 +148,33 @@ export class LogProgress {
     let trail = this.#trails.get(generation)
     if (trail === undefined) this.#trails.set(generation, (trail = new TrailProgress()))
     return trail
+  }
+
+  /** The generations of the trails whose dropped bodies may have copies. */
+  get withCopies(): number[] {
+    return [...this.#trails.keys()].filter((generation) => this.of(generation).copies !== undefined)
+  }
+
+  /** Drops bodies of one pack. Their copies are recorded first, because nothing in the trail shows them afterwards. */
+  async drop(
+    generation: number,
+    trail: ErasableTrail,
+    bodies: readonly ErasedBodies[],
+    logTime: number,
+  ): Promise<void> {
+    if (bodies.length === 0) return
+    const swept = this.of(generation)
+    const before = swept.copies
+    const leaf = Math.max(before?.leaf ?? 0, ...bodies.map((each) => each.leaf))
+    swept.copies = { leaf, since: before?.since ?? logTime }
+    swept.dropping++
+    this.changed()
+    try {
+      if (before === undefined) await this.#save?.()
+      await trail.erase(bodies)
+    } finally {
+      swept.dropping--
+    }
   }
 
   /** Makes packs of a trail count as never swept. `to` is exclusive. */
@@ -181,15 +218,17 @@ export class SweepProgress {
   #saveAt = 0
   #saving: Promise<void> | undefined
   readonly #changed = (): void => void this.#changes++
+  readonly #save = (): Promise<void> => this.save()
 
   constructor(options: SweepProgressOptions) {
     this.#options = options
-    for (const log of options.marker.read()?.logs ?? []) this.#logs.set(log.origin, new LogProgress(this.#changed, log))
+    for (const log of options.marker.read()?.logs ?? [])
+      this.#logs.set(log.origin, new LogProgress(this.#changed, log, this.#save))
   }
 
   of(origin: string): LogProgress {
     let log = this.#logs.get(origin)
-    if (log === undefined) this.#logs.set(origin, (log = new LogProgress(this.#changed)))
+    if (log === undefined) this.#logs.set(origin, (log = new LogProgress(this.#changed, undefined, this.#save)))
     return log
   }
 

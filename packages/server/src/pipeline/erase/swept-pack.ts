@@ -2,7 +2,15 @@
 import { decode, emptyBytes, errorCode, isAllZero, Semaphore } from '@cipherlog/core'
 import { leafRecord, type CommandBundle, type LeafRecord } from '@cipherlog/format'
 import { bodyPath, bundlePath } from '@cipherlog/merkle/verify'
-import { bundleOfLeaf, packTableBytes, readSlot, TrailDamagedError, type TrailReader } from '@cipherlog/storage'
+import {
+  bundleOfLeaf,
+  packTableBytes,
+  readSlot,
+  TrailDamagedError,
+  zeroedInLeaf,
+  type ErasedBodies,
+  type TrailReader,
+} from '@cipherlog/storage'
 import { isBundle } from '../read/trail-leaves.ts'
 import { packLeaves } from './sweep-progress.ts'
 
@@ -60,6 +68,24 @@ export class SweptPack {
     return !(await this.#bodyFile).isInMemory || !isAllZero(await this.body(leaf))
   }
 
+  /** Those of the bodies that are not zeros yet, with their bundles. */
+  async present<Body extends { readonly leaf: number; readonly command: number }>(
+    bodies: readonly Body[],
+  ): Promise<(Body & Pick<BundleLeaf, 'bundle'>)[]> {
+    const byLeaf = await readEach([...Map.groupBy(bodies, ({ leaf }) => leaf)], async ([leaf, ofLeaf]) => {
+      const bundle = (await this.mayHaveBodies(leaf)) ? (await this.bundle(leaf))?.bundle : undefined
+      if (bundle === undefined) return []
+      const zeroed = zeroedInLeaf(bundle, await this.body(leaf))
+      return ofLeaf.filter(({ command }) => !zeroed.includes(command)).map((body) => ({ ...body, bundle }))
+    })
+    return byLeaf.flat()
+  }
+
+  /** The bundles of this pack in a tree of `size` leaves. */
+  async bundles(size: number): Promise<BundleLeaf[]> {
+    return (await readEach(this.leaves(size), (leaf) => this.bundle(leaf))).filter((found) => found !== undefined)
+  }
+
   get #bodyFile(): Promise<PackFile> {
     return (this.#bodies ??= this.#open(bodyPath(this.#number)))
   }
@@ -79,6 +105,16 @@ export class SweptPack {
       },
     }
   }
+}
+
+export function groupByLeaf(bodies: readonly { readonly leaf: number; readonly command: number }[]): ErasedBodies[] {
+  return Array.from(
+    Map.groupBy(bodies, ({ leaf }) => leaf),
+    ([leaf, ofLeaf]) => ({
+      leaf,
+      commands: [...new Set(ofLeaf.map(({ command }) => command))].sort((a, b) => a - b),
+    }),
+  )
 }
 
 /** Ends only when all reads have ended, so that none uses a trail after its sweep has stopped. */

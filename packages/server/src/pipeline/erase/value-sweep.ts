@@ -8,9 +8,8 @@
  * Invariant: a body is dropped only on the evidence of published leaves. A pack that is missing or damaged can delay a
  * drop, and never hastens one.
  */
-import { decode, toHex } from '@cipherlog/core'
-import { commandArguments, expiryTime, verdicts, type CommandHead } from '@cipherlog/format'
-import { zeroedInLeaf } from '@cipherlog/storage'
+import { toHex } from '@cipherlog/core'
+import { verdicts } from '@cipherlog/format'
 import {
   changeablePacks,
   restFactor,
@@ -21,8 +20,10 @@ import {
 } from './retention-sweep.ts'
 import type { ErasableTrail } from './erasable-trail.ts'
 import { packLeaves } from './sweep-progress.ts'
-import { isClosed, isUnreadable, readEach, SweptPack, type BundleLeaf } from './swept-pack.ts'
+import { groupByLeaf, isClosed, isUnreadable, SweptPack, type BundleLeaf } from './swept-pack.ts'
 import { logTimeAt } from '../read/trail-leaves.ts'
+import { expiryOf } from './overdue-bodies.ts'
+import { RoundTimer } from './round-timer.ts'
 
 /** The number of bodies whose positions a round holds in memory, beyond those of one pack. */
 const bodiesMax = 250_000
@@ -56,18 +57,22 @@ interface Body {
   readonly command: number
 }
 
+/** A body with the log time at which its retention ends. */
+type DueBody = Body & { readonly at: number }
+
 /** One reading of the trails. */
 interface Pass {
-  /** The log time of the newest published leaf. */
+  /** The log time at which the round began. */
   readonly now: number
   /** By key: a replaced value whose replacement has not been met yet. */
   readonly waiting: Map<string, Body>
-  readonly outdated: Body[]
+  readonly outdated: DueBody[]
 }
 
 export class ValueSweep {
   readonly #log: SweptLog
   readonly #options: ValueSweepOptions
+  readonly #timer: RoundTimer
   #ticks = 0
   /** Ticks before which no round begins for a lack of space, and before which none begins at all. */
   #restsUntil = 0
@@ -78,6 +83,7 @@ export class ValueSweep {
   constructor(log: SweptLog, options: ValueSweepOptions) {
     this.#log = log
     this.#options = options
+    this.#timer = new RoundTimer(() => log.ledger.logTime, options.time)
   }
 
   /** Runs a round, if one is due. Never rejects. */
@@ -100,10 +106,14 @@ export class ValueSweep {
     const keepMs = Math.min(...periods.values())
     const last = progress.valueRound
     const isUrgent = reserve.isShort && this.#ticks >= this.#restsUntil
-    const isLate = publishedSize > last.publishedSize && (isUrgent || ledger.logTime > last.logTime + waitMs(keepMs))
+    const contents = `${publishedSize} ${changeablePacks(this.#log)} ${progress.invalidations} ${conditions}`
+    const isLate =
+      (isUrgent && publishedSize > last.publishedSize) || this.#timer.isDue(last.logTime, waitMs(keepMs), contents)
     if (!isLate && !(isWhole && changeablePacks(this.#log) >= last.nextPacks)) return
+    this.#timer.begin(contents)
     this.#working = this.#round(older, { publishedSize, keepMs, isWhole })
       .catch((error: unknown) => {
+        this.#timer.lookAgainAt(0)
         if (this.#stopped || isClosed(error)) return
         if (isUnreadable(error)) this.#retryAt = this.#ticks + retryTicks
         else onFatal(error)
@@ -133,7 +143,7 @@ export class ValueSweep {
       ...[...older].flatMap(([generation, each]) => this.#packsOf(each, generation, each.size, Infinity)),
       ...this.#packsOf(trail, ledger.generation, publishedSize, changeable),
     ]
-    const now = await logTimeAt(trail, publishedSize - 1)
+    const now = ledger.logTime
     for (let rest = packs; rest.length > 0;) {
       rest = await this.#pass(rest, { now, waiting: new Map(), outdated: [] }, keepMs)
     }
@@ -142,6 +152,7 @@ export class ValueSweep {
     // The values of a pack that was not read still need the writes in all later packs.
     const failedAt = packs.findIndex(({ hasFailed }) => hasFailed)
     if (failedAt !== -1) this.#retryAt = this.#restsUntil + retryTicks
+    if (failedAt !== -1) this.#timer.lookAgainAt(0)
     const isCurrent = isWhole && invalidations === progress.invalidations
     const read = isCurrent ? packs.slice(0, failedAt === -1 ? packs.length : failedAt) : []
     const emptied = read.filter(({ kept, mayChange }) => kept === 0 && mayChange)
@@ -149,7 +160,7 @@ export class ValueSweep {
     // The next round comes when there are as many new packs as old ones, so a write costs the same in any trail.
     const left = packs.filter(({ mayChange }) => mayChange).length - emptied.length
     const nextPacks = isCurrent && failedAt === -1 ? changeable + Math.max(1, left) : 0
-    progress.valueRound = { ...progress.valueRound, logTime: now, publishedSize, nextPacks }
+    progress.valueRound = { ...progress.valueRound, logTime: this.#timer.finishedAt, publishedSize, nextPacks }
     progress.changed()
   }
 
@@ -170,12 +181,17 @@ export class ValueSweep {
       if (isJudged) judged++
       else if (pass.waiting.size === 0) break
       await unlessUnreadable(pack, async () => {
-        if (pass.now - (await logTimeAt(pack.trail, pack.number * packLeaves)) < keepMs) pack.kept = Infinity
-        else for (const leaf of await bundlesIn(pack)) this.#see(pack, leaf, pass, isJudged && pack.mayChange)
+        const earliest = (await logTimeAt(pack.trail, pack.number * packLeaves)) + keepMs
+        if (earliest > this.#timer.horizon) {
+          pack.kept = Infinity
+          return this.#timer.lookAgainAt(earliest)
+        }
+        for (const leaf of await new SweptPack(pack.trail, pack.number).bundles(pack.size))
+          this.#see(pack, leaf, pass, isJudged && pack.mayChange)
       })
-      if (pass.outdated.length >= max) await this.#drop(pass.outdated.splice(0))
+      if (pass.outdated.length >= max) await this.#drop(pass.outdated.splice(0), pass.now)
     }
-    await this.#drop(pass.outdated)
+    await this.#drop(pass.outdated, pass.now)
     return packs.slice(judged)
   }
 
@@ -187,38 +203,38 @@ export class ValueSweep {
       const keepMs = retention.keepMsAfterEnd(head, bundle.generation)
       if (keepMs === undefined) continue
       const isApplied = record.verdicts![command] === verdicts.applied
-      const isOld = now - record.logTime >= keepMs
+      const at = record.logTime + keepMs
+      const isOld = at <= this.#timer.horizon
+      if (!isOld) this.#timer.lookAgainAt(at)
       const key = `${head.namespace} ${toHex(head.key!)}`
       const replaced = isApplied && isOld ? waiting.get(key) : undefined
       if (replaced !== undefined) {
-        outdated.push(replaced)
+        outdated.push({ ...replaced, at })
         waiting.delete(key)
       }
-      if (!isJudged || (isOld && erased.includes(command))) continue
+      if (!isJudged || (at <= now && erased.includes(command))) continue
       pack.kept++
+      if (!isOld) continue
+      const dueAt = isApplied && head.op === 'put' ? Math.max(at, expiryOf(head, record.logTime) + keepMs) : at
       // After the restore of a group, a trail may have later writes that were lost. So the state must agree.
-      if (!isOld || !retention.isReplaced(leaf, bundle, command)) continue
-      const isValue = isApplied && head.op === 'put'
-      if (!isValue || now - expiryOf(head, record.logTime) >= keepMs) outdated.push({ pack, leaf, command })
-      else waiting.set(key, { pack, leaf, command })
+      const isReplaced = retention.isReplaced(leaf, bundle, command)
+      if (dueAt > this.#timer.horizon) {
+        this.#timer.lookAgainAt(dueAt)
+        if (isReplaced) waiting.set(key, { pack, leaf, command })
+      } else if (isReplaced || dueAt > now) outdated.push({ pack, leaf, command, at: dueAt })
     }
   }
 
-  async #drop(bodies: readonly Body[]): Promise<void> {
+  /** Drops the bodies that are due by the log time `now`. The others wait for an entry. */
+  async #drop(bodies: readonly DueBody[], now: number): Promise<void> {
     for (const [pack, ofPack] of Map.groupBy(bodies, (body) => body.pack)) {
       if (this.#stopped) return
       await unlessUnreadable(pack, async () => {
-        const files = new SweptPack(pack.trail, pack.number)
-        const present = await readEach([...Map.groupBy(ofPack, ({ leaf }) => leaf)], async ([leaf, ofLeaf]) => {
-          const found = (await files.mayHaveBodies(leaf)) ? await files.bundle(leaf) : undefined
-          if (found === undefined) return { leaf, commands: [] }
-          const zeroed = zeroedInLeaf(found.bundle, await files.body(leaf))
-          const commands = ofLeaf.map(({ command }) => command).filter((command) => !zeroed.includes(command))
-          return { leaf, commands: commands.sort((a, b) => a - b) }
-        })
-        const outdated = present.filter(({ commands }) => commands.length > 0)
-        if (outdated.length > 0) await pack.trail.erase(outdated)
-        pack.kept -= ofPack.length
+        const present = await new SweptPack(pack.trail, pack.number).present(ofPack)
+        for (const { at } of present) if (at > now) this.#timer.foundDue(at)
+        const outdated = groupByLeaf(present.filter(({ at }) => at <= now))
+        await this.#options.progress.drop(pack.generation, pack.trail, outdated, now)
+        pack.kept -= ofPack.filter(({ at }) => at <= now).length
       })
     }
   }
@@ -231,15 +247,4 @@ async function unlessUnreadable(pack: Pack, work: () => Promise<void>): Promise<
     if (!isUnreadable(error)) throw error
     pack.hasFailed = true
   }
-}
-
-async function bundlesIn({ trail, number, size }: Pack): Promise<BundleLeaf[]> {
-  const pack = new SweptPack(trail, number)
-  return (await readEach(pack.leaves(size), (leaf) => pack.bundle(leaf))).filter((found) => found !== undefined)
-}
-
-/** The log time at which the value of an applied put expires. */
-function expiryOf({ args }: CommandHead, logTime: number): number {
-  const expiry = args && decode(commandArguments, args).expiry
-  return expiry === undefined ? Infinity : expiryTime(expiry, logTime)
 }

@@ -12,7 +12,7 @@ import type { GroupMember } from '../group-member.ts'
 import type { GroupHeader, GroupRouter } from './group-router.ts'
 import { CheckpointRecorder, type CheckpointFrame } from '../root/checkpoint-recorder.ts'
 import { packLeaves } from '../erase/erased-leaves.ts'
-import { RetentionSweeps } from '../erase/retention-sweeps.ts'
+import { NodeRetention } from '../erase/node-retention.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
 import { inMemoryMarker } from '../marker.ts'
 import type { LocalTrail } from '../repair/trail-repairs.ts'
@@ -62,7 +62,7 @@ export class NodeGroups {
   readonly #logLength: LogLength
   readonly #reclaimer: Reclaimer
   readonly #scrubber: TrailScrubber
-  readonly #sweeps = new Map<GroupMember, RetentionSweeps>()
+  readonly #retention: NodeRetention
 
   constructor(options: NodeGroupsOptions) {
     this.#options = options
@@ -106,6 +106,15 @@ export class NodeGroups {
       onChange: ({ origin }, tile) =>
         sweepProgress.invalidate(generationOf(origin), tile * packLeaves, (tile + 1) * packLeaves),
       onRepaired: (files, wasOpen) => void (wasOpen || onRepaired?.(files)),
+      onFatal,
+    })
+    this.#retention = new NodeRetention({
+      members: () => this.members,
+      earlier: this.#running.earlier,
+      progress: sweepProgress,
+      reserve: options.reserve,
+      clock,
+      logger,
       onFatal,
     })
     this.#recorder = new CheckpointRecorder({ selfId, root, find, send, connected, clock, logger })
@@ -338,32 +347,12 @@ export class NodeGroups {
     this.#logLength.tick()
     if (this.#options.stores.readOnly !== true) this.#reclaimer.tick()
     this.#scrubber.tick()
-    if (this.#options.pauseRetention !== true) this.#sweep()
+    if (this.#options.pauseRetention !== true) this.#retention.tick()
   }
 
   /** As {@link Reclaimer.claimRewrite}. */
   canRewriteLog(): boolean {
     return this.#reclaimer.claimRewrite()
-  }
-
-  /** Drops expired bodies in each log that runs here. */
-  #sweep(): void {
-    const members = new Set(this.members)
-    const { sweepProgress, reserve, logger, onFatal } = this.#options
-    for (const [member, sweep] of this.#sweeps) {
-      if (members.has(member)) continue
-      void sweep.stop()
-      this.#sweeps.delete(member)
-      sweepProgress.remove(member.ledger.origin)
-    }
-    for (const member of members) {
-      if (!this.#sweeps.has(member)) {
-        const progress = sweepProgress.of(member.ledger.origin)
-        this.#sweeps.set(member, new RetentionSweeps(member, { progress, reserve, logger, onFatal }))
-      }
-      this.#sweeps.get(member)!.tick()
-    }
-    sweepProgress.tick()
   }
 
   /** Opens the groups that have data here, and those that can begin. A fault goes to `onFatal`. */
@@ -444,7 +433,7 @@ export class NodeGroups {
     await this.#logLength.idle()
     await this.#reclaimer.idle()
     // An erasure may be queued behind a fetch from a peer, which ends with the member. Closing a trail waits for both.
-    for (const sweep of this.#sweeps.values()) void sweep.stop()
+    this.#retention.stop()
     await this.#running.stop(() => this.#recorder.idle())
     await this.#options.sweepProgress.save()
   }

@@ -140,6 +140,10 @@ export class RunningGroups {
     return this.#members.get(group)?.trail ?? this.#trails.find(group)?.trail
   }
 
+  get earlier(): NodeTrails['earlier'] {
+    return this.#trails.earlier
+  }
+
   get successors(): NodeTrails['successors'] {
     return this.#trails.successors
   }
