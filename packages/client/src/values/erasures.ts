@@ -32,6 +32,8 @@ import { eraseBlindedSubjects, eraseOperation } from './subject.ts'
 const answerMsMax = 5_000
 /** The interval at which unfinished replicas are polled. */
 const pollMs = 500
+/** The most nodes that one replica can name. */
+const holdersMax = 1024
 
 /** The progress of an erasure on one replica. */
 export interface ReplicaErasure {
@@ -41,7 +43,8 @@ export interface ReplicaErasure {
   readonly isDone: boolean
   /**
    * What the replica is waiting for: a published `checkpoint`, the `trail`, a `snapshot`, the write-ahead `log`, the
-   * `state`, or the `earlier logs` on all nodes. It is `answer` if the replica does not answer.
+   * `state`, the `earlier logs` on all nodes, or `other nodes` that have had its group. It is `answer` if the replica does
+   * not answer, and `copy` for a node outside the group that may still hold the records.
    */
   readonly step: string | undefined
   /** The fraction of the trail that the replica has scanned, from 0 to 1, during the step `trail`. */
@@ -54,6 +57,7 @@ export interface ReplicaErasure {
 export interface ErasureStatus {
   /** Whether every replica has signed. */
   readonly isDone: boolean
+  /** The members of each log, and the other nodes that they wait for. */
   readonly replicas: readonly ReplicaErasure[]
 }
 
@@ -142,7 +146,7 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
       }
     }),
   )
-  return log.view.signers.members.map((member) => {
+  const members = log.view.signers.members.map((member) => {
     const replica = toHex(member.peerId)
     const answer = answers.get(replica)
     const { statement, step, leavesDone = 0, leavesTotal = 0 } = answer ?? { step: 'answer' }
@@ -155,6 +159,17 @@ async function statusIn({ view, clock }: ErasureContext, id: LogId, leaf: number
       statement: isDone ? statement : undefined,
     }
   })
+  // These are claims, but only of members that hold the erasure up anyway.
+  const named = members.flatMap(({ replica, isDone }) =>
+    isDone ? [] : (answers.get(replica)?.holders?.slice(0, holdersMax) ?? []),
+  )
+  const others = [...new Set(named)].filter(
+    (id) => /^[0-9a-f]{32}$/.test(id) && !members.some(({ replica }) => replica === id),
+  )
+  return [
+    ...members,
+    ...others.map((replica) => ({ replica, isDone: false, step: 'copy', share: undefined, statement: undefined })),
+  ]
 }
 
 function erasuresOf(connection: Connection): Promise<ReplicaErasures> {

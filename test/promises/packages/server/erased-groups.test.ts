@@ -69,6 +69,52 @@ it('a value written before a group existed is erased on all nodes, including one
   expect(many.faults).toEqual([])
 })
 
+it.each([
+  ['own', 'after'],
+  ['own', 'before'],
+  ['before', 'before'],
+])(
+  'a node that is down and loses its group is named until its copy is gone (value %s, erased %s the move)',
+  async (name, when) => {
+    many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
+    const [members, fourth] = [many.nodes.slice(0, 3), many.nodes[3]!]
+    await many.write(await many.writer(), 'own')
+    await letErase('dpo')
+    await expect.poll(async () => (await placesOf('own')).some((place) => place.startsWith('r4 trail'))).toBe(true)
+    await fourth.stop()
+    let leaf = 0
+    if (when === 'before') {
+      leaf = await erase((node) => node.group, name)
+      await until(
+        () => members.every(({ group }) => isDone(group, leaf) || group!.erasures().step === 'earlier logs'),
+        'the others have erased it',
+      )
+    }
+    await (await leading()).groups.move((await many.group()).ledger.group, { goes: idOf('r4') })
+    await until(
+      () => members.every(({ group }) => group!.replicator.status().configuration.voters.length === 3),
+      'the group has moved',
+    )
+    if (when === 'after') leaf = await erase((node) => node.group, name)
+    await members[0]!.stop()
+    await members[0]!.start()
+    const waiting = {
+      statement: undefined,
+      step: name === 'own' ? 'other nodes' : 'earlier logs',
+      holders: [fourth.id],
+    }
+    for (const node of members) await expect.poll(() => node.group?.erasures()).toMatchObject(waiting)
+
+    await fourth.start()
+    await until(() => members.some(({ group }) => isDone(group, leaf)), 'a member signs')
+    expect(await placesOf(name)).toEqual([])
+    await until(() => members.every(({ group }) => isDone(group, leaf)), 'all members sign')
+    await fourth.stop()
+    expect(members.every(({ group }) => isDone(group, leaf))).toBe(true)
+    expect(many.faults).toEqual([])
+  },
+)
+
 it('the halves of a split group apply its erasures and their own, also to the files of the original group', async () => {
   many = await ManyLogs.start()
   const alice = await many.writer()

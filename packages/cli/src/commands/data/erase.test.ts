@@ -32,3 +32,10 @@ test('an erasure that waits for earlier logs names each node that is down, once'
   expect(aboutEarlierLogs({ replicas })).toMatch(/Start node dddddddd \(https:\/\/node4:7443\)\.$/)
   expect(aboutEarlierLogs({ replicas: [seeing(true)] })).toContain('a minute')
 })
+
+test('a node outside the group that may hold a copy has its own row', () => {
+  const io = testIo()
+  showErased(createOutput(false, io), { positions, isDone: false, replicas: [{ ...silent, step: 'copy' }] }, false)
+  expect(io.out()).toContain('bbbbbbbb  may hold a copy')
+  expect(io.err()).toContain('deletes it when it runs')
+})

@@ -193,7 +193,7 @@ export async function waitForErasure(
   showErased(output, { positions, ...found, ...status }, timeoutMs > 0)
 }
 
-/** Nodes outside a group may hold its predecessors, so an erasure may wait for a node that the table does not show. */
+/** Nodes outside a group may hold its predecessors, and members up to 0.4.0 do not name the nodes that they wait for. */
 export function aboutEarlierLogs({ replicas }: Pick<LogStatus, 'replicas'>): string {
   const peers = replicas.flatMap(({ status }) => status?.peers ?? [])
   const names = peers
@@ -217,6 +217,10 @@ export function showErased(
   ])
   output.result(status, table(['replica', 'erased'], rows))
   if (status.isDone) return
+  if (status.replicas.some(({ step }) => step === 'copy'))
+    output.note(
+      'A node that may hold a copy deletes it when it runs. If it is gone for good, destroy its disk and run `cipherlog cluster remove`.',
+    )
   output.note(
     `Some replicas have not finished. Check again with \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,
   )
@@ -225,6 +229,7 @@ export function showErased(
 
 function stateOf({ isDone, step, share }: ErasureStatus['replicas'][number]): string {
   if (isDone) return 'yes, signed'
+  if (step === 'copy') return 'may hold a copy'
   if (step === 'answer') return 'no answer'
   return share === undefined ? `waits for ${step}` : `trail ${Math.floor(share * 100)} %`
 }

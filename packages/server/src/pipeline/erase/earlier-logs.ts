@@ -40,8 +40,6 @@ export interface EarlierErasures {
 }
 
 export interface EarlierLogsOptions {
-  /** Peer id of this node, in hex. */
-  readonly selfId: string
   /** The directory. */
   readonly entries: () => readonly GroupEntry[]
   /** The other nodes of the cluster. */
@@ -75,6 +73,8 @@ export class EarlierLogs {
   readonly #orders = new Map<string, Order>()
   /** For each pack, the nodes that have confirmed its erasure. */
   readonly #gone = new Map<string, Set<string>>()
+  /** By group: the nodes whose confirmation its erasure waits for. */
+  readonly #unconfirmed = new Map<string, readonly string[]>()
   /** Generations of the logs whose replicas here have erased bodies. */
   readonly #awaited = new Set<number>()
   readonly #reported = new WeakSet<EarlierErasures>()
@@ -96,6 +96,11 @@ export class EarlierLogs {
     for (const [generation, leaf] of last) if (!(await this.isForgotten(erasures.by, generation, leaf))) isDone = false
     if (isDone) for (const pack of erasures.packs) this.#gone.delete(nameOf(erasures, pack))
     return isDone
+  }
+
+  /** The nodes that have yet to confirm the erasure of a group. */
+  unconfirmed(by: Uint8Array): readonly string[] {
+    return this.#unconfirmed.get(toHex(by)) ?? []
   }
 
   /** Whether an erasure waits for the replica of an ended group to leave this node. */
@@ -127,18 +132,18 @@ export class EarlierLogs {
   }
 
   #areGoneElsewhere(erasures: EarlierErasures): boolean {
-    const { selfId, entries, nodes, send } = this.#options
+    const { entries, nodes, send } = this.#options
     const { by, erasure, packs } = erasures
     if (packs.length === 0) return true
     const entry = entries().find(({ group }) => equalBytes(group, by))
     // A group enters the directory right after it has begun.
     if (entry === undefined) return false
-    const members = new Set([selfId, ...entry.members.members.map(({ peerId }) => toHex(peerId))])
-    let isDone = true
+    const unconfirmed: string[] = []
+    this.#unconfirmed.set(toHex(by), unconfirmed)
+    // Members are asked too, because one that is down may lose the group, and then never applies the erasure.
     for (const node of nodes()) {
-      if (members.has(node)) continue
       const left = packs.filter((pack) => this.#gone.get(nameOf(erasures, pack))?.has(node) !== true)
-      if (left.length > 0) isDone = false
+      if (left.length > 0) unconfirmed.push(node)
       for (const pack of left.slice(0, packsAtOnce)) {
         const name = nameOf(erasures, pack)
         if (!this.#gone.has(name)) this.#gone.set(name, new Set())
@@ -146,7 +151,7 @@ export class EarlierLogs {
         send(node, { type: 'erasedBodies', by, erasure, generation: pack.generation, bodies })
       }
     }
-    return isDone
+    return unconfirmed.length === 0
   }
 
   receive(from: string, frame: ErasureFrame): void {

@@ -40,7 +40,7 @@ const waitTicks = 10
 const stalledTries = 10
 
 /** The step that an erasure waits for on this replica. */
-export type ErasingStep = 'checkpoint' | 'trail' | 'snapshot' | 'log' | 'state' | 'earlier logs'
+export type ErasingStep = 'checkpoint' | 'trail' | 'snapshot' | 'log' | 'state' | 'earlier logs' | 'other nodes'
 
 /** The progress of a log's erasures on this replica. */
 export interface ErasingProgress {

@@ -84,7 +84,7 @@ export class NodeGroups {
       connected,
       isReceiving: options.isReceiving,
       send,
-      wal,
+      wal: { purge: async () => this.canRewriteLog() && wal.purge() },
       sweepProgress,
       seed,
       index: options.index,

@@ -10,6 +10,7 @@ import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { originOfGroup, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions, type ErasedPack } from '../erase/earlier-logs.ts'
+import { FormerMembers } from '../erase/former-members.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
 import type { GroupMember } from '../group-member.ts'
@@ -35,7 +36,9 @@ const removeAgainMs = 60_000
 export interface NodeTrailsOptions
   extends
     Pick<KeptTrailOptions, 'files' | 'oldestFirst' | 'claimRoom' | 'isReceiving' | 'logger' | 'onFatal'>,
-    Pick<EarlierLogsOptions, 'selfId' | 'entries' | 'nodes'> {
+    Pick<EarlierLogsOptions, 'entries' | 'nodes'> {
+  /** Peer id of this node, in hex. */
+  readonly selfId: string
   readonly send: KeptTrailOptions['send'] & EarlierLogsOptions['send'] & TrailSuccessorsOptions['send']
   readonly index?: TrailSuccessorsOptions['index']
   readonly questions: GroupQuestions
@@ -66,6 +69,7 @@ export class NodeTrails {
   readonly #rootsBefore = new WeakMap<ErasableTrail, ErasableTrail>()
   /** Removes the bodies that groups have erased from their predecessors. */
   readonly earlier: EarlierLogs
+  readonly formerMembers: FormerMembers
   readonly leftEntries: LeftEntries
   readonly #nodesSeen = new Set<string>()
   readonly successors: TrailSuccessors
@@ -80,6 +84,7 @@ export class NodeTrails {
     this.#options = options
     const { selfId, running, entries, nodes, send, onFatal } = options
     this.#copyCheck = new CopyCheck({ clock: options.clock, logger: options.logger, onFatal })
+    this.formerMembers = new FormerMembers({ nodes, send })
     this.leftEntries = new LeftEntries(options.wal)
     this.successors = new TrailSuccessors({
       selfId,
@@ -95,7 +100,6 @@ export class NodeTrails {
     })
     this.earlier = new EarlierLogs({
       onErased: (by, pack) => this.#seeErased(by, pack),
-      selfId,
       entries,
       nodes,
       send,
@@ -295,6 +299,11 @@ export class NodeTrails {
       },
       areKnown: () => this.#lineageOf(group).size > 0 || this.#lineages.has(toHex(group)),
       copyCount: () => this.#countCopies(),
+      unconfirmed: () => this.earlier.unconfirmed(group),
+      formerMembers: () => {
+        const member = this.#options.find(toHex(group))
+        return member === undefined ? this.#options.nodes() : this.formerMembers.holders(member)
+      },
       forget: (erasures) => this.earlier.forget(erasures),
       get: (generation) => trailOf(generation),
       has: (generation) => trailOf(generation) !== undefined,
@@ -379,6 +388,7 @@ export class NodeTrails {
     if (clock.monotonic() < this.#lookAt) return
     this.#lookAt = clock.monotonic() + lookMs
     for (const { trail, ledger } of running().slice(1)) if (trail.trailFrom > 0) questions.ask(ledger.group, nodes())
+    for (const member of running().slice(1)) this.formerMembers.ask(member)
     const here = new Set(running().map(({ ledger }) => toHex(ledger.group)))
     const needed = new Set(running().flatMap(({ ledger }) => [...this.#lineageOf(ledger.group).values()]))
     for (const entry of entries()) {

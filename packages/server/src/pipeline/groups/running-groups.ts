@@ -20,6 +20,7 @@ import { clusterNow } from '../cluster-time.ts'
 import type { JoiningMember } from './joining-member.ts'
 import { mayLeave } from './ended-group.ts'
 import type { ErasureFrame } from '../erase/earlier-logs.ts'
+import { wholeLog } from '../erase/former-members.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { GroupStores } from './group-stores.ts'
 import { GroupQuestions, type GroupAnswer, type GroupQuestion } from './group-questions.ts'
@@ -493,6 +494,17 @@ export class RunningGroups {
   }
 
   receiveErasure(from: string, frame: ErasureFrame): void {
+    const { by, erasure, generation } = frame
+    const [name, leaf] = [toHex(by), frame.type === 'bodiesGone' ? frame.leaf : frame.bodies[0]!.leaf]
+    if (leaf === wholeLog) {
+      const member = this.#members.get(name)
+      if (frame.type === 'bodiesGone') return member && this.#trails.formerMembers.receive(member, from, frame)
+      // That includes a snapshot that it has begun to fetch.
+      if (this.holds(name)) return
+      // A node that never had the group need not rewrite its write-ahead log.
+      if (!this.#left.has(name) && !this.#lacking.has(name) && !this.#halted.has(name) && !this.#trails.find(name))
+        return void this.#options.send(from, { type: 'bodiesGone', by, erasure, generation, leaf })
+    }
     if (this.#reachesAllFiles) this.#trails.earlier.receive(from, frame)
   }
 

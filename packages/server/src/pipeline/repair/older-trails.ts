@@ -34,6 +34,10 @@ export interface OlderTrails extends Pick<ReadonlyMap<number, ErasableTrail>, 'g
   readonly areKnown?: () => boolean
   /** For a group: grows whenever a node joins the cluster with its own copy of an earlier trail. */
   readonly copyCount?: () => number
+  /** For a group: as {@link EarlierLogs.unconfirmed}. */
+  readonly unconfirmed?: () => readonly string[]
+  /** For a group: the nodes outside it that may have files of it (erase/former-members.ts). */
+  readonly formerMembers?: () => readonly string[]
   /** For a group: as {@link EarlierLogs.forget}. */
   readonly forget?: (erasures: EarlierErasures) => Promise<boolean>
 }
