@@ -41,6 +41,7 @@ export const tour: readonly Step[] = [
   { op: 'followBackup', history: '0s', killedAfter: 40 },
   { op: 'propose' },
   { op: 'groupsOn' },
+  { op: 'eraseWhileAway', node: 0 },
   { op: 'split', group: 0 },
   { op: 'move', group: 0, node: 0 },
   { op: 'invite' },

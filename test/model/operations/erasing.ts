@@ -2,14 +2,15 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
+import { peerIdOf } from '@cipherlog/cli/cluster'
 import { Operator } from '@cipherlog/client/operator'
 import { signKeyEvent } from '@cipherlog/registry'
 import type { Done } from '@cipherlog/client'
 import { targetOf, type Target } from '../model.ts'
 import type { Scene } from '../scene.ts'
-import { sleep } from '../world/sleep.ts'
-import { cluster, groupsOn } from './cluster.ts'
-import { hourMs, kvOf, oneOf, operation, skipped, target } from './operation.ts'
+import { eventually, sleep } from '../world/sleep.ts'
+import { cluster, groupsOn, serving } from './cluster.ts'
+import { hourMs, kvOf, oneOf, operation, pick, picked, skipped, target } from './operation.ts'
 import { checkHistory } from './reads.ts'
 import { writes } from './writes.ts'
 
@@ -34,6 +35,41 @@ export const erasing = {
         await (await scene.handle('admin')).kv('notes').put('busy', 1)
     }
     await Promise.all([erased, traffic()])
+  }),
+
+  /** A node is down while it loses its groups, and a value that it has is erased. Afterwards it gets them back. */
+  eraseWhileAway: operation('alone', 2, { node: pick }, async (scene, step) => {
+    const [groups, node] = [
+      scene.history.hasGroups ? await serving(scene) : [],
+      picked(await scene.cluster.nodes(), step.node)!,
+    ]
+    const peerId = await peerIdOf(node)
+    if (groups.length === 0 || groups.some(({ members }) => members.length < 3 || !members.includes(peerId)))
+      return skipped
+    const move = async (direction: string): Promise<void> => {
+      for (const { group } of groups)
+        await scene.cluster.command('cluster', 'groups', 'move', group, direction, peerId, '--force')
+    }
+    const value = { by: 'admin', namespace: 'prices', name: 'søren' } as const
+    await writes.put.run(scene, value as never)
+    await scene.cluster.stop('crash', [node])
+    await sleep(5000)
+    await move('--from')
+    const log = await scene.handle('fresh')
+    const done = await kvOf(log, value).erase(value.name)
+    erased(scene, targetOf(value), [done])
+    await sleep(15_000)
+    await eventually(async () => {
+      const { replicas } = await log.erasureStatus(done)
+      assert.equal(replicas.find(({ replica }) => replica === peerId)?.step, 'copy', 'an erasure overlooks a node')
+    })
+    await assert.rejects(
+      scene.cluster.command('erase', '--status', done.position, '--timeout', '1s'),
+      /ended with 69.*"step":"copy"/s,
+    )
+    await scene.cluster.start()
+    await checkErased(scene)
+    await move('--to')
   }),
 
   /** A value that has stood for nine days is overwritten by mistake. Its history must then still have it. */

@@ -1,4 +1,4 @@
-import { decode, toHex } from '@cipherlog/core'
+import { CipherlogError, decode, toHex } from '@cipherlog/core'
 import { erasureStatement, signedErasureStatement } from '@cipherlog/format'
 import { routingKeyOf, rangeContains } from '@cipherlog/registry'
 import { afterEach, expect, it } from 'vitest'
@@ -70,12 +70,12 @@ it('a value written before a group existed is erased on all nodes, including one
 })
 
 it.each([
-  ['own', 'after'],
-  ['own', 'before'],
-  ['before', 'before'],
+  ['own', 'after', 'lost'],
+  ['own', 'before', 'kept'],
+  ['before', 'before', 'kept'],
 ])(
-  'a node that is down and loses its group is named until its copy is gone (value %s, erased %s the move)',
-  async (name, when) => {
+  'a node that is down and loses its group is named until its copy is gone (value %s, erased %s the move, state %s)',
+  async (name, when, state) => {
     many = await ManyLogs.start(['r1', 'r2', 'r3', 'r4'])
     const [members, fourth] = [many.nodes.slice(0, 3), many.nodes[3]!]
     await many.write(await many.writer(), 'own')
@@ -105,6 +105,15 @@ it.each([
     }
     for (const node of members) await expect.poll(() => node.group?.erasures()).toMatchObject(waiting)
 
+    if (state === 'lost') {
+      // It learns of the move in one run, so that it does not try to join the group in the next.
+      fourth.loseGroupStates()
+      fourth.beforeJoin = () => Promise.reject(new CipherlogError('ERR_GROUP_DAMAGED', 'The disk fails.'))
+      await fourth.start()
+      const { treeSize } = (await leading()).groups.root.ledger
+      await until(() => fourth.groups.root.replica.publishedSize >= treeSize, 'it knows the directory')
+      await fourth.stop()
+    }
     await fourth.start()
     await until(() => members.some(({ group }) => isDone(group, leaf)), 'a member signs')
     expect(await placesOf(name)).toEqual([])

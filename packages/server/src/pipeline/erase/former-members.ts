@@ -35,18 +35,16 @@ export class FormerMembers {
     const order = role.answeredOrder?.order
     const questions = this.#questions.get(member) ?? { order, hasSeenOrder: false, nodes: new Map() }
     this.#questions.set(member, questions)
-    if (questions.order !== order) {
+    if (questions.order !== order && !hasEnded) {
       Object.assign(questions, { order, hasSeenOrder: true })
       questions.nodes.clear()
     }
-    // The successors of an ended group name its erased bodies to every node.
-    if (hasEnded) return []
     const { configuration, commitIndex } = member.replicator.status()
     const taking = [...configuration.voters, ...configuration.learners, ...configuration.votersOutgoing]
     const { members } = signers.sets.at(-1)!.set
     return this.#options
       .nodes()
-      .filter((node) => order !== undefined || taking.includes(node))
+      .filter((node) => questions.order !== undefined || taking.includes(node))
       .filter((node) => {
         const isMember = members.some(({ peerId }) => toHex(peerId) === node)
         if (isMember || taking.includes(node)) questions.nodes.delete(node)
@@ -57,7 +55,9 @@ export class FormerMembers {
 
   /** Call it about once a second. */
   ask(member: GroupMember): void {
-    const { group: by, generation, erasures } = member.ledger
+    const { group: by, generation, erasures, hasEnded } = member.ledger
+    // Its successors name its erased bodies to every node.
+    if (hasEnded) return
     for (const node of this.holders(member)) {
       const { hasSeenOrder, nodes } = this.#questions.get(member)!
       const erasure = nodes.get(node)?.index

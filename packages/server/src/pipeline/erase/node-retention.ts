@@ -10,9 +10,9 @@ import { transientCodes, type EarlierLogs } from './earlier-logs.ts'
 import { overdueMs } from './overdue-bodies.ts'
 import type { RetentionSweepOptions } from './retention-sweep.ts'
 import { RetentionSweeps } from './retention-sweeps.ts'
-import type { SweepProgress } from './sweep-progress.ts'
+import { packLeaves, type SweepProgress } from './sweep-progress.ts'
 
-/** A log that takes writes replaces its snapshots and entries by itself, so its copies are removed only this often. */
+/** A log that fills a pack in an hour replaces its snapshots and entries by itself, so its copies are removed only this often. */
 const copiesMsMax = 86_400_000
 /** Ticks until a step is tried again. They double while it does not succeed. */
 const [waitTicksMin, waitTicksMax] = [10, 3_000]
@@ -119,9 +119,9 @@ export class NodeRetention {
     const { ledger, trail, replica } = member
     const progress = this.#options.progress.of(ledger.origin)
     const size = Math.min(trail.size, replica.publishedSize)
-    if (size === 0 || member.isRebuilding) return false
+    if (size <= trail.trailFrom || member.isRebuilding) return false
     const now = Math.max(ledger.logTime, agreedNow(clock))
-    const isQuiet = size === ledger.treeSize && now >= (await logTimeAt(trail, size - 1)) + overdueMs
+    const isQuiet = now >= (await logTimeAt(trail, Math.max(trail.trailFrom, size - packLeaves))) + overdueMs
     let isDone = true
     for (const generation of progress.withCopies) {
       const swept = progress.of(generation)

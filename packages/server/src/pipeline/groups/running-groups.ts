@@ -76,6 +76,8 @@ export class RunningGroups {
   readonly #lacking = new Set<string>()
   /** The groups that this node was joining when it last stopped, or whose state it had lost. */
   readonly #interrupted = new Set<string>()
+  /** Those of them that it has not joined again, each with the nodes that have asked it to give up its files. */
+  readonly #unopened = new Map<string, Set<string>>()
   /** The group whose files are being deleted. */
   #leaving: string | undefined
   /** The members that have halted because their files are damaged, and are not closed yet. */
@@ -282,6 +284,7 @@ export class RunningGroups {
       await this.#trails.leftEntries.purge()
     }
     await this.#discardInterrupted()
+    await this.#leaveUnopened()
     while (!this.#stopped && this.#options.hasRoom()) {
       const beginning = this.#beginAll()
       await allOf(beginning)
@@ -311,6 +314,7 @@ export class RunningGroups {
   async #openKnown(): Promise<void> {
     const { whole, lacking, left } = await this.#options.stores.known()
     for (const group of lacking) for (const set of [this.#lacking, this.#interrupted]) set.add(toHex(group))
+    for (const group of lacking) this.#unopened.set(toHex(group), new Set())
     for (const { group, order } of left) this.#left.set(toHex(group), order)
     for (const group of [...lacking, ...left.map((each) => each.group)]) await this.#trails.keep(group)
     const semaphore = new Semaphore(opensAtOnceMax)
@@ -378,6 +382,7 @@ export class RunningGroups {
     const { stores, router, root, onFatal } = this.#options
     const name = toHex(group)
     this.#interrupted.delete(name)
+    this.#unopened.delete(name)
     await this.#trails.release(group)
     let joining: JoiningMember
     try {
@@ -442,6 +447,18 @@ export class RunningGroups {
     }
   }
 
+  /** A replica that has lost its state keeps its entries, and no member here finds out that it was removed. */
+  async #leaveUnopened(): Promise<void> {
+    for (const [name, asking] of this.#unopened) {
+      const group = fromHex(name)
+      if (!isExchanged(this.#view, group) || this.#options.root.ledger.openLeaves > 0) continue
+      const { members } = this.#view.entries.find((each) => equalBytes(each.group, group))!.members
+      if (!members.some(({ peerId }) => asking.has(toHex(peerId)))) continue
+      await this.#leave(group, { stop: () => this.#trails.release(group) })
+      this.#unopened.delete(name)
+    }
+  }
+
   /** Whether the group has ended, and nobody needs its replica here any more. */
   #mayLeave(view: NodeView, member: GroupMember, entry: GroupEntry): boolean {
     if (entry.successors === undefined) return false
@@ -473,7 +490,7 @@ export class RunningGroups {
     return (membership === 'removed' || wasRemoved) && electsWithout(entry, reports) && !replicator.isRecovering
   }
 
-  async #leave(group: Uint8Array, member: GroupMember | JoiningMember): Promise<void> {
+  async #leave(group: Uint8Array, member: Pick<GroupMember, 'stop'>): Promise<void> {
     const { stores, root, logger } = this.#options
     const name = toHex(group)
     const order = root.ledger.role.lastOrder ?? 0
@@ -499,8 +516,10 @@ export class RunningGroups {
     if (leaf === wholeLog) {
       const member = this.#members.get(name)
       if (frame.type === 'bodiesGone') return member && this.#trails.formerMembers.receive(member, from, frame)
-      // That includes a snapshot that it has begun to fetch.
-      if (this.holds(name)) return
+      this.#unopened.get(name)?.add(from)
+      // A group that is about to be joined or opened is in none of the lists.
+      if (this.#work !== undefined || !isExchanged(this.#view, by)) return
+      if (this.holds(name) || this.#unopened.has(name)) return
       // A node that never had the group need not rewrite its write-ahead log.
       if (!this.#left.has(name) && !this.#lacking.has(name) && !this.#halted.has(name) && !this.#trails.find(name))
         return void this.#options.send(from, { type: 'bodiesGone', by, erasure, generation, leaf })
