@@ -55,13 +55,13 @@ export class FormerMembers {
 
   /** Call it about once a second. */
   ask(member: GroupMember): void {
-    const { group: by, generation, erasures, hasEnded } = member.ledger
+    const { group: by, generation, hasEnded } = member.ledger
     // Its successors name its erased bodies to every node.
     if (hasEnded) return
     for (const node of this.holders(member)) {
       const { hasSeenOrder, nodes } = this.#questions.get(member)!
       const erasure = nodes.get(node)?.index
-      if (erasure === undefined || (!hasSeenOrder && erasures.newest === undefined)) continue
+      if (erasure === undefined || (!hasSeenOrder && !member.hasErasures)) continue
       this.#options.send(node, {
         type: 'erasedBodies',
         by,
