@@ -37,6 +37,8 @@ tests:
           values: '1x80',
         }
     alert_rule_test: &quiet
+      - { eval_time: 15m, alertname: CipherlogCriticalFinding }
+      - { eval_time: 15m, alertname: CipherlogWarningFinding }
       - { eval_time: 15m, alertname: CipherlogNodeDown }
       - { eval_time: 15m, alertname: CipherlogNoQuorum }
       - { eval_time: 15m, alertname: CipherlogSlowDisk }
@@ -174,3 +176,59 @@ tests:
     promql_expr_test:
       - { expr: ALERTS, eval_time: 5m, exp_samples: [] }
       - { expr: *firing, eval_time: 10m, exp_samples: [{ labels: '{alertname="CipherlogBackupBehind"}', value: 1 }] }
+
+  - name: a group has no majority while the root log has a leader, and another group only holds an election
+    interval: 15s
+    input_series:
+      - { series: 'up{job="cipherlog",instance="a"}', values: '1x40' }
+      - { series: 'cipherlog_has_leader{job="cipherlog",instance="a"}', values: '1x40' }
+      - series: 'cipherlog_finding{job="cipherlog",instance="a",code="no-leader",severity="critical",subject="group 11"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="b",code="no-leader",severity="critical",subject="group 11"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="b",code="no-leader",severity="critical",subject="group 22"}'
+        values: '_ _ _ 1 1 stale'
+    promql_expr_test:
+      - expr: count by (alertname, code, subject) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="CipherlogCriticalFinding", code="no-leader", subject="group 11"}', value: 1 }
+
+  - name: an isolated node raises no alert for each group
+    interval: 15s
+    input_series:
+      - { series: 'up{job="cipherlog",instance="a"}', values: '1x40' }
+      - { series: 'cipherlog_has_leader{job="cipherlog",instance="a"}', values: '1x40' }
+      - series: 'cipherlog_finding{job="cipherlog",instance="b",code="isolated",severity="critical",subject="replica bb"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="b",code="no-leader",severity="critical",subject="group 11"}'
+        values: '1x40'
+    promql_expr_test:
+      - expr: count by (alertname, code, subject) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="CipherlogCriticalFinding", code="isolated", subject="replica bb"}', value: 1 }
+
+  - name: findings that no rule names raise alerts by their severity, and a named warning raises only its own
+    interval: 15s
+    input_series:
+      - { series: 'up{job="cipherlog",instance="a"}', values: '1x40' }
+      - { series: 'cipherlog_has_leader{job="cipherlog",instance="a"}', values: '1x40' }
+      - series: 'cipherlog_finding{job="cipherlog",instance="a",code="new-danger",severity="critical",subject="cluster"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="a",code="new-chore",severity="warning",subject="cluster"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="a",code="new-remark",severity="info",subject="cluster"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="a",code="follower-behind",severity="warning",subject="replica bb group 11"}'
+        values: '1x40'
+      - series: 'cipherlog_finding{job="cipherlog",instance="a",code="disk-slow",severity="warning",subject="replica aa"}'
+        values: '1x40'
+    promql_expr_test:
+      - expr: count by (alertname, code, subject) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CipherlogCriticalFinding", code="new-danger", subject="cluster"}', value: 1 }
+          - { labels: '{alertname="CipherlogWarningFinding", code="new-chore", subject="cluster"}', value: 1 }
+          - { labels: '{alertname="CipherlogWarningFinding", code="follower-behind", subject="replica bb group 11"}', value: 1 }
+          - { labels: '{alertname="CipherlogSlowDisk", code="disk-slow", subject="replica aa"}', value: 1 }

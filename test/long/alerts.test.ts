@@ -9,13 +9,17 @@ import { get } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
+import { run } from '@cipherlog/cli'
+import { peerIdOf } from '@cipherlog/cli/cluster'
+import { listGroups } from '@cipherlog/client/operator'
 import { fromHex, silentLogger, toHex } from '@cipherlog/core'
 import { group0, type NodeKeys } from '@cipherlog/format'
 import { cosignerMemberOf, parseAddress, readNodeKeys } from '@cipherlog/server'
 import { signLines } from '@cipherlog/server/pipeline'
 import type { Browser, Page } from 'playwright-core'
 import { describeUnless, needs, testUnless } from '@cipherlog/testkit/skipping'
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import type { Finding } from '../../packages/server/src/problem.ts'
 import { createPeerTransport } from '../../packages/server/src/host/peers/peers.ts'
 import { buildPage } from '../../scripts/pack/page.ts'
@@ -24,7 +28,7 @@ import { Load } from '../support/load.ts'
 import { Namespaces, noNamespaces } from '../support/namespaces.ts'
 import { allPublished, caughtUp, statusOf, waitForLeader } from '../support/observe.ts'
 import { OwnDisk } from '../support/own-disk.ts'
-import { createKv, startProcesses, type ProcessCluster } from '../integration/processes.ts'
+import { createKv, passphrase, startProcesses, type ProcessCluster } from '../integration/processes.ts'
 import { deploy, hasPrometheus, startPrometheus, type Prometheus } from '../support/prometheus.ts'
 import { entriesOnDisk, flipBit } from '../support/wal-files.ts'
 
@@ -44,6 +48,38 @@ testUnless(needs('Prometheus', hasPrometheus))(
     const rules = join(deploy, 'prometheus-alerts.test.yaml')
     const { stdout } = await promisify(execFile)('promtool', ['test', 'rules', rules])
     expect(stdout).toContain('SUCCESS')
+  },
+)
+
+testUnless(needs('Prometheus', hasPrometheus))(
+  'an idle group of three raises a critical alert when two of five nodes are down',
+  async () => {
+    const cluster = await startProcesses({ nodes: 5 })
+    onTestFinished(() => cluster.close())
+    const groups = async (...words: string[]): Promise<void> => {
+      const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+      expect(await run(['--dir', cluster.directory, 'cluster', 'groups', ...words], io), io.err()).toBe(0)
+    }
+    const newest = async () => (await listGroups(cluster.log)).at(-1)!
+    await groups('on', '--yes')
+    await groups('pause')
+    const { group, members } = await newest()
+    for (const peerId of members.slice(3)) await groups('move', group, '--from', peerId)
+    expect((await newest()).members).toHaveLength(3)
+    const prometheus = await startPrometheus(cluster.profile.endpoints)
+    onTestFinished(() => prometheus.close())
+    await prometheus.fires('CipherlogNoBackup')
+    const alerts = () => prometheus.query(`ALERTS{alertstate="firing",severity="critical",subject="group ${group}"}`)
+    expect(await alerts()).toEqual([])
+
+    const ids = await Promise.all(cluster.nodes.map((node) => peerIdOf(node)))
+    const down = members.slice(0, 2).map((peerId) => ids.indexOf(peerId) + 1)
+    for (const node of down) await cluster.kill(node)
+    const patiently = { timeout: 60_000, interval: 500 }
+    await expect.poll(alerts, patiently).toMatchObject([{ metric: { code: 'no-leader' } }])
+    await expect.poll(async () => (await prometheus.firing()).has('CipherlogNoQuorum'), patiently).toBe(false)
+    await cluster.start(down[0]!)
+    await expect.poll(alerts, patiently).toEqual([])
   },
 )
 
@@ -149,7 +185,9 @@ describeUnless(reason)('a real cluster and a real Prometheus', () => {
     // Before Prometheus has scraped the nodes and waited out its rules, it has no alert for any cluster.
     await prometheus.fires('CipherlogNoBackup')
     const alerts = [...(await prometheus.firing()).keys()].filter((name) => !alertsOfHost.has(name))
-    expect(alerts).toEqual(['CipherlogNoBackup'])
+    expect(alerts.filter((name) => name !== 'CipherlogWarningFinding')).toEqual(['CipherlogNoBackup'])
+    const warnings = `ALERTS{alertname="CipherlogWarningFinding",code!~"${[...ofHost].join('|')}"}`
+    expect(await prometheus.query(warnings)).toEqual([])
     await page.getByText(/ is the leader, and all reachable nodes are up to date/).waitFor()
   })
 

@@ -4,6 +4,35 @@
 groups:
   - name: cipherlog
     rules:
+      # These two rules cover every finding, also those of later releases. They leave out the codes that a rule below reports with
+      # the same severity.
+      - alert: CipherlogCriticalFinding
+        # An isolated node sees no leader in any log, and is reported once.
+        expr: |
+          max by (job, code, subject) (
+            cipherlog_finding{severity="critical", code!~"other-root|publishing-stalled|witness-differs"}
+            unless (cipherlog_finding{code="no-leader"} and on (job, instance) cipherlog_finding{code="isolated"})
+          )
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: 'The service of {{ $labels.job }} is down or in danger: {{ $labels.code }} ({{ $labels.subject }}).'
+          action: '`cipherlog cluster status` says what to do.'
+
+      - alert: CipherlogWarningFinding
+        expr: |
+          max by (job, code, subject) (cipherlog_finding{
+            severity="warning",
+            code!~"backup-behind|backup-late|certificate-ends|clock-wrong|key-due|link-cut|node-down|witness-silent",
+            code!~"disk-decays|disk-full-soon|disk-slow|log-damaged|trail-damaged",
+            code!~"applying-behind|archive-fails|erasure-unfinished|in-doubt|mirror-fails|node-moved|removed"
+          })
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} needs attention: {{ $labels.code }} ({{ $labels.subject }}).'
+          action: '`cipherlog cluster status` says what to do.'
+
       - alert: CipherlogNodeDown
         expr: up{job="cipherlog"} == 0
         for: 1m
@@ -35,7 +64,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: 'No replica has a leader, so nothing can be written.'
+          summary: 'The root log has no leader, so writes fail or will soon.'
           action: 'Start the replicas that are down, or repair the network between them. `cipherlog cluster status` shows which replicas answer.'
 
       - alert: CipherlogSlowDisk

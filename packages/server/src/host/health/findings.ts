@@ -30,7 +30,7 @@ const shortMs: Partial<Record<ProblemCode, number>> = {
   'erasure-unfinished': 5_000,
   'member-gone': 10_000,
 }
-/** Many groups may have the same problem. The worst are first. */
+/** Many groups may have the same problem. The worst are first, and each further code gets one series, so that its alert fires. */
 const seriesMax = 100
 const order: readonly Severity[] = ['critical', 'warning', 'info']
 
@@ -125,7 +125,14 @@ export class Findings {
   }
 
   observe(registry: Registry): void {
-    const list = () => this.list().slice(0, seriesMax)
+    const list = (): Finding[] => {
+      const seen = new Set<ProblemCode>()
+      return this.list().filter(({ code }, at) => {
+        const isShown = at < seriesMax || !seen.has(code)
+        seen.add(code)
+        return isShown
+      })
+    }
     new Gauge({
       name: 'cipherlog_finding',
       help: '1 while this replica finds that something is wrong; /findings explains it.',
