@@ -44,11 +44,13 @@ export {
   type StateReplacement,
   type StateStore,
 } from './state-store/state-store.ts'
-export { archiveMarkerPath, isMissingInArchive } from './archive/archived-disk.ts'
+export { archiveMarkerPath, rebuildArchiveMarker } from './archive/archive-marker.ts'
+export { trailMarkerChecks } from './fsck/trail-markers.ts'
+export { isMissingInArchive } from './archive/archived-disk.ts'
 export { openArchive, openMirror } from './archive/open-archive.ts'
 export type { MirroredLog, MirroredLogs } from './archive/trail-mirror.ts'
 export { archivedDisk, openEndedTrail, openFileTrail, openMemoryTrail } from './trail/open-trail.ts'
-export { openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'
+export { isIndexDamage, openIndexRecords, type IndexRecord, type IndexRecords } from './trail/index-records.ts'
 export { PackTable, packTableBytes, readSlot } from './trail/pack.ts'
 export {
   loggedChanges,

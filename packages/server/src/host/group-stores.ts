@@ -4,7 +4,7 @@
  */
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, equalBytes, fromHex, InvariantViolation, toHex, utf8, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, equalBytes, fromHex, InvariantViolation, toHex } from '@cipherlog/core'
 import { rename } from '@cipherlog/core/rename'
 import {
   archivedDisk,
@@ -14,7 +14,6 @@ import {
   openFileSnapshots,
   openFileTrail,
   StateDamagedError,
-  StorageFailedError,
   type SnapshotStore,
   type WalGroupContents,
 } from '@cipherlog/storage'
@@ -29,6 +28,7 @@ import type { OpenMember } from '../pipeline/node.ts'
 import type { OlderTrails } from '../pipeline/repair/older-trails.ts'
 import { newestGood, snapshotLost } from '../pipeline/snapshots/installation.ts'
 import { groupDamageOf } from './data/group-damage.ts'
+import { readLeft, removeLeft, writeLeft } from './data/left-marker.ts'
 import { damagedStateName, removeDamagedState } from './data/open-state.ts'
 import { beginRecovery, canRecover } from './data/set-back.ts'
 import type { NodeContext } from './node-context.ts'
@@ -38,7 +38,7 @@ import { openOlderTrail } from './data/older-trails.ts'
 import { openFolder, type NodeData, type NodeDisk } from './data/open-data.ts'
 import { groupRaftSettings, memberOptions, type MemberSource } from './open-member.ts'
 import type { Disposables } from './disposables.ts'
-import { readIfThere, removeFile, replaceFile } from './data/replace-file.ts'
+import { readIfThere, replaceFile } from './data/replace-file.ts'
 import { openSignedHead } from './data/signed-head.ts'
 
 /** The files that a replica deletes when it has left its group. The signed head and the trail stay. */
@@ -55,7 +55,6 @@ export function fileGroupStores(
   const { directory, wal } = disk
   const { peerId: self } = context.keys
   const folderOf = (group: Uint8Array): string => directory.groupFolder(toHex(group))
-  const leftMarkerOf = (group: Uint8Array): string => join(folderOf(group), 'left')
   const cleanupMarkerOf = (group: Uint8Array): string => join(folderOf(group), 'tidy')
   const logOf = (group: Uint8Array) => disk.contents.group(group)
   const halted = new Set<string>()
@@ -103,15 +102,15 @@ export function fileGroupStores(
       const known = { whole: [] as Uint8Array[], lacking: [] as Uint8Array[], left: [] as LeftGroup[] }
       for (const name of await directory.groups()) {
         const group = fromHex(name)
-        const marker = await readIfThere(leftMarkerOf(group))
+        const marker = await readLeft(folderOf(group))
         if (marker !== undefined && disk.contents.readOnly) {
-          known.left.push({ group, order: orderIn(leftMarkerOf(group), marker) })
+          known.left.push({ group, order: marker.order })
         } else if (marker !== undefined) {
           const isRecovering = logOf(group).recovery !== undefined
           if (isRecovering) await stores.leave(group, noLaterOrder)
           await skipRecovery(wal, { group, self }, logOf(group))
           await clear(group)
-          known.left.push({ group, order: isRecovering ? noLaterOrder : orderIn(leftMarkerOf(group), marker) })
+          known.left.push({ group, order: isRecovering ? noLaterOrder : marker.order })
         } else known[(await isWhole(group)) ? 'whole' : 'lacking'].push(group)
       }
       return known
@@ -156,7 +155,7 @@ export function fileGroupStores(
           await openSignedHead(join(folder, 'signed-head'), { isNew })
         })
       }
-      await removeFile(leftMarkerOf(group))
+      await removeLeft(folderOf(group))
       context.logger.info({ group: name }, 'this replica joins a group and fetches its data from the members')
       const files = await dataOf(group)
       const data = { ...files, stores: { ...files.stores, contents: await logToJoinWith(disk, toJoin, self) } }
@@ -187,7 +186,7 @@ export function fileGroupStores(
       )
       return member
     },
-    leave: (group, order) => replaceFile(leftMarkerOf(group), utf8(`${order}\n`)),
+    leave: (group, order) => writeLeft(folderOf(group), order),
     clear,
     discardJoin: (group) => discardJoin(folderOf(group), logOf(group)),
   }
@@ -279,11 +278,4 @@ async function hasSnapshot(folder: string): Promise<boolean> {
   } finally {
     await snapshots.close()
   }
-}
-
-/** The order number in the marker file of a group that this replica has left. */
-function orderIn(file: string, marker: Uint8Array): number {
-  const [, digits] = /^(\d{1,16})\n$/.exec(utf8ToString(marker)) ?? []
-  if (digits === undefined) throw new StorageFailedError(file, new Error('it does not contain an order number'))
-  return Number(digits)
 }

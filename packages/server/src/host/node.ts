@@ -46,6 +46,7 @@ import { advertisedApi, localOf, localUrl, missingAddresses } from './config/own
 import { PeerTraces } from './telemetry/peer-traces.ts'
 import { createPeerTransport, type PeerTransport } from './peers/peers.ts'
 import { changedSettings, commonSettings, reloaded, type SettingsChange } from './config/reload.ts'
+import { repairMarkers } from './data/marker-damage.ts'
 import { openSweepMarker } from './data/marker-files.ts'
 import { mirroringOf } from './data/mirroring.ts'
 import { scrubbingOf } from './data/scrubbing.ts'
@@ -142,6 +143,7 @@ export async function startNode(config: NodeConfig, options: NodeOptions = {}): 
     const disk = await openDisk(context, opened)
     // A full node must know that before it takes a snapshot or an entry.
     await diskSpace.poll()
+    await repairMarkers(context)
     diskSpace.observe(metrics.registry)
     findings.observe(metrics.registry)
     const data = await openData(context, disk, keysUsed, opened)

@@ -11,35 +11,18 @@
  *   this also holds after a move that was interrupted.
  * - Only old files wait for the archive.
  */
-import { CipherlogError, errorCode, utf8, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, errorCode } from '@cipherlog/core'
 import { bodyPath, bundlePath, entriesPath, tilePath, tileWidthMax } from '@cipherlog/merkle/verify'
-import {
-  type Disk,
-  type DiskFile,
-  type DirectoryEntry,
-  parentOf,
-  replaceFile,
-  replaceFileWith,
-  withFile,
-} from '../disk/disk.ts'
+import { type Disk, type DiskFile, type DirectoryEntry, parentOf, replaceFileWith, withFile } from '../disk/disk.ts'
 import { inPieces, writeWithHoles, type Pieces } from '../disk/holes.ts'
 import { TrailDamagedError } from '../errors.ts'
 import { tileOf } from '../trail/recover-trail.ts'
-import { readTrailFrom, readTrailHeld } from '../trail/trail-from.ts'
+import { readLeavesBeforeGap } from '../trail/trail-from.ts'
 import type { ArchiveFailures } from '../trail/trail-store.ts'
+import { archiveMarkerPath, parseArchiveMarker, writeArchiveMarker, type ArchiveMarker } from './archive-marker.ts'
 import { type Archive, archivePieceBytes, ifThere, isSame } from './archive.ts'
 
-/** The marker file is in the folder of the trail. */
-export const archiveMarkerPath = 'archived.json'
 const pathsOf = (tile: number): string[] => [entriesPath(tile), tilePath(0, tile), bundlePath(tile), bodyPath(tile)]
-
-/** The content of the marker file. */
-interface ArchiveMarker {
-  /** The location of the archive: see open-archive.ts. */
-  readonly place: string
-  /** Number of tiles, from the first on. */
-  readonly tiles: number
-}
 
 type OpenArchive = (location: string, signal: AbortSignal) => Archive
 
@@ -79,7 +62,10 @@ export class ArchivedDisk implements Disk {
    */
   static async open(disk: Disk, openArchive: OpenArchive): Promise<ArchivedDisk> {
     const bytes = await disk.readFile(archiveMarkerPath)
-    return new ArchivedDisk(disk, openArchive, bytes && parseMarker(bytes))
+    const marker = bytes && parseArchiveMarker(bytes)
+    if (bytes !== undefined && marker === undefined)
+      throw new TrailDamagedError(archiveMarkerPath, 'does not contain a valid archive location')
+    return new ArchivedDisk(disk, openArchive, marker)
   }
 
   /** Number of tiles, from the first on, whose files can be in the archive. */
@@ -300,7 +286,7 @@ export class ArchivedDisk implements Disk {
   moveOldest(location: string, keepTiles: number): Promise<boolean> {
     return this.#serially(async () => {
       // During a backfill only the tiles before the gap can move, because the marker names all tiles up to the last one moved.
-      const end = (await readTrailFrom(this.#disk)) === 0 ? Infinity : (await readTrailHeld(this.#disk)) / tileWidthMax
+      const end = (await readLeavesBeforeGap(this.#disk)) / tileWidthMax
       if (end === 0) return false
       const next = (): number | undefined => {
         const tile = this.#listed.tiles.at(-1)
@@ -312,7 +298,7 @@ export class ArchivedDisk implements Disk {
       if (tile === undefined) return false
       if (this.#location !== undefined && this.#location !== location) {
         throw unavailable(
-          `Old files of the trail are in ${this.#location}; move them to ${location}, and name it in ${archiveMarkerPath}.`,
+          `Old files of the trail are in ${this.#location}; move them to ${location}, and name it in ${archiveMarkerPath}, without a checksum.`,
         )
       }
       this.#location = location
@@ -395,7 +381,7 @@ export class ArchivedDisk implements Disk {
 
   async #writeMarker(): Promise<void> {
     const marker: ArchiveMarker = { place: this.#location!, tiles: this.#to }
-    await replaceFile(this.#disk, archiveMarkerPath, utf8(`${JSON.stringify(marker)}\n`))
+    await writeArchiveMarker(this.#disk, marker)
     this.#recordedTiles = marker.tiles
   }
 
@@ -425,17 +411,6 @@ export class ArchivedDisk implements Disk {
 /** Whether a read has failed because an archive that answers lacks the file. */
 export const isMissingInArchive = (error: unknown): boolean =>
   errorCode(error) === 'ERR_UNAVAILABLE' && (error as Error).cause instanceof TrailDamagedError
-
-function parseMarker(bytes: Uint8Array): ArchiveMarker {
-  try {
-    const marker = JSON.parse(utf8ToString(bytes)) as Partial<ArchiveMarker> | null
-    if (typeof marker?.place === 'string' && Number.isSafeInteger(marker.tiles) && marker.tiles! >= 0)
-      return marker as ArchiveMarker
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error
-  }
-  throw new TrailDamagedError(archiveMarkerPath, 'does not contain a valid archive location')
-}
 
 const unavailable = (message: string, cause?: Error): CipherlogError =>
   new CipherlogError('ERR_UNAVAILABLE', message, { cause })

@@ -1,8 +1,9 @@
 /**
  * Checks a data directory while no node runs on it, and changes nothing in it. It reads the log with its refs files and
- * every payload, and for each group the whole state store, the trail's files, the snapshots and the signed head.
+ * every payload, and for each group the whole state store, the trail's files, the snapshots and the signed head. It also reads
+ * the trail index, the marker files and the trails from before a restore.
  */
-import { cp, mkdtemp, readFile, rm, stat } from 'node:fs/promises'
+import { cp, mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { CipherlogError, errorCode } from '@cipherlog/core'
@@ -10,6 +11,7 @@ import { groupFolders, lockDataDirectory, readIdentity } from '../data-directory
 import { decodeInterimHead, decodeSignedHead, interimHeadFile } from '@cipherlog/format/signed-head'
 import { createFileDisk } from '../disk/file-disk.ts'
 import { StateDamagedError } from '../errors.ts'
+import { LevelDamage, verifyLevel } from '../level/open-level.ts'
 import { checkSnapshots } from '../snapshots/file-snapshots.ts'
 import { createLevelStateStore } from '../state-store/level-state-store.ts'
 import { readLog } from '../wal/recover.ts'
@@ -54,6 +56,15 @@ export async function fsck(directory: string, options: FsckOptions = {}): Promis
       if (/^0+$/.test(group)) await checkAgainstLog(directory, log, report)
       else await checkAgainstLog(folders.groupFolder(group), log, (problem) => report({ ...problem, group }))
     }
+    for (const name of (await readdir(directory)).filter((each) => /^trail-\d+$/.test(each))) {
+      await checkTrailFiles(path.join(directory, name), options, (problem) =>
+        report({ ...problem, path: `../${name}/${problem.path}` }),
+      )
+    }
+    await checkIndex(path.join(directory, 'index'), report)
+    for (const file of (await options.findDamagedMarkers?.(directory)) ?? []) {
+      report({ store: 'marker', path: file, offset: undefined, problem: 'is damaged', remedy: 'start' })
+    }
     return { identity, problems, wal, ...ofRoot, groups }
   } finally {
     await lock.close()
@@ -61,6 +72,16 @@ export async function fsck(directory: string, options: FsckOptions = {}): Promis
 }
 
 type Report = (problem: FsckProblem) => void
+
+async function checkIndex(folder: string, report: Report): Promise<void> {
+  try {
+    await verifyLevel(folder, 'all', true)
+  } catch (error) {
+    if (!(error instanceof LevelDamage)) throw error
+    const { file, reason: problem } = error
+    report({ store: 'index', path: path.relative(folder, file), offset: undefined, problem, remedy: 'start' })
+  }
+}
 
 async function checkFolder(directory: string, options: FsckOptions, report: Report): Promise<FsckFolder> {
   const [state, trail] = ['state', 'trail'].map((name) => path.join(directory, name)) as [string, string]

@@ -2,13 +2,13 @@
 import type { WalRecovery, WalIdentity } from '../wal/wal.ts'
 import type { CheckedTrail } from './check-trail.ts'
 
-export type FsckStore = 'wal' | 'state' | 'trail' | 'snapshots' | 'signed-head'
+export type FsckStore = 'wal' | 'state' | 'trail' | 'snapshots' | 'signed-head' | 'index' | 'marker'
 
 export interface FsckProblem {
   readonly store: FsckStore
   /** The group whose store it is, 32 hex digits; absent: the root log. The log (`wal`) is shared by all. */
   readonly group?: string
-  /** Path below the store's directory; empty for the store as a whole. */
+  /** Path below the store's directory; empty for the store as a whole. A marker's path is below the data directory. */
   readonly path: string
   /** Position in the file, in bytes. */
   readonly offset: number | undefined
@@ -58,6 +58,8 @@ export interface FsckOptions {
    * files.
    */
   readonly scratch?: string
+  /** Lists the damaged marker files, whose formats the server knows. It runs while the directory is locked. */
+  readonly findDamagedMarkers?: (directory: string) => Promise<readonly string[]>
 }
 
 export const problemsMax = 10_000

@@ -39,13 +39,7 @@ export async function openLevel<Key = Uint8Array>(
   settings: DatabaseOptions<Key, Uint8Array> = {},
   signal?: AbortSignal,
 ): Promise<Level<Key>> {
-  if (check !== 'nothing') {
-    const tables = await verifyLogs(folder, settings.createIfMissing !== false)
-    for (const [number, size] of check === 'all' ? tables : []) {
-      signal?.throwIfAborted()
-      await verifyTableFile(folder, number, size)
-    }
-  }
+  if (check !== 'nothing') await verifyLevel(folder, check, settings.createIfMissing !== false, signal)
   const level = new ClassicLevel<Key, Uint8Array>(folder, { keyEncoding: 'view', valueEncoding: 'view', ...settings })
   try {
     await level.open()
@@ -54,6 +48,20 @@ export async function openLevel<Key = Uint8Array>(
     throw check !== 'nothing' && cause?.code === 'LEVEL_CORRUPTION' ? new LevelDamage(folder, cause.message) : error
   }
   return level
+}
+
+/** Verifies the files of a closed database, and changes none. @throws {@link LevelDamage} */
+export async function verifyLevel(
+  folder: string,
+  check: 'all' | 'logs',
+  mayBeNew: boolean,
+  signal?: AbortSignal,
+): Promise<void> {
+  const tables = await verifyLogs(folder, mayBeNew)
+  for (const [number, size] of check === 'all' ? tables : []) {
+    signal?.throwIfAborted()
+    await verifyTableFile(folder, number, size)
+  }
 }
 
 /**

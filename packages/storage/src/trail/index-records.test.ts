@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { utf8 } from '@cipherlog/core'
 import { expect, onTestFinished, test } from 'vitest'
-import { openIndexRecords } from './index-records.ts'
+import { isIndexDamage, openIndexRecords } from './index-records.ts'
 
 /** Open records that are all in one table file, and a function that flips a bit of a text in that file. */
 async function stored() {
@@ -44,6 +44,7 @@ test('a value that is damaged while the records are open is an error', async () 
   const { records, damage } = await stored()
   await damage('the value')
   await expect(records.read(['the key'])).rejects.toThrow('wrong checksum')
+  await expect(records.read(['the key'])).rejects.toSatisfy(isIndexDamage)
   await records.close()
 })
 
@@ -54,21 +55,12 @@ test('a table that was changed after a clean stop never reaches LevelDB', async 
   await expect(openIndexRecords(folder, false)).rejects.toThrow('is damaged')
 })
 
-test('a table with a damaged key never reaches LevelDB after an unclean stop', async () => {
-  const { folder, records, damage } = await stored()
-  expect(await readdir(folder)).not.toContain('CLOSED')
-  await records.close()
-  await rm(join(folder, 'CLOSED'))
-  await damage('the key')
-  await expect(openIndexRecords(folder, false)).rejects.toThrow('is damaged')
-})
-
-test('tables are not verified after a clean stop, but after a read has failed', async () => {
-  const { folder, records, damage } = await stored()
-  await records.close()
-  await damage('the value')
-  const again = await openIndexRecords(folder, false)
-  await expect(again.read(['the key'])).rejects.toThrow('wrong checksum')
-  await again.close()
-  await expect(openIndexRecords(folder, false)).rejects.toThrow('is damaged')
-})
+test.each(['the key', 'the value'])(
+  'rot in %s never reaches LevelDB, although the table keeps its size and time',
+  async (text) => {
+    const { folder, records, damage } = await stored()
+    await records.close()
+    await damage(text)
+    await expect(openIndexRecords(folder, false)).rejects.toSatisfy(isIndexDamage)
+  },
+)

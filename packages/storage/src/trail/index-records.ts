@@ -4,18 +4,17 @@
  * The binding cannot make LevelDB verify its checksums (https://github.com/Level/leveldown/issues/172). Each value therefore
  * begins with a CRC-32 of its key and the rest.
  *
- * Damage that such a checksum does not catch can end the process. So all tables are verified, unless a marker file shows
- * that they were closed in order and not written since. A clean start thus reads none, however long the trails are.
+ * Damage that such a checksum does not catch can end the process. So all tables are verified at each opening. Rot
+ * changes neither the size nor the time of a file, so a clean stop proves nothing.
  *
  * Invariant: a record that is returned was written under its key. Any record may be missing.
  */
-import { readdir, rm, stat } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { equalBytes, plainBytes, readU32, utf8, writeU32 } from '@cipherlog/core'
-import { replaceFile } from '../disk/disk.ts'
-import { createDirectory, createFileDisk } from '../disk/file-disk.ts'
-import { openLevel } from '../level/open-level.ts'
+import { plainBytes, readU32, writeU32 } from '@cipherlog/core'
+import { createDirectory } from '../disk/file-disk.ts'
+import { LevelDamage, openLevel } from '../level/open-level.ts'
 
 export type IndexRecord = readonly [key: string, value: Uint8Array]
 
@@ -27,10 +26,15 @@ export interface IndexRecords {
 }
 
 const checksumBytes = 4
-const closedName = 'CLOSED'
+
+/** Whether an error of the records, or its cause, shows damage and not a full or failing disk. */
+export const isIndexDamage = (error: unknown): boolean =>
+  error instanceof LevelDamage ||
+  (error instanceof Error &&
+    ((error as NodeJS.ErrnoException).code === 'LEVEL_CORRUPTION' || isIndexDamage(error.cause)))
 
 /**
- * Opens the records. After an unclean stop it first verifies all files, which takes a few seconds for each gigabyte.
+ * Opens the records. It first verifies all files, which takes a few seconds for each gigabyte.
  * @param discard - removes the records that the directory has.
  */
 export async function openIndexRecords(
@@ -42,48 +46,16 @@ export async function openIndexRecords(
   await createDirectory(directory)
   // Hashes do not compress. LevelDB maps each open table into memory, so few stay open.
   const settings = { keyEncoding: 'utf8', compression: false, maxOpenFiles: 100 }
-  const disk = createFileDisk(directory)
-  const marker = await disk.readFile(closedName)
-  const wasClosed = marker !== undefined && equalBytes(marker, await fingerprintOf(directory))
-  await disk.remove(closedName)
-  await disk.syncDirectory('')
-  const level = await openLevel<string>(directory, wasClosed ? 'logs' : 'all', settings, signal)
-  let hasFailed = false
-  const noteFailure = (error: unknown): never => {
-    hasFailed ||= level.status === 'open'
-    throw error
-  }
+  // With this marker file, release 0.4.0 would skip the verification after a downgrade.
+  await rm(join(directory, 'CLOSED'), { force: true })
+  const level = await openLevel<string>(directory, 'all', settings, signal)
   return {
-    read: (keys) =>
-      level
-        .getMany(keys)
-        .then((values) => values.map((stored, at) => stored && verified(keys[at]!, stored)))
-        .catch(noteFailure),
+    read: async (keys) =>
+      (await level.getMany(keys)).map((stored, at) => stored && verified(directory, keys[at]!, stored)),
     write: (records) =>
-      level
-        .batch(records.map(([key, value]) => ({ type: 'put', key, value: withChecksum(key, value) })))
-        .catch(noteFailure),
-    async close() {
-      // This turns the log into a table, which the next start would otherwise do. A failure only leaves that to it.
-      await level.compactRange('', '').catch(() => (hasFailed = true))
-      await level.close()
-      // Without the marker the next start only takes longer, so a disk that refuses it must not fail the stop.
-      if (hasFailed) return
-      await fingerprintOf(directory)
-        .then((bytes) => replaceFile(disk, closedName, bytes))
-        .catch(() => undefined)
-    },
+      level.batch(records.map(([key, value]) => ({ type: 'put', key, value: withChecksum(key, value) }))),
+    close: () => level.close(),
   }
-}
-
-/** Changes when a table is written. Release 0.3.0 uses the folder too, and leaves the marker file as it is. */
-async function fingerprintOf(directory: string): Promise<Uint8Array> {
-  let checksum = 0
-  for (const name of (await readdir(directory)).filter((each) => each.endsWith('.ldb')).sort()) {
-    const { size, mtimeMs } = await stat(join(directory, name))
-    checksum = crc32(`${name} ${size} ${Math.round(mtimeMs)}\n`, checksum)
-  }
-  return utf8(`${checksum}\n`)
 }
 
 /** For an empty array, zlib may return 0 instead of the running value. So the key, which is never empty, comes last. */
@@ -96,8 +68,8 @@ function withChecksum(key: string, value: Uint8Array): Uint8Array {
   return stored
 }
 
-function verified(key: string, stored: Uint8Array): Uint8Array {
+function verified(directory: string, key: string, stored: Uint8Array): Uint8Array {
   const value = plainBytes(stored).subarray(checksumBytes)
   if (stored.length >= checksumBytes && readU32(stored, 0) === checksumOf(key, value)) return value
-  throw new Error(`record ${key} has a wrong checksum`)
+  throw new LevelDamage(directory, `record ${key} has a wrong checksum`)
 }

@@ -17,7 +17,10 @@ export const trailHeldPath = 'trail-held'
 /** Undefined if the file is damaged. */
 async function readNumber(disk: Pick<Disk, 'readFile'>, path: string): Promise<number | undefined> {
   const bytes = await disk.readFile(path)
-  if (bytes === undefined) return 0
+  return bytes === undefined ? 0 : leafNumberIn(bytes)
+}
+
+export function leafNumberIn(bytes: Uint8Array): number | undefined {
   const text = Buffer.from(bytes).toString()
   const leaf = Number(text)
   return /^[1-9]\d{0,15}\n$/.test(text) && Number.isSafeInteger(leaf) && leaf % tileWidthMax === 0 ? leaf : undefined
@@ -40,6 +43,11 @@ export const writeTrailFrom = (disk: Disk, from: number): Promise<void> => write
 /** A damaged file counts as missing: the backfill then reads the older files again. */
 export async function readTrailHeld(disk: Pick<Disk, 'readFile'>): Promise<number> {
   return (await readNumber(disk, trailHeldPath)) ?? 0
+}
+
+/** Infinity if the trail has no gap. */
+export async function readLeavesBeforeGap(disk: Pick<Disk, 'readFile'>): Promise<number> {
+  return (await readNumber(disk, trailFromPath)) === 0 ? Infinity : readTrailHeld(disk)
 }
 
 export const writeTrailHeld = (disk: Disk, held: number): Promise<void> => writeNumber(disk, trailHeldPath, held)

@@ -21,7 +21,8 @@ export function addNode(program: CliCommand): void {
         ? (await nodeNumbered(directory, Number(node))).dataDirectory
         : await dataFolderOf(node)
       const { fsck } = await import('@cipherlog/storage')
-      const report = await fsck(folder, { onProgress: showProgress(output) })
+      const { findDamagedMarkers } = await import('@cipherlog/server/marker-damage')
+      const report = await fsck(folder, { findDamagedMarkers, onProgress: showProgress(output) })
       output.progress(undefined)
       const problems = report.problems.filter(({ remedy }) => remedy !== 'none').length
       output.result({ ...report, good: problems === 0 }, formatFsck(report))

@@ -28,3 +28,13 @@ test('a finding is raised when regular backups stop, also after a restart, but n
   await writeFile(file, 'damaged')
   expect((await BackupAge.open(file)).problems(200 * day)).toEqual([])
 })
+
+test.each([Uint8Array.of(0xb1, 0x0a), `${900 * day}\n`])(
+  'the damaged file %j hides no later backups',
+  async (content) => {
+    await writeFile(join(folder, 'backups'), content)
+    const age = await BackupAge.open(join(folder, 'backups'))
+    for (const time of [100 * day, 101 * day]) await age.record(time, time)
+    expect(age.problems(104 * day)).toMatchObject([{ code: 'backup-late' }])
+  },
+)

@@ -2,7 +2,7 @@
  * The time of the newest backup, which `cipherlog backup --keep` reports to this node. The node warns if regular
  * backups stop.
  */
-import { utf8, utf8ToString } from '@cipherlog/core'
+import { utf8 } from '@cipherlog/core'
 import type { Registry } from 'prom-client'
 import type { Problem } from '../../problem.ts'
 import { readIfThere, replaceFile } from '../data/replace-file.ts'
@@ -24,8 +24,8 @@ export class BackupAge {
 
   /** A damaged file is ignored. */
   static async open(file: string): Promise<BackupAge> {
-    const text = utf8ToString((await readIfThere(file)) ?? new Uint8Array(0))
-    return new BackupAge(file, /^(\d{1,15}\n){1,2}$/.test(text) ? text.trim().split('\n').map(Number) : [])
+    const bytes = await readIfThere(file)
+    return new BackupAge(file, (bytes && backupTimesIn(bytes)) ?? [])
   }
 
   /**
@@ -34,9 +34,11 @@ export class BackupAge {
    */
   async record(reported: number, now: number): Promise<void> {
     const time = Math.min(reported, now)
-    const newest = this.#times.at(-1)
+    // A damaged digit can put a time into the future, where it would hide all later backups.
+    const past = this.#times.filter((each) => each <= now)
+    const newest = past.at(-1)
     if (newest !== undefined && time <= newest) return
-    const times = [...this.#times, time].slice(-2)
+    const times = [...past, time].slice(-2)
     await replaceFile(this.#file, utf8(times.map((each) => `${each}\n`).join('')))
     this.#times = times
   }
@@ -59,4 +61,10 @@ export class BackupAge {
       () => (this.#times.at(-1) ?? 0) / 1000,
     )
   }
+}
+
+/** Undefined if the file is damaged. */
+export function backupTimesIn(bytes: Uint8Array): number[] | undefined {
+  const text = Buffer.from(bytes).toString()
+  return /^(\d{1,15}\n){1,2}$/.test(text) ? text.trim().split('\n').map(Number) : undefined
 }

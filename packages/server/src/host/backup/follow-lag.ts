@@ -21,8 +21,8 @@ export class FollowLag {
 
   /** A damaged file is ignored. */
   static async open(file: string): Promise<FollowLag> {
-    const text = Buffer.from((await readIfThere(file)) ?? []).toString()
-    return new FollowLag(file, /^\d{1,15}\n$/.test(text) ? Number(text) : undefined)
+    const bytes = await readIfThere(file)
+    return new FollowLag(file, bytes && followedTimeIn(bytes))
   }
 
   /** Of several followers, the one with the least lag counts. */
@@ -58,4 +58,10 @@ export class FollowLag {
       return lagMs === undefined ? undefined : lagMs / 1000
     })
   }
+}
+
+/** Undefined if the file is damaged. */
+export function followedTimeIn(bytes: Uint8Array): number | undefined {
+  const text = Buffer.from(bytes).toString()
+  return /^\d{1,15}\n$/.test(text) ? Number(text) : undefined
 }

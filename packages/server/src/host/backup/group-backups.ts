@@ -8,7 +8,7 @@
 import { existsSync } from 'node:fs'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CipherlogError, decode, encode, toHex, utf8ToString } from '@cipherlog/core'
+import { CipherlogError, decode, encode, toHex, utf8ToString, silentLogger } from '@cipherlog/core'
 import { group0, policyChain } from '@cipherlog/format'
 import { groupsAtBackupPoint, hasDirectory, readBackupPoint } from '@cipherlog/machine'
 import type { Checkpoint } from '@cipherlog/merkle/verify'
@@ -51,7 +51,7 @@ export async function publicationAt(folder: string, size: number): Promise<Publi
   const newest = await readIfThere(join(trail, 'checkpoint'))
   if (newest === undefined) return undefined
   const { origin } = checkpointIn(utf8ToString(newest))
-  const notes = await openJoinNotes(join(folder, 'join-notes'))
+  const notes = await openJoinNotes(join(folder, 'join-notes'), silentLogger)
   const checkpoint = [...notes.read(), utf8ToString(newest)].find((each) => {
     const found = checkpointIn(each)
     return found.size === size && found.origin === origin

@@ -1,6 +1,7 @@
 /** Marker files: small files in the folder of a log that each hold one CBOR value, and are replaced as a whole. */
 import {
   array,
+  concatBytes,
   decode,
   DecodeError,
   encode,
@@ -23,6 +24,7 @@ import {
 } from '@cipherlog/format/sweep-progress'
 import { readIfThere, replaceFile } from './replace-file.ts'
 import type { Marker } from '../../pipeline/marker.ts'
+import { checkpointIn } from '../../pipeline/publish/notes.ts'
 import { damagedTilesMax } from '../../pipeline/repair/trail-repairs.ts'
 import type { ScrubPosition } from '../../pipeline/repair/trail-scrubber.ts'
 import type { MemberStores } from '../../pipeline/snapshots/installation.ts'
@@ -40,12 +42,64 @@ const scrubNote = record('a scrub note', {
   damaged: [4, array(damagedTile, damagedTilesMax)],
 })
 
+interface MarkerFormat<T> {
+  /** @throws DecodeError if the file is damaged. */
+  readonly parse: (bytes: Uint8Array) => T
+  readonly format: (value: T) => Uint8Array
+}
+
+const plain = <T>(codec: Codec<T>, bytesMax?: number): MarkerFormat<T> => ({
+  parse: (bytes) => decode(codec, bytes, bytesMax),
+  format: (value) => encode(codec, value),
+})
+
+const digestBytes = 32
+
+/**
+ * The value is followed by its SHA-256, because a flipped number would let the node skip work. Releases up to 0.4.0 write no digest,
+ * and ignore a file that has one. A wrong digest fails as trailing bytes.
+ */
+const withDigest = <T>(codec: Codec<T>): MarkerFormat<T> => ({
+  parse(bytes) {
+    const content = bytes.subarray(0, -digestBytes)
+    return decode(codec, equalBytes(sha256(content), bytes.subarray(-digestBytes)) ? content : bytes)
+  },
+  format(value) {
+    const content = encode(codec, value)
+    return concatBytes(content, sha256(content))
+  },
+})
+
+const formats = {
+  'apply-note': plain(applyNote),
+  'erasure-note': withDigest(storedErasure),
+  'sweep-progress': plain(checkedSweeps, sweepProgressBytesMax),
+  'base-statements': plain(baseStatements),
+  'scrub-note': withDigest(scrubNote),
+  'join-notes': {
+    ...plain(joinNotes),
+    parse(bytes: Uint8Array) {
+      const notes = decode(joinNotes, bytes, joinNotesBytesMax)
+      for (const note of notes) checkpointIn(note)
+      return notes
+    },
+  },
+}
+
+/** By the name of a file, whether its bytes are intact. */
+export const markerChecks: ReadonlyMap<string, (bytes: Uint8Array) => boolean> = new Map(
+  Object.entries(formats).map(([name, { parse }]) => [
+    name,
+    (bytes) => parseOrReport<unknown>(parse, bytes) !== undefined,
+  ]),
+)
+
 /**
  * Records where the replica stopped while it applied an entry (docs/reference/formats/apply-note.md). Nothing that is
  * signed depends on it. A damaged file is ignored, which costs two more stops at that entry.
  */
 export function openApplyMarker(file: string, logger: Logger) {
-  return openMarkerFile(file, applyNote, {
+  return openMarkerFile(file, formats['apply-note'], {
     onDamage: (err) => logger.warn({ file, err }, 'the marker file of earlier stops is damaged and is ignored'),
   })
 }
@@ -55,7 +109,7 @@ export function openApplyMarker(file: string, logger: Logger) {
  * all erasures again.
  */
 export function openErasureMarker(file: string, logger: Logger) {
-  return openMarkerFile(file, storedErasure, {
+  return openMarkerFile(file, formats['erasure-note'], {
     onDamage: (err) => logger.warn({ file, err }, 'the marker file of finished erasures is damaged and is ignored'),
   })
 }
@@ -64,7 +118,7 @@ export function openErasureMarker(file: string, logger: Logger) {
 export async function openSweepMarker(file: string, logger: Logger): Promise<Marker<SweepProgress>> {
   const onDamage = (err: DecodeError): void =>
     logger.warn({ file, err }, 'the marker file of retention is damaged and is ignored')
-  const marker = await openMarkerFile(file, checkedSweeps, { bytesMax: sweepProgressBytesMax, onDamage })
+  const marker = await openMarkerFile(file, formats['sweep-progress'], { onDamage })
   return {
     read() {
       const [content] = marker.read() ?? []
@@ -85,14 +139,14 @@ export async function openSweepMarker(file: string, logger: Logger): Promise<Mar
 
 /** Holds the signed digests of the newest snapshots. A damaged file is ignored: the next snapshot brings another. */
 export function openBaseStatements(file: string, logger: Logger): Promise<Marker<SignedBase[]>> {
-  return openMarkerFile(file, baseStatements, {
+  return openMarkerFile(file, formats['base-statements'], {
     onDamage: (err) => logger.warn({ file, err }, 'the file of signed digests is damaged and is ignored'),
   })
 }
 
 /** Records where the scrubber of the trails is, and the damage that is not repaired yet. A damaged file begins a new pass. */
 export function openScrubMarker(file: string, logger: Logger): Promise<Marker<ScrubPosition>> {
-  return openMarkerFile(file, scrubNote, {
+  return openMarkerFile(file, formats['scrub-note'], {
     onDamage: (err) => logger.warn({ file, err }, 'the marker file of the trail scrubber is damaged and is ignored'),
   })
 }
@@ -100,36 +154,45 @@ export function openScrubMarker(file: string, logger: Logger): Promise<Marker<Sc
 /**
  * Holds the signed notes of transition sizes that were published before this replica joined. Its policy chain needs
  * them, and it cannot sign them itself. They were verified before they were written, and every reader of a policy
- * chain verifies them again.
- * @throws DecodeError if the file is damaged. Remove it, and let the replica fetch a snapshot again.
+ * chain verifies them again. A damaged file is ignored: the trail's policy chain has the same notes.
  */
-export async function openJoinNotes(file: string): Promise<MemberStores['joinNotes']> {
-  const marker = await openMarkerFile(file, joinNotes, { bytesMax: joinNotesBytesMax })
+export async function openJoinNotes(file: string, logger: Logger): Promise<MemberStores['joinNotes']> {
+  const marker = await openMarkerFile(file, formats['join-notes'], {
+    onDamage: (err) => logger.warn({ file, err }, 'the file of transition notes is damaged and is ignored'),
+  })
   return { read: () => marker.read() ?? [], write: (notes) => marker.write([...notes]) }
 }
 
 /**
  * Opens `file`, which may be missing.
- * @param options.onDamage - if it is given, a damaged file is reported to it and counts as missing.
+ * @param options.onDamage - a damaged file is reported to it and counts as missing.
  */
 async function openMarkerFile<T>(
   file: string,
-  codec: Codec<T>,
-  { bytesMax, onDamage }: { readonly bytesMax?: number; readonly onDamage?: (error: DecodeError) => void },
+  { parse, format }: MarkerFormat<T>,
+  { onDamage }: { readonly onDamage: (error: DecodeError) => void },
 ): Promise<Marker<T>> {
   const bytes = await readIfThere(file)
-  let current: T | undefined
-  try {
-    current = bytes && decode(codec, bytes, bytesMax)
-  } catch (error) {
-    if (!(error instanceof DecodeError) || onDamage === undefined) throw error
-    onDamage(error)
-  }
+  let current = bytes && parseOrReport(parse, bytes, onDamage)
   return {
     read: () => current,
     async write(value) {
-      await replaceFile(file, encode(codec, value))
+      await replaceFile(file, format(value))
       current = value
     },
+  }
+}
+
+/** Undefined if the bytes are damaged. */
+function parseOrReport<T>(
+  parse: MarkerFormat<T>['parse'],
+  bytes: Uint8Array,
+  onDamage?: (error: DecodeError) => void,
+): T | undefined {
+  try {
+    return parse(bytes)
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error
+    return void onDamage?.(error)
   }
 }

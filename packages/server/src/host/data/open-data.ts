@@ -135,7 +135,7 @@ export async function openFolder(
       signedHead: await openSignedHead(at('signed-head'), { isNew: isNew(state) }),
       interimHead: await openInterimHead(folder),
       ...(olderTrails === undefined ? {} : { olderTrails }),
-      joinNotes: await openJoinNotes(at('join-notes')),
+      joinNotes: await openJoinNotes(at('join-notes'), logger),
       erasureMarker: await openErasureMarker(at('erasure-note'), logger),
       baseStatements: await openBaseStatements(at('base-statements'), logger),
     },

@@ -20,6 +20,14 @@ export function readIfThere(file: string): Promise<Uint8Array | undefined> {
   return inFolderOf(file, (disk, name) => disk.readFile(name))
 }
 
+/** As {@link readIfThere}. A file system with checksums reports damage as EIO, and such a file reads as empty, which no parser accepts. */
+export function readMarker(file: string): Promise<Uint8Array | undefined> {
+  return readIfThere(file).catch((error: unknown) => {
+    if (((error as Error).cause as NodeJS.ErrnoException).code !== 'EIO') throw error
+    return new Uint8Array(0)
+  })
+}
+
 async function inFolderOf<T>(file: string, use: (disk: Disk, name: string) => Promise<T>): Promise<T> {
   try {
     return await use(createFileDisk(dirname(file)), basename(file))

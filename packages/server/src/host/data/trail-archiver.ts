@@ -95,6 +95,10 @@ export function archivedTrails({
   })
 }
 
+/** The location of one log of a node. @param name - the subfolder of the log. */
+export const locationInArchive = (archive: string, selfId: string, name: string): string =>
+  isAbsolute(archive) ? join(archive, selfId, name) : `${archive.replace(/\/+$/, '')}/${selfId}/${name}`
+
 export class TrailArchiver {
   readonly #options: TrailArchiverOptions
   readonly #made = new Set<string>()
@@ -184,8 +188,8 @@ export class TrailArchiver {
 
   async #locationOf(name: string): Promise<string> {
     const { location, selfId } = this.#options
-    if (!isAbsolute(location)) return `${location.replace(/\/+$/, '')}/${selfId}/${name}`
-    const folder = join(location, selfId, name)
+    const folder = locationInArchive(location, selfId, name)
+    if (!isAbsolute(location)) return folder
     // The top folder is never created, because it can be on a disk that is not mounted.
     for (const each of [join(location, selfId), folder]) if (!this.#made.has(each)) await makeFolder(each)
     this.#made.add(folder)

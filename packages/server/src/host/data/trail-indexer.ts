@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { errorCode, Semaphore, sleep, type Logger, type TimedClock } from '@cipherlog/core'
-import { openIndexRecords, type IndexRecords, type TrailReader } from '@cipherlog/storage'
+import { isIndexDamage, openIndexRecords, type IndexRecords, type TrailReader } from '@cipherlog/storage'
 import type { Pace } from '../../pipeline/trail-index/leaf-terms.ts'
 import { TrailIndex } from '../../pipeline/trail-index/trail-index.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -26,11 +26,11 @@ export interface TrailIndexerOptions {
   readonly logger: Logger
   /** Called with the number of leaves in full packs that are not indexed yet. */
   readonly onBacklog: (leaves: number) => void
-  readonly onFailure: () => void
+  readonly onFailure: (error: unknown) => void
 }
 
 export function openTrailIndexer(
-  { config, clock, logger, metrics, diskSpace }: NodeContext,
+  { config, clock, logger, metrics, diskSpace, diskDamage }: NodeContext,
   trails: TrailIndexerOptions['trails'],
 ): TrailIndexer {
   return new TrailIndexer({
@@ -40,7 +40,10 @@ export function openTrailIndexer(
     clock,
     logger,
     onBacklog: (leaves) => metrics.indexBacklog.set(leaves),
-    onFailure: () => metrics.indexFailures.inc(),
+    onFailure(error) {
+      metrics.indexFailures.inc()
+      if (isIndexDamage(error)) diskDamage.found(1)
+    },
   })
 }
 
@@ -84,7 +87,7 @@ export class TrailIndexer {
 
   #fail(error: unknown): void {
     this.#hasFailed = true
-    this.#options.onFailure()
+    this.#options.onFailure(error)
     this.#options.logger.warn(
       { err: error },
       'the trail index is unusable and will be rebuilt: reads are slower until then',

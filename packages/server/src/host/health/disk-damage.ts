@@ -1,5 +1,5 @@
 /**
- * Remembers that the log, a state or a trail was damaged. The node repairs it within seconds, but a disk that has lost data once may do so
+ * Remembers that a file was damaged. The node repairs it within seconds, but a disk that has lost data once may do so
  * again, so operators must be told.
  */
 import type { Clock } from '@cipherlog/core'

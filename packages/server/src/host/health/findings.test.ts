@@ -132,6 +132,19 @@ test('each finding is a metric series while it lasts', async () => {
   expect(await registry.metrics()).not.toContain('clock-wrong')
 })
 
+test('many findings with one code do not hide another code from the metrics', async () => {
+  const { world, findings } = testFindings()
+  const registry = new Registry()
+  findings.observe(registry)
+  world.problems = [
+    ...Array.from({ length: 150 }, (_, i) => ({ ...leader, subject: `group ${i}`, isPrompt: true })),
+    clock,
+  ]
+  const metrics = await registry.metrics()
+  expect(metrics.match(/no-leader/g)).toHaveLength(100)
+  expect(metrics).toContain('clock-wrong')
+})
+
 test('the manual explains every code', async () => {
   const manual = await readFile(new URL('../../../../../docs/operating/monitoring.md', import.meta.url), 'utf8')
   for (const code of problemCodes) expect(manual).toMatch(new RegExp(`^\\| [^|]*\`${code}\``, 'm'))

@@ -56,7 +56,10 @@ export class OpenTiles implements TileMarks {
   /** Undefined if the file is missing or damaged. */
   static async read(copy: Copy): Promise<OpenTiles | undefined> {
     const bytes = await copy.whole(openTilesPath, bytesMax)
-    if (bytes === undefined) return undefined
+    return bytes && OpenTiles.parse(bytes)
+  }
+
+  static parse(bytes: Uint8Array): OpenTiles | undefined {
     const content = bytes.subarray(digestBytes)
     if (!equalBytes(digestOf(content), bytes.subarray(0, digestBytes))) return undefined
     try {

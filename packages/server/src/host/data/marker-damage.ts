@@ -1,0 +1,89 @@
+/**
+ * Finds the damaged marker files of a data directory (docs/reference/storage.md "Files of a node"). `node fsck` lists them, and a
+ * starting node repairs the same list before it opens any of them.
+ */
+import { hash } from 'node:crypto'
+import { basename, dirname, join, relative } from 'node:path'
+import { toHex, type Logger } from '@cipherlog/core'
+import { group0 } from '@cipherlog/format'
+import { archiveMarkerPath, createFileDisk, opening, rebuildArchiveMarker, trailMarkerChecks } from '@cipherlog/storage'
+import { backupTimesIn } from '../backup/backup-age.ts'
+import { trailsIn, type TrailFolder } from '../backup/folder/layout.ts'
+import { followedTimeIn } from '../backup/follow-lag.ts'
+import type { NodeContext } from '../node-context.ts'
+import { readLeft, writeLeft } from './left-marker.ts'
+import { markerChecks } from './marker-files.ts'
+import { readMarker, removeFile } from './replace-file.ts'
+import { locationInArchive } from './trail-archiver.ts'
+
+type IsIntact = (bytes: Uint8Array) => boolean
+
+const logChecks = new Map<string, IsIntact>([
+  ...markerChecks,
+  ['backups', (bytes) => backupTimesIn(bytes) !== undefined],
+  ['followed', (bytes) => followedTimeIn(bytes) !== undefined],
+])
+
+const ceremonyCheck = (name: string): IsIntact | undefined =>
+  /^[0-9a-f]{64}$/.test(name) ? (bytes) => hash('sha256', bytes) === name : undefined
+
+/** Changes nothing. @returns paths below `dataDir`. */
+export async function findDamagedMarkers(dataDir: string): Promise<string[]> {
+  return (await findDamage(dataDir)).map(({ file }) => relative(dataDir, file))
+}
+
+async function findDamage(dataDir: string): Promise<{ file: string; trail?: TrailFolder }[]> {
+  const found = (await damagedIn(join(dataDir, 'ceremonies'), ceremonyCheck)).map((file) => ({ file }))
+  for (const trail of await trailsIn(dataDir)) {
+    const folder = dirname(join(dataDir, trail.name))
+    const files = await damagedIn(join(dataDir, trail.name), (name) => trailMarkerChecks.get(name))
+    // The trails of older generations are in the root log's folder.
+    if (trail.generation === undefined) files.push(...(await damagedIn(folder, (name) => logChecks.get(name))))
+    if ((await readLeft(folder))?.isDamaged === true) files.push(join(folder, 'left'))
+    found.push(...files.map((file) => ({ file, trail })))
+  }
+  return found
+}
+
+async function damagedIn(folder: string, checkOf: (name: string) => IsIntact | undefined): Promise<string[]> {
+  const files: string[] = []
+  for (const { name } of await createFileDisk(folder).list('')) {
+    const isIntact = checkOf(name)
+    const bytes = isIntact && (await readMarker(join(folder, name)))
+    if (bytes !== undefined && !isIntact!(bytes)) files.push(join(folder, name))
+  }
+  return files
+}
+
+interface RepairContext extends Pick<NodeContext, 'selfId' | 'diskDamage'> {
+  readonly logger: Logger
+  readonly config: Pick<NodeContext['config'], 'dataDir' | 'archive'>
+}
+
+/** The caller holds the lock of the data directory. @throws `ERR_STORAGE_FAILED` */
+export function repairMarkers(context: RepairContext): Promise<void> {
+  const { config, logger, diskDamage } = context
+  return opening(`the marker files in ${config.dataDir}`, async () => {
+    for (const { file, trail } of await findDamage(config.dataDir)) {
+      logger.warn({ file }, 'a marker file is damaged: it is being rebuilt')
+      diskDamage.found(1)
+      const [folder, name] = [dirname(file), basename(file)]
+      if (name === 'left') await writeLeft(folder, (await readLeft(folder))!.order)
+      else if (name === archiveMarkerPath) await repairArchiveMarker(context, folder, trail!)
+      // Without `trail-from`, a trail would look complete. With a damaged one, it begins again when it is opened.
+      else if (name !== 'trail-from') await removeFile(file)
+    }
+  })
+}
+
+/** The marker is never removed, because no erasure would reach the archived files afterwards. */
+async function repairArchiveMarker(
+  { config: { archive }, selfId, logger }: RepairContext,
+  folder: string,
+  { group = toHex(group0), generation }: TrailFolder,
+): Promise<void> {
+  if (archive === undefined)
+    return logger.error({ folder }, `set archive.location again, so that the node can rebuild ${archiveMarkerPath}`)
+  const name = generation === undefined ? group : `${group}-${generation}`
+  await rebuildArchiveMarker(createFileDisk(folder), locationInArchive(archive.place, selfId, name))
+}
