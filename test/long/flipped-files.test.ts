@@ -12,7 +12,7 @@ import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import { seed } from '@cipherlog/testkit/seed'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { Prng } from '../../packages/testkit/src/prng.ts'
@@ -61,6 +61,8 @@ const others = [
   'wal/*.wal',
   'identity.json',
 ]
+/** This life leaves none of these, or only for a moment. marker-damage.test.ts damages them. */
+const rare = ['**/{trail-from,trail-held,archived.json}', 'followed', 'ceremonies/*']
 /** These are empty, or hold LevelDB's messages. */
 const unread = ['**/{LOCK,LOG,LOG.old}', 'groups/*/tidy']
 
@@ -115,7 +117,7 @@ describe.each([
     await cipherlog('restore', at('first'), '--nodes', String(nodes))
     await cipherlog('up', '--detach')
     await cipherlog('namespaces', 'create', 'visits', '--machine', 'kv', '--keep', '30d')
-    await groups('on', '--yes')
+    await groups('on', '--yes', '--members-min', '1')
     await groups('pause')
     await write('cy', 'ned')
     await groups('split', (await serving())[0]!)
@@ -130,14 +132,14 @@ describe.each([
     if (nodes > 1) {
       const [returning, gone] = await serving()
       for (const group of [returning!, gone!]) await groups('move', group, '--from', '1')
-      await expect.poll(() => fs.existsSync(inData(`groups/${returning}/left`)), patiently).toBe(true)
+      await vi.waitUntil(() => fs.existsSync(inData(`groups/${returning}/left`)), patiently)
       await groups('move', returning!, '--to', '1')
     }
     await cipherlog('put', 'visits', 'mistake', '1')
     await cipherlog('erase', 'visits', 'mistake', '--yes')
-    await cipherlog('backup', at('second'))
+    await cipherlog('backup', at('regular'), '--keep', '2')
     // A node leaves an ended group after a minute.
-    await expect.poll(() => fs.existsSync(inData(`groups/${merged}/left`)), patiently).toBe(true)
+    await vi.waitUntil(() => fs.existsSync(inData(`groups/${merged}/left`)), patiently)
     // A start moves LevelDB's logs into tables.
     await cipherlog('down')
     await cipherlog('up', '--detach')
@@ -165,7 +167,7 @@ describe.each([
   })
 
   test('every file is of a known kind, and each kind has a file', () => {
-    const known = [...repairable, ...others, ...unread]
+    const known = [...repairable, ...others, ...rare, ...unread]
     expect({
       unknown: files.filter((file) => !known.some((kind) => matchesGlob(file, kind))),
       absent: kinds.filter((kind) => filesOf(kind).length === 0),
