@@ -6,19 +6,19 @@
 import * as fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, matchesGlob } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { run } from '@cipherlog/cli'
 import { createCluster, readProfile } from '@cipherlog/cli/cluster'
 import { Cipherlog, inMemory } from '@cipherlog/client'
 import { listGroups } from '@cipherlog/client/operator'
 import { errorCode } from '@cipherlog/core'
 import { seed } from '@cipherlog/testkit/seed'
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { replicaOf } from '../../packages/cli/src/admin/backup/replicas.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { Prng } from '../../packages/testkit/src/prng.ts'
 
 const passphrase = 'of the tests'
-const patiently = { timeout: 180_000, interval: 500 }
 const names = ['ada', 'bo', 'cy', 'ned', 'uma', 'zoe']
 
 const ofEachLog = (...patterns: string[]): string[] => patterns.flatMap((each) => [each, `groups/*/${each}`])
@@ -98,6 +98,10 @@ describe.each([
     const all = await listGroups(log).finally(() => log.close())
     return all.filter(({ successors = [] }) => successors.length === 0).map(({ group }) => group)
   }
+  /** A node leaves an ended group after a minute, which is longer than `eventually` waits. */
+  async function untilLeft(group: string): Promise<void> {
+    while (!fs.existsSync(inData(`groups/${group}/left`))) await setTimeout(500)
+  }
   /** Rot leaves the time of a file as it is. */
   function flip(file: string, offset: number, bit: number): void {
     const [bytes, { atime, mtime }] = [fs.readFileSync(inData(file)), fs.statSync(inData(file))]
@@ -132,14 +136,13 @@ describe.each([
     if (nodes > 1) {
       const [returning, gone] = await serving()
       for (const group of [returning!, gone!]) await groups('move', group, '--from', '1')
-      await vi.waitUntil(() => fs.existsSync(inData(`groups/${returning}/left`)), patiently)
+      await untilLeft(returning!)
       await groups('move', returning!, '--to', '1')
     }
     await cipherlog('put', 'visits', 'mistake', '1')
     await cipherlog('erase', 'visits', 'mistake', '--yes')
     await cipherlog('backup', at('regular'), '--keep', '2')
-    // A node leaves an ended group after a minute.
-    await vi.waitUntil(() => fs.existsSync(inData(`groups/${merged}/left`)), patiently)
+    await untilLeft(merged!)
     // A start moves LevelDB's logs into tables.
     await cipherlog('down')
     await cipherlog('up', '--detach')
@@ -186,7 +189,7 @@ describe.each([
       expect([code, reported.sort()]).toEqual([1, [...damaged, 'index'].sort()])
       await cipherlog('up', '--detach')
       await expect
-        .poll(async () => (await attempt('cluster', 'status')).out, { ...patiently, timeout: 60_000 })
+        .poll(async () => (await attempt('cluster', 'status')).out, { timeout: 60_000, interval: 500 })
         .toContain(`${damaged.length + 1} damaged records`)
       await write(...names)
       await cipherlog('backup', at('cluster/backup'))
