@@ -137,7 +137,7 @@ function startWork(log: Cipherlog) {
   })().catch((error: unknown) => (failure ??= error))
   async function until(isReached: () => boolean) {
     await expect.poll(() => failure !== undefined || isReached(), patient).toBe(true)
-    if (failure !== undefined) throw failure
+    expect(failure).toBeUndefined()
   }
   return {
     /** Every owner makes a new transfer, and the watch shows it. */
