@@ -43,8 +43,12 @@ export function writeArchiveMarker(disk: Disk, marker: ArchiveMarker): Promise<v
 /**
  * Writes the marker again from the tiles that the folder lacks. The archive is not asked, because it may be down.
  * @param disk - the folder alone, without its archive.
+ * @param configured - the location that the settings name. They may have changed before the files have moved.
  */
-export async function rebuildArchiveMarker(disk: Disk, place: string): Promise<void> {
+export async function rebuildArchiveMarker(disk: Disk, damaged: Uint8Array, configured: string): Promise<void> {
+  const old = parseArchiveMarker(damaged)
+  const isPlaceLost = old === undefined || old.checksum === checksumOf({ place: configured, tiles: old.tiles })
+  const place = isPlaceLost ? configured : old.place
   const rows = await findTiles(disk)
   const newest = [...(rows.get('entries')?.keys() ?? [])].reduce((most, tile) => Math.max(most, tile), 0)
   const end = Math.min(newest, (await readLeavesBeforeGap(disk)) / tileWidthMax)

@@ -25,6 +25,13 @@ export async function writeLeft(folder: string, order: number): Promise<void> {
   for (const name of names.toReversed()) await replaceFile(join(folder, name), utf8(`${order}\n`))
 }
 
+/** Older releases wrote only one file. */
+export async function addLeftCopy(folder: string): Promise<void> {
+  const left = await readLeft(folder)
+  if (left !== undefined && (await readMarker(join(folder, names[1]!))) === undefined)
+    await writeLeft(folder, left.order)
+}
+
 export async function removeLeft(folder: string): Promise<void> {
   for (const name of names) await removeFile(join(folder, name))
 }

@@ -122,3 +122,28 @@ test.each([
   for (const tile of [1, 2]) await (await disk.open(`tile/body/00${tile}`)).write(new Uint8Array(4), 0)
   expect(fs.readdirSync(join(location, 'tile/body'))).toEqual(['000'])
 })
+
+const repairWithoutArchive = () =>
+  repairMarkers({
+    config: { dataDir, archive: undefined },
+    selfId,
+    logger: silentLogger,
+    diskDamage: new DiskDamage(selfId, { monotonic: () => 0 }),
+  })
+
+test('the `left` of an older release gets its copy at the first start', async () => {
+  write(join(group, 'left'), '7\n')
+  await repairWithoutArchive()
+  write(join(group, 'left'), '3\n')
+  expect(await readLeft(at(group))).toEqual({ order: 7, isDamaged: true })
+})
+
+test('a marker with a wrong checksum is never used, and keeps a location that the settings no longer name', async () => {
+  const damage = () => write('trail/archived.json', JSON.stringify({ place: at('former'), tiles: 1, checksum: 5 }))
+  damage()
+  await repairWithoutArchive()
+  await expect(archivedDisk(at('trail'))).rejects.toMatchObject({ code: 'ERR_TRAIL_DAMAGED' })
+  damage()
+  await expectRepair('trail/archived.json')
+  expect(JSON.parse(fs.readFileSync(at('trail/archived.json'), 'utf8'))).toMatchObject({ place: at('former') })
+})

@@ -4,16 +4,16 @@
  */
 import { hash } from 'node:crypto'
 import { basename, dirname, join, relative } from 'node:path'
-import { toHex, type Logger } from '@cipherlog/core'
+import { concatBytes, emptyBytes, toHex, utf8, type Logger } from '@cipherlog/core'
 import { group0 } from '@cipherlog/format'
 import { archiveMarkerPath, createFileDisk, opening, rebuildArchiveMarker, trailMarkerChecks } from '@cipherlog/storage'
 import { backupTimesIn } from '../backup/backup-age.ts'
 import { trailsIn, type TrailFolder } from '../backup/folder/layout.ts'
 import { followedTimeIn } from '../backup/follow-lag.ts'
 import type { NodeContext } from '../node-context.ts'
-import { readLeft, writeLeft } from './left-marker.ts'
+import { addLeftCopy, readLeft, writeLeft } from './left-marker.ts'
 import { markerChecks } from './marker-files.ts'
-import { readMarker, removeFile } from './replace-file.ts'
+import { readMarker, removeFile, replaceFile } from './replace-file.ts'
 import { locationInArchive } from './trail-archiver.ts'
 
 type IsIntact = (bytes: Uint8Array) => boolean
@@ -70,9 +70,11 @@ export function repairMarkers(context: RepairContext): Promise<void> {
       const [folder, name] = [dirname(file), basename(file)]
       if (name === 'left') await writeLeft(folder, (await readLeft(folder))!.order)
       else if (name === archiveMarkerPath) await repairArchiveMarker(context, folder, trail!)
-      // Without `trail-from`, a trail would look complete. With a damaged one, it begins again when it is opened.
-      else if (name !== 'trail-from') await removeFile(file)
+      // Without `trail-from`, a trail would look complete. With an empty one, it begins again when it is opened.
+      else if (name === 'trail-from') await replaceFile(file, emptyBytes)
+      else await removeFile(file)
     }
+    for (const { name } of await trailsIn(config.dataDir)) await addLeftCopy(dirname(join(config.dataDir, name)))
   })
 }
 
@@ -82,8 +84,13 @@ async function repairArchiveMarker(
   folder: string,
   { group = toHex(group0), generation }: TrailFolder,
 ): Promise<void> {
-  if (archive === undefined)
+  const file = join(folder, archiveMarkerPath)
+  const damaged = (await readMarker(file))!
+  if (archive === undefined) {
+    // Readers ignore the checksum, so the file must not parse. Its text stays, for the operator.
+    if (damaged[0] === '{'.charCodeAt(0)) await replaceFile(file, concatBytes(utf8('damaged: '), damaged))
     return logger.error({ folder }, `set archive.location again, so that the node can rebuild ${archiveMarkerPath}`)
+  }
   const name = generation === undefined ? group : `${group}-${generation}`
-  await rebuildArchiveMarker(createFileDisk(folder), locationInArchive(archive.place, selfId, name))
+  await rebuildArchiveMarker(createFileDisk(folder), damaged, locationInArchive(archive.place, selfId, name))
 }
