@@ -4,6 +4,7 @@ import { systemClock, type Clock } from '@cipherlog/core'
 import { sentenceOf } from '../../problem.ts'
 import { ClusterTime } from '../../pipeline/cluster-time.ts'
 import { until } from '../../pipeline/replica.fixture.ts'
+import { steadyTimeOf } from '../../pipeline/steady-clock.ts'
 import { NodeCluster } from '../cluster.fixture.ts'
 import { createMetrics } from '../telemetry/metrics.ts'
 import { ReplicaClocks } from './replica-clocks.ts'
@@ -46,7 +47,47 @@ function worldOf(offsets: readonly number[]) {
   return { found, of, ok, tick, gone, ahead, metrics }
 }
 
+/** Replica `a` of three, whose peers answer only when the test lets them. */
+function oneOfThree(arePeersMute: boolean) {
+  const clock = { now: () => 10 * hour, monotonic: () => 0 }
+  const time = new ClusterTime(clock, (each) => steadyTimeOf(each, () => 0))
+  const clocks = new ReplicaClocks({
+    selfId: 'a',
+    clock,
+    time,
+    configuration: () => ({
+      voters: ['a', 'b', 'c'],
+      learners: [],
+      votersOutgoing: [],
+      learnersNext: [],
+      autoLeave: true,
+    }),
+    connected: (peerId) => peerId === 'b',
+    isMute: (peerId) => arePeersMute && peerId !== 'a',
+    apiOf: () => '',
+    send: () => {},
+    metrics: createMetrics({ process: false }),
+  })
+  clocks.tick()
+  return { time, clocks }
+}
+
 describe('a replica', () => {
+  test('takes commands beside peers of the first release, which never tell their time', () => {
+    const { time } = oneOfThree(true)
+    expect([time.isKnown(), time.stampNow(), oneOfThree(false).time.isKnown()]).toEqual([true, 10 * hour, false])
+  })
+
+  test('says why it still refuses commands after the clock of its only peer was corrected', () => {
+    const { clocks } = oneOfThree(false)
+    const answer = (clockMs: number) => clocks.receive('b', { type: 'clockAnswer', sequence: 0, clockMs })
+    for (const hours of [9, 10]) answer(hours * hour)
+    expect(clocks.problems()).toMatchObject([{ severity: 'critical', says: expect.stringContaining('set forward') }])
+    clocks.greet('b')
+    answer(10 * hour)
+    expect(clocks.problems()).toEqual([])
+  })
+
   test('every replica reports which clock is wrong, and by how much', () => {
     const { of, ok } = worldOf([0, 20, hour])
     const wrong = /^the clock of replica c \(https:\/\/c\.test\) is 60 minutes ahead of the others'; set it, .*NTP$/

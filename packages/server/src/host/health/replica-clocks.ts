@@ -64,7 +64,7 @@ export class ReplicaClocks {
   problems(): readonly Problem[] {
     const { selfId, connected } = this.#options
     const judged = judgeClocks(this.#readings(), toleranceMs)
-    if (judged.kind === 'agree') return []
+    if (judged.kind === 'agree') return this.#unsettled()
     const isUnready = this.#isWithoutQuorum
     const common = { severity: isUnready ? 'critical' : 'warning', isUnready } as const
     if (judged.kind === 'wrong') {
@@ -87,6 +87,17 @@ export class ReplicaClocks {
         says: `the clocks of this replica and of ${this.#replica(id)} are ${formatDuration(offsetMs)} apart`,
         action: 'set the wrong one, and keep both synchronised with NTP',
       }))
+  }
+
+  /** The clocks agree, but one has jumped too recently to count, and the others that run are too few to decide the time. */
+  #unsettled(): readonly Problem[] {
+    const { selfId, configuration, time } = this.#options
+    const { voters } = configuration()
+    const known = voters.filter((peerId) => peerId === selfId || time.offsetMs(peerId) !== undefined)
+    if (known.length * 2 <= voters.length || time.isKnown()) return []
+    const says = 'a clock was set forward and does not count yet, so this replica refuses commands'
+    const action = 'wait five minutes, restart the node whose clock was set, or start the replicas that are down'
+    return [{ code: 'clocks-differ', severity: 'critical', subject: `replica ${selfId}`, says, action }]
   }
 
   /**
