@@ -149,7 +149,9 @@ export class RetentionSweep {
     if (unscanned.length > 0) return this.#look(unscanned, 'scan')
     if (this.#round.length === 0 && !this.#isInRound && this.#isRoundDue(keepMs)) this.#beginRound(end)
     if (this.#round.length > 0) return this.#look(this.#round.slice(-packsAtOnce), 'round')
-    if (this.#isInRound) return this.#endRound(end, keepMs)
+    // The leaves of an open batch can be old too, if the hosts have slept.
+    const isPublished = replica.publishedSize >= Math.min(this.#sizeAt.round, ledger.treeSize)
+    if (this.#isInRound && isPublished) return this.#endRound(end, keepMs)
     if (this.#mustSweepNewest) return this.#lookAtNewest(end)
     return this.#isSnapshotDue(keepMs) ? this.#requestSnapshot() : undefined
   }
