@@ -40,22 +40,31 @@ export const sweptTrail = record(
 )
 export type SweptTrail = TypeOf<typeof sweptTrail>
 
-export const sweptLog = record('swept-log', {
-  origin: [1, text(1024)],
-  trails: [2, array(sweptTrail, 65_536)],
-  /** The last round over the values whose retention counts from their end. */
-  valueRound: [
-    3,
-    record('value-round', {
-      /** The retention periods and the sizes of the predecessors. The emptied packs hold only while this text is the same. */
-      conditions: [1, text(2 ** 24)],
-      logTime: [2, uint()],
-      publishedSize: [3, uint()],
-      /** The next round is due when the snapshots have passed this many packs. */
-      nextPacks: [4, uint()],
-    }),
-  ],
-})
+export const sweptLog = record(
+  'swept-log',
+  {
+    origin: [1, text(1024)],
+    trails: [2, array(sweptTrail, 65_536)],
+    /** The last round over the values whose retention counts from their end. */
+    valueRound: [
+      3,
+      record('value-round', {
+        /** The retention periods and the sizes of the predecessors. The emptied packs hold only while this text is the same. */
+        conditions: [1, text(2 ** 24)],
+        logTime: [2, uint()],
+        publishedSize: [3, uint()],
+        /** The next round is due when the snapshots have passed this many packs. */
+        nextPacks: [4, uint()],
+      }),
+    ],
+  },
+  {
+    /** Every drop so far was recorded in `copies`. Without it, the trails are searched for drops once. */
+    tracksCopies: [4, constant(1)],
+    /** The nodes that have confirmed, since the group answered this order, that they have no files of it. */
+    clearNodes: [5, record('clear-nodes', { order: [1, uint()], nodes: [2, array(text(64), 65_536)] })],
+  },
+)
 export type SweptLog = TypeOf<typeof sweptLog>
 
 export const sweepProgress = record('sweep-progress', {

@@ -24,6 +24,7 @@ export const problemCodes = [
   'trail-unchecked',
   'values-lost',
   'erasure-unfinished',
+  'erasure-waits',
   'log-damaged',
   'follower-behind',
   'other-root',

@@ -104,6 +104,8 @@ it.each([
       holders: [fourth.id],
     }
     for (const node of members) await expect.poll(() => node.group?.erasures()).toMatchObject(waiting)
+    const finding = () => members[0]!.groups.problems().find(({ code }) => code === 'erasure-waits')
+    await expect.poll(() => finding()?.says).toContain(fourth.id)
 
     if (state === 'lost') {
       // It learns of the move in one run, so that it does not try to join the group in the next.
@@ -120,6 +122,10 @@ it.each([
     await until(() => members.every(({ group }) => isDone(group, leaf)), 'all members sign')
     await fourth.stop()
     expect(members.every(({ group }) => isDone(group, leaf))).toBe(true)
+    await members[0]!.stop()
+    await members[0]!.start()
+    await until(() => isDone(members[0]!.group, leaf), 'a member remembers the answer after a restart')
+    expect(finding()).toBeUndefined()
     expect(many.faults).toEqual([])
   },
 )

@@ -29,6 +29,8 @@ const shortMs: Partial<Record<ProblemCode, number>> = {
   'trail-unchecked': 5_000,
   'erasure-unfinished': 5_000,
   'member-gone': 10_000,
+  // Erasures wait during every move.
+  'erasure-waits': 3_600_000,
 }
 /** Many groups may have the same problem. The worst are first, and each further code gets one series, so that its alert fires. */
 const seriesMax = 100

@@ -33,7 +33,7 @@ export class TrailSuccessors {
     this.#options = options
     const { selfId, send, isReceiving, running, storeOf, index, clock, onFatal } = options
     this.judge = new NodeJudge({
-      successorsOf: (generation) => this.#successorsOf(generation),
+      successorsOf: (generation) => this.successorsOf(generation),
       ledgersOf: (generation) => this.#membersOf(generation).map(({ ledger }) => ledger),
       ledger: () => running()[0]!.ledger,
       isAccepted: (generation, leaf, command) =>
@@ -94,7 +94,7 @@ export class TrailSuccessors {
       }))
   }
 
-  #successorsOf(generation: number): Successor[] {
+  successorsOf(generation: number): Successor[] {
     const byGroup = new Map<string, Successor>()
     for (const log of this.#listed(generation)) {
       byGroup.set(toHex(log.group), {

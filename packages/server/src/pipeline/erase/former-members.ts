@@ -6,8 +6,10 @@
  * Invariant: a node counts as clear only by an answer to a question from after its last part in the group.
  */
 import { toHex } from '@cipherlog/core'
+import type { Problem } from '../../problem.ts'
 import type { GroupMember } from '../group-member.ts'
 import type { EarlierLogsOptions, ErasureFrame } from './earlier-logs.ts'
+import type { SweepProgress } from './sweep-progress.ts'
 
 /** No trail has this leaf. So a node of any release confirms it only when it has no trail, replica or entry of the log. */
 export const wholeLog = Number.MAX_SAFE_INTEGER
@@ -21,11 +23,15 @@ interface Questions {
   readonly nodes: Map<string, { readonly index: number; isClear: boolean }>
 }
 
+interface FormerMembersOptions extends Pick<EarlierLogsOptions, 'nodes' | 'send'> {
+  readonly progress: Pick<SweepProgress, 'of' | 'save'>
+}
+
 export class FormerMembers {
-  readonly #options: Pick<EarlierLogsOptions, 'nodes' | 'send'>
+  readonly #options: FormerMembersOptions
   readonly #questions = new WeakMap<GroupMember, Questions>()
 
-  constructor(options: Pick<EarlierLogsOptions, 'nodes' | 'send'>) {
+  constructor(options: FormerMembersOptions) {
     this.#options = options
   }
 
@@ -33,7 +39,7 @@ export class FormerMembers {
   holders(member: GroupMember): string[] {
     const { role, signers, hasEnded } = member.ledger
     const order = role.answeredOrder?.order
-    const questions = this.#questions.get(member) ?? { order, hasSeenOrder: false, nodes: new Map() }
+    const questions = this.#questions.get(member) ?? this.#restore(member, order)
     this.#questions.set(member, questions)
     if (questions.order !== order && !hasEnded) {
       Object.assign(questions, { order, hasSeenOrder: true })
@@ -51,6 +57,23 @@ export class FormerMembers {
         else if (!questions.nodes.has(node)) questions.nodes.set(node, { index: commitIndex, isClear: false })
         return !isMember && questions.nodes.get(node)?.isClear !== true
       })
+  }
+
+  /** Otherwise a restart would make finished erasures wait for any node that is down. */
+  #restore(member: GroupMember, order: number | undefined): Questions {
+    const stored = this.#options.progress.of(member.ledger.origin).clearNodes
+    // A state that is being rebuilt may be at that order although the group has moved since.
+    const clear = stored !== undefined && stored.order === order && !member.isRebuilding ? stored.nodes : []
+    return { order, hasSeenOrder: false, nodes: new Map(clear.map((node) => [node, { index: 0, isClear: true }])) }
+  }
+
+  problems(member: GroupMember): Problem[] {
+    const holders = member.hasErasures && !member.ledger.hasEnded ? this.holders(member) : []
+    if (holders.length === 0) return []
+    const subject = `group ${toHex(member.ledger.group)}`
+    const says = `the erasures of ${subject} are not confirmed, because node ${holders.join(', ')} may have a copy of it`
+    const action = 'let a running move end; otherwise start or repair that node, or remove it and delete its files'
+    return [{ code: 'erasure-waits', severity: 'warning', subject, says, action }]
   }
 
   /** Call it about once a second. */
@@ -74,6 +97,12 @@ export class FormerMembers {
 
   receive(member: GroupMember, from: string, answer: Extract<ErasureFrame, { type: 'bodiesGone' }>): void {
     const asked = this.#questions.get(member)?.nodes.get(from)
-    if (asked?.index === answer.erasure) asked.isClear = true
+    if (asked?.index !== answer.erasure || asked.isClear) return
+    asked.isClear = true
+    const { order, nodes } = this.#questions.get(member)!
+    const log = this.#options.progress.of(member.ledger.origin)
+    log.clearNodes = { order: order!, nodes: [...nodes].filter(([, { isClear }]) => isClear).map(([node]) => node) }
+    log.changed()
+    void this.#options.progress.save()
   }
 }

@@ -1,10 +1,11 @@
 /** Retention in logs that get no writes. The tests search the disks for the bytes of values. */
 import { encode, toHex } from '@cipherlog/core'
-import { commandArguments } from '@cipherlog/format'
+import { bodyVerdicts, commandArguments } from '@cipherlog/format'
 import type { Proposal } from '@cipherlog/machine'
+import { rulesVersionMax } from '@cipherlog/registry'
 import type { Command } from '@cipherlog/testkit/paper-cluster'
-import { afterEach, expect, test } from 'vitest'
-import { opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
+import { afterEach, expect, test, vi } from 'vitest'
+import { idOf, opaque, TestCluster, Writer } from '../fixtures/cluster.fixture.ts'
 import { leaderOf, manyLogs, MemoryNode } from '../fixtures/many-logs.fixture.ts'
 import { until } from '../replica.fixture.ts'
 
@@ -22,8 +23,8 @@ const isPublished = (): boolean =>
   )
 
 /** A record stays for 20 days. One value is replaced at once, and another expires on day 30. */
-async function start(names: string[], keepMs: number) {
-  const cluster = await TestCluster.build(names, 'all', 3)
+async function start(names: string[], keepMs: number, rules = 3) {
+  const cluster = await TestCluster.build(names, 'all', rules)
   const network = new Map<string, MemoryNode>()
   nodes = names.map((name) => new MemoryNode(cluster, name, network))
   for (const node of nodes) await node.start()
@@ -63,9 +64,9 @@ async function goToDay(day: number): Promise<void> {
 }
 
 /** Enough for a round of every sweep on a single node. */
-async function giveTicks(): Promise<void> {
+async function giveTicks(node = nodes[0]!): Promise<void> {
   for (let tick = 0; tick < 400; tick++) {
-    nodes[0]!.groups.tick()
+    node.groups.tick()
     await new Promise((resolve) => setImmediate(resolve))
   }
 }
@@ -141,4 +142,79 @@ test('the snapshots of all replicas are equal, although one of them has dropped 
     })
     .toEqual([3, 1])
   expect(await stored()).toHaveLength(4)
+})
+
+/** The kinds of files of a node that have a value. */
+const placesOf = async (node: MemoryNode, name: string): Promise<string[]> =>
+  (await node.holding(opaque(`value ${name}`, 80))).map((place) => place.split(' ')[0]!)
+
+test('a node outside a group drops its inherited bodies, but only on the word of a quorum', async () => {
+  const { cluster, send, stored } = await start(['r1', 'r2', 'r3'], 8 * dayMs, rulesVersionMax)
+  const [first, , outside] = nodes as [MemoryNode, MemoryNode, MemoryNode]
+  await send(cluster.event(manyLogs))
+  const { group } = (await leaderOf(nodes, (node) => node.group)).ledger
+  await until(() => nodes.every(({ groups }) => groups.root.ledger.directory?.entries.length === 2), 'it is listed')
+  const root = await leaderOf(nodes, ({ groups }) => groups.root)
+  await nodes.find(({ groups }) => groups.root === root)!.groups.move(group, { goes: idOf('r3') })
+  await until(() => outside.group === undefined, 'the node has left')
+  let expired = 0
+  outside.misses = (header, from) => {
+    if (header.type !== 'bodyAnswer') return false
+    if (from !== first.id) header.verdicts.fill(bodyVerdicts.indexOf('required'))
+    else if (header.verdicts.some((verdict) => bodyVerdicts[verdict % 4] === 'expired')) expired++
+    return false
+  }
+  await goToDay(22)
+  await soon(() => placesOf(first, 'replaced')).not.toContain('trail')
+  await goToDay(24)
+  await until(() => expired > 0, 'one member calls it expired')
+  await giveTicks(outside)
+  expect(await placesOf(outside, 'replaced')).toContain('trail')
+  outside.misses = undefined
+  await goToDay(27)
+  await soon(stored).toEqual(['brief', 'live'])
+  for (const name of ['brief', 'live']) expect(await placesOf(outside, name)).toContain('trail')
+})
+
+test.each(['a large state', 'a lagging member'])('copies wait for %s, but only for a day', async (reason) => {
+  await start(['r1'], dayMs)
+  const node = nodes[0]!
+  const { root } = node.groups
+  const status = root.replicator.status.bind(root.replicator)
+  const slow = {
+    state: 'probe',
+    matchIndex: 1,
+    nextIndex: 2,
+    paused: true,
+    inflight: 0,
+    alive: true,
+    pendingSnapshot: 0,
+  } as const
+  if (reason === 'a large state') vi.spyOn(root, 'stateBytes', 'get').mockReturnValue(2 ** 30)
+  else vi.spyOn(root.replicator, 'status').mockImplementation(() => ({ ...status(), members: { slow } }))
+  await goToDay(3)
+  await soon(() => placesOf(node, 'replaced')).not.toContain('trail')
+  await goToDay(3.5)
+  await giveTicks()
+  expect(await placesOf(node, 'replaced')).toContain('log')
+  await goToDay(4.1)
+  await soon(() => placesOf(node, 'replaced')).toEqual([])
+})
+
+test.each(['is lost', 'is of 0.4.0'])('copies are removed although the progress %s', async (fate) => {
+  await start(['r1'], dayMs)
+  const node = nodes[0]!
+  vi.spyOn(node.groups.root, 'forgetDropped').mockResolvedValue(false)
+  await goToDay(3)
+  await soon(() => placesOf(node, 'replaced')).not.toContain('trail')
+  await node.stop()
+  expect(await placesOf(node, 'replaced')).toContain('log')
+  const released = node.sweepMarker.read()!.logs.map(({ origin, valueRound, trails }) => ({
+    origin,
+    valueRound,
+    trails: trails.map((trail) => ({ ...trail, copies: undefined })),
+  }))
+  await node.sweepMarker.write({ version: 1, logs: fate === 'is lost' ? [] : released })
+  await node.start()
+  await soon(() => placesOf(node, 'replaced')).toEqual([])
 })

@@ -7,19 +7,25 @@ import { agreedNow } from '../cluster-time.ts'
 import type { GroupMember } from '../group-member.ts'
 import { logTimeAt } from '../read/trail-leaves.ts'
 import { transientCodes, type EarlierLogs } from './earlier-logs.ts'
+import { ForeignSweep, type ForeignSweepOptions } from './foreign-sweep.ts'
+import { findLastDropped } from './last-dropped.ts'
 import { overdueMs } from './overdue-bodies.ts'
 import type { RetentionSweepOptions } from './retention-sweep.ts'
 import { RetentionSweeps } from './retention-sweeps.ts'
 import { packLeaves, type SweepProgress } from './sweep-progress.ts'
+import { isUnreadable } from './swept-pack.ts'
 
 /** A log that fills a pack in an hour replaces its snapshots and entries by itself, so its copies are removed only this often. */
 const copiesMsMax = 86_400_000
+/** Removing copies takes a snapshot, so it waits an hour for each this many bytes of the state. */
+const stateBytesPerHour = 16 * 1024 * 1024
 /** Ticks until a step is tried again. They double while it does not succeed. */
 const [waitTicksMin, waitTicksMax] = [10, 3_000]
 /** Removing copies rewrites the shared write-ahead log, so a node then rests this many times as long. */
 const restFactor = 10
 
-export interface NodeRetentionOptions extends Omit<RetentionSweepOptions, 'progress' | 'time'> {
+export interface NodeRetentionOptions
+  extends Omit<RetentionSweepOptions, 'progress' | 'time'>, Pick<ForeignSweepOptions, 'endedTrails' | 'judge'> {
   /** The root log first. */
   readonly members: () => readonly GroupMember[]
   readonly earlier: Pick<EarlierLogs, 'isForgotten'>
@@ -36,11 +42,13 @@ interface Attempts {
 interface SweptMember {
   readonly sweeps: RetentionSweeps
   readonly clearing: Attempts
+  readonly searching: Attempts
 }
 
 export class NodeRetention {
   readonly #options: NodeRetentionOptions
   readonly #logs = new Map<GroupMember, SweptMember>()
+  readonly #foreign: ForeignSweep
   #ticks = 0
   #clearing: Promise<void> | undefined
   #restsUntil = 0
@@ -48,6 +56,13 @@ export class NodeRetention {
 
   constructor(options: NodeRetentionOptions) {
     this.#options = options
+    const { members, endedTrails, judge, progress, onFatal } = options
+    const root = (): GroupMember => members()[0]!
+    this.#foreign = new ForeignSweep({ root, endedTrails, judge, progress, now: () => this.#nowIn(root()), onFatal })
+  }
+
+  #nowIn({ ledger }: GroupMember): number {
+    return Math.max(ledger.logTime, Math.floor(agreedNow(this.#options.clock)))
   }
 
   tick(): void {
@@ -62,8 +77,10 @@ export class NodeRetention {
       progress.remove(member.ledger.origin)
     }
     for (const member of members) {
-      const { sweeps, clearing } = this.#logs.get(member) ?? this.#add(member)
+      const { sweeps, clearing, searching } = this.#logs.get(member) ?? this.#add(member)
       sweeps.tick()
+      if (this.#ticks >= searching.nextTick && !progress.of(member.ledger.origin).tracksCopies)
+        void this.#attempt(searching, () => this.#findCopies(member))
       if (this.#clearing !== undefined || this.#ticks < Math.max(this.#restsUntil, clearing.nextTick)) continue
       clearing.nextTick = this.#ticks + waitTicksMin
       if (progress.of(member.ledger.origin).withCopies.length === 0) continue
@@ -73,6 +90,7 @@ export class NodeRetention {
         this.#clearing = undefined
       })
     }
+    this.#foreign.tick()
     progress.tick()
   }
 
@@ -86,7 +104,7 @@ export class NodeRetention {
     const time = { now: () => agreedNow(clock), advanceTo }
     const progress = this.#options.progress.of(member.ledger.origin)
     const sweeps = new RetentionSweeps(member, { progress, time, reserve, logger, onFatal })
-    const log = { sweeps, clearing: { nextTick: 0, waitTicks: 0 } }
+    const log = { sweeps, clearing: { nextTick: 0, waitTicks: 0 }, searching: { nextTick: 0, waitTicks: 0 } }
     this.#logs.set(member, log)
     return log
   }
@@ -95,7 +113,7 @@ export class NodeRetention {
   async #attempt(attempts: Attempts, step: () => Promise<boolean>): Promise<void> {
     attempts.nextTick = Infinity
     const isDone = await step().catch((error: unknown) => {
-      const isTransient = [...transientCodes, 'ERR_BUSY'].includes(errorCode(error) ?? '')
+      const isTransient = isUnreadable(error) || [...transientCodes, 'ERR_BUSY'].includes(errorCode(error) ?? '')
       if (!isTransient && !this.#stopped) this.#options.onFatal(error)
       return false
     })
@@ -114,21 +132,45 @@ export class NodeRetention {
     return false
   }
 
+  async #findCopies(member: GroupMember): Promise<boolean> {
+    const { ledger, trail, replica, olderTrails } = member
+    const progress = this.#options.progress.of(ledger.origin)
+    if (member.isRebuilding) return false
+    if (ledger.retention.keepMsMin !== undefined) {
+      if (replica.publishedSize === 0 || olderTrails.areKnown?.() === false) return false
+      for (const generation of [ledger.generation, ...olderTrails.keys()]) {
+        const searched = generation === ledger.generation ? trail : olderTrails.get(generation)
+        if (searched === undefined || this.#stopped) return false
+        const size = Math.min(searched.size, searched === trail ? replica.publishedSize : Infinity)
+        const leaf = await findLastDropped(searched, size, ledger.retention, this.#nowIn(member))
+        if (leaf !== undefined) progress.of(generation).addCopies(leaf, ledger.logTime)
+      }
+      progress.changed()
+    }
+    progress.tracksCopies = true
+    return true
+  }
+
   async #removeCopies(member: GroupMember): Promise<boolean> {
-    const { members, earlier, clock } = this.#options
+    const { members, earlier } = this.#options
     const { ledger, trail, replica } = member
     const progress = this.#options.progress.of(ledger.origin)
     const size = Math.min(trail.size, replica.publishedSize)
     if (size <= trail.trailFrom || member.isRebuilding) return false
-    const now = Math.max(ledger.logTime, agreedNow(clock))
+    const now = this.#nowIn(member)
     const isQuiet = now >= (await logTimeAt(trail, Math.max(trail.trailFrom, size - packLeaves))) + overdueMs
     let isDone = true
     for (const generation of progress.withCopies) {
       const swept = progress.of(generation)
-      const [copies, isOwn] = [swept.copies!, generation === ledger.generation]
+      const [copies, root] = [swept.copies!, members()[0]!]
+      // A root log without data stands for the foreign sweep. After a restore, a group may have the same generation.
+      const isOwn = generation === ledger.generation && (member !== root || ledger.range !== undefined)
+      const holder = isOwn ? member : root
       // A voter that is away continues from these entries. A snapshot would hold it up if the others' differ.
-      const isNeeded = !(isOwn ? member : members()[0]!).areVotersConnected
-      if (isNeeded || swept.dropping > 0 || (!isQuiet && now < copies.since + copiesMsMax)) continue
+      if (!holder.areVotersConnected || swept.dropping > 0) continue
+      const delayMs =
+        isQuiet && !hasLaggingMember(holder) ? Math.floor(holder.stateBytes / stateBytesPerHour) * 3_600_000 : Infinity
+      if (delayMs > 0 && now < copies.since + Math.min(delayMs, copiesMsMax)) continue
       const isGone = await (isOwn
         ? member.forgetDropped(copies.leaf)
         : earlier.isForgotten(ledger.group, generation, copies.leaf))
@@ -144,6 +186,13 @@ export class NodeRetention {
   /** Does not wait, because a member that stops waits for the work on its files. */
   stop(): void {
     this.#stopped = true
+    this.#foreign.stop()
     for (const { sweeps } of this.#logs.values()) void sweeps.stop()
   }
+}
+
+/** Only a leader knows, and it is the leader's entries from which such a voter or learner continues. */
+function hasLaggingMember({ replicator }: GroupMember): boolean {
+  const { members, commitIndex } = replicator.status()
+  return Object.values(members).some(({ matchIndex }) => matchIndex < commitIndex)
 }

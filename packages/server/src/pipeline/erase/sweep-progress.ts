@@ -64,6 +64,10 @@ export class TrailProgress {
     for (const [pack, bytes, sizeClass] of stored.kept) this.#keep(pack, { bytes, sizeClass })
   }
 
+  addCopies(leaf: number, logTime: number): void {
+    this.copies = { leaf: Math.max(this.copies?.leaf ?? 0, leaf), since: this.copies?.since ?? logTime }
+  }
+
   get keptPacks(): Iterable<number> {
     return this.#kept.keys()
   }
@@ -135,10 +139,16 @@ export class LogProgress {
   valueRound: SweptLog['valueRound']
   /** Counts the calls of {@link invalidate}, so that a round notices one. */
   invalidations = 0
+  /** Whether every drop so far was recorded in {@link TrailProgress.copies}. */
+  tracksCopies: boolean
+  /** The answers that former-members.ts has got. */
+  clearNodes: SweptLog['clearNodes']
 
   constructor(changed: () => void = () => {}, stored?: SweptLog, save?: () => Promise<void>) {
     this.#save = save
     this.changed = changed
+    this.tracksCopies = stored?.tracksCopies !== undefined
+    this.clearNodes = stored?.clearNodes
     this.#trails = new Map(stored?.trails.map((trail) => [trail.generation, new TrailProgress(trail)]))
     this.valueRound = stored?.valueRound ?? { conditions: '', logTime: 0, publishedSize: 0, nextPacks: 0 }
   }
@@ -165,8 +175,7 @@ export class LogProgress {
     if (bodies.length === 0) return
     const swept = this.of(generation)
     const before = swept.copies
-    const leaf = Math.max(before?.leaf ?? 0, ...bodies.map((each) => each.leaf))
-    swept.copies = { leaf, since: before?.since ?? logTime }
+    swept.addCopies(Math.max(...bodies.map(({ leaf }) => leaf)), logTime)
     swept.dropping++
     this.changed()
     try {
@@ -198,7 +207,8 @@ export class LogProgress {
 
   stored(origin: string): SweptLog {
     const trails = Array.from(this.#trails, ([generation, trail]) => trail.stored(generation))
-    return { origin, trails, valueRound: this.valueRound }
+    const { valueRound, tracksCopies, clearNodes } = this
+    return { origin, trails, valueRound, ...(tracksCopies && { tracksCopies: 1 }), ...(clearNodes && { clearNodes }) }
   }
 }
 

@@ -111,6 +111,8 @@ export class NodeGroups {
     this.#retention = new NodeRetention({
       members: () => this.members,
       earlier: this.#running.earlier,
+      endedTrails: () => this.#running.trails?.ended() ?? [],
+      judge: this.successors.judge.judge,
       progress: sweepProgress,
       reserve: options.reserve,
       clock,
@@ -231,6 +233,7 @@ export class NodeGroups {
     const isNew = ({ code, subject }: Problem): boolean =>
       !own.some((each) => each.code === code && each.subject === subject)
     const trails = this.localTrails
+    const formerMembers = this.#running.trails?.formerMembers
     return [
       ...own,
       ...this.#withoutMajority().filter(isNew),
@@ -238,6 +241,7 @@ export class NodeGroups {
       ...this.#missingCopies(trails.some(({ store }) => store.marks.openLeaves > 0)),
       ...this.#lostFiles(),
       ...this.successors.judge.unfinished.problems(),
+      ...this.members.slice(1).flatMap((member) => formerMembers?.problems(member) ?? []),
       ...this.members.flatMap(({ ledger }) => timeAheadProblems(ledger, clusterNow(this.#options.clock))),
     ]
   }

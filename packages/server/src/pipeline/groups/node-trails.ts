@@ -10,6 +10,7 @@ import { tileWidthMax } from '@cipherlog/merkle/verify'
 import { originOfGroup, rangeContains, routingKeyOf } from '@cipherlog/registry'
 import type { TrailCopies, TrailSource, TrailStore, Wal } from '@cipherlog/storage'
 import { EarlierLogs, type EarlierLogsOptions, type ErasedPack } from '../erase/earlier-logs.ts'
+import type { EndedTrail } from '../erase/foreign-sweep.ts'
 import { FormerMembers } from '../erase/former-members.ts'
 import { LeftEntries } from '../erase/left-entries.ts'
 import type { SweepProgress } from '../erase/sweep-progress.ts'
@@ -52,7 +53,7 @@ export interface NodeTrailsOptions
    * had left.
    */
   readonly canPurge: () => boolean
-  readonly sweepProgress: Pick<SweepProgress, 'invalidate'>
+  readonly sweepProgress: Pick<SweepProgress, 'invalidate' | 'of' | 'save'>
   /** The trail with this origin in each backup that the operator has named. */
   readonly seed?: ((origin: string) => readonly TrailSource[]) | undefined
   readonly wal: Pick<Wal, 'purge'>
@@ -84,7 +85,7 @@ export class NodeTrails {
     this.#options = options
     const { selfId, running, entries, nodes, send, onFatal } = options
     this.#copyCheck = new CopyCheck({ clock: options.clock, logger: options.logger, onFatal })
-    this.formerMembers = new FormerMembers({ nodes, send })
+    this.formerMembers = new FormerMembers({ nodes, send, progress: options.sweepProgress })
     this.leftEntries = new LeftEntries(options.wal)
     this.successors = new TrailSuccessors({
       selfId,
@@ -143,6 +144,26 @@ export class NodeTrails {
     const kept =
       entry === undefined ? running()[0]!.olderTrails.storeOf?.(generation) : this.find(toHex(entry.group))?.store
     return this.#replicaOf(generation)?.trail ?? kept
+  }
+
+  /** The trails here that groups have inherited. */
+  ended(): EndedTrail[] {
+    const entries = this.#options.entries()
+    const ends = new Map<number, number>()
+    for (const generation of this.#options.running()[0]!.olderTrails.keys())
+      if (generation < (entries[0]?.generation ?? 0)) ends.set(generation, Infinity)
+    for (const { generation, successors, recorded } of entries) {
+      // The directory has the end of the root log only after a restore.
+      const replica = this.#replicaOf(generation)
+      const end = replica === undefined ? recorded?.treeSize : endOf(replica.ledger)
+      if (successors !== undefined && end !== undefined) ends.set(generation, end)
+    }
+    return [...ends].flatMap(([generation, end]) => {
+      const trail = this.#ofGeneration(generation)
+      if (trail === undefined) return []
+      const size = Math.min(end, trail.size, this.#replicaOf(generation)?.replica.publishedSize ?? Infinity)
+      return [{ generation, trail, size, successors: this.successors.successorsOf(generation) }]
+    })
   }
 
   /** Only the erasure of a subject reaches bodies that another group owns, and that group may not know of it yet. */

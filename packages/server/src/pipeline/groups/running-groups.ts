@@ -157,7 +157,7 @@ export class RunningGroups {
   }
 
   /** Undefined until all groups are open, and while a ledger is older than the trail and may not know what is erased in it. */
-  get trails(): Pick<NodeTrails, 'all' | 'lacking'> | undefined {
+  get trails(): Pick<NodeTrails, 'all' | 'lacking' | 'ended' | 'formerMembers'> | undefined {
     return this.#isKnown && !this.members.some(({ isRebuilding }) => isRebuilding) ? this.#trails : undefined
   }
 
