@@ -230,5 +230,8 @@ tests:
         exp_samples:
           - { labels: '{alertname="CipherlogCriticalFinding", code="new-danger", subject="cluster"}', value: 1 }
           - { labels: '{alertname="CipherlogWarningFinding", code="new-chore", subject="cluster"}', value: 1 }
-          - { labels: '{alertname="CipherlogWarningFinding", code="follower-behind", subject="replica bb group 11"}', value: 1 }
+          - {
+              labels: '{alertname="CipherlogWarningFinding", code="follower-behind", subject="replica bb group 11"}',
+              value: 1,
+            }
           - { labels: '{alertname="CipherlogSlowDisk", code="disk-slow", subject="replica aa"}', value: 1 }

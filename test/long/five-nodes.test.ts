@@ -207,7 +207,10 @@ testUnless(needs('the right to mount', canMount))(
     const copy = join(cluster.files(5).dataDirectory, 'groups', kept)
     await expect.poll(() => fs.existsSync(copy), { ...patient, interval: 5 }).toBe(true)
     const wake = strike(5, 'SIGSTOP')
-    await Promise.all([groups('cancel', kept), sleep(random.between(0, 1500)).then(() => strike(keptLeader, signals[2]!)())])
+    await Promise.all([
+      groups('cancel', kept),
+      sleep(random.between(0, 1500)).then(() => strike(keptLeader, signals[2]!)()),
+    ])
     await wake()
     expect((await stuck).code).not.toBe(0)
     expect(await membersOf('savings')).toEqual([2, 3, 4])
