@@ -179,3 +179,14 @@ it('a log that has handed its data over replaces a damaged newest snapshot, beca
   expect([await eraser.forget(10), await eraser.forget(10)]).toEqual([false, true])
   expect(listed).toEqual([next, older])
 })
+
+it('a log that has handed its data over answers a peer that asks while it works for its own node', async () => {
+  const listed = [{ digest: Uint8Array.of(4), manifest: { treeSize: 400 } }]
+  const eraser = new Eraser({
+    applied: () => ({ state: { iterate: () => [], purge: async () => true } }),
+    publishedSize: () => 400,
+    snapshots: { list: () => listed, pairs: () => [] },
+    dropLog: async () => true,
+  } as unknown as EraserOptions)
+  expect(await Promise.all([eraser.forget(10), eraser.forget(10)])).toEqual([true, true])
+})

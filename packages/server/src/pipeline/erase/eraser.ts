@@ -224,6 +224,8 @@ export class Eraser {
    * @returns false if a step has to wait; call it again.
    */
   async forget(leaf: number): Promise<boolean> {
+    // This node and its peers all ask once a second, so the same caller could find the eraser busy every time.
+    if (this.#working !== undefined) await this.#working
     return leaf < this.#forgotten || this.#runAlone(() => this.#clearHandedOver(leaf))
   }
 
@@ -235,17 +237,15 @@ export class Eraser {
   async #runAlone(clear: () => Promise<boolean>): Promise<boolean> {
     if (this.#working !== undefined || this.#stopped) return false
     const step = this.#step
-    const clearing = clear()
+    const clearing = clear().finally(() => {
+      this.#working = undefined
+      this.#step = step
+    })
     this.#working = clearing.then(
       () => undefined,
       () => undefined,
     )
-    try {
-      return await clearing
-    } finally {
-      this.#working = undefined
-      this.#step = step
-    }
+    return clearing
   }
 
   async #clearHandedOver(leaf: number): Promise<boolean> {
