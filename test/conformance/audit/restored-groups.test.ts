@@ -118,6 +118,14 @@ test('a group that operators have restored is recomputed from the point that the
     [true, { applied: 2 }],
     [true, { applied: 2 }],
   ])
+
+  // A surviving member has later leaves, which the operators have given up.
+  await group.apply(writer.bundle([writer.put('given up', envelope), writer.add('x')]))
+  await group.mark()
+  const longer = { ...options([await published(group), trails[1]!], []), trustPolicy: policy }
+  const again = await auditTrail(trailFiles(await published(root)), longer)
+  expect(again).toMatchObject({ problems: [], complete: true })
+  expect(again.groups![0]!.leavesReplayed).toBe(report.groups![0]!.leavesReplayed)
 })
 
 test('a restored group holds nothing that was erased since, even if that needs several key events', async () => {
