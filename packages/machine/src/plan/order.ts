@@ -114,7 +114,10 @@ function directoryOf({ log }: PlanContext): { readonly log: RootLog; readonly di
 }
 
 function badOrder(what: string): RefusedError {
-  return new RefusedError('ERR_GROUP_ORDER', `${what}; look at the directory, and give another order.`)
+  return new RefusedError(
+    'ERR_GROUP_ORDER',
+    `${what}; see \`cipherlog cluster groups\`, wait for an open order or cancel it, and give another order.`,
+  )
 }
 
 function badCheckpoint(what: string, cause?: VerificationError | PolicyError): RefusedError {

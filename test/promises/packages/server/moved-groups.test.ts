@@ -348,3 +348,17 @@ describe('a move behind a slow line', () => {
     expect([leader.move!.state?.reason, many!.faults]).toEqual(['stalled', []])
   })
 })
+
+it('a node that has lost the record of its earlier part in a group says why the group does not come back', async () => {
+  many = await ManyLogs.start()
+  const { group } = (await many.group()).ledger
+  const third = many.nodes[2]!
+  await move(group, { goes: 'r3' })
+  await until(() => third.left.has(toHex(group)) && third.group === undefined, 'the node has left')
+  await third.stop()
+  third.left.set(toHex(group), Number.MAX_SAFE_INTEGER)
+  await third.start()
+  await ordered(({ groups }) => groups.move(group, { comes: idOf('r3') }))
+  const advice = () => third.groups.problems().find(({ code }) => code === 'move-slow')?.action
+  await expect.poll(advice).toContain(`groups cancel ${toHex(group)}`)
+})

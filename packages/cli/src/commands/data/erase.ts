@@ -166,7 +166,12 @@ async function exportErasures({ directory, output }: Context, file: string, from
     throw new CipherlogError('ERR_BACKUP_TRAIL', message)
   }
   output.result({ file, erasures: count }, `Wrote ${count} erasures to ${file}.`)
-  output.note('The list also has the revocations until now, which a restore repeats.')
+  output.note('The list also has the revocations, which a restore repeats.')
+  const newest = new Date(Math.max(...searched.ends.map(({ logTime }) => logTime))).toISOString()
+  if (from !== undefined)
+    output.note(
+      `The newest leaf in ${from} is from ${newest}. If something was erased or revoked later, export from a newer source too.`,
+    )
 }
 
 export async function waitForErasure(
@@ -219,7 +224,7 @@ export function showErased(
   if (status.isDone) return
   if (status.replicas.some(({ step }) => step === 'copy'))
     output.note(
-      'A node that may hold a copy deletes it when it runs. If it is gone for good, destroy its disk and run `cipherlog cluster remove`.',
+      'A node that may hold a copy deletes it when it runs, and one that is joining the group signs when its move has ended. If it is gone for good, destroy its disk and run `cipherlog cluster remove`.',
     )
   output.note(
     `Some replicas have not finished. Check again with \`cipherlog erase --status ${status.positions.map(shortPosition).join(' ')}\``,

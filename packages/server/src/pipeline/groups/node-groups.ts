@@ -307,6 +307,12 @@ export class NodeGroups {
       if (entry.successors !== undefined) continue
       const group = toHex(entry.group)
       const members = entry.members.members.map(({ peerId }) => toHex(peerId))
+      const comes = entry.order?.change.type === 'move' ? entry.order.change.comes : undefined
+      if (comes !== undefined && toHex(comes) === selfId && this.#running.isBarredFrom(group)) {
+        const says = `group ${group} cannot move to ${selfId}, because damage has cost that node the record of its earlier part in it`
+        const cancel = `run \`cipherlog cluster groups cancel ${group}\`, and choose another node or replace this one`
+        warn('move-slow', `replica ${selfId} group ${group}`, says, cancel)
+      }
       if (!members.includes(selfId) || damaged.has(group)) continue
       const member = this.find(group)
       const subject = `replica ${selfId} group ${group}`

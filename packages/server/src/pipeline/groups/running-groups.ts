@@ -201,6 +201,11 @@ export class RunningGroups {
     return isBetween || this.#members.has(group) || this.#joining.has(group)
   }
 
+  /** Whether no order can bring a group back to this node. @param group - its id in hex. */
+  isBarredFrom(group: string): boolean {
+    return this.#left.get(group) === noLaterOrder
+  }
+
   /** The groups that damage keeps from running here, by their ids in hex. */
   get damaged(): ReadonlySet<string> {
     return this.#damaged
