@@ -12,3 +12,7 @@ test('progressBar() estimates the remaining time from the rate so far', () => {
   expect(progressBar(1, 4, 2000, 4)).toBe('█░░░ 1/4, about 6 s left')
   expect(progressBar(1, 100, 10_000, 4)).toBe('░░░░ 1/100, about 17 min left')
 })
+
+test('progressBar() does not fail the command if the work has grown', () => {
+  expect(progressBar(-8, 8, 2000, 4)).toBe('░░░░ -8/8')
+})

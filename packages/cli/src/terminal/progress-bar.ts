@@ -3,14 +3,14 @@ import type { Output } from './output.ts'
 
 /** `████░░ 40/100, about 3 s left`. @param elapsedMs - since the start. The remaining time is estimated from it. */
 export function progressBar(done: number, total: number, elapsedMs: number, width = 28): string {
-  const share = total === 0 ? 1 : Math.min(1, done / total)
+  const share = total === 0 ? 1 : Math.min(1, Math.max(0, done) / total)
   const filled = Math.round(share * width)
   return `${'█'.repeat(filled)}${'░'.repeat(width - filled)} ${done}/${total}${timeLeft(done, total, elapsedMs)}`
 }
 
 function timeLeft(done: number, total: number, elapsedMs: number): string {
   // The first second is too short for an estimate.
-  if (done === 0 || done >= total || elapsedMs < 1000) return ''
+  if (done <= 0 || done >= total || elapsedMs < 1000) return ''
   const seconds = Math.ceil(((elapsedMs / done) * (total - done)) / 1000)
   if (seconds > 2 * 86_400) return `, about ${Math.round(seconds / 86_400)} days left`
   if (seconds > 2 * 3600) return `, about ${Math.round(seconds / 3600)} hours left`

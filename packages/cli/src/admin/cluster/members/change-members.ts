@@ -334,7 +334,7 @@ async function changeWithTrail(
   change: Parameters<ClusterAdmin['changeMembership']>[0],
   progress: Progress,
 ): Promise<void> {
-  let first: number | undefined
+  let most = 0
   let last = { lacking: Infinity, at: performance.now() }
   for (;;) {
     try {
@@ -345,8 +345,8 @@ async function changeWithTrail(
       const lacking = lackingLeaves(await admin.status())
       if (lacking < last.lacking) last = { lacking, at: performance.now() }
       if (performance.now() > last.at + trailStallMsMax) throw error
-      first ??= lacking
-      progress('trail', first - lacking, first)
+      most = Math.max(most, lacking)
+      progress('trail', most - lacking, most)
     }
     await sleep(systemClock, pollMs)
   }
