@@ -9,6 +9,7 @@ import { decode } from '@cipherlog/core'
 import { bodyStates, findWrongBody, isBodyGone, leafRecord, splitBodies, trailFromOf } from '@cipherlog/format'
 import type { BundleOfLeaf, Ledger } from '@cipherlog/machine'
 import { bundleOfLeaf, withoutBodies, type BodyJudge, type TrailReader, type TrailStore } from '@cipherlog/storage'
+import { unlessDamaged } from '../read/trail-leaves.ts'
 import { packLeaves } from './erased-leaves.ts'
 import { OverdueBodies, overdueMs } from './overdue-bodies.ts'
 import { groupByLeaf } from './swept-pack.ts'
@@ -24,7 +25,7 @@ export type EdgeTrail = Pick<TrailReader, 'readTile' | 'readEntry' | 'readSigned
  * @param judge - the snapshots still differ, so every body that is gone is zeros. Snapshots of 0.4.0 keep some of them.
  */
 export function edgeAsOf(
-  trail: EdgeTrail & Pick<TrailStore, 'marks'>,
+  trail: EdgeTrail & Pick<TrailStore, 'marks' | 'damaged'>,
   ledger: Pick<Ledger, 'erasures' | 'retention' | 'logTime' | 'successors'>,
   treeSize: number,
   isDisputed = false,
@@ -58,7 +59,11 @@ export function edgeAsOf(
       const found = last.get(leaf)
       if (found === undefined) return body
       overdue ??= ends && findOverdue(ends, [...last.values()], logTime)
-      const gone = [...erased(leaf), ...(overdue?.get(leaf) ?? []), ...dropped(ledger, found, body)]
+      const gone = [
+        ...erased(leaf),
+        ...(overdue?.get(leaf) ?? []),
+        ...unlessDamaged(trail, leaf, () => dropped(ledger, found, body)),
+      ]
       const wasLost = lost.flatMap((each) => (each.leaf === leaf ? each.commands : []))
       const states = wasLost.length === 0 ? [] : bodyStates(found.bundle.heads, body, found.decided)
       gone.push(...wasLost.filter((command) => states[command] === 'damaged'))
@@ -110,11 +115,15 @@ async function findGone(judge: BodyJudge, bundles: readonly EdgeBundle[]): Promi
 }
 
 /** Reads only the heads of the bundles, because bodies may be large. */
-async function lastBundles(trail: EdgeTrail, treeSize: number): Promise<Map<number, EdgeBundle>> {
+async function lastBundles(
+  trail: EdgeTrail & Pick<TrailStore, 'damaged'>,
+  treeSize: number,
+): Promise<Map<number, EdgeBundle>> {
   const bundles = new Map<number, EdgeBundle>()
   for (let leaf = trailFromOf(treeSize); leaf < treeSize; leaf++) {
     const entry = await trail.readEntry(leaf)
-    const bundle = bundleOfLeaf({ entry, signed: await trail.readSigned(leaf) })
+    const signed = await trail.readSigned(leaf)
+    const bundle = unlessDamaged(trail, leaf, () => bundleOfLeaf({ entry, signed }))
     if (bundle !== undefined)
       bundles.set(leaf, { leaf, entry, bundle, decided: decode(leafRecord, entry).verdicts ?? [] })
   }
