@@ -6,7 +6,7 @@ import { edgeAsOf } from './edge-as-of.ts'
 test('a replaced value whose slot has a wrong length asks for a repair, and is no fault of the node', async () => {
   const many = await ManyLogs.start(['r1'])
   onTestFinished(() => many.stop())
-  await many.synced({ type: 'setRetention', namespace: 'orders', keepMs: 0 })
+  await many.synced({ type: 'setRetention', namespace: 'orders', retention: { keepMs: 0 } })
   const writer = await many.writer()
   const { leaf } = await many.write(writer, 'twice')
   await many.write(writer, 'twice')
