@@ -148,7 +148,7 @@ test('the snapshots of all replicas are equal, although one of them has dropped 
 const placesOf = async (node: MemoryNode, name: string): Promise<string[]> =>
   (await node.holding(opaque(`value ${name}`, 80))).map((place) => place.split(' ')[0]!)
 
-test('a node outside a group drops its inherited bodies, but only on the word of a quorum', async () => {
+test('a node outside a group drops its inherited bodies, but only if a quorum calls them expired', async () => {
   const { cluster, send, stored } = await start(['r1', 'r2', 'r3'], 8 * dayMs, rulesVersionMax)
   const [first, , outside] = nodes as [MemoryNode, MemoryNode, MemoryNode]
   await send(cluster.event(manyLogs))

@@ -30,7 +30,7 @@ import type { Marker } from '../marker.ts'
 import type { OlderTrails } from '../repair/older-trails.ts'
 import type { InterimHead } from '../interim/interim-signer.ts'
 import type { SignedHead } from '../publish/publisher.ts'
-import { isIntactNote } from '../publish/stored-notes.ts'
+import { dropDamagedCheckpoint } from '../publish/stored-notes.ts'
 import type { RaftState } from '../consensus/raft-state.ts'
 
 /** The stores on the disk of a replica. */
@@ -163,11 +163,7 @@ export async function openStores(stores: MemberStores, source: LedgerSource): Pr
     created === undefined
       ? await openTrail({ ...stores, state }, contents, ledger, source)
       : { state, ledger, created, trail: await stores.trail.open(0) }
-  const note = opened.trail.checkpoint()
-  if (note !== undefined && !isIntactNote(note, opened.ledger)) {
-    source.logger.warn({}, 'the checkpoint in the trail is damaged: the replicas sign another')
-    await opened.trail.unpublish()
-  }
+  await dropDamagedCheckpoint(opened, source.logger)
   return { ...opened, contents, isCertain }
 }
 

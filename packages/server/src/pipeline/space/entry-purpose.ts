@@ -1,4 +1,4 @@
-/** What an entry is for, and how much space it takes. Leaders and followers that are short of space decide by these. */
+/** The purpose of an entry, and the space that it takes. Leaders and followers that are short of space decide by these. */
 import type { CommandBundle } from '@cipherlog/format'
 import { envelopeOperation, eraseOperation } from '@cipherlog/machine'
 import { checkOperation, claimOperation } from '@cipherlog/registry'

@@ -1,0 +1,29 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { ManyLogs } from '../fixtures/many-logs.fixture.ts'
+import { until } from '../replica.fixture.ts'
+
+test('a replica whose checkpoint has rotted while it lagged installs a snapshot', async () => {
+  const many = await ManyLogs.start(['r1', 'r2', 'r3'], [2], 4)
+  onTestFinished(() => many.stop())
+  const [others, third] = [many.nodes.slice(0, 2), many.nodes[2]!]
+  await third.start()
+  await until(() => third.groups.root.replica.publishedSize > 2, 'it has published')
+  third.missesRootLog = true
+  const isBehind = () =>
+    others.every(
+      ({ groups }) => groups.root.replicator.status().compactedIndex > third.groups.root.replicator.status().lastIndex,
+    )
+  for (let n = 0; !isBehind(); n++) {
+    await many.toRoot(many.cluster.event(many.cluster.addClient(`client ${n}`, [])))
+    for (const { groups } of others) await groups.root.ownSnapshots.compact({ keepsForPeers: false })
+  }
+  // Another letter in the last signature keeps the note well formed.
+  third.rootTrailDisk.damage('checkpoint', (bytes) => bytes.with(-20, bytes.at(-20) === 65 ? 66 : 65))
+  third.missesRootLog = false
+  const { publishedSize } = others[0]!.groups.root.replica
+  await until(
+    () => third.faults.length > 0 || third.groups.root.replica.publishedSize >= publishedSize,
+    'it catches up',
+  )
+  expect(many.faults).toEqual([])
+})
