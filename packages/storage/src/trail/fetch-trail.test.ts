@@ -10,6 +10,7 @@ import { makeLeaves } from './leaves.fixture.ts'
 import { openEndedTrail, openMemoryTrail } from './open-trail.ts'
 import { readSlot } from './pack.ts'
 import type { TrailSource } from './trail-store.ts'
+import { installMemoryTrail, trailEdge } from './trail-edge.ts'
 
 const { leaves, rootAt } = makeLeaves(800)
 const policyChain = Uint8Array.of(1, 2, 3)
@@ -162,4 +163,19 @@ describe('beginTrail()', () => {
     }
     expect([asked.includes(entriesPath(1)), asked.includes(entriesPath(0))]).toEqual([true, false])
   })
+})
+
+it('the end of a damaged trail is written in place on a disk without room for a second copy', async () => {
+  const [source, disk] = [await openMemoryTrail(700, await publishedTrail(700)), await publishedTrail(700)]
+  const packs = () => Promise.all([bundlePath(2), bodyPath(2)].map((path) => disk.readFile(path)))
+  const intact = await packs()
+  disk.damage(bundlePath(2), (bytes) => bytes.slice(0, -50))
+  disk.damage(bodyPath(2), (bytes) => bytes.fill(0xee, 100, 3000))
+  disk.fault = ({ kind, path }) => (kind === 'write' && path === `${bodyPath(2)}.tmp` ? 'full' : undefined)
+  const install = (isInPlace: boolean) =>
+    installMemoryTrail(disk, { ...treeOf(700), batchRecord: leaves[699]!.entry }, trailEdge(source, 700), isInPlace)
+  expect(await codeOf(install(false))).toBe('ERR_STORAGE_FAILED')
+  await install(true)
+  expect(await packs()).toEqual(intact)
+  expect(disk.paths().filter((path) => path.endsWith('.tmp'))).toEqual([])
 })

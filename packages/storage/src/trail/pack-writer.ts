@@ -22,6 +22,7 @@ export class PackWriter {
   #slot = 0
   #written = packTableBytes
   #hasFile = false
+  #isInPlace = false
   readonly #claimRoom: ((bytes: number) => boolean) | undefined
 
   constructor(files: TrailFiles, path: string, claimRoom?: (bytes: number) => boolean) {
@@ -30,8 +31,17 @@ export class PackWriter {
     this.path = path
   }
 
+  /**
+   * Writes over the pack itself, on a disk without room for a second copy. Call it first, and only for parts that are already
+   * verified: each lands where it was before, so a crash costs no intact one.
+   */
+  async writeInPlace(): Promise<void> {
+    await this.#files.remove(this.#temporary)
+    this.#isInPlace = true
+  }
+
   get #temporary(): string {
-    return `${this.path}.tmp`
+    return this.#isInPlace ? this.path : `${this.path}.tmp`
   }
 
   /** Adds the part of the next leaf. Its bytes must not change afterwards. */
@@ -43,13 +53,14 @@ export class PackWriter {
   }
 
   async #write(): Promise<void> {
-    if (!this.#hasFile) {
+    if (!this.#hasFile && !this.#isInPlace) {
       this.#hasFile = true
       await this.#files.write(this.#temporary, new Uint8Array(packTableBytes))
       // A crash may have left this file, with other bytes where this one has holes.
       await this.#files.truncate(this.#temporary, packTableBytes)
     }
-    for (const { bytes, position } of filledParts(concatBytes(...this.#parts), this.#written)) {
+    const all = { bytes: concatBytes(...this.#parts), position: this.#written }
+    for (const { bytes, position } of this.#isInPlace ? [all] : filledParts(all.bytes, all.position)) {
       if (this.#claimRoom?.(bytes.length) === false) throw noRoom()
       await this.#files.write(this.#temporary, bytes, position)
     }
@@ -68,7 +79,7 @@ export class PackWriter {
 
   /** Puts the sealed file in place. The new name is durable after the next sync of the files. */
   async finish(): Promise<void> {
-    await this.#files.rename(this.#temporary, this.path)
+    if (!this.#isInPlace) await this.#files.rename(this.#temporary, this.path)
     this.#hasFile = false
   }
 

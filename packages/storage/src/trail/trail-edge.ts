@@ -176,9 +176,10 @@ export async function installFileTrail(
   directory: string,
   manifest: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
+  isInPlace = false,
 ): Promise<void> {
   await opening(`the trail in ${directory}`, () => createDirectory(directory))
-  await installTrail(createFileDisk(directory), manifest, pairs)
+  await installTrail(createFileDisk(directory), manifest, pairs, true, isInPlace)
 }
 
 /** As {@link installFileTrail}, on a disk in memory. */
@@ -186,26 +187,30 @@ export function installMemoryTrail(
   disk: MemoryDisk,
   manifest: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
+  isInPlace = false,
 ): Promise<void> {
-  return installTrail(disk, manifest, pairs)
+  return installTrail(disk, manifest, pairs, true, isInPlace)
 }
 
 /**
  * @param manifest - holds the size of the tree and its last leaf.
  * @param marksTiles - false for the trail of a backup, which has no marker file.
+ * @param isInPlace - see {@link PackWriter.writeInPlace}.
  */
 export async function installTrail(
   disk: Disk,
   manifest: TreeEnd,
   pairs: AsyncIterable<SnapshotPair>,
   marksTiles = true,
+  isInPlace = false,
 ): Promise<void> {
   try {
-    await holdPublished(disk)
     const files = new TrailFiles(disk)
     const tile = Math.floor((manifest.treeSize - 1) / tileWidthMax)
     const bundle = new PackWriter(files, bundlePath(tile))
     const body = new PackWriter(files, bodyPath(tile))
+    if (isInPlace) for (const pack of [bundle, body]) await pack.writeInPlace()
+    await holdPublished(disk)
     const own = new PackCopy(new Copy(diskSource(disk)), bodyPath(tile), bodiesBytesMax)
     let [slot, offset] = [0, packTableBytes]
     const edge = await readTrailEdge(manifest, pairs, async (leaf, lacksBodies) => {

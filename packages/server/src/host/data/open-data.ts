@@ -130,7 +130,7 @@ export async function openFolder(
           trail.flush = diskTimes.timed('trail', trail.flush.bind(trail))
           return trail
         },
-        install: (manifest, pairs) => installFileTrail(at('trail'), manifest, pairs),
+        install: (manifest, pairs, isInPlace) => installFileTrail(at('trail'), manifest, pairs, isInPlace),
       },
       signedHead: await openSignedHead(at('signed-head'), { isNew: isNew(state) }),
       interimHead: await openInterimHead(folder),

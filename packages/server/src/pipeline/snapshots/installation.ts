@@ -16,6 +16,7 @@ import { Ledger, openSnapshot, type LedgerOptions } from '@cipherlog/machine'
 import { rootFromTiles } from '@cipherlog/merkle/tree'
 import {
   readTrailEdge,
+  StorageFailedError,
   TrailShortError,
   type SnapshotStore,
   type StateStore,
@@ -47,7 +48,7 @@ export interface MemberStores {
     readonly isLost?: boolean
     open(treeSize: number): Promise<TrailStore>
     /** Replaces the closed trail by one that begins with this snapshot. */
-    install(manifest: SnapshotManifest, pairs: AsyncIterable<SnapshotPair>): Promise<void>
+    install(manifest: SnapshotManifest, pairs: AsyncIterable<SnapshotPair>, isInPlace?: boolean): Promise<void>
   }
   readonly olderTrails?: OlderTrails
   readonly signedHead: SignedHead
@@ -261,7 +262,13 @@ export async function trailOfSnapshot(
   { manifest, digest }: StoredSnapshot,
 ): Promise<TrailStore> {
   const begin = async (): Promise<TrailStore> => {
-    await trail.install(manifest, snapshots.pairs(digest))
+    try {
+      await trail.install(manifest, snapshots.pairs(digest))
+    } catch (error) {
+      if (!(error instanceof StorageFailedError && error.problem === 'full')) throw error
+      // Only a node that runs can free space.
+      await trail.install(manifest, snapshots.pairs(digest), true)
+    }
     return trail.open(manifest.treeSize)
   }
   return begin().catch((error: unknown) => {

@@ -450,7 +450,7 @@ export class SimulatedReplica {
         snapshots,
         trail: {
           open: (treeSize) => this.#openTrail(treeSize, trailDisk, folder),
-          install: (manifest, pairs) => installMemoryTrail(trailDisk, manifest, pairs),
+          install: (manifest, pairs, isInPlace) => installMemoryTrail(trailDisk, manifest, pairs, isInPlace),
         },
         signedHead: folder.signedHead(process),
         interimHead,
