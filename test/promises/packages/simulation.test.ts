@@ -43,8 +43,9 @@ describe('the whole system on virtual time', () => {
 })
 
 describe('clusters with a long history under wear', () => {
-  // In these two, the snapshots of the running replicas differ when the third returns.
-  const few = [6, 16]
+  // In the first two, the snapshots of the running replicas differ when the third returns. In the last, a full node
+  // restarts with a damaged trail.
+  const few = [6, 16, 73_255]
   const pool = new SimulationPool(0, { wear: true })
   afterAll(() => pool.close())
 

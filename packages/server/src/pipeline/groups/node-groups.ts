@@ -123,7 +123,7 @@ export class NodeGroups {
     this.#logLength = new LogLength({ wal, bytesMax, reserve, members: () => this.members, clock, onFatal })
     this.#reclaimer = new Reclaimer({ reserve, wal, members: () => this.members, clock, onFatal })
     reserve.countUnwritten(() =>
-      this.members.reduce((sum, { ownSnapshots }) => sum + ownSnapshots.unpersistedLogBytes, 0),
+      this.members.reduce((sum, { ownSnapshots }) => sum + ownSnapshots.unwrittenTrailBytes, 0),
     )
   }
 

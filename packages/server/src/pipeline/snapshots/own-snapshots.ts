@@ -50,6 +50,7 @@ import { BaseSigner, type BaseSignerOptions } from './base-signer.ts'
 import type { MemberStores } from './installation.ts'
 import type { RaftReplicator } from '../consensus/raft-replicator.ts'
 import type { DiskReserve } from '../space/disk-reserve.ts'
+import { flushedBytes } from '../space/entry-purpose.ts'
 import { PeerFetches } from './peer-fetches.ts'
 import type { SnapshotPacer } from './snapshot-pacer.ts'
 import { SnapshotServer, type SnapshotReply, type SnapshotRequest } from './snapshot-server.ts'
@@ -215,10 +216,11 @@ export class OwnSnapshots {
     return stores.wal.bytesAbove(applied().ledger.group, this.#coveredIndex)
   }
 
-  /** Bytes of the log that the trail on the disk may not have yet. */
-  get unpersistedLogBytes(): number {
+  /** Bytes that the trail may still write for the entries in the log. */
+  get unwrittenTrailBytes(): number {
     const { stores, applied } = this.#options
-    return stores.wal.bytesAbove(applied().ledger.group, this.#persistedIndex)
+    const { group, treeSize } = applied().ledger
+    return flushedBytes(stores.wal.bytesAbove(group, this.#persistedIndex), treeSize)
   }
 
   /**
